@@ -24,7 +24,6 @@ from pytest_swarm.analysis.task_lifetimes import TaskLifetime
 ObservedService = tuple[Sequence[TaskLifetime], ServiceFacts]
 FixTrial = Callable[[ServiceFacts, Sequence[Entry]], ServiceFacts]
 """Adds what works in a task of the service. Its healthcheck must detect these error responses."""
-_STALE_CAUSES = (Cause.PROXY, Cause.STALE_ADDRESS)
 _NEED_A_TRIAL = DOWN_CAUSES | START_CAUSES | {Cause.PROXY}
 _OF_ONE_SERVICE = _NEED_A_TRIAL | STOP_CAUSES | {Cause.MARKED_DOWN}
 _EXAMPLES = 3
@@ -151,7 +150,9 @@ def _finding(blame: Blame, facts: ServiceFacts, services: Sequence[Circumstances
         rows.append(("also", f"some of these may belong to {' or '.join(blame.hidden)}, which failed at the same time"))
     if cause is Cause.UNEXPLAINED:
         rows += evidence.state_at(blame.losses[0], path_to(entries[0].record.target, services))
-    is_stale_name = cause in _STALE_CAUSES and not (facts.routing.finds_tasks or facts.is_removed)
+    # A virtual IP does not help a caller that opens no new connection.
+    reconnects = cause is Cause.PROXY or (cause is Cause.STALE_ADDRESS and bool(facts.stale_addresses))
+    is_stale_name = reconnects and not (facts.routing.finds_tasks or facts.is_removed)
     return LossCause(
         cause=cause,
         count=len(entries),

@@ -63,7 +63,7 @@ HAPROXY = Proxy(
     "haproxy",
     _RESOLVE_AND_RETRY,
     "resolvers docker\n  nameserver dns 127.0.0.11:53\n  hold valid 1s\n  hold obsolete 0s\n  timeout resolve 1s\n"
-    "backend {name}\n  timeout connect 1s\n  option redispatch 1\n"
+    "backend {name}\n  timeout connect 1s\n  retries 3\n  option redispatch 1\n"
     "  server-template {name} 10 tasks.{name}:{port} check inter 1s resolvers docker init-addr none",
     logging="`log stdout format raw local0` and `option httplog`",
     without_checks="# without check and observe\nserver {name} {name}:{port}",

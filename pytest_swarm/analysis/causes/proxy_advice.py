@@ -18,6 +18,7 @@ _REFRESH_MARGIN_SECONDS = 5
 _OWN_PAUSE = re.compile(r"trap 'sleep (\d+); kill ")
 _WRAPPER_WORDS = 4
 _ROUTER = re.compile(r"traefik\.http\.routers\.[^.]+")
+_DIAL_TIMEOUT = "--serversTransport.forwardingTimeouts.dialTimeout=1s"
 _VIRTUAL_IP = Fix("deploy:\n  endpoint_mode: vip", 'endpoint_mode="vip"')
 
 
@@ -109,7 +110,8 @@ def _retries_of_traefik(facts: ServiceFacts) -> Advice:
     for router in routers:
         middlewares = filter(None, [labels.get(f"{router}.middlewares"), retry])
         lines.append(f"  {router}.middlewares: {','.join(middlewares)}")
-    return f"{advice}. Retry on another container:", [Fix("\n".join(lines))]
+    lines.append(f"# and in Traefik's command: {_DIAL_TIMEOUT}")
+    return f"{advice}. Retry on another container, with a short timeout for one that is gone:", [Fix("\n".join(lines))]
 
 
 def _pause(context: AdviceContext) -> Advice:

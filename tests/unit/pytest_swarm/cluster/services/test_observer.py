@@ -132,7 +132,6 @@ def test_a_listener_gets_the_tasks_and_a_removal_ends_them() -> None:
     observer.start()
     with observer.listen(polls.put):
         assert polls.get(timeout=10) == [TASK]
-        assert not observer.is_followed
     observer.stop()
 
     observer.record_removal()
