@@ -27,6 +27,7 @@ _MEANINGS = {
     Severity.NOTE: "The run could not check something.",
 }
 _DESCRIPTIONS = {
+    "changes-not-released": "why the changed code of the working tree is in no service",
     "cut-short": "why the measurement ended early",
     "more-rejections": "a route of a Locust file that is rejected more often since the change",
     "broken-assets": "the assets that already failed before the change",

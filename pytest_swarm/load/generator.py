@@ -16,6 +16,7 @@ from typing import Protocol
 
 from pytest_swarm.analysis.guards import Control, LoadOutput
 from pytest_swarm.analysis.load_settings.read_back import trial_failure
+from pytest_swarm.analysis.load_settings.settings import AFTER_SECONDS as AFTER_SECONDS
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.load.first_responses import diagnose, has_success, warm_up_timeout
 from pytest_swarm.load.generator_config import END_FILE, STOP_FILE, build_config, builtin_workload
@@ -33,8 +34,6 @@ from swarm_loadgen.record import ClientRecord, Instant
 from swarm_loadgen.write_record import TRIAL_FILE, WRITES_FILE, Trial, final_read_seconds
 
 START_SECONDS = 60.0
-AFTER_SECONDS = 5.0
-"""How long an open-ended load continues after the change."""
 _MAX_COOLDOWN_SECONDS = 20.0
 _END_MARGIN_SECONDS = 30.0
 _SILENCE_SECONDS = 15.0

@@ -127,8 +127,10 @@ class Load:
             through = service.get(through, through)
         proxy = self._series.swarm.service(through) if isinstance(through, str) else through
         if isinstance(service, Mapping):
+            from pytest_swarm.release.stack.entrance import route_of
+
             require_locustfile(workload)
-            measured, proxy, workload = service._route(workload, proxy)
+            measured, proxy, workload = route_of(service, workload, proxy)
         else:
             measured = self._series.swarm.service(service) if isinstance(service, str) else service
         return self.prepare(measured, workload, proxy, expect_change=expect_change)

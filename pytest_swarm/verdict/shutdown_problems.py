@@ -5,6 +5,8 @@ from __future__ import annotations
 import itertools
 from collections.abc import Iterator, Sequence
 
+from msgspec import structs
+
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.budget import ABANDONED_KEY
 from pytest_swarm.analysis.causes.advice import Cause
@@ -52,7 +54,10 @@ class ShutdownExplainer(Explainer):
 
 
 def _audits(run: Measured) -> list[ShutdownAudit]:
-    return run.audits.shutdown.of_each_service() if run.audits.shutdown else []
+    audits = run.audits.shutdown.of_each_service() if run.audits.shutdown else []
+    if run.audits.release and run.audits.release.names:  # a generated tag means nothing to the reader
+        return [structs.replace(audit, image="") for audit in audits]
+    return audits
 
 
 def _named(run: Measured, audit: ShutdownAudit, texts: Sequence[str]) -> Sequence[str]:

@@ -23,6 +23,8 @@ from pytest_swarm.runtime.values import (
 from swarm_loadgen.config import DEFAULT_USERS, METHODS_WITH_BODY, READABLE_ENCODINGS, Method
 from swarm_loadgen.request import SUCCESS_STATUSES, Request
 
+AFTER_SECONDS = 5.0
+"""How long an open-ended load continues after the change."""
 MAX_LOAD_SECONDS = 3600.0
 """The time limit of an open-ended load, whatever happens to the cluster."""
 

@@ -15,7 +15,8 @@ from pytest_swarm.release.skew.core.entry import prepare_check
 from pytest_swarm.release.skew.core.stages import Stages
 from pytest_swarm.release.skew.replay.recording import NothingRecorded
 from pytest_swarm.release.skew.swarm.backend import SwarmBackend
-from pytest_swarm.release.stack.release_change import ReleaseChange, take_steps
+from pytest_swarm.release.stack.release import take_steps
+from pytest_swarm.release.stack.release_change import ReleaseChange
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.errors import message_of
 from pytest_swarm.shutdown.after_loads import ShutdownAfterLoads, StopTarget

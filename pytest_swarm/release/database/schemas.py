@@ -17,7 +17,6 @@ from pytest_swarm.analysis.audits.release.schema import LockWait, SchemaAudit, S
 from pytest_swarm.cluster.services.conditions import is_running
 from pytest_swarm.cluster.services.service_spec import image_of
 from pytest_swarm.cluster.swarm import Swarm
-from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.observers.stack_tasks import short_name, stack_services
 from pytest_swarm.release.database import sqlite_files
 from pytest_swarm.release.database.comparison import Snapshot, breaking_changes
@@ -257,7 +256,7 @@ class StackSchemas(Schemas):
         self._namespace = namespace
 
     def _expected(self) -> dict[str, str]:
-        why = _NO_SERVER if has_local_network(self._swarm) else _NOT_ENTERED
+        why = _NOT_ENTERED if self._swarm.network is None else _NO_SERVER
         services = stack_services(self._swarm, self._namespace)
         databases = [service for service in services if _DATABASE_IMAGE.fullmatch(image_of(service["Spec"]))]
         return dict.fromkeys(map(short_name, databases), why)
@@ -265,7 +264,7 @@ class StackSchemas(Schemas):
 
 def stack_containers(swarm: Swarm, namespace: str) -> list[Container]:
     """Return one container of each service that has a running task on a reachable node; none on an existing swarm."""
-    if not has_local_network(swarm):
+    if swarm.network is None:
         return []
     names = {service["ID"]: short_name(service) for service in stack_services(swarm, namespace)}
     nodes = {node_id: swarm.node(name) for name, node_id in swarm.node_ids().items()}

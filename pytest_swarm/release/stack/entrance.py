@@ -13,10 +13,12 @@ from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.task_ports import wait_until_listening
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.project.hosts import hosts_of
+from pytest_swarm.release.stack.members import running_roles
 from pytest_swarm.release.stack.port_discovery import discover_port, find_entrance
 from pytest_swarm.release.stack.project import Project, image_settings
 from pytest_swarm.release.stack.release_plan import dependencies_of
 from pytest_swarm.release.stack.roles import Roles, exposed_by
+from pytest_swarm.release.stack.stack import Stack
 from pytest_swarm.runtime.errors import is_expected
 from swarm_loadgen.user_file.site import Address
 
@@ -35,7 +37,17 @@ class Route(NamedTuple):
     settings: LoadSettings
 
 
-def wait_for_servers(swarm: Swarm, services: Mapping[str, Service], project: Project) -> None:
+def route_of(stack: Stack, settings: LoadSettings, through: Service | None) -> Route:
+    """Implements `load(stack)`. Raises BadLoad."""
+    swarm = stack._swarm
+    project = stack._project
+    if project is None:
+        return _route(swarm, stack, running_roles(stack), settings, through=through, preferred="")
+    _wait_for_servers(swarm, stack, project)
+    return _route(swarm, stack, project.roles, settings, through=through, preferred=project.request.service)
+
+
+def _wait_for_servers(swarm: Swarm, services: Mapping[str, Service], project: Project) -> None:
     """Let the application's servers start. Without a healthcheck, one behind the entrance runs before it listens."""
     roles = project.roles
     images = image_settings(swarm, project.plan)
@@ -49,7 +61,7 @@ def wait_for_servers(swarm: Swarm, services: Mapping[str, Service], project: Pro
                 wait_until_listening(swarm, services[name], deadline - time.monotonic())
 
 
-def route_to(
+def _route(
     swarm: Swarm,
     services: Mapping[str, Service],
     roles: Roles,

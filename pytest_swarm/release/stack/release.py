@@ -264,6 +264,14 @@ class Release:
         return max((update_timeout(change.service) for change in self.changes.values()), default=CONVERGE_SECONDS)
 
 
+def take_steps(release: Release, hold: float, *, rollback: bool = False) -> None:
+    """Raises OperationFailed and DeadlineExceeded."""
+    release.migrate()
+    release.update(hold)
+    if rollback:
+        release.rollback()
+
+
 def update_timeout(service: Service) -> float:
     """Return how many seconds an update may take. No load lasts longer than MAX_LOAD_SECONDS."""
     return min(service.longest_update(), MAX_LOAD_SECONDS)

@@ -9,19 +9,10 @@ from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.cluster.services.conditions import OperationFailed
 from pytest_swarm.measure.result import ChangeOutcome
 from pytest_swarm.measure.service_target import ServiceTarget
-from pytest_swarm.release.stack.release import Release
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 
 __tracebackhide__ = is_expected
-
-
-def take_steps(release: Release, hold: float, *, rollback: bool = False) -> None:
-    """Raises OperationFailed and DeadlineExceeded."""
-    release.migrate()
-    release.update(hold)
-    if rollback:
-        release.rollback()
 
 
 @dataclasses.dataclass(frozen=True)

@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import cast
 
 from pytest_swarm.analysis.audits.release.release import ReleaseCode
-from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.log_errors import SEARCHED_LINES, excerpt
 from pytest_swarm.cluster.compose.compose_files import find_file
 from pytest_swarm.cluster.compose.provisioning import StackCluster
@@ -21,14 +20,11 @@ from pytest_swarm.cluster.services.conditions import OperationFailed, may_exit, 
 from pytest_swarm.cluster.services.service import QUOTED_LINES, Service, removal_steps
 from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.swarm import Swarm
-from pytest_swarm.release.stack.entrance import Route, route_to, wait_for_servers
 from pytest_swarm.release.stack.first_deploy import FirstDeploy, InitialCommands
-from pytest_swarm.release.stack.members import running_roles
 from pytest_swarm.release.stack.preparation import prepare, with_new_images
 from pytest_swarm.release.stack.project import Project, load_stack_images, plan_next, read_project
 from pytest_swarm.release.stack.project import ProjectOptions as ProjectOptions
-from pytest_swarm.release.stack.release import Release
-from pytest_swarm.release.stack.release_change import take_steps
+from pytest_swarm.release.stack.release import Release, take_steps
 from pytest_swarm.release.stack.release_plan import ReleaseRequest, main_service, parse_command
 from pytest_swarm.release.stack.selected import names_in
 from pytest_swarm.release.stack.under_load import loads_on
@@ -178,14 +174,6 @@ class Stack(Mapping[str, Service]):
         """Remove the services. Their volumes and networks are removed after the test, or with the cluster."""
         for step in removal_steps(self.values()):
             step()
-
-    def _route(self, settings: LoadSettings, through: Service | None) -> Route:
-        """Implements `load(stack)`."""
-        project = self._project
-        if project is None:
-            return route_to(self._swarm, self, running_roles(self), settings, through=through, preferred="")
-        wait_for_servers(self._swarm, self, project)
-        return route_to(self._swarm, self, project.roles, settings, through=through, preferred=project.request.service)
 
     @property
     def _swarm(self) -> Swarm:

@@ -6,10 +6,10 @@ import contextlib
 import time
 from collections.abc import Iterator, Mapping
 
+from pytest_swarm.analysis.load_settings.settings import AFTER_SECONDS
 from pytest_swarm.cluster.access import RunningLoad
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.swarm import Swarm
-from pytest_swarm.load.generator import AFTER_SECONDS
 
 
 def loads_on(swarm: Swarm, services: Mapping[str, Service]) -> list[RunningLoad]:

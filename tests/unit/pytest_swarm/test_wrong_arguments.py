@@ -117,11 +117,13 @@ def subjects(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, objec
         monkeypatch.setattr(f"pytest_swarm.{name}", accept)
     monkeypatch.setattr(service_keywords, "normalize", accept)
     monkeypatch.setattr("pytest_swarm.cluster.faults.faults.Faults.begin", accept)
-    monkeypatch.setattr("pytest_swarm.release.stack.stack.resolve", accept)
+    for name in ("project.resolve", "project.built_versions", "selected.outline"):
+        monkeypatch.setattr(f"pytest_swarm.release.stack.{name}", accept)
     monkeypatch.setattr("pytest_swarm.cluster.images.services.build_image", accept)
     host = SimpleNamespace(images=Engine())
     owner = SimpleNamespace(run="run")
     plan = SimpleNamespace(host=host, owner=owner, directory=tmp_path, engine=Orchestrator(), image="", managers=1)
+    plan.unpacked = None
     booted = SimpleNamespace(nodes=(OfflineNode(),), network=None, times=None, docker_version="")
     booted.link, booted.close = None, None
     monkeypatch.setattr("pytest_swarm.cluster.local.guard_addresses", lambda *_: contextlib.nullcontext())

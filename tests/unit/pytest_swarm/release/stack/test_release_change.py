@@ -16,8 +16,8 @@ from pytest_swarm.analysis.findings import Code
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.cli.main import _parser
-from pytest_swarm.release.stack.release import MigrationFailed
-from pytest_swarm.release.stack.release_change import ReleaseChange, take_steps
+from pytest_swarm.release.stack.release import MigrationFailed, take_steps
+from pytest_swarm.release.stack.release_change import ReleaseChange
 from pytest_swarm.verdict.model import Conclusion
 from tests.unit.pytest_swarm.rollouts import books, load_run
 from tests.unit.pytest_swarm.verdicts import conclusion_of
