@@ -10,7 +10,13 @@ from msgspec import structs
 from pytest_swarm.analysis.audits.shutdown import ShutdownFault
 from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.shutdown.definition import ServiceDefinition
-from pytest_swarm.shutdown.diagnosis import Diagnosis, ShutdownCause, diagnose, may_wait_for_handlers
+from pytest_swarm.shutdown.diagnosis import (
+    Diagnosis,
+    ShutdownCause,
+    diagnose,
+    has_deliberate_pause,
+    may_wait_for_handlers,
+)
 from pytest_swarm.shutdown.launcher_fixes import fix_launcher
 from pytest_swarm.shutdown.observation import SLOW_SECONDS, ObservedStop
 from pytest_swarm.shutdown.processes import ObservedProcess
@@ -107,7 +113,7 @@ def _with_launcher(launcher: ObservedProcess, remaining: ShutdownCause | None, e
     signal = direct.signal if is_signal_confirmed else stop.signal
     text, settings = fix_launcher(launcher, stop, signal, evidence.definition)
     if remaining is None:
-        return Remedy(text, settings)
+        return Remedy(_risk_of_signal(stop, evidence.direct) + text, settings)
     survives = min(stop.first_loss, evidence.definition.grace)
     server = ServerFixes(direct, None, evidence.definition, survives)
     repair = server.repair(remaining)
@@ -122,6 +128,15 @@ def _with_launcher(launcher: ObservedProcess, remaining: ShutdownCause | None, e
         in_server = f"With the signal, {_BOTH_FIT}. {_TEST_A_HANDLER} {in_server}"
     # There are no lines to paste: on their own, they would let the signal cut requests that survive today.
     return Remedy(f"{in_server} Together with that: {_sentence(text)}")
+
+
+def _risk_of_signal(stop: ObservedStop, direct: ObservedStop | None) -> str:
+    """A server that gets no signal cuts no request before SIGKILL."""
+    if not stop.was_killed or (direct is not None and stop.is_repaired_by(direct)) or has_deliberate_pause(stop):
+        return ""
+    if direct is not None and direct.gave_up_seconds:
+        return f"With the signal, some slow clients get only {direct.gave_up_seconds:.0f} s: raise that timeout. "
+    return "What the server does with the signal is not confirmed, so test again after this change. "
 
 
 def _sentence(text: str, end: str = ".") -> str:

@@ -30,6 +30,7 @@ class Attempt:
     """How long such a request is first held without a signal, to see whether that alone fails it."""
     holds_until_grace: bool = False
     """Whether the holds last for nearly the whole grace period."""
+    holds_only_head: bool = False
 
 
 FIRST_ATTEMPT = Attempt()
@@ -74,9 +75,12 @@ def stop_with_signal(stop_task: Callable[[Attempt], ObservedStop], first: Observ
     if seconds := _control_seconds(stop):
         attempt = dataclasses.replace(attempt, control_seconds=seconds)
         stop = stop_task(attempt)
-    if signal != first.signal and first.is_repaired_by(stop):
-        return stop_task(attempt)
-    return stop
+    if signal == first.signal or not first.is_repaired_by(stop):
+        return stop
+    if attempt.holds_until_grace and any(hold.kind == "head" and hold.status for hold in stop.holds):
+        # A server that ends its workers one by one may have spared the upload only while it waited for another hold.
+        attempt = dataclasses.replace(attempt, holds_only_head=True, at_dependency=False)
+    return stop_task(attempt)
 
 
 def _control_seconds(stop: ObservedStop) -> float:
@@ -84,6 +88,8 @@ def _control_seconds(stop: ObservedStop) -> float:
     hold = stop.dependency_hold
     if hold is None or not (stop.lost_holds or stop.errors or stop.trapped_clients):
         return 0.0
+    if not hold.status and hold.ended < WAITED_SECONDS:
+        return 0.0  # a query's timeout leads to a response
     return hold.ended - hold.sent + _CONTROL_MARGIN_SECONDS
 
 

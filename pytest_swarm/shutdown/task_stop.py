@@ -70,7 +70,10 @@ class RunningTask:
 
     @classmethod
     def of(cls, task: Mapping[str, Any], node: Node, start_seconds: float) -> RunningTask:
-        container = node.client.api.inspect_container(task["Status"]["ContainerStatus"]["ContainerID"])
+        container_id = task["Status"].get("ContainerStatus", {}).get("ContainerID")
+        if not container_id:
+            raise ShutdownNotTested("the orchestrator names no container for the task")
+        container = node.client.api.inspect_container(container_id)
         return cls(node, container, stop_grace_seconds({"TaskTemplate": task["Spec"]}), start_seconds)
 
     @property
@@ -103,7 +106,8 @@ def _read_exit(events: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
     seen: dict[str, Any] = {}
     for event in events:
         if event["Action"] == "die":
-            return {**seen, "exit_code": int(event["Actor"]["Attributes"]["exitCode"])}
+            code = event["Actor"]["Attributes"].get("exitCode")
+            return {**seen, "exit_code": None if code is None else int(code)}
         seen["was_signalled_again"] = True
     return seen
 
@@ -132,6 +136,7 @@ def _plan(task: RunningTask, traffic: CandidateRequests, attempt: Attempt) -> di
         "at_dependency": attempt.at_dependency and task.container["HostConfig"]["NetworkMode"] != "host",
         "control_seconds": attempt.control_seconds,
         "holds_until_grace": attempt.holds_until_grace,
+        "holds_only_head": attempt.holds_only_head,
         "hold_seconds": traffic.longest_request or min(HOLD_SECONDS, grace / 2),
         "longest_request": traffic.longest_request,
         "slow_seconds": _WITHOUT_HOLDS_SECONDS,

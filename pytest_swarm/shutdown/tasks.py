@@ -64,8 +64,10 @@ class TaskStopper:
         """Stop one task. Raises the errors of `check_errors`."""
         if attempt.control_seconds > _UNNOTICED_SECONDS:
             self._uses_own_tasks = False
-        if (task := self._own_task()) is not None:
+        if (own := self._own_task()) is not None:
+            task_id, task = own
             observation = self._stop_task(task, attempt)
+            self.stopped_tasks.append(task_id)
             if observation.was_killed or not (observation.was_signalled_again and observation.abandoned):
                 return observation
             # Many servers exit at once on a second signal. A copy has no healthcheck, so it gets only one.
@@ -83,7 +85,8 @@ class TaskStopper:
         self.traffic = dataclasses.replace(self.traffic, port=observation.port)
         return observation
 
-    def _own_task(self) -> RunningTask | None:
+    def _own_task(self) -> tuple[str, RunningTask] | None:
+        """Return a running task of this version, with its ID."""
         wanted = self._subject.spec["TaskTemplate"]["ContainerSpec"]
         for task in self._reachable_tasks() if self._uses_own_tasks else ():
             if task["Spec"]["ContainerSpec"] != wanted:
@@ -92,9 +95,8 @@ class TaskStopper:
             with contextlib.suppress(*engine_errors()):
                 running = RunningTask.of(task, self._node_of(task), self._subject.start_seconds)
                 if running.container["State"]["Running"]:
-                    self.stopped_tasks.append(task["ID"])
                     self._node_id = task["NodeID"]
-                    return running
+                    return task["ID"], running
         return None
 
     def _reachable_tasks(self) -> Iterator[dict[str, Any]]:

@@ -64,6 +64,28 @@ except OSError:
         time.sleep(0.01)
     os._exit(0)
 """
+EVENT_LOOP = """
+import select, signal, socket
+signals, heads = [], {}
+signal.signal(signal.SIGINT, signal.SIG_DFL)
+signal.signal(signal.SIGTERM, lambda *_: signals.append(1))
+listener = socket.create_server(("", 8080))
+while not signals:
+    for ready in select.select([listener, *heads], [], [], 0.01)[0]:
+        if ready is listener:
+            heads[listener.accept()[0]] = b""
+            continue
+        heads[ready] += (data := ready.recv(4096))
+        if b"\\r\\n\\r\\n" in heads[ready]:
+            with socket.create_connection((b"db", 8080)) as database:
+                database.sendall(b"?")
+                database.recv(1)
+            ready.sendall(b"HTTP/1.1 200 OK\\r\\nContent-Length: 0\\r\\nConnection: close\\r\\n\\r\\n")
+        elif data:
+            continue
+        del heads[ready]
+        ready.close()
+"""
 Start = Callable[..., Service]
 
 
@@ -127,3 +149,12 @@ def test_a_timeout_of_the_query_is_not_blamed_on_the_shutdown(start: Start) -> N
 
     assert (audit.abandoned, audit.caveats(), at_dependency(audit)) == (0, [], []), audit.explain()
     assert "even without a signal" in audit.stops[0].dependency_obstacle
+
+
+@pytest.mark.usefixtures("database")
+def test_an_event_loop_that_a_query_blocks_does_not_seem_to_wait(swarm: Cluster, private: dict) -> None:
+    web = swarm.deploy(NEXT_IMAGE, name="web", command=[*PYTHON, EVENT_LOOP], replicas=2, **private)
+
+    audit = web.check_shutdown()
+
+    assert (audit.abandoned > 0, at_dependency(audit)) == (True, []), audit.explain()

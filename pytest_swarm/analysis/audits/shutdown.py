@@ -137,6 +137,11 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
         return {} if self.not_tested else {ABANDONED_KEY: sum(audit.abandoned for audit in (self, *self.others))}
 
     @property
+    def is_route_too_fast(self) -> bool:
+        """Whether the route responds within 5 ms. The verdict does not depend on it, but programs may read it."""
+        return self.latency_seconds < 0.005
+
+    @property
     def headline(self) -> str:
         """One line with the result."""
         subject = f"the shutdown of {self.image or self.service}"
@@ -173,6 +178,11 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
         caveats = []
         if first.abandoned:
             caveats.append(f"one stop abandoned requests ({first.abandoned}), and two others did not")
+        if any((request.client, request.outcome) == ("held dependency", "rejected") for request in last.requests):
+            caveats.append(
+                f"{self.request} returned 503 after its query. Only a health route may do that: on any other, the "
+                "server closes its pool too early"
+            )
         if last.hidden_cut_seconds:
             caveats.append(_hidden_cut(last))
         if last.was_killed:

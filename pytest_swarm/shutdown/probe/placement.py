@@ -38,11 +38,30 @@ class Placement:
 
     def place(self, *, is_second_opinion: bool, at_dependency: bool) -> None:
         """A second opinion tries harder, after a stop that cut every hold."""
-        if at_dependency and self.hold_dependency():
-            # Its handler starts during the stop, and so finds a pool that has closed too early.
-            self._open(self._maker.head, self._timeout)
-        else:
+        if not (at_dependency and self._hold_handler()):
             self._hold_clients(is_second_opinion)
+
+    def _hold_handler(self) -> bool:
+        handler = self.hold_dependency()
+        if handler is None:
+            return False
+        # The late head's handler starts during the stop, and so finds a pool that has closed too early.
+        if self._open(self._maker.head, self._timeout) or self._serves_others(self._route.to_unknown_path):
+            return True
+        self.withdraw(handler)
+        if self._has_one_worker():
+            return self.hold_dependency() is not None
+        self.dependency_obstacle = "the query blocks the server's event loop, which would see its signal too late"
+        return False
+
+    def _has_one_worker(self) -> bool:
+        """Unlike an event loop, it serves nobody beside a slow client."""
+        head = self._open(self._maker.head, _FIRST_SECONDS)
+        if head is None:
+            return False
+        is_blocked = not self._serves_others()
+        self.withdraw(head)
+        return is_blocked
 
     def repeat(self, kinds: Iterable[str], deadline: float) -> None:
         """Open kinds that the server has carried before. None may keep its only worker beyond the deadline."""
@@ -128,10 +147,10 @@ class Placement:
         self.holds.remove(hold)
         hold.finish(self._route.timeout)
 
-    def _serves_others(self) -> bool:
+    def _serves_others(self, route: ProbeRoute | None = None) -> bool:
         """Only time in which nothing runs counts against the server: on overloaded cores, it may merely be late."""
         time.sleep(_SETTLE_SECONDS)
-        request = threading.Thread(target=self._send_request, daemon=True)
+        request = threading.Thread(target=self._send_request, args=(route or self._route,), daemon=True)
         request.start()
         pids = [os.getpid(), *(process.node_pid for process in self._processes)]
         idle_since = time.monotonic()
@@ -144,9 +163,9 @@ class Placement:
                 idle_since = time.monotonic()
         return False
 
-    def _send_request(self) -> None:
+    def _send_request(self, route: ProbeRoute) -> None:
         with contextlib.suppress(OSError):
-            Client(self._route).send()
+            Client(route).send()
 
     def _add_pipeline(self) -> None:
         """A server that is still working through the requests would only seem to wait."""

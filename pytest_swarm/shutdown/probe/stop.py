@@ -161,7 +161,10 @@ class Stop:
         if self._at_dependency and self._plan["control_seconds"] and not self._passes_control():
             self._has_failed_control = True
             self._at_dependency = False
-        self._placement.place(is_second_opinion=self._plan["is_second_opinion"], at_dependency=self._at_dependency)
+        if self._plan["holds_only_head"]:
+            self._placement.repeat(["head"], math.inf)
+        else:
+            self._placement.place(is_second_opinion=self._plan["is_second_opinion"], at_dependency=self._at_dependency)
         time.sleep(self._plan["lead_seconds"])
         clients = self._steady_clients()
         if any(hold.kind == "dependency" and not hold.is_held for hold in self._placement.holds):
@@ -174,10 +177,12 @@ class Stop:
 
     def _passes_control(self) -> bool:
         """Whether the requests survive a hold at the dependency without a signal. A query may have a timeout."""
+        steady = self._steady_clients()
+        steady.finish(self._route.timeout)
         hold = self._placement.hold_dependency()
         if hold is None:
             return True
-        clients = self._busy_clients(self._most_clients)
+        clients = self._busy_clients(len(steady.clients) - 1)
         deadline = time.monotonic() + self._plan["control_seconds"]
         while hold.is_held and time.monotonic() < deadline:
             time.sleep(_SAMPLE_SECONDS)

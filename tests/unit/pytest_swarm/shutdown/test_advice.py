@@ -376,7 +376,7 @@ def test_a_timeout_behind_a_shell_is_raised_to_what_survives_today() -> None:
 
     found = fault(serving_until_killed(processes), cutting_holds(processes, 3.0))
 
-    assert found.fix.startswith("Start hypercorn with `--graceful-timeout=10`. Together with that")
+    assert found.fix.startswith("Start hypercorn with `--graceful-timeout=10`, and raise the grace period. Together")
     assert found.config == ""
 
 
@@ -422,3 +422,10 @@ def test_a_signal_that_ends_uploads_before_the_grace_period_is_advised_only_if_t
 
     assert fault(serving_until_killed(), tried).config == ""
     assert fault(cut(), tried).config == 'stop_signal="SIGINT"'
+
+
+def test_the_fix_of_a_shell_says_if_the_signal_could_not_be_tried() -> None:
+    processes = tree(SHELL_FORM, NODE)
+
+    assert "not confirmed" in fault(serving_until_killed(processes)).fix
+    assert fault(serving_until_killed(processes), clean(processes)).fix.startswith("Let the server replace")

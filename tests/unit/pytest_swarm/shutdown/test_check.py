@@ -52,7 +52,10 @@ def checked(monkeypatch: pytest.MonkeyPatch) -> Iterator[Check]:
         spec = web.inspect()["Spec"]
         old_spec = with_container(spec, Image="web:0") if has_old else None
         subject = tasks.CheckedVersion(web, spec, old_spec=old_spec, **rights)
-        audit = check.ShutdownCheck(swarm, subject, traffic_of_keywords({"path": "/a?key=1"}, {}, "n1")).run()
+        one_check = check.ShutdownCheck(swarm, subject, traffic_of_keywords({"path": "/a?key=1"}, {}, "n1"))
+        audit = one_check.run()
+        stopped = [kind for kind, outcome in zip(used, outcomes, strict=False) if not isinstance(outcome, Exception)]
+        assert len(one_check.stopper.stopped_tasks) == sum(kind.startswith("own") for kind in stopped)
         assert list(swarm.api.by_name) == ["web"]
         return audit, used
 
@@ -207,3 +210,11 @@ def test_a_pause_that_hides_a_cut_passes_with_the_longest_request(checked: Check
     assert audit.metrics() == {"abandoned": 0}
     assert warning.startswith(start)
     assert "within 5.0 s" in warning
+
+
+def test_a_task_that_got_no_signal_is_not_awaited(checked: Check) -> None:
+    assert checked(ShutdownNotTested("status 404"))[0].not_tested == "status 404"
+
+
+def test_a_503_after_the_query_is_a_warning_because_it_may_come_from_a_health_route(checked: Check) -> None:
+    assert "closes its pool too early" in checked(at_dependency(503))[0].caveats()[0]

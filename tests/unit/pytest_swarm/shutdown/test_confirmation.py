@@ -54,3 +54,8 @@ def test_a_signal_is_tried_on_requests_as_long_as_those_that_survive_today(first
     stop_with_signal(stop_task, first, "SIGINT")
 
     assert stop_task.call_args.args[0].holds_until_grace == is_long
+    assert [call.args[0].holds_only_head for call in stop_task.call_args_list] == [False, is_long]
+
+
+def test_no_control_can_excuse_a_handler_that_is_cut_at_once() -> None:
+    assert attempts_for(at_dependency(0, 0.01), at_dependency(0, 0.01))[1].control_seconds == 0
