@@ -24,15 +24,22 @@ def with_one_explanation(drafts: list[Draft], audit: ShutdownAudit) -> list[Draf
     if checked is None:
         for draft in at_stop if fault.is_certain else ():
             draft.add("seen", f"the shutdown check found that {fault.title}")
-            draft.fix = fault.fix
-            draft.config = fault.config
+            draft.fix, draft.config = _with_grace(fault.fix, fault.config, draft)
         return drafts
     for draft in at_stop:
         checked.absorb(draft)
+        checked.fix, checked.config = _with_grace(checked.fix, checked.config, draft)
     for draft in own:
         if draft.code == Cause.PROXY.code and (_WRAPPER in fault.config or _GRACE in fault.config):
             _keep_one_pause(draft, checked, fault.in_code)
     return [draft for draft in drafts if draft not in at_stop]
+
+
+def _with_grace(fix: str, config: str, of_load: Draft) -> tuple[str, str]:
+    """Keep the load's grace period if the check names none: a repaired server still needs the time."""
+    if _GRACE in config or _GRACE not in of_load.config:
+        return fix, config
+    return f"{fix.rstrip('.:')}. Its requests also need a longer grace period:", f"{config}\n{of_load.config}".strip()
 
 
 def _keep_one_pause(stale: Draft, checked: Draft, repair: str) -> None:

@@ -70,6 +70,9 @@ class TaskStop(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
     @property
     def times(self) -> str:
+        if self.was_killed and self.listening_seconds > self.exit_seconds / 2 and not self.accepting_seconds:
+            # Only a response proves an accepted connection, and a slow route has none before SIGKILL.
+            return f"the server listened for {self.listening_seconds:.2f} s after the signal"
         return (
             f"the server accepted connections for {self.accepting_seconds:.2f} s after the signal, and was seen to "
             f"wait {self.waited_seconds:.2f} s for a request"

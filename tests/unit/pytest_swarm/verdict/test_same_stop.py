@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
+from msgspec import structs
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit, ShutdownFault, TaskStop
@@ -34,3 +35,19 @@ def test_a_service_gets_one_setting_for_its_stop(cause: Cause, service: str, bud
     found = problems_of(replace(run, causes=(replace(run.causes[0], full_name=service, lines=LONG),)))
 
     assert [(problem.code, problem.lost, problem.config) for problem in found] == problems
+
+
+@pytest.mark.parametrize("budget", ["lost=0", "abandoned=0"])
+@pytest.mark.parametrize("of_check", ["", "stop_grace_period: 36s"])
+def test_the_grace_period_of_the_load_stays_unless_the_check_has_one(budget: str, of_check: str) -> None:
+    audit = structs.replace(AUDIT, fault=structs.replace(FAULT, config=of_check))
+    run = release(Audits(shutdown=audit), (Cause.STOPPED_BUSY, range(160, 165)), budget=budget)
+    cause = replace(run.causes[0], full_name="web", lines="stop_grace_period: 31s")
+
+    (problem,) = problems_of(replace(run, causes=(cause,)))
+
+    assert problem.config == (of_check or cause.lines)
+
+
+def test_a_server_that_listened_until_sigkill_is_not_said_to_have_accepted_for_no_time() -> None:
+    assert structs.replace(STOP, listening_seconds=9.9).times == "the server listened for 9.90 s after the signal"
