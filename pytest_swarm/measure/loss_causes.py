@@ -12,7 +12,8 @@ from pytest_swarm.analysis.causes.causes import LossCause, ServiceFacts, find_ca
 from pytest_swarm.analysis.causes.fixes import Form
 from pytest_swarm.analysis.causes.healthchecks import paths_to_check
 from pytest_swarm.analysis.causes.paths import callers_from
-from pytest_swarm.analysis.causes.proxy_config import Routing, routing_of
+from pytest_swarm.analysis.causes.proxy_config import Routing, may_concern, routing_of
+from pytest_swarm.analysis.causes.upstream_errors import UpstreamError
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.cluster.confidential import OutputFilter, secrets_in_spec
@@ -104,7 +105,7 @@ class LossInspection:
             form=form,
             stops=watched.stops,
             log=watched.log,
-            redact=OutputFilter(watched.spec, self._secrets),
+            redact=OutputFilter(watched.spec, self._secrets | _secrets_in_commands(watched)),
             is_measured=watched is self._measured,
             is_entrance=watched is self._entrance,
             own_ports=self._own_ports(watched),
@@ -129,11 +130,14 @@ class LossInspection:
         reached = [not task_addresses(task).isdisjoint(used) for task in watched.running]
         labels = watched.spec.get("Labels") or {}
         routing = routing_of(inspected.proxy, inspected.config, watched.names, labels, facts.container_labels)
-        errors = [
-            error
-            for error in inspected.errors
-            if not error.upstream or owner_of(error.upstream, error.time, self._services) is watched
-        ]
+
+        def is_about_it(error: UpstreamError) -> bool:
+            if error.upstream:
+                return owner_of(error.upstream, error.time, self._services) is watched
+            is_only = len(self._callees[caller.name]) == 1
+            is_possible = may_concern(error, routing, is_proxy=inspected.proxy is not None, is_only_callee=is_only)
+            return is_possible and has_local_network(self._swarm)  # an existing swarm's proxy has other sites too
+
         return dataclasses.replace(
             facts,
             caller=caller.name,
@@ -142,7 +146,7 @@ class LossInspection:
             proxy=inspected.proxy,
             proxy_version=inspected.version,
             routing=_as_observed(routing, used, watched.virtual_ips),
-            upstream_errors=errors,
+            upstream_errors=list(filter(is_about_it, inspected.errors)),
             stale_addresses=list(stale_addresses(caller.service.name, outgoing, watched)),
             target_port=min((outgoing.ports[address] for address in used), default=facts.target_port),
         )
@@ -161,9 +165,26 @@ class LossInspection:
             sent = [Request(headers=read.headers) for read in reads[:1]] or [settings.request]
             hosts = [request.host_header for request in sent if not _is_address(request.host_header)]
             running = self._by_name[facts.name].running
-            self._tried[facts.name] = with_trials(facts, self._swarm, running, paths, [*hosts, "localhost"])
+            newest = [task for task in running if facts.stops[task["ID"]].version == facts.newest.version]
+            tried = with_trials(facts, self._swarm, newest or running, paths, [*hosts, "localhost"])
+            self._tried[facts.name] = dataclasses.replace(
+                tried, was_tried_in_old_version=bool(tried.check and not newest)
+            )
         tried = self._tried[facts.name]
-        return dataclasses.replace(facts, check=tried.check, has_shell=tried.has_shell, served_path=tried.served_path)
+        return dataclasses.replace(
+            facts,
+            check=tried.check,
+            has_shell=tried.has_shell,
+            served_path=tried.served_path,
+            was_tried_in_old_version=tried.was_tried_in_old_version,
+        )
+
+
+def _secrets_in_commands(service: WatchedService) -> set[str]:
+    """A fix may repeat a healthcheck or the image's command."""
+    commands = {words for task in service.stops.values() for words in (task.healthcheck, task.entrypoint)}
+    specs = ({"TaskTemplate": {"ContainerSpec": {"Command": words}}} for words in commands)
+    return {value for spec in specs for value in secrets_in_spec(spec)}
 
 
 def _is_address(host: str) -> bool:

@@ -67,4 +67,5 @@ def _suspects(entry: Entry, path: Sequence[Circumstances]) -> Suspects:
 
 
 def _may_have_lost(loss: Loss) -> bool:
-    return bool(loss.run.changes) and loss.route not in loss.run.independent_routes
+    is_needed = bool(loss.logged_upstream) or loss.route not in loss.run.independent_routes
+    return bool(loss.run.changes) and is_needed

@@ -38,7 +38,7 @@ def rejected_by_application(loss: Loss) -> Cause | None:
     """A Locust file's requests depend on its users' state, so a 4xx is no sign of a start or a stop."""
     if loss.run.ledger.users_started is None or loss.entry.request_class != HTTP_ERROR:
         return None
-    if loss.record.status not in range(400, 500) or loss.is_from_proxy:
+    if loss.record.status not in range(400, 500) or loss.facts.may_lack_route(loss.record):
         return None
     return loss.skew_cause if loss.skew_cause in VERSION_SKEW_CAUSES else Cause.REJECTED
 
@@ -74,7 +74,7 @@ def errors_until_first_success(loss: Loss) -> Cause | None:
 
 
 def version_skew(loss: Loss) -> Cause | None:
-    if loss.faults or (loss.facts.is_proxied and loss.is_server_error and _had_no_task(loss)):
+    if loss.faults or loss.lacks_route or (loss.facts.is_proxied and loss.is_server_error and _had_no_task(loss)):
         return None
     if loss.is_migrating and loss.skew_cause is Cause.UNEXPLAINED:
         return Cause.DURING_MIGRATION
@@ -284,7 +284,11 @@ def new_task_refused_proxy(loss: Loss) -> Cause | None:
 
 def stale_upstream(loss: Loss) -> Cause | None:
     """A graceful server closes its listener long before it exits, so a withdrawn task is enough."""
-    if _had_no_upstream(loss) and _follows_a_stop(loss) and _may_keep_addresses(loss):
+    if loss.is_server_error and loss.facts.upstream_errors and loss.account is None:
+        return None  # the proxy logs its own errors, so it has only passed this one on
+    withdrawn = [task for task in loss.run.tasks if task.has_left_by(loss.ended)]
+    is_recent = any(loss.began <= task.finished + _STALE_SECONDS for task in withdrawn)
+    if _had_no_upstream(loss) and is_recent and _may_keep_addresses(loss):
         return Cause.PROXY
     return None
 

@@ -24,8 +24,8 @@ from pytest_swarm.analysis.task_lifetimes import TaskLifetime
 ObservedService = tuple[Sequence[TaskLifetime], ServiceFacts]
 FixTrial = Callable[[ServiceFacts, Sequence[Entry]], ServiceFacts]
 """Adds what works in a task of the service. Its healthcheck must detect these error responses."""
-_NEED_A_TRIAL = DOWN_CAUSES | START_CAUSES | {Cause.PROXY}
-_OF_ONE_SERVICE = _NEED_A_TRIAL | STOP_CAUSES | {Cause.MARKED_DOWN}
+_NEED_A_TRIAL = DOWN_CAUSES | START_CAUSES | {Cause.PROXY, Cause.MARKED_DOWN}
+_OF_ONE_SERVICE = _NEED_A_TRIAL | STOP_CAUSES
 _EXAMPLES = 3
 
 
@@ -146,6 +146,8 @@ def _finding(blame: Blame, facts: ServiceFacts, services: Sequence[Circumstances
     if cause in QUOTING_CAUSES and not (replayed and cause is Cause.VERSIONS_CLASH):
         first = describe_first_failure(entries, list(version_changes(run.ledger, run.tasks)))
     rows = list(evidence.account_of_caller(blame.losses))
+    if facts.was_tried_in_old_version and ("healthcheck" in own_lines or "/bin/sh" in own_lines):
+        rows.append(("tried", "only in the old version, which ran at the end: the new image needs the same programs"))
     if blame.hidden:
         rows.append(("also", f"some of these may belong to {' or '.join(blame.hidden)}, which failed at the same time"))
     if cause is Cause.UNEXPLAINED:

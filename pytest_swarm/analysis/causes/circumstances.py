@@ -19,7 +19,7 @@ from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.phases import Operation, operations_in
 from pytest_swarm.analysis.responses.changes import Endpoint, endpoint_of
-from pytest_swarm.analysis.task_lifetimes import TaskLifetime
+from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS, TaskLifetime
 from swarm_loadgen.record import ANSWERED, CLOSED_EARLY, HTTP_ERROR, REFUSED, RESET, TRUNCATED
 
 EXIT_LAG_SECONDS = 0.3  # the delay until the exit of a task is observed
@@ -176,7 +176,8 @@ class Loss:
         self.was_received = self.is_logged and bool(entry.received)
         self.account = self._account()
         self.failure = self.account.failure if self.account else None
-        self.is_from_proxy = run.facts.is_from_proxy(entry.record) or self.account is not None
+        self.lacks_route = run.facts.may_lack_route(entry.record) and self._precedes_next_poll()
+        self.is_from_proxy = run.facts.is_from_proxy(entry.record) or self.lacks_route or self.account is not None
         self.skew_cause = run.skew_causes.get(entry.record.request_id)
         self.known_tasks = run.tasks_of(entry) or self._tasks_at_logged_address()
         # If the request's task is unknown, it may have been any of them.
@@ -195,6 +196,11 @@ class Loss:
         return min(
             near, key=lambda error: (error.failure is Failure.UNSTATED, abs(error.time - self.ended)), default=None
         )
+
+    def _precedes_next_poll(self) -> bool:
+        """Whether the proxy may not yet know the task that ended a gap."""
+        gap = self.gap
+        return gap is not None and self.began <= gap.until + self.facts.routing.refresh_seconds + NEAR_SECONDS
 
     def _tasks_at_logged_address(self) -> list[TaskLifetime]:
         """Addresses are reused, so this is the last task that had it."""

@@ -21,8 +21,8 @@ class Proxy:
     """What makes it log why a request failed."""
     own_503: str = "^text/html"
     """Matches the media type and the first words of its own 503, unlike most that it passes on."""
-    without_checks: str = ""
-    """The template of an upstream that it never marks as failed."""
+    without_checks: str = "turn off the proxy's own checks"
+    """What keeps it from marking an upstream as failed."""
     resolves_each_connection: bool = False
 
 
@@ -46,7 +46,7 @@ NGINX = Proxy(
     "proxy_redirect http://$proxy_host/ /;",
     logging="`error_log stderr;`",
     own_503="(?!)",
-    without_checks="# in the upstream block, for each server\nserver {name}:{port} max_fails=0;",
+    without_checks="add `max_fails=0` to each `server` of its `upstream` block",
 )
 NGINX_OTHER_PROTOCOL = "resolver 127.0.0.11 valid=1s;\nset $to {name}:{port};\n{protocol}_pass $to;"
 CADDY = Proxy(
@@ -56,7 +56,7 @@ CADDY = Proxy(
     "  lb_try_duration 5s\n  transport http {{\n    dial_timeout 1s\n  }}\n}}",
     logging="its default log on stderr",
     own_503="^ $",
-    without_checks="# without fail_duration and health_uri\nreverse_proxy {name}:{port} {{\n  lb_try_duration 5s\n}}",
+    without_checks="remove `fail_duration` and `health_uri` from its `reverse_proxy`",
     resolves_each_connection=True,
 )
 HAPROXY = Proxy(
@@ -66,7 +66,7 @@ HAPROXY = Proxy(
     "backend {name}\n  timeout connect 1s\n  retries 3\n  option redispatch 1\n"
     "  server-template {name} 10 tasks.{name}:{port} check inter 1s resolvers docker init-addr none",
     logging="`log stdout format raw local0` and `option httplog`",
-    without_checks="# without check and observe\nserver {name} {name}:{port}",
+    without_checks="remove `check` and `observe` from its `server` lines",
 )
 VARNISH = Proxy(
     "Varnish",
@@ -74,7 +74,7 @@ VARNISH = Proxy(
     " or use a director of vmod_dynamic.",
     "",
     logging="varnishlog in its image",
-    without_checks='# without .probe\nbackend default {{ .host = "{name}"; .port = "{port}"; }}',
+    without_checks="remove `.probe` from its backend",
 )
 _VERSION = re.compile(r":v?(\d+)\.(\d+)\.?(\d*)")
 _SWARM_LABELS_SINCE = (3, 2, 2)

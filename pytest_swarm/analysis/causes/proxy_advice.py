@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import dataclasses
+import json
 import math
 import re
 
 from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.analysis.causes.advice_context import AdviceContext
-from pytest_swarm.analysis.causes.fixes import Advice, Fix
+from pytest_swarm.analysis.causes.fixes import Advice, Fix, Form
 from pytest_swarm.analysis.causes.proxies import NGINX, NGINX_OTHER_PROTOCOL, TRAEFIK, traefik_label
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts
-from pytest_swarm.analysis.causes.start_advice import with_healthcheck
+from pytest_swarm.analysis.causes.start_advice import for_missing_healthcheck, with_healthcheck
 
 _MIN_PAUSE_SECONDS = 10
 _REFRESH_MARGIN_SECONDS = 5
@@ -44,11 +45,15 @@ def for_stale_upstream(context: AdviceContext) -> Advice:
 
 def for_marked_upstream(context: AdviceContext) -> Advice:
     facts = context.facts
-    advice = "After a failure, it rejected requests although a task was running. The swarm already checks the tasks"
-    if facts.proxy is None or not facts.proxy.without_checks:
-        return f"{advice}, so remove the proxy's own health checks of {facts.name}.", []
-    lines = facts.proxy.without_checks.format(name=facts.name, port=facts.target_port)
-    return f"{advice}, so turn off the checks of {facts.proxy.title}:", [Fix(lines)]
+    advice = "After a failure, it rejected requests although a task was running."
+    if facts.routing.has_checks is False:
+        return f"{advice} Its configuration already has no checks of {facts.name}: read its log for the reason.", []
+    change = facts.proxy.without_checks if facts.proxy else "turn off the proxy's own checks"
+    advice += f" Leave the checks of {facts.name} to the swarm: {change}."
+    if facts.has_healthcheck:
+        return advice, []
+    healthcheck_advice, healthcheck = for_missing_healthcheck(context)
+    return f"{advice} {healthcheck_advice}", healthcheck
 
 
 def _will_catch_up(context: AdviceContext) -> bool:
@@ -134,5 +139,9 @@ def _pause(context: AdviceContext) -> Advice:
     signal = task.signal.removeprefix("SIG")
     option = "" if signal in ("TERM", "INT") else f"-{signal} "  # a shell's background job ignores SIGINT
     script = f"trap 'sleep {seconds}; kill {option}$!; wait $!; exit $?' {signal}; \"$@\" & wait $!"
-    wrapper = ["/bin/sh", "-c", script, "sh", *map(facts.redact, entrypoint)]
-    return advice, [fixes.entrypoint(wrapper), fixes.stop_grace_period(grace)]
+    wrapper = ["/bin/sh", "-c", script, "sh"]
+    setting = fixes.entrypoint([*wrapper, *entrypoint])
+    if not facts.can_print(entrypoint):
+        words = json.dumps(wrapper).replace("$", "$$" if facts.form is Form.COMPOSE else "$")
+        setting = Fix(f"# as the entrypoint, followed by the words of the present command: {words}")
+    return advice, [setting, fixes.stop_grace_period(grace)]

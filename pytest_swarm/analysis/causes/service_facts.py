@@ -161,6 +161,7 @@ class ServiceFacts:
     lacks_spare_node: bool = False
     """Whether its ports are in host mode only for that reason, and bound on every node."""
     has_shell: bool = False
+    was_tried_in_old_version: bool = False
     served_path: str = "/"
     """A path that succeeded under the load."""
 
@@ -170,11 +171,17 @@ class ServiceFacts:
         versions = {task.version: task for task in self.stops.values()}
         return next(reversed(versions.values()), TaskFacts())
 
+    def can_print(self, words: Sequence[str]) -> bool:
+        """A masked command would not work when it is pasted."""
+        return all(self.redact(word) == word for word in words)
+
+    def may_lack_route(self, record: ClientRecord) -> bool:
+        """Traefik returns this while a service has no task. So does any Go server for an unknown path."""
+        return self.proxy is TRAEFIK and record.shape is not None and record.shape.first_words == "404 page not found"
+
     def is_from_proxy(self, record: ClientRecord) -> bool:
         """Whether the proxy itself returned this error, for lack of a response."""
         shape = record.shape
-        if self.proxy is TRAEFIK and shape and shape.first_words == "404 page not found":
-            return True  # it has no route while a service has no task
         if self.proxy and shape and record.status == HTTPStatus.SERVICE_UNAVAILABLE:
             return re.search(self.proxy.own_503, f"{shape.media_type} {shape.first_words}") is not None
         return self.is_proxied and record.status in GATEWAY_STATUSES

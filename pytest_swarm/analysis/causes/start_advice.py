@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Sequence
 
 from pytest_swarm.analysis.causes import fixes
@@ -30,7 +31,7 @@ def for_one_replica(context: AdviceContext) -> Advice:
 
 
 def for_all_replicas(context: AdviceContext) -> Advice:
-    if context.facts.parallelism == 1:
+    if 1 in (context.facts.replicas, context.facts.parallelism):
         return for_one_replica(context)
     return with_healthcheck(context, "Replace one task at a time", [fixes.update_config("parallelism", 1)])
 
@@ -97,4 +98,6 @@ def for_weak_healthcheck(context: AdviceContext) -> Advice:
     advice = f"Make the healthcheck also request {paths[0]}"
     if not (facts.has_shell and existing):
         return f"{advice}.", []
-    return f"{advice}:", [fixes.healthcheck(combined(list(map(facts.redact, existing)), facts.check))]
+    if not facts.can_print(existing):
+        return f"{advice}:", [Fix(f"# append to its test, in a shell: && {shlex.join(facts.check)}")]
+    return f"{advice}:", [fixes.healthcheck(combined(existing, facts.check))]

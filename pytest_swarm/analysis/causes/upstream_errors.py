@@ -37,8 +37,10 @@ class Failure(enum.Enum):
 _PATTERNS = {failure: re.compile(failure.value) for failure in Failure}
 _UPSTREAM = re.compile(
     r'(?:upstream: "\w+://|dial tcp |dial tcp: lookup |->(?=\d)|@\w+" "\w+://|"ServiceAddr":"'
+    r"""|connecting to (?=[\w.-]+:\d)|\(host='|server at \""""
     r"|E(?:CONNREFUSED|HOSTUNREACH|NOTFOUND) |\*\d+ (?=\S+ could not be resolved))([\w.-]+)"
 )
+_GROUP = re.compile(r'no live upstreams.*upstream: "\w+://([\w.-]+)|\] \S+ ([\w.-]+)/\S+ -?\d+/')
 _COLOURS = re.compile(r"\x1b\[[0-9;]*m")
 _REQUEST_DETAILS = re.compile(r', client: .*?(?=, upstream: |$)|, host: ".*|[,{] ?"request": ?\{.*|\?[^\s"]+')
 _CADDY_MESSAGE = re.compile(r'"logger":"http\.log\.error[^"]*","msg":"([^"]*)')
@@ -52,6 +54,8 @@ class UpstreamError(NamedTuple):
     """An address or a name; empty if the line has neither."""
     line: str = ""
     """Not masked."""
+    group: str = ""
+    """nginx's upstream block or HAProxy's backend."""
 
 
 def upstream_errors(log: Iterable[tuple[float, str]]) -> Iterator[UpstreamError]:
@@ -63,7 +67,8 @@ def upstream_errors(log: Iterable[tuple[float, str]]) -> Iterator[UpstreamError]
         if failure is not None:
             # Without an upstream, nginx names its group of servers, which is no service.
             upstream = None if failure is Failure.NO_UPSTREAM else _UPSTREAM.search(message)
-            yield UpstreamError(time, failure, upstream[1] if upstream else "", line)
+            group = "".join(next(iter(_GROUP.findall(message)), ()))
+            yield UpstreamError(time, failure, upstream[1] if upstream else "", line, group)
 
 
 def without_request(line: str) -> str:

@@ -75,6 +75,7 @@ def test_caddy_s_log_shows_that_it_marked_its_upstream_as_failed(
     causes = {cause.code: cause for cause in run.causes}
     assert set(causes) == {"only-replica-stopped", "upstream-marked-down"}
     assert "no upstreams available" in dict(causes["upstream-marked-down"].evidence)["log"]
+    assert "remove `fail_duration`" in causes["upstream-marked-down"].advice
     front.remove()
-    front = start_with(start, "caddy", causes["upstream-marked-down"].lines)
+    front = start_with(start, "caddy", "reverse_proxy web:8080")
     assert release(load, front, [web], {"web": keywords_in(causes["only-replica-stopped"].config)}).lost == 0

@@ -129,7 +129,7 @@ def test_a_service_from_deploy_gets_keywords() -> None:
     ],
 )
 def test_the_other_settings_are_keywords_of_deploy_too(cause: Cause, keywords: str) -> None:
-    facts = dataclasses.replace(DEPLOYED, parallelism=0, check=("true",), proxy=TRAEFIK, is_dnsrr=True)
+    facts = dataclasses.replace(DEPLOYED, replicas=2, parallelism=0, check=("true",), proxy=TRAEFIK, is_dnsrr=True)
 
     assert advice_for_cause(cause, facts, 1.0)[1] == f"# in swarm.deploy()\n{keywords}"
 

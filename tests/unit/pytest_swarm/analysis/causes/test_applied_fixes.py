@@ -52,8 +52,9 @@ def pasted(facts: ServiceFacts, lines: str) -> ServiceFacts:
     [
         (Cause.ONE_REPLICA, {"has_healthcheck": False}, ["start-first\nhealthcheck"]),
         (Cause.ONE_REPLICA, {"order": "start-first", "rollback_order": "stop-first"}, ["deploy:\n  rollback_config"]),
-        (Cause.ALL_REPLICAS, {"parallelism": 0}, ["parallelism", "start-first"]),
-        (Cause.PROXY_DOWN, {"was_replaced": True}, ["start-first"]),
+        (Cause.ALL_REPLICAS, {"replicas": 2, "parallelism": 0}, ["parallelism", "start-first"]),
+        (Cause.PROXY_DOWN, {"was_replaced": True, "parallelism": 2}, ["start-first"]),
+        (Cause.MARKED_DOWN, {"proxy": CADDY, "has_healthcheck": False}, ["healthcheck"]),
         (Cause.HEALTHY_TOO_EARLY, {}, ["true && curl"]),
         (Cause.HEALTHY_TOO_EARLY, {"check": ("nc", "-z", "127.0.0.1", "80")}, []),
         (Cause.STOPPED_BUSY, {}, ["stop_grace_period"]),
@@ -101,8 +102,46 @@ def test_a_longer_pause_replaces_the_wrapper() -> None:
         (NGINX, "proxy_pass http://tasks.web-admin;", Routing()),
         (NGINX, "uwsgi_pass web:80;", Routing(False, protocol="uwsgi")),
         (TRAEFIK, "- url: http://web:80", Routing(False, provider="file")),
+        (
+            NGINX,
+            "upstream g { server web; } location / { uwsgi_pass g; } location /a { proxy_pass http://api; }",
+            Routing(False, protocol="uwsgi", groups=frozenset("g")),
+        ),
+        (CADDY, CADDY.lines.format(name="api", port=80) + "\nreverse_proxy web:80", Routing(False)),
+        (
+            HAPROXY,
+            "resolvers r\n timeout resolve 2000\nbackend a\n server s api\nbackend g\n server s web",
+            Routing(False, 2.0, groups=frozenset("g")),
+        ),
         (None, "UPSTREAM=tasks.web", Routing(True)),
     ],
 )
 def test_the_configuration_shows_what_is_applied(proxy: Proxy | None, config: str, routing: Routing) -> None:
-    assert routing_of(proxy, config, ["web"], {}, {}) == routing
+    assert replace(routing_of(proxy, config, ["web"], {}, {}), has_checks=None) == routing
+
+
+@pytest.mark.parametrize(
+    ("proxy", "before", "after"),
+    [
+        (NGINX, "upstream g { server web:80; }", "upstream g { server web:80 max_fails=0; }"),
+        (CADDY, "reverse_proxy web {\n fail_duration 9s\n}", "reverse_proxy web"),
+        (HAPROXY, "backend g\n server s web check", "backend g\n server s web"),
+    ],
+)
+def test_checks_that_are_off_are_not_turned_off_again(proxy: Proxy, before: str, after: str) -> None:
+    for config in (before, after):
+        facts = replace(FACTS, proxy=proxy, routing=routing_of(proxy, config, ["web"], {}, {}))
+
+        assert (proxy.without_checks in advice_for_cause(Cause.MARKED_DOWN, facts, 1.0)[0]) is (config == before)
+
+
+@pytest.mark.parametrize("cause", [Cause.PROXY, Cause.HEALTHY_TOO_EARLY])
+def test_a_command_with_a_secret_is_neither_repeated_nor_altered(cause: Cause) -> None:
+    task = TaskFacts(entrypoint=("app", "hunter2"), healthcheck=("CMD", "check", "hunter2"))
+    facts = replace(FACTS, stops={"old": task}, redact=lambda text: text.replace("hunter2", "*"))
+
+    _, lines = advice_for_cause(cause, facts, 1.0, 7.0)
+
+    assert lines.startswith("# ")
+    assert "hunter2" not in lines
+    assert "*" not in lines

@@ -79,6 +79,7 @@ CASES = {
     "a worker": ({"worker": DOWN}, "1 web unknown"),
     "both down": ({"web": DOWN, "api": DOWN, "worker": DOWN}, f"1 web {GONE}, 0 api {GONE}"),
     "served without it": ({"api": DOWN} | at_27(500, (28.0, OK)), "1 web unknown"),
+    "a cache hit": ({"api": DOWN | NAMED} | at_27(500, (28.0, OK)), f"1 api {GONE}"),
     "its own port": ({"web": DOWN, "api": DOWN, "port": 9000} | at_27("refused"), f"1 api {GONE}"),
     "unknown at its own port": ({"web": DOWN, "port": 9000}, "1 api unknown"),
     "the proxy too": ({"edge": DOWN, "web": DOWN} | at_27("refused"), f"1 edge proxy-down, 0 web {GONE}"),

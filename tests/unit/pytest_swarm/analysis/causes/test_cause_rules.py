@@ -100,6 +100,7 @@ ADDRESSES = {name: TaskFacts(addresses=frozenset({name})) for name in ("old", "n
 NOT_RECONNECTED = {"stale_addresses": [], "is_lost_to_caller": True, "others": []}
 WAITED = {"outcome": "timed-out", "at": 24.0, "seconds": 8.0, "task": "", "has_healthcheck": True}
 IN_GAP = {"at": 25.2, "replicas": 1, "tasks": [OLD, NEW]}
+NO_ROUTE = IN_GAP | {"outcome": 404, "proxy": TRAEFIK, "shape": Shape(first_words="404 page not found")}
 
 
 def logged(failure: Failure, upstream: str = "", at: float = 28.0, seconds: float = 0.5) -> dict:
@@ -175,6 +176,9 @@ rule(
     {"skew": Cause.UNEXPLAINED},
     Cause.UNEXPLAINED,
     no_pattern={"skew": None},
+    no_route=NO_ROUTE,
+    after_the_next_poll=NO_ROUTE | {"at": 28.0, "cause": Cause.UNEXPLAINED},
+    dropped_route=NO_ROUTE | {"tasks": [OLD, NEW, OTHER], "cause": Cause.UNEXPLAINED},
     no_task=PROXIED | IN_GAP,
     with_a_task=PROXIED | {"cause": Cause.UNEXPLAINED},
     own_response=IN_GAP | {"outcome": 500, "cause": Cause.UNEXPLAINED},
@@ -458,6 +462,11 @@ rule(
     virtual_ip={"proxy": NGINX},
     dns_round_robin={"proxy": NGINX, "is_dnsrr": True, "cause": Cause.PROXY},
     resolves_tasks={"proxy": NGINX, "routing": Routing(finds_tasks=True), "cause": Cause.PROXY},
+    much_later={"at": 60.0},
+    no_route=NO_ROUTE | {"cause": Cause.PROXY},
+    logged=logged(Failure.NOT_CONNECTED) | {"cause": Cause.PROXY},
+    not_in_its_log=logged(Failure.NOT_CONNECTED) | {"at": 35.0},
+    client_left_first=logged(Failure.NOT_CONNECTED) | {"outcome": "timed-out", "cause": Cause.PROXY},
     by_name=BY_NAME | {"proxy": NGINX},
     seen_at_stale_addresses=BY_NAME | {"has_stale_upstreams": True, "cause": Cause.PROXY},
     resolves_once=BY_NAME | {"proxy": NGINX, "is_dnsrr": True, "cause": Cause.PROXY},

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from pytest_swarm.analysis.causes.proxy_config import Routing, may_concern
 from pytest_swarm.analysis.causes.upstream_errors import Failure, upstream_errors, varnish_lines, without_request
 
 TASK = "10.0.1.5"
@@ -51,6 +52,7 @@ def haproxy(server: str, status: int, state: str) -> str:
         (haproxy("<NOSRV>", 503, "SC--"), "NO_UPSTREAM", ""),
         ("FetchError backend default: fail errno 110 (Connection timed out)", "NOT_CONNECTED", ""),
         ("FetchError backend default: unhealthy", "NO_UPSTREAM", ""),
+        ("Error 111 connecting to cache:6379. Connection refused.", "NOT_CONNECTED", "cache"),
         (f"connect ECONNREFUSED {TASK}:8080", "NOT_CONNECTED", TASK),
     ],
 )
@@ -76,3 +78,11 @@ def test_an_error_of_varnish_has_the_time_of_its_own_transaction() -> None:
 """
 
     assert list(varnish_lines(records)) == [(13.5, "FetchError backend default: unhealthy")]
+
+
+@pytest.mark.parametrize("line", [haproxy("w1", 503, "SC--"), nginx("no live upstreams", ', upstream: "http://e/"')])
+@pytest.mark.parametrize("group", ["e", "other"])
+def test_a_line_about_a_group_concerns_only_its_services(line: str, group: str) -> None:
+    (error,) = upstream_errors([(1.0, line)])
+
+    assert may_concern(error, Routing(groups=frozenset({group})), is_proxy=True, is_only_callee=False) is (group == "e")
