@@ -72,28 +72,27 @@ class ShutdownAfterLoads:
             return None
         if is_required:
             target = StopTarget.TASK_OR_COPY
-        audits: dict[Service, ShutdownAudit] = {}
-
-        def check(service: Service) -> None:
-            reason = self._obstacle_for(service, is_required=is_required) or obstacle
-            if not reason and service is not measured and self._is_worker(service):
-                reason = _WORKER
-            if reason:
-                audits[service] = ShutdownAudit(service=service.name, not_tested=reason)
-            else:
-                self._wait_for_replacements(
-                    [other for other, audit in audits.items() if audit.stops and other is not entrance]
-                )
-                audits[service] = self._audit(result, service, measured, entrance, target)
-
-        # Callers come first, while the services behind them still run.
+        obstacles = {
+            service: self._obstacle_for(service, is_required=is_required) or obstacle
+            for service in (measured, *changed)
+        }
+        for service in changed:
+            if service is not measured and not obstacles[service] and self._is_worker(service):
+                obstacles[service] = _WORKER
+        if is_required and all(obstacles[service] == _WORKER for service in changed):
+            changed.append(measured)  # the budget needs evidence
+        audits = []
+        stopped: list[Service] = []
+        # The entrance comes first, while the services behind it still run.
         for service in sorted(changed, key=lambda service: service is not entrance):
-            check(service)
-        if is_required and all(audit.not_tested == _WORKER for audit in audits.values()):
-            check(measured)  # the budget needs evidence
-        return _as_one(
-            [audits[service] for service in dict.fromkeys([measured, *changed]) if service in audits], measured
-        )
+            if obstacles[service]:
+                audits.append(ShutdownAudit(service=service.name, not_tested=obstacles[service]))
+                continue
+            self._wait_for_replacements(stopped)
+            audits.append(self._audit(result, service, measured, entrance, target))
+            if audits[-1].stops and service is not entrance:
+                stopped.append(service)
+        return _as_one(audits, measured)
 
     def _is_worker(self, service: Service) -> bool:
         with contextlib.suppress(*api_errors()):  # the check reports that

@@ -20,6 +20,9 @@ FAKE_CHECK = """
             self.swarm, self.abandoned, self.stops = swarm, abandoned, 0
             swarm.services.append(self)
 
+        def tasks(self):
+            return []
+
         def audit(self):
             self.stops += 1
             counts = {"abandoned": self.abandoned, "completed": 0, "rejected": 0}
@@ -36,6 +39,7 @@ FAKE_CHECK = """
     def fake_check(fake_changes):
         monkeypatch = fake_changes
         monkeypatch.setattr(shutdown, "_versions", lambda service, result: (None, {}))
+        monkeypatch.setattr(shutdown, "listens", lambda *_: True)
         check = lambda swarm, subject, traffic: SimpleNamespace(run=subject.service.audit)
         monkeypatch.setattr(shutdown, "ShutdownCheck", check)
 
