@@ -194,7 +194,7 @@ def _wait_while_young(service: Service, timeout: float) -> None:
 
 
 def _next_member(planned: Member, running: Member | None) -> Member:
-    has_exited = running is not None and running.is_one_shot and planned.may_exit
+    has_exited = running is not None and running.is_one_shot and planned.may_exit and planned.replicas != 0
     return dataclasses.replace(planned, is_one_shot=planned.is_one_shot or has_exited)
 
 
