@@ -89,11 +89,30 @@ def skew_causes(ledger: Ledger, tasks: Sequence[TaskLifetime], facts: ServiceFac
         if entry.record.error in by_error
     }
     for change in version_changes(ledger, tasks):
-        for entries in _by_endpoint(ledger, change, facts):
+        groups = list(_by_endpoint(ledger, change, facts))
+        for entries in groups:
             lost = [entry for entry in entries if entry.is_lost and entry.record.scheduled >= change.first.started]
             if len(lost) >= _MIN_FAILURES and (cause := _most_likely_cause(entries, change)):
                 causes |= {entry.record.request_id: cause for entry in lost}
+        causes = dict.fromkeys(_broken_likewise(groups, change, causes), Cause.OLD_VERSION_MIGRATED) | causes
     return causes
+
+
+def _broken_likewise(
+    groups: Sequence[Sequence[Entry]], change: VersionChange, causes: Mapping[str, Cause]
+) -> Iterator[str]:
+    """Yield the last failures of routes that the old version never served again, if the migration broke it elsewhere.
+
+    Users reach some routes only after a success on another, so those fail too rarely for a diagnosis of their own.
+    """
+    records = (entry.record for entries in groups for entry in entries)
+    statuses = {record.status for record in records if causes.get(record.request_id) is Cause.OLD_VERSION_MIGRATED}
+    for entries in groups:
+        alone = [entry for entry in entries if change.first.started <= entry.record.finished < change.operation.started]
+        last_success = max((entry.record.scheduled for entry in alone if not entry.is_lost), default=-math.inf)
+        for entry in alone:
+            if entry.is_lost and entry.record.status in statuses and last_success < entry.record.finished:
+                yield entry.record.request_id
 
 
 def is_migration(operation: Operation) -> bool:

@@ -76,9 +76,9 @@ def observed_port(cluster: Swarm, service: Service, exposed: Sequence[int], time
     return expected_port(exposed)
 
 
-def listens(cluster: Swarm, service: Service) -> bool:
+def listens(cluster: Swarm, service: Service, states: Sequence[str] = ("running",)) -> bool:
     """Whether a task of the service accepts connections from other containers."""
-    started = (task for task in service.tasks() if state_of(task) in ("starting", "running"))
+    started = (task for task in service.tasks() if state_of(task) in states)
     return any(listening_ports(socket_tables(cluster, task)) for task in started)
 
 
@@ -87,7 +87,11 @@ def wait_until_listening(cluster: Swarm, service: Service, timeout: float) -> No
 
     def has_started() -> Done[None] | NotYet:
         has_ended = not all(map(is_live, service.tasks()))
-        return Done(None) if has_ended or listens(cluster, service) else NotYet("it listens on no port")
+        return (
+            Done(None)
+            if has_ended or listens(cluster, service, ("starting", "running"))
+            else NotYet("it listens on no port")
+        )
 
     if service.deployment.replicas:
         with contextlib.suppress(DeadlineExceeded):

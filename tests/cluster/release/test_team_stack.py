@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm import BudgetBroken
+from pytest_swarm.analysis.causes.causes import Cause
 from pytest_swarm.runtime.messages import KEYWORDS
 from pytest_swarm.verdict.conclusion import verdict_of
 from tests.cluster.example_shop import commit, copy_shop, edit
@@ -91,7 +92,11 @@ def stop_first(shop: Path) -> None:
 @pytest.mark.loss_budget(lost=0)
 @pytest.mark.parametrize(
     ("fault", "code"),
-    [(rename_a_column, "migration"), (forget_the_migration, "migration-skipped"), (stop_first, "only-replica-stopped")],
+    [
+        (rename_a_column, Cause.OLD_VERSION_MIGRATED.code),
+        (forget_the_migration, "migration-skipped"),
+        (stop_first, "only-replica-stopped"),
+    ],
 )
 def test_a_test_and_check_give_the_same_problem_codes(swarm, load, shop, tmp_path, fault, code):
     fault(shop)

@@ -14,9 +14,9 @@ import yaml
 
 from pytest_swarm import Cluster
 from pytest_swarm.analysis.causes import fixes
-from pytest_swarm.analysis.causes.advice import _traefik_fix
 from pytest_swarm.analysis.causes.fixes import Fix, Form
 from pytest_swarm.analysis.causes.healthchecks import candidate_checks
+from pytest_swarm.analysis.causes.proxy_advice import _change_of_traefik
 from pytest_swarm.cluster.services.service_options import with_options
 from pytest_swarm.cluster.services.service_spec import service_spec
 from pytest_swarm.runtime.nested import lookup
@@ -28,11 +28,11 @@ CONTAINER = "TaskTemplate.ContainerSpec"
 SCRIPT = ["/bin/sh", "-c", """trap 'kill $!' TERM; "$@" & wait \\\n # é 🐳"""]
 DEFINITION = ServiceDefinition({"Args": ["old"]}, {}, 10.0, Form.DEPLOY, "docker")
 NEW_ARGUMENTS = DEFINITION.with_command_edited(lambda argv: argv and SCRIPT)
-TRAEFIK = _traefik_fix(replace(TWO, is_dnsrr=True))
+_, (TRAEFIK,) = _change_of_traefik(replace(TWO, is_dnsrr=True))
 KINDS = [
     (fixes.stop_signal("SIGQUIT"), f"{CONTAINER}.StopSignal", "stop_signal", "SIGQUIT"),
     (fixes.stop_grace_period(30), f"{CONTAINER}.StopGracePeriod", "stop_grace_period", "30s"),
-    (fixes.update_config("order", "start-first"), "UpdateConfig.Order", "deploy.update_config.order", "start-first"),
+    (fixes.start_first(["update_config"]), "UpdateConfig.Order", "deploy.update_config.order", "start-first"),
     (fixes.update_config("parallelism", 2), "UpdateConfig.Parallelism", "deploy.update_config.parallelism", 2),
     (DEFINITION.with_entrypoint(SCRIPT), f"{CONTAINER}.Command", "entrypoint", SCRIPT),
     (NEW_ARGUMENTS, f"{CONTAINER}.Args", "command", SCRIPT),
@@ -40,7 +40,8 @@ KINDS = [
     (TRAEFIK, "EndpointSpec.Mode", "deploy.endpoint_mode", "vip"),
     *(
         (fixes.healthcheck(check), f"{CONTAINER}.Healthcheck.Test", "healthcheck.test", ["CMD", *check])
-        for check in candidate_checks(80, "/")
+        for checks in candidate_checks(80, ["/"])
+        for check in checks
     ),
 ]
 
@@ -62,4 +63,5 @@ def test_every_kind_of_setting_is_covered() -> None:
     functions = inspect.getmembers(fixes, inspect.isfunction)
     kinds = {name for name, function in functions if function.__annotations__["return"] == "Fix"}
 
-    assert kinds <= {part for _, _, key, _ in KINDS for part in key.split(".")}
+    values = {str(value).replace("-", "_") for _, _, _, value in KINDS}
+    assert kinds - values <= {part for _, _, key, _ in KINDS for part in key.split(".")}

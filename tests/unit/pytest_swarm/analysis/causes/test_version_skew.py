@@ -312,6 +312,20 @@ def test_failures_are_tied_to_a_migration_only_if_they_began_with_it(
     assert set(responses.causes([*rollout.old, *rollout.new], operations, lambda *at: trouble(rollout, *at))) == {cause}
 
 
+@pytest.mark.parametrize("recovers", [False, True])
+def test_one_failure_of_another_route_has_the_same_cause_unless_that_route_recovers(recovers: bool) -> None:
+    chance = random.Random(1)
+    rollout = Rollout.generate(chance, begun=7.0)
+    operations = [MIGRATION, Operation("update", 7.0, rollout.ended, images=("shop:1", "shop:2"))]
+    rare = (62, 100) if recovers else (62,)
+    responses = Responses(chance, is_known=True, path=lambda number: "/rare" if number in rare else "/")
+
+    def fails(task: TaskLifetime, moment: float, _: object) -> bool:
+        return moment != 5.0 and after_migration(rollout, task, moment, chance)
+
+    assert responses.causes([*rollout.old, *rollout.new], operations, fails)[None] == int(recovers)
+
+
 def test_the_old_version_fails_after_the_migration_and_again_after_the_rollback() -> None:
     chance = random.Random(1)
     update = Rollout.generate(chance, begun=7.0)
