@@ -94,7 +94,9 @@ def skew_causes(ledger: Ledger, tasks: Sequence[TaskLifetime], facts: ServiceFac
             lost = [entry for entry in entries if entry.is_lost and entry.record.scheduled >= change.first.started]
             if len(lost) >= _MIN_FAILURES and (cause := _most_likely_cause(entries, change)):
                 causes |= {entry.record.request_id: cause for entry in lost}
-        causes = dict.fromkeys(_broken_likewise(groups, change, causes), Cause.OLD_VERSION_MIGRATED) | causes
+        for request_id in list(_broken_likewise(groups, change, causes)):
+            if causes.get(request_id) in (None, Cause.UNEXPLAINED, *_WHILE_BOTH_RAN):
+                causes[request_id] = Cause.OLD_VERSION_MIGRATED
     return causes
 
 
@@ -107,10 +109,14 @@ def _broken_likewise(
     """
     records = (entry.record for entries in groups for entry in entries)
     statuses = {record.status for record in records if causes.get(record.request_id) is Cause.OLD_VERSION_MIGRATED}
+    if not statuses:
+        return
+    tasks = [*change.old, *change.new]
     for entries in groups:
-        alone = [entry for entry in entries if change.first.started <= entry.record.finished < change.operation.started]
-        last_success = max((entry.record.scheduled for entry in alone if not entry.is_lost), default=-math.inf)
-        for entry in alone:
+        migrated = (entry for entry in entries if change.first.started <= entry.record.finished)
+        of_old = [entry for entry in migrated if all(task in change.old for task in _candidates(entry, tasks))]
+        last_success = max((entry.record.scheduled for entry in of_old if not entry.is_lost), default=-math.inf)
+        for entry in of_old:
             if entry.is_lost and entry.record.status in statuses and last_success < entry.record.finished:
                 yield entry.record.request_id
 

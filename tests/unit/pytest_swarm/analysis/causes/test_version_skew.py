@@ -313,11 +313,11 @@ def test_failures_are_tied_to_a_migration_only_if_they_began_with_it(
 
 
 @pytest.mark.parametrize("recovers", [False, True])
-def test_one_failure_of_another_route_has_the_same_cause_unless_that_route_recovers(recovers: bool) -> None:
+def test_rare_failures_of_another_route_have_the_same_cause_unless_that_route_recovers(recovers: bool) -> None:
     chance = random.Random(1)
     rollout = Rollout.generate(chance, begun=7.0)
     operations = [MIGRATION, Operation("update", 7.0, rollout.ended, images=("shop:1", "shop:2"))]
-    rare = (62, 100) if recovers else (62,)
+    rare = (62, 100) if recovers else (62, 142)  # during the migration, and during the update
     responses = Responses(chance, is_known=True, path=lambda number: "/rare" if number in rare else "/")
 
     def fails(task: TaskLifetime, moment: float, _: object) -> bool:
