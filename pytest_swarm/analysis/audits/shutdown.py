@@ -16,6 +16,7 @@ from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 StopOutcome = Literal["finished", "abandoned", "rejected", "allowed"]
 
 _KILLED = 137
+_PAUSE_SECONDS = 1.0
 _COMMANDS_SHOWN = 6
 _WIDTH = 100
 _LABEL_WIDTH = 11
@@ -228,6 +229,9 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
             yield f"no request was held at a dependency: {stop.dependency_obstacle}"
         if any(request.client == "held dependency" for request in stop.requests):
             yield "the request was held inside its handler, at a dependency. Slow uploads and downloads were not tested"
+        held = [request for request in stop.requests if request.client.startswith("held ")]
+        if held and stop.listening_seconds > max(request.ended for request in held) + _PAUSE_SECONDS:
+            yield "the task still listened after the last held request: if that is a pause, its end was not tested"
         if stop.rejected:
             yield f"requests that arrived after the signal got a 5xx ({stop.rejected}), which is allowed"
         if stop.cut_after_pause:

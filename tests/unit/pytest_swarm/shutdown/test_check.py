@@ -218,3 +218,10 @@ def test_a_task_that_got_no_signal_is_not_awaited(checked: Check) -> None:
 
 def test_a_503_after_the_query_is_a_warning_because_it_may_come_from_a_health_route(checked: Check) -> None:
     assert "closes its pool too early" in checked(at_dependency(503))[0].caveats()[0]
+
+
+@pytest.mark.parametrize("later", [(), (HeldRequest("head", 1.8, 5.8, True, 200),)])
+def test_a_pass_says_if_it_could_not_look_past_a_pause(checked: Check, later: tuple) -> None:
+    audit, _ = checked(clean(exit_seconds=6.0, last_listening=5.0, last_new=1.0, holds_past_pause=later))
+
+    assert ("if that is a pause" in " ".join(audit.limits())) == (not later)
