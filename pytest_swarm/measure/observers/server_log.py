@@ -14,6 +14,7 @@ import logging
 import threading
 import time
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from http import HTTPStatus
 from typing import Any, NamedTuple
 
 from pytest_swarm.analysis.audits.release.quotes import LogLine
@@ -242,13 +243,14 @@ class LogCollector:
     @contextlib.contextmanager
     def _recording_errors(self, source: str, *, may_be_gone: bool = False) -> Iterator[None]:
         """Record an engine error as the source's problem; a successful read clears the problem."""
-        from docker.errors import NotFound
+        from docker.errors import APIError, NotFound
 
         errors: tuple[type[Exception], ...] = (DeadlineExceeded, *engine_errors())
         try:
             yield
         except errors as error:
-            if not (may_be_gone and isinstance(error, NotFound)):
+            is_being_removed = isinstance(error, APIError) and error.status_code == HTTPStatus.CONFLICT
+            if not (may_be_gone and (is_being_removed or isinstance(error, NotFound))):
                 self._record_error(source, error)
         else:
             with self._lock:

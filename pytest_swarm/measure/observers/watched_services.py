@@ -45,7 +45,9 @@ class WatchedService:
     def spec(self) -> Mapping[str, Any]:
         """The specification that the change applied: a fix must not repeat what that already has."""
         applied = self.after.get("PreviousSpec") if self.was_rolled_back else None
-        return dict(applied or self.after["Spec"])
+        spec = dict(applied or self.after["Spec"])
+        # A test may scale the service to zero after its update.
+        return spec if lookup(spec, "Mode.Replicated.Replicas") != 0 else {**spec, "Mode": self.before["Spec"]["Mode"]}
 
     @functools.cached_property
     def running(self) -> Sequence[ApiObject]:

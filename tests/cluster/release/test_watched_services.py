@@ -113,3 +113,4 @@ def test_the_exception_of_a_task_that_is_gone_is_quoted(swarm: Cluster, load: Lo
     assert audit is not None
     assert {(each.version, each.line) for each in audit.exceptions} == {(NEXT_IMAGE, "shop.Refused: <b>*</b> is wrong")}
     assert audit.metrics() == {}
+    assert "all-replicas-stopped" not in [cause.code for cause in run.causes]

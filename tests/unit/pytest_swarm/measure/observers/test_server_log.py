@@ -191,6 +191,20 @@ def test_a_container_that_appears_is_read_from_its_beginning_and_after_its_remov
     assert collector.problems == ()
 
 
+def test_a_streamed_container_that_is_being_removed_is_no_problem() -> None:
+    container = Container("a")
+    container.log = line(1)
+    engine = Engine(container)
+    collector = collector_of(engine)
+    collector.start()
+    until(lambda: collector._events, "the first line")
+    response = SimpleNamespace(status_code=409, url="", reason="Conflict")
+    engine.refusals = [APIError("marked for removal", response)] * 1000
+
+    assert numbers(collector.finish()) == [1]
+    assert collector.problems == ()
+
+
 def test_a_log_that_could_not_be_followed_at_once_is_followed_later() -> None:
     container = Container("a")
     engine = Engine(container)
