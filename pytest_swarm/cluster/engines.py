@@ -98,5 +98,5 @@ def host_mode_note(publishing: Sequence[str]) -> str:
     ports = f": {' and '.join(publishing)} publishes in host mode" if publishing else ""
     return (
         f"{NO_IPVS}, so Docker's routing mesh is unavailable{ports}; a proxy that resolves a name only "
-        "once loses requests here that it would not lose on your servers"
+        "once loses requests here that a virtual IP would save"
     )

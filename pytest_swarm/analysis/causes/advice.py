@@ -179,6 +179,14 @@ class Cause(Enum):
         "a keep-alive connection was closed just as a request was sent on it",
         "The service never received the request: make clients retry it, as browsers do.",
     )
+    IDLE_TIMEOUT = (
+        "a request met the server's keep-alive timeout",
+        "keep-alive-timeout",
+        "a request met the server's keep-alive timeout",
+        "The update is not the cause: the server closed an idle connection just as the client reused it, and no "
+        "connection survived a longer pause. Raise its keep-alive timeout above the clients' longest pause, as with "
+        "gunicorn's `--keep-alive 75` or Uvicorn's `--timeout-keep-alive 75`, or make the clients retry.",
+    )
     NOT_LISTENING = (
         "a new task got requests before it listened",
         "not-listening",

@@ -14,11 +14,13 @@ from pytest_swarm.analysis.causes.circumstances import EXIT_LAG_SECONDS, MAX_STA
 from pytest_swarm.analysis.causes.proxies import NGINX
 from pytest_swarm.analysis.causes.upstream_errors import Failure
 from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS
-from swarm_loadgen.record import HTTP_ERROR, REFUSED, TIMED_OUT
+from swarm_loadgen.record import CLOSED_EARLY, HTTP_ERROR, REFUSED, RESET, TIMED_OUT
 
 Rule = Callable[[Loss], Cause | None]
 
 _CRASH_LAG_SECONDS = 3.0  # clients notice a crash at once, managers only when the node reports it
+_RACE_SECONDS = 0.2
+_MIN_KEEP_ALIVE_SECONDS = 1.0
 _REFUSAL_SECONDS = 1.0  # a faster gateway error means connection refused; if no task is left, a proxy waits longer
 _WITHDRAWAL_SECONDS = 1.0  # a proxy with current routes sends a task nothing this long after its withdrawal
 _SIGNAL_SECONDS = 2.0  # Docker signals a task this long after its withdrawal
@@ -101,6 +103,16 @@ def no_task_left(loss: Loss) -> Cause | None:
 
 def injected_fault(loss: Loss) -> Cause | None:
     return Cause.FAULT if loss.faults else None
+
+
+def idle_timeout(loss: Loss) -> Cause | None:
+    """A task in service closed a connection at once, after about the longest pause that any connection had."""
+    is_closed = loss.entry.request_class in (CLOSED_EARLY, RESET) and loss.record.seconds < _RACE_SECONDS
+    if not is_closed or loss.facts.is_proxied or _met_a_stop(loss):
+        return None
+    pause = loss.run.pauses.get(loss.record.request_id, 0.0)
+    timeout = max(_MIN_KEEP_ALIVE_SECONDS, loss.run.longest_survived_pause)
+    return Cause.IDLE_TIMEOUT if pause + _RACE_SECONDS >= timeout else None
 
 
 def during_migration(loss: Loss) -> Cause | None:
@@ -302,6 +314,7 @@ RULES: Sequence[Rule] = (
     task_crashed,
     no_task_left,
     injected_fault,
+    idle_timeout,
     during_migration,
     backlog_full,
     proxy_refused,

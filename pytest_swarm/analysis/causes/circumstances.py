@@ -56,6 +56,24 @@ class Circumstances:
         return sorted(successes, key=_sent)
 
     @functools.cached_property
+    def pauses(self) -> Mapping[str, float]:
+        """How long a reused connection had been idle, by request id."""
+        last_used: dict[object, float] = {}
+        pauses = {}
+        for entry in sorted(self.ledger.entries, key=_sent):
+            record = entry.record
+            connection = record.local_port, record.connected
+            if connection in last_used:
+                pauses[record.request_id] = record.scheduled - last_used[connection]
+            if record.local_port:
+                last_used[connection] = record.finished
+        return pauses
+
+    @functools.cached_property
+    def longest_survived_pause(self) -> float:
+        return max((self.pauses.get(entry.record.request_id, 0.0) for entry in self.successes), default=0.0)
+
+    @functools.cached_property
     def first_successes(self) -> Mapping[str, float]:
         """When the first successful request of each task was sent."""
         return {task_id: _sent(entry) for entry in reversed(self.successes) for task_id in entry.task_ids}

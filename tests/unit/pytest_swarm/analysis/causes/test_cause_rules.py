@@ -47,6 +47,8 @@ class Scene:
     status: int | None = None
     task: str = ""
     reused: bool = False
+    local_port: int | None = None
+    """If it is set, all requests use one connection."""
     log: Sequence[int] = ()
     """The requests in the service's log: 0 is the lost one."""
     others: Sequence[tuple[float, str, str | int]] = ((1.0, "", "answered"), (70.0, "", "answered"))
@@ -68,7 +70,7 @@ def loss_in(settings: dict, module: ModuleType = circumstances) -> circumstances
     for number, (at, task, outcome) in enumerate([(scene.at, scene.task, scene.outcome), *scene.others]):
         status = outcome if isinstance(outcome, int) else None
         request = record(number, "http-error" if status else outcome, at=at, seconds=0.1 if number else scene.seconds)
-        records.append(replace(request, status=status))
+        records.append(replace(request, status=status, local_port=scene.local_port, connected=0.0))
         if task:
             led_to[request.request_id] = TaskPlace(f"web.1.{task}", "n1", "shop:1", frozenset(), 0.0)
     records[0] = replace(records[0], stage=scene.stage, reused=scene.reused, status=scene.status or records[0].status)
@@ -186,6 +188,18 @@ rule(
     fault={"operations": [FAULT]},
     migration={"operations": [MIGRATION], "cause": Cause.DURING_MIGRATION},
     known_in_migration={"operations": [MIGRATION], "skew": Cause.OWN_FAILURE, "cause": Cause.OWN_FAILURE},
+)
+rule(
+    "idle_timeout",
+    {"at": 60.0, "seconds": 0.03, "local_port": 50000, "others": [(56.0, "", "answered"), (57.9, "", "answered")]},
+    Cause.IDLE_TIMEOUT,
+    unknown_connection={"local_port": None},
+    handler_ran={"seconds": 0.5},
+    response={"outcome": 500},
+    connection_of_proxy={"is_proxied": True},
+    at_an_exit={"tasks": [replace(OLD, finished=60.0), OTHER]},
+    busy_connection={"others": [(59.8, "", "answered")]},
+    longer_pause_survived={"others": [(53.0, "", "answered"), (57.9, "", "answered")]},
 )
 rule(
     "task_crashed",
