@@ -116,8 +116,9 @@ class Circumstances:
         for last in self.tasks:
             left = last.left_service
             until = min((task.started for task in self.tasks if task.left_service > left), default=-math.inf)
-            # One poll may see both changes.
-            if until > left or (until == left and self.facts.order == "stop-first"):
+            # One poll may see both changes. In a gradual update, they are one slot's start and the next slot's stop.
+            stops_all_first = self.facts.order == "stop-first" and self.facts.is_replaced_at_once
+            if until > left or (until == left and stops_all_first):
                 gaps.append(Gap(last, until))
         return [gap for gap in gaps if gap.until > self.ledger.began]
 

@@ -269,6 +269,7 @@ rule(
     connected={"stage": "head", "outcome": "reset"},
     started_first={"tasks": [OLD, replace(NEW, started=24.0)]},
     in_one_poll={"tasks": [OLD, replace(NEW, started=25.0)], "cause": Cause.ONE_REPLICA},
+    next_slot_in_one_poll={"tasks": [OLD, replace(NEW, slot=2, started=25.0)], "replicas": 2},
     start_first_in_one_poll={"tasks": [OLD, replace(NEW, started=25.0)], "order": "start-first"},
     before_the_stop={"at": 21.0},
     after_a_success={"at": 33.0, "others": BOTH_SERVE},
