@@ -180,9 +180,12 @@ def test_a_connection_that_the_server_leaves_hanging_is_found_without_a_race(sto
     assert diagnose(seen, None, 2.0).cause is ShutdownCause.HANGS
 
 
-@pytest.mark.parametrize(("way", "cuts"), [("pauses", True), ("fails-health", True), ("pauses-and-waits", False)])
-def test_a_pause_is_no_fault_and_what_follows_it_is_seen(stopped: Stop, way: str, cuts: bool) -> None:
-    seen = stopped(way, 0.0)
+@pytest.mark.parametrize(
+    ("way", "latency", "cuts"), [("pauses", 0.03, True), ("fails-health", 0.0, True), ("pauses-and-waits", 0.03, False)]
+)
+def test_a_pause_is_no_fault_and_what_follows_it_is_seen(stopped: Stop, way: str, latency: float, cuts: bool) -> None:
+    """Only a health route has to be instant. On such a route, the busy clients saturate the cores until the exit."""
+    seen = stopped(way, latency)
 
     assert (seen.abandoned, seen.has_evidence, seen.has_paused) == (0, True, True)
     assert seen.holds_past_pause
