@@ -53,7 +53,7 @@ unexport PYTHONDONTWRITEBYTECODE
 # alone, every worker would collect all tests, which takes a quarter longer.
 # The parts that mostly wait come first, and those that compute follow, so that no core is idle at the end. The commands
 # and the manager's part time real processes, which stall for seconds while the clusters boot: they start later.
-PARTS := parts-load parts-others parts-api parts-whole parts-commands parts-manager parts-skew parts-plugin
+PARTS := parts-load parts-others parts-api parts-whole parts-commands parts-manager parts-plugin parts-skew
 # Linux may give all containers together the CPU share of one process. Beside all parts at normal priority, the clusters
 # would get a tenth of a core, and their updates would time out. So fewer parts run at once, and at a lower priority.
 CHECK_JOBS ?= 4
