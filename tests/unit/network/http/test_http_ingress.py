@@ -1,7 +1,9 @@
 """How `swarmd` supervises haproxy, with a fake haproxy behind a real socket."""
 
 import asyncio
+import contextlib
 import functools
+import socket
 from collections.abc import Callable, Coroutine
 from pathlib import Path
 from typing import Any
@@ -37,32 +39,48 @@ class FakeProcess(HaproxyProcess):
         self.haproxy = Haproxy()
         self.starts = 0
         self.is_missing = False
-        self._server: asyncio.Server | None = None
+        self._sockets: list[socket.socket] = []
 
     @property
     def was_started(self) -> bool:
-        return self._server is not None
+        return bool(self._sockets)
 
     async def start(self) -> None:
         if self.is_missing:
             raise FileNotFoundError("haproxy")
         self.starts += 1
         self.haproxy = Haproxy()
-        self._server = await asyncio.start_unix_server(self._handle, self.admin_socket)
+        # An asyncio server would leak a connection that arrives just before it is closed.
+        listener = socket.create_server(str(self.admin_socket), family=socket.AF_UNIX)
+        self._watch(listener, self._accept)
 
     async def kill(self) -> None:
-        if self._server is not None:
-            self._server.close()
-            self._server = None
-            self.admin_socket.unlink(missing_ok=True)
+        for each in list(self._sockets):
+            self._close(each)
+        self.admin_socket.unlink(missing_ok=True)
 
-    async def _handle(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        for command in (await reader.readline()).decode().strip().split("; "):
+    def _watch(self, watched: socket.socket, on_readable: Callable[[socket.socket], None]) -> None:
+        self._sockets.append(watched)
+        asyncio.get_running_loop().add_reader(watched, on_readable, watched)
+
+    def _close(self, watched: socket.socket) -> None:
+        self._sockets.remove(watched)
+        asyncio.get_running_loop().remove_reader(watched)
+        watched.close()
+
+    def _accept(self, listener: socket.socket) -> None:
+        connection, _ = listener.accept()
+        self._watch(connection, self._respond)
+
+    def _respond(self, connection: socket.socket) -> None:
+        line = connection.recv(65536).decode().strip()
+        for command in filter(None, line.split("; ")):
             if command == "show servers state":
-                writer.write(self.haproxy.describe().encode())
+                with contextlib.suppress(BrokenPipeError):  # the client was cancelled
+                    connection.sendall(self.haproxy.describe().encode())
             elif not command.startswith("show"):
                 self.haproxy.execute(command)
-        writer.close()
+        self._close(connection)
 
 
 @in_loop
