@@ -1,0 +1,54 @@
+"""Samples the queues of RabbitMQ with `rabbitmqctl`, in its container."""
+
+from __future__ import annotations
+
+import math
+import time
+
+from pytest_swarm.release.database.container_access import Container, Unreadable
+from pytest_swarm.release.queues.rabbitmq_samples import QUERY, Sample, sample_of, states_of
+from pytest_swarm.release.queues.states import QueueState
+
+SAMPLE_SECONDS = 3.0
+"""The pause between two samples, each of which costs the broker's node about a second of CPU."""
+_RUN_SECONDS = 25
+_ERLANG_OPTIONS = "RABBITMQ_CTL_ERL_ARGS"
+_WITHOUT_BUSY_WAITING = "+S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none"
+
+
+class RabbitWatch:
+    """`start` and `read` raise what `read_errors` lists."""
+
+    def __init__(self, container: Container) -> None:
+        self._container = container
+        self._samples: list[Sample] = []
+        self._states: list[tuple[str, QueueState]] = []
+        self._sampled_at = -math.inf
+        self.passwords: list[str] = []
+        self.caveat = ""
+
+    def start(self) -> None:
+        self.read()
+
+    def read(self) -> list[tuple[str, QueueState]]:
+        if time.monotonic() - self._sampled_at >= SAMPLE_SECONDS:
+            self._states = []  # after a failure, the earlier sample is too old
+            try:
+                self._samples.append(self._sample())
+            finally:
+                self._sampled_at = time.monotonic()
+            self._states = states_of(self._samples)
+        return self._states
+
+    def close(self) -> None:
+        """Nothing runs between the samples."""
+
+    def _sample(self) -> Sample:
+        options = f"{_WITHOUT_BUSY_WAITING} {self._container.variables.get(_ERLANG_OPTIONS, '')}"
+        command = ["timeout", str(_RUN_SECONDS), "rabbitmqctl", "eval", QUERY]
+        output = self._container.run(command, {_ERLANG_OPTIONS: options})
+        if (sample := sample_of(output.text)) is None:
+            lines = f"{output.errors}\n{output.text}".strip().splitlines() or ["no output"]
+            reason = next((line for line in lines if line.startswith("Error")), lines[0])
+            raise Unreadable(f"rabbitmqctl failed: {reason}")
+        return sample
