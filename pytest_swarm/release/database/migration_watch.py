@@ -1,4 +1,4 @@
-"""Watches the databases of one service during a migration: which rows vanish, and what waits for its locks."""
+"""Watches the databases of one service during a migration: vanished rows, rewritten tables, and waits for locks."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from concurrent import futures
 
 from msgspec import structs
 
-from pytest_swarm.analysis.audits.release.schema import LockWait, VanishedRows
+from pytest_swarm.analysis.audits.release.schema import LockWait, RewrittenTable, VanishedRows
 from pytest_swarm.analysis.budget import LOCK_SECONDS
 from pytest_swarm.release.database.container_access import read_errors
 from pytest_swarm.release.database.locks import MIN_WAIT_SECONDS, BlockedQuery
 from pytest_swarm.release.database.probes import DatabaseProbe
-from pytest_swarm.release.database.row_counts import Counts, vanished_rows
+from pytest_swarm.release.database.row_counts import Counts, rewritten_tables, vanished_rows
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.background import in_background, raise_if_failed
 from pytest_swarm.runtime.one_line import one_line
@@ -36,6 +36,7 @@ class MigrationWatch:
         self._probe = probe
         self._before: list[Counts] = []
         self.locks: list[LockWait] = []
+        self.rewritten: list[RewrittenTable] = []
         self.gaps: list[str] = []
         """What could not be checked, and why."""
 
@@ -80,6 +81,7 @@ class MigrationWatch:
     def count_after(self, probe: DatabaseProbe) -> list[VanishedRows]:
         """Takes a new probe, because an update may have replaced the container."""
         after = [probe.counts()]
+        self.rewritten = list(rewritten_tables(self._service, self._before, after[0]))
         counts = [*self._before[-1].items(), *after[0].items()]
         if unread := sorted({table for (_, table), count in counts if count.rows is None}):
             others = f" and {len(unread) - 1} more" if unread[1:] else ""

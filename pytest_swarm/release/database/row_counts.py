@@ -1,11 +1,11 @@
-"""The queries that count the rows of each table, and the rule for which rows have vanished. Pure."""
+"""The queries that count the rows of each table, and the rules for vanished rows and rewritten tables. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from pytest_swarm.analysis.audits.release.schema import MAX_ROWS, VanishedRows
+from pytest_swarm.analysis.audits.release.schema import MAX_ROWS, RewrittenTable, VanishedRows
 from pytest_swarm.release.database.catalog import checked, name_of
 
 _TABLES_PER_QUERY = 100  # a query is one argument of a command, and their length is limited
@@ -20,7 +20,14 @@ SELECT json_build_array(current_database(), CASE n.nspname WHEN 'public' THEN ''
     AND c.oid NOT IN (SELECT relation FROM pg_locks WHERE locktype = 'relation' AND mode = 'AccessExclusiveLock')
   THEN substring(query_to_xml(
     format('SELECT count(*) AS n FROM (SELECT FROM %s LIMIT {MAX_ROWS}) t', c.oid::regclass), false, true, ''
-  )::text FROM '<n>([0-9]+)')::int END)
+  )::text FROM '<n>([0-9]+)')::int END,
+  (WITH RECURSIVE tree(id) AS (
+     SELECT c.oid UNION ALL SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = id WHERE c.relkind = 'p')
+   SELECT coalesce(json_agg(json_build_array(p.oid::bigint, p.relfilenode::bigint, concat_ws(' ',
+     p.relpersistence, p.reltablespace, p.relam, p.reltoastrelid,
+     (SELECT string_agg(atttypid || ':' || atttypmod, ' ' ORDER BY attnum) FROM pg_attribute
+      WHERE attrelid = p.oid AND attnum > 0)))), '[]')
+   FROM tree JOIN pg_class p ON p.oid = id WHERE p.relkind = 'r'))
 FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 WHERE c.relkind IN ('r', 'p') AND NOT c.relispartition AND n.nspname !~ '^(pg_|information_schema$|_timescaledb)'
 """
@@ -32,10 +39,29 @@ GROUP BY table_schema, table_name
 """
 
 
+class Storage(NamedTuple):
+    """Where PostgreSQL keeps the rows of a table, or of one of its partitions."""
+
+    oid: int
+    """It survives a new name."""
+    file: int
+    layout: str
+    """The types of the columns, and other properties that TRUNCATE leaves alone."""
+
+
 class Count(NamedTuple):
     columns: str | None
     rows: int | None
     """At most `MAX_ROWS`; None if the table could not be read."""
+    storage: tuple[Storage, ...] = ()
+
+
+class _Row(NamedTuple):
+    database: object
+    table: object
+    columns: str | None
+    rows: int | None
+    storage: tuple[Storage, ...] = ()
 
 
 Counts = Mapping[tuple[str, str], Count]
@@ -52,8 +78,8 @@ def mysql_counts(tables: Sequence[Sequence[str]]) -> Iterator[str]:
 
 def counts_of(rows: Iterable[Sequence[Any]]) -> Counts:
     """Raises ValueError."""
-    tables = checked(rows, list[tuple[object, object, str | None, int | None]])
-    return {(name_of(database), name_of(table)): Count(columns, count) for database, table, columns, count in tables}
+    tables = checked(rows, list[_Row])
+    return {(name_of(row.database), name_of(row.table)): Count(row.columns, row.rows, row.storage) for row in tables}
 
 
 def vanished_rows(service: str, before: Sequence[Counts], after: Sequence[Counts]) -> Iterator[VanishedRows]:
@@ -72,6 +98,25 @@ def vanished_rows(service: str, before: Sequence[Counts], after: Sequence[Counts
         if key not in queues and has + moved < had:
             database, table = key
             yield VanishedRows(service=service, database=database, table=table, before=had, after=has)
+
+
+def rewritten_tables(service: str, before: Sequence[Counts], after: Counts) -> Iterator[RewrittenTable]:
+    """Yield the tables whose rows a migration has copied to new files, under their new names."""
+    earliest = {part.oid: part for count in before[0].values() for part in count.storage}
+    old = {part.oid: (part, count) for count in before[-1].values() for part in count.storage}
+    for (database, table), count in sorted(after.items()):
+        # A table that also gets new files without the migration proves nothing.
+        parts = [part for part in count.storage if part.oid in old and earliest.get(part.oid) == old[part.oid][0]]
+        # A change of a partitioned table rewrites all partitions.
+        if parts and all(_is_rewritten(*old[part.oid], part, count) for part in parts):
+            yield RewrittenTable(service=service, database=database, table=table)
+
+
+def _is_rewritten(old: Storage, had: Count, new: Storage, has: Count) -> bool:
+    """TRUNCATE also makes a new file, but takes no time. It keeps the layout, and loses the rows."""
+    if new.file == old.file or (had.rows and has.rows == 0):
+        return False
+    return new.layout != old.layout or 0 < (had.rows or 0) <= (has.rows or 0)
 
 
 def _rows_like(table: Count, others: Iterable[Count]) -> int:

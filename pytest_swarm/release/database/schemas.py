@@ -13,7 +13,14 @@ from typing import NamedTuple, TypeVar
 
 from msgspec import structs
 
-from pytest_swarm.analysis.audits.release.schema import LockWait, SchemaAudit, SchemaChange, TableUse, VanishedRows
+from pytest_swarm.analysis.audits.release.schema import (
+    LockWait,
+    RewrittenTable,
+    SchemaAudit,
+    SchemaChange,
+    TableUse,
+    VanishedRows,
+)
 from pytest_swarm.cluster.services.conditions import is_running
 from pytest_swarm.cluster.services.service_spec import image_of
 from pytest_swarm.cluster.swarm import Swarm
@@ -63,6 +70,7 @@ class Schemas:
         self._watches: dict[str, MigrationWatch] = {}
         self._earlier_locks: tuple[LockWait, ...] = ()
         self._vanished: list[VanishedRows] = []
+        self._rewritten: list[RewrittenTable] = []
         self._unwatched: dict[str, str] = {}
 
     def read_before(self) -> None:
@@ -168,6 +176,7 @@ class Schemas:
             changes=tuple(changes),
             not_compared=self._problems | problems,
             vanished_rows=tuple(self._vanished),
+            rewritten_tables=tuple(dict.fromkeys(self._rewritten)),
             locks=self._locks() if self._watches else None,
             not_watched={name: "; ".join(reasons) for name, reasons in gaps.items() if name in after},
         )
@@ -195,6 +204,7 @@ class Schemas:
         jobs = {name: functools.partial(self._watches[name].count_after, probe) for name, probe in probes.items()}
         found, uncounted = _gather(jobs)
         self._vanished += [rows for name in sorted(found) for rows in found[name]]
+        self._rewritten += [table for name in sorted(found) for table in self._watches[name].rewritten]
         self._unwatched |= problems | uncounted
 
     def _expected(self) -> dict[str, str]:

@@ -64,6 +64,11 @@ class SchemaFinding(FindingKind):
     SCHEMA_NOT_COMPARED = Severity.NOTE, "the schema of {service} was not compared: {reason}"
     MIGRATION_NOT_WATCHED = Severity.NOTE, "the migration was not fully checked in {service}: {reason}"
     ROWS_VANISHED = Severity.CAVEAT, "rows vanished during the migration: {tables}"
+    TABLE_REWRITTEN = (
+        Severity.CAVEAT,
+        "the migration rewrites {tables} under an exclusive lock, which blocks queries for as long as production's "
+        "rows take to copy: add a new column, and fill it in batches",
+    )
 
 
 class TableUse(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
@@ -132,6 +137,14 @@ class VanishedRows(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
         return f"{self.table} went from {before} to {self.after}"
 
 
+class RewrittenTable(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A table whose rows PostgreSQL copied to new files during the migration, under an exclusive lock."""
+
+    service: str
+    database: str
+    table: Annotated[str, Meta(description="Its name after the migration.")]
+
+
 class LockWait(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
     """A period of the migration in which statements waited for its lock, according to the database."""
 
@@ -163,6 +176,7 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
         default_factory=dict
     )
     vanished_rows: tuple[VanishedRows, ...] = ()
+    rewritten_tables: tuple[RewrittenTable, ...] = ()
     locks: Annotated[tuple[LockWait, ...] | None, Meta(description="Null if no migration was watched.")] = None
     blocked: Annotated[tuple[BlockedRoute, ...], Meta(description="The longest wait comes first.")] = ()
     not_watched: Annotated[dict[str, str], Meta(description="Why a service's rows or locks are unknown.")] = field(
@@ -180,14 +194,18 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
             *(SchemaFinding.SCHEMA_NOT_COMPARED(service=name, reason=why) for name, why in self.not_compared.items()),
             *(SchemaFinding.MIGRATION_NOT_WATCHED(service=name, reason=why) for name, why in self.not_watched.items()),
             *self.row_findings(),
+            *self._rewrite_findings(),
         ]
 
     def row_findings(self) -> list[RunFinding]:
         """Return one warning for all vanished rows, the emptiest table first."""
         tables = [str(rows) for rows in sorted(self.vanished_rows, key=lambda rows: rows.after / rows.before)]
-        if rest := tables[_TABLES_SHOWN:]:
-            tables[_TABLES_SHOWN:] = [f"and {len(rest)} more"]
-        return [SchemaFinding.ROWS_VANISHED(tables=", ".join(tables))] if tables else []
+        return [SchemaFinding.ROWS_VANISHED(tables=_listed(tables))] if tables else []
+
+    def _rewrite_findings(self) -> list[RunFinding]:
+        tables = list(dict.fromkeys(each.table for each in self.rewritten_tables))
+        noun = "tables" if tables[1:] else "table"
+        return [SchemaFinding.TABLE_REWRITTEN(tables=f"the {noun} {_listed(tables)}")] if tables else []
 
     def with_requests(self, ledger: Ledger) -> SchemaAudit:
         """Find the blocked routes. Neither a slow request nor a lock counts without the other."""
@@ -221,6 +239,12 @@ def changes_named_in(changes: Iterable[SchemaChange], line: str) -> tuple[Schema
     scored = [(_closeness(change, line), change) for change in changes]
     best = max((score for score, _ in scored), default=0)
     return tuple(change for score, change in scored if score == best > 0)
+
+
+def _listed(tables: Sequence[str]) -> str:
+    shown = ", ".join(tables[:_TABLES_SHOWN])
+    rest = tables[_TABLES_SHOWN:]
+    return f"{shown}, and {len(rest)} more" if rest else shown
 
 
 def _closeness(change: SchemaChange, line: str) -> int:
