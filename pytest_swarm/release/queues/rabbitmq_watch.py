@@ -12,8 +12,6 @@ from pytest_swarm.release.queues.states import QueueState
 SAMPLE_SECONDS = 3.0
 """The pause between two samples, each of which costs the broker's node about a second of CPU."""
 _RUN_SECONDS = 25
-_ERLANG_OPTIONS = "RABBITMQ_CTL_ERL_ARGS"
-_WITHOUT_BUSY_WAITING = "+S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none"
 
 
 class RabbitWatch:
@@ -44,9 +42,7 @@ class RabbitWatch:
         """Nothing runs between the samples."""
 
     def _sample(self) -> Sample:
-        options = f"{_WITHOUT_BUSY_WAITING} {self._container.variables.get(_ERLANG_OPTIONS, '')}"
-        command = ["timeout", str(_RUN_SECONDS), "rabbitmqctl", "eval", QUERY]
-        output = self._container.run(command, {_ERLANG_OPTIONS: options})
+        output = self._container.run(["timeout", str(_RUN_SECONDS), "rabbitmqctl", "eval", QUERY])
         if (sample := sample_of(output.text)) is None:
             lines = f"{output.errors}\n{output.text}".strip().splitlines() or ["no output"]
             reason = next((line for line in lines if line.startswith("Error")), lines[0])

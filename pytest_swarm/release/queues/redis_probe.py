@@ -24,16 +24,14 @@ _LIFE_SECONDS = 900
 _MAX_KEYS = 1000
 _MAX_KEY_LENGTH = 1000
 _MAX_ENTRIES = 1000
-_MIN_POLLS = 2  # a rare poll would be missing from a later watch by chance
-_CLOCK_MILLISECONDS = 5000
-_COMMAND = re.compile(rb'\+([\d.]+) \[(\d+) .*?\] "(\w+)" ')
+_COMMAND = re.compile(rb'\+[\d.]+ \[(\d+) .*?\] "(\w+)" ')
 _ARGUMENT = re.compile(rb'"([^"\\]*(?:\\.[^"\\]*)*)"')
 
 LIST = "list"
 STREAM = "stream"
 SORTED_SET = "zset"
 SCHEDULE = "schedule"
-"""A sorted set whose scores are due times in milliseconds, as in arq. Its workers poll it instead of popping."""
+"""A queue of arq: a sorted set whose scores are due times in milliseconds. Its workers poll it instead of popping."""
 
 _PUSHES = {"lpush": LIST, "rpush": LIST, "lpushx": LIST, "rpushx": LIST, "xadd": STREAM, "zadd": SORTED_SET}
 _POPS = {
@@ -60,7 +58,6 @@ class Use:
 
     kind: str
     pushed: int = 0
-    polls: int = 0
     is_popped: bool = False
     is_feed: bool = False
     """It is read, trimmed or removed as a whole, as a feed or a log is."""
@@ -69,7 +66,7 @@ class Use:
         """Return the fields of a `QueueState`."""
         # MONITOR does not show a blocking pop that began before the watch. The missing elements do.
         has_lost = self.kind == LIST and not self.is_feed and waiting < self.pushed
-        is_consumed = self.is_popped or self.polls > 0 or has_lost
+        is_consumed = self.is_popped or has_lost
         has_grown = self.pushed > 0 and waiting > 0 and (is_consumed or not self.is_feed)
         return waiting, has_grown, is_consumed
 
@@ -78,23 +75,15 @@ class Tally:
     """The use of each key that may be a queue, by database and key. `known` are the queues of earlier watches."""
 
     def __init__(self, known: Iterable[tuple[int, str, str]]) -> None:
-        self._uses = {(database, key.encode("latin-1")): Use(kind) for database, key, kind in known}
-        self._known = set(self._uses)
+        self.uses = {(database, key.encode("latin-1")): Use(kind) for database, key, kind in known}
         self.is_full = False
-
-    def queues(self) -> dict[tuple[int, bytes], Use]:
-        return {
-            key: use
-            for key, use in self._uses.items()
-            if use.kind != SCHEDULE or use.polls >= _MIN_POLLS or key in self._known
-        }
 
     def add(self, line: bytes) -> None:
         """Count a line of MONITOR. The commands of a Lua script have lines of their own."""
         found = _COMMAND.match(line)
-        if not found or (command := found[3].decode().lower()) not in _RELEVANT:
+        if not found or (command := found[2].decode().lower()) not in _RELEVANT:
             return
-        database = int(found[2])
+        database = int(found[1])
         arguments = _ARGUMENT.findall(line, found.end())
         if command in _POPS:
             for key in _popped_keys(command, arguments):
@@ -106,8 +95,8 @@ class Tally:
         elif command in _REMOVALS:
             for key in arguments if command in ("del", "unlink") else arguments[:1]:
                 self._use(database, key).is_feed = True
-        elif _asks_for_due_jobs(arguments, float(found[1])):
-            self._use(database, arguments[0], SCHEDULE).polls += 1
+        elif arguments[0].startswith(b"arq:"):  # other libraries poll their timers with the same command
+            self._use(database, arguments[0], SCHEDULE, is_certain=True).is_popped = True
 
     def _push(self, database: int, command: str, arguments: Sequence[bytes]) -> None:
         kind = _PUSHES[command]
@@ -123,12 +112,12 @@ class Tally:
         if len(escaped) > _MAX_KEY_LENGTH:
             return Use(kind)
         key = database, escaped.decode("unicode_escape").encode("latin-1")
-        if kind and key not in self._uses:
-            if len(self._uses) < _MAX_KEYS * (2 if is_certain else 1):
-                self._uses[key] = Use(kind)
+        if kind and key not in self.uses:
+            if len(self.uses) < _MAX_KEYS * (2 if is_certain else 1):
+                self.uses[key] = Use(kind)
             else:
                 self.is_full |= is_certain or kind == LIST
-        return self._uses.get(key, Use(kind))
+        return self.uses.get(key, Use(kind))
 
 
 def _popped_keys(command: str, arguments: Sequence[bytes]) -> Sequence[bytes]:
@@ -143,11 +132,6 @@ def _popped_keys(command: str, arguments: Sequence[bytes]) -> Sequence[bytes]:
         keys_and_ids = arguments[words.index(b"streams", start) + 1 :] if b"streams" in words[start:] else []
         return keys_and_ids[: len(keys_and_ids) // 2]
     return arguments[:1]
-
-
-def _asks_for_due_jobs(arguments: Sequence[bytes], now: float) -> bool:
-    _, lowest, highest = arguments[:3]
-    return lowest == b"-inf" and highest.isdigit() and abs(int(highest) - now * 1000) < _CLOCK_MILLISECONDS
 
 
 class Connection:
@@ -243,7 +227,7 @@ class Monitor:
 
     def report(self) -> dict[str, Any]:
         self._catch_up()
-        uses = {} if self._is_replica else self._tally.queues()
+        uses = {} if self._is_replica else self._tally.uses
         queues = []
         for database in sorted({database for database, _ in uses}):
             self._queries.call("SELECT", database)

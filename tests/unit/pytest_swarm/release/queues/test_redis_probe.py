@@ -35,7 +35,7 @@ def states_after(commands: str, known: tuple[tuple[int, str, str], ...] = ()) ->
     tally = Tally(known)
     for command in commands.split(";"):
         tally.add(line_of(command))
-    return {key: use.state(2) for (_, key), use in tally.queues().items()}
+    return {key: use.state(2) for (_, key), use in tally.uses.items()}
 
 
 @pytest.mark.parametrize(
@@ -52,8 +52,8 @@ def states_after(commands: str, known: tuple[tuple[int, str, str], ...] = ()) ->
         ("LPUSH a x; EXPIRE a 60", {b"a": FEED}),
         ("XADD a MAXLEN ~ 9 * k v; XADD b * k v", {b"a": FEED, b"b": GROWING}),
         ("LPUSH a x; LRANGE a 0 9; RPOP a", {b"a": BUSY}),
-        ("ZRANGEBYSCORE a -inf 1700000000000; ZRANGEBYSCORE a -inf 1700000000500", {b"a": CONSUMED}),
-        ("ZRANGEBYSCORE a -inf 1700000000000; ZRANGEBYSCORE b -inf 9; ZRANGEBYSCORE b -inf 9", {}),
+        ("ZRANGEBYSCORE arq:queue -inf 9; ZADD arq:queue 9 x", {b"arq:queue": BUSY}),
+        ("ZRANGEBYSCORE deadlines -inf 9; ZADD deadlines 9 x", {}),
         (r"""LPUSH 'a\"\xc3\xa4\\' x""", {'a"ä\\'.encode(): GROWING}),
         ("LMPOP x a LEFT; XREAD COUNT 1", {}),
     ],
@@ -73,8 +73,8 @@ def test_many_lists_leave_room_for_a_consumed_one() -> None:
     tally.add(line_of("RPOP jobs", "3 lua"))
 
     assert tally.is_full
-    assert len(tally.queues()) == 1001
-    assert tally.queues()[3, b"jobs"].is_popped
+    assert len(tally.uses) == 1001
+    assert tally.uses[3, b"jobs"].is_popped
 
 
 def test_a_name_has_its_database_but_no_priority() -> None:
