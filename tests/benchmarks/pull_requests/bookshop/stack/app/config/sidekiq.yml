@@ -1,0 +1,5 @@
+:concurrency: 3
+:timeout: 25
+:queues:
+  - mailers
+  - default
