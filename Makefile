@@ -93,7 +93,8 @@ SKEW_SHOP = swarm-rollout skew compose.yml --image shop:$(1) --run 'pytest tests
 .PHONY: help setup example example-breaking example-corrected example-images \
   demo test checks parts $(PARTS) clusters $(CLUSTERS) clusters-current article clusters-all $(ALL_CLUSTERS) \
   clusters-network clusters-limited weekly soak $(SOAK) \
-  bench bench-publish bench-latency bench-parts bench-proxies bench-deploys bench-releases bench-shutdown bench-mesh $(MESH) lint environment lock lock-lowest reference images package browser clean
+  bench bench-publish bench-latency bench-parts bench-proxies bench-deploys bench-releases bench-pull-requests bench-shutdown \
+  bench-mesh $(MESH) lint environment lock lock-lowest reference images package browser clean
 
 ## List the main targets.
 help:
@@ -301,6 +302,11 @@ bench-deploys: images
 # PAIR=wagtail checks only those pairs. REMARK adds a note about the machine to the page.
 bench-releases: images browser
 	.venv/bin/python -m tests.benchmarks.releases $(PAIR) --times $(TIMES) --remark '$(REMARK)'
+
+## Run the README's release test on 40 harmful and ordinary pull requests. Takes two hours, and needs root.
+# OPTIONS='--stack bookshop 03' runs only that case.
+bench-pull-requests: images
+	.venv/bin/python -m tests.benchmarks.pull_requests --output $(BENCH_REPORT)/pull-requests $(OPTIONS)
 
 ## Rewrite the tables of docs/benchmarks/shutdown.md. Takes three hours, and needs root and micromamba.
 bench-shutdown: images

@@ -1,0 +1,83 @@
+#!/bin/bash
+# base.sh NAME DEBIAN IMAGE: build a base image from the packages that are unpacked in the folder DEBIAN. Needs root.
+# It gets only its program, that program's libraries, dash and busybox: every run copies the image into a node.
+set -euo pipefail
+name=$1 debian=$2 image=$3
+root=$(mktemp -d); trap 'rm -rf "$root"' EXIT; chmod 755 "$root"
+
+begin() {  # PATTERN...: fill the root with these paths and the libraries that they need
+  mkdir -p "$root"/{etc,tmp,run,root,usr/{bin,lib,lib64,local/bin}}; chmod 1777 "$root/tmp"
+  ln -s usr/{bin,lib,lib64} "$root"
+  (cd "$debian"; cp -a --parents usr/bin/{busybox,dash} usr/lib/*/lib{pthread.so.0,dl.so.2,rt.so.1,resolv.so.2} $* "$root")
+  loader=$(cd "$debian"; echo usr/lib/*/ld-linux*)
+  (cd "$root"; find . -type f \( -perm -100 -o -name '*.so' \)) | while read -r file; do
+    chroot "$debian" "/$loader" --list "${file#.}" 2>/dev/null | grep -oE '/[^ ]+' || true
+  done | sort -u | while read -r library; do
+    mkdir -p "$root${library%/*}"; chroot "$debian" /bin/busybox cat "$library" >"$root$library"; chmod 755 "$root$library"
+  done
+  ln -s dash "$root/bin/sh"
+  for tool in $(chroot "$root" /bin/busybox --list); do [ -e "$root/bin/$tool" ] || ln -s busybox "$root/bin/$tool"; done
+  printf 'root:x:0:0::/root:/bin/sh\npostgres:x:999:999::/tmp:/bin/sh\nnobody:x:65534:65534::/:/bin/sh\n' >"$root/etc/passwd"
+  printf 'root:x:0:\npostgres:x:999:\nnogroup:x:65534:\n' >"$root/etc/group"
+}
+
+finish() {  # INSTRUCTION...
+  # `docker import` cannot set STOPSIGNAL, so a build adds the instructions.
+  tar -C "$root" -c . | docker import -c 'ENV PATH=/usr/local/bin:/usr/sbin:/usr/bin:/bin:/usr/lib/postgresql/15/bin' - "$image-files"
+  printf '%s\n' "FROM $image-files" "$@" | docker build -q -t "$image" -
+  docker rmi "$image-files"
+}
+
+case $name in
+nginx)
+  begin usr/sbin/nginx etc/nginx/mime.types
+  mkdir -p "$root"/var/{lib,log}/nginx
+  finish 'STOPSIGNAL SIGQUIT' 'EXPOSE 80' 'CMD ["nginx", "-g", "daemon off;"]'
+  ;;
+redis)
+  begin usr/bin/redis-{server,check-rdb,cli}
+  finish 'WORKDIR /data' 'EXPOSE 6379' 'CMD ["redis-server", "--protected-mode", "no"]'
+  ;;
+postgres)
+  begin usr/lib/postgresql/15/bin/{postgres,initdb,psql,pg_isready,pg_dump} \
+    usr/lib/postgresql/15/lib/{plpgsql,dict_snowball}.so usr/share/postgresql/15 usr/share/zoneinfo/{UTC,Etc}
+  rm -rf "$root"/usr/share/postgresql/15/man
+  find "$root"/usr/share/postgresql/15/extension -type f ! -name 'plpgsql*' -delete
+  install -d -o 999 -g 999 -m 700 "$root"/var/lib/postgresql/data; install -d -o 999 "$root"/var/run/postgresql
+  cat >"$root/usr/local/bin/docker-entrypoint.sh" <<'END'
+#!/bin/sh
+set -e
+if [ ! -f "$PGDATA/PG_VERSION" ]; then
+  initdb -U "$POSTGRES_USER" -A trust -E UTF8 --locale=C --no-sync
+  echo 'host all all all trust' >>"$PGDATA/pg_hba.conf"
+  printf "listen_addresses='*'\nfsync=off\njit=off\n" >>"$PGDATA/postgresql.conf"
+  echo "create database $POSTGRES_DB" | postgres --single postgres
+fi
+exec "$@"
+END
+  chmod +x "$root/usr/local/bin/docker-entrypoint.sh"
+  finish 'ENV PGDATA=/var/lib/postgresql/data' 'USER postgres' 'STOPSIGNAL SIGINT' 'EXPOSE 5432' \
+    'ENTRYPOINT ["docker-entrypoint.sh"]' 'CMD ["postgres"]'
+  ;;
+python)
+  begin usr/bin/python3 usr/bin/python3.11 usr/lib/python3.11 usr/share/zoneinfo/{UTC,Etc}
+  site=$root/usr/local/lib/python3.11/dist-packages; mkdir -p "${site%/*}"; cp -a "$debian/pip" "$site"
+  for tool in gunicorn celery; do
+    sed '1c#!/usr/bin/python3' "$site/bin/$tool" >"$root/usr/local/bin/$tool"; chmod +x "$root/usr/local/bin/$tool"
+  done
+  rm -rf "$site"/{bin,tzdata,prompt_toolkit/contrib} "$root"/usr/lib/python3.11/{test,pydoc_data,sitecustomize.py} \
+    "$site"/django/{db/backends/{oracle,mysql},contrib/{gis,admin,admindocs},contrib/*/locale,conf/locale/*/}
+  chroot "$root" /usr/bin/python3 -m compileall -qq -b /usr/lib/python3.11 /usr/local/lib || true
+  find "$root/usr" \( -name '*.py' -o -name __pycache__ \) -prune -exec rm -rf {} +  # half as many files
+  finish 'ENV PYTHONUNBUFFERED=1 PYTHONUTF8=1' 'WORKDIR /app'
+  ;;
+ruby)
+  begin usr/bin/{ruby,ruby3.1,puma,sidekiq,rake} usr/lib/ruby 'usr/lib/*/ruby' 'usr/lib/*/rubygems-integration' \
+    usr/share/rubygems-integration usr/share/zoneinfo/{UTC,Etc,iso3166.tab,zone1970.tab}
+  rm -rf "$root"/usr/lib/ruby/{3.1.0/{bundler,irb,rdoc,reline,rubygems,rubygems.rb},vendor_ruby/rubygems/commands} \
+    "$root"/usr/lib/ruby/gems/3.1.0/{gems,specifications}/{debug,net-imap,rake,rbs,rexml,rss,test-unit,typeprof}-* \
+    "$root"/usr/share/rubygems-integration/all/{gems,specifications}/{concurrent-ruby-edge,webrick,xmlrpc}-* \
+    "$root"/usr/share/rubygems-integration/all/gems/{sidekiq-*/web,activerecord-*/lib/rails}
+  finish 'ENV LANG=C.UTF-8 RUBYOPT=-Eutf-8' 'WORKDIR /app'
+  ;;
+esac

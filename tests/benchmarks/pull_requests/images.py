@@ -1,0 +1,39 @@
+"""Builds the stacks' base images from Debian and PyPI, without a registry. Needs root and apt-get."""
+
+from __future__ import annotations
+
+import sys
+import tempfile
+from pathlib import Path
+
+from tests.benchmarks.releases import debian
+from tests.benchmarks.releases.programs import run
+
+DEBIAN_PACKAGES = {
+    "nginx": ("nginx",),
+    "redis": ("redis-server",),
+    "postgres": ("postgresql-15", "tzdata"),
+    "python": ("python3", "tzdata"),
+    "ruby": ("ruby", "puma", "ruby-sinatra", "ruby-erubi", "ruby-activerecord", "ruby-pg", "ruby-sidekiq", "tzdata"),
+}
+PYTHON_PACKAGES = (
+    *("django==5.2.*", "gunicorn==23.*", "celery[redis]==5.5.*"),
+    *("psycopg2-binary==2.9.*", "whitenoise==6.*", "async-timeout"),
+)
+
+
+def missing(stack: Path) -> dict[str, str]:
+    """Return the base images that a stack names and the engine lacks, by their program."""
+    text = (stack / "compose.yml").read_text() + (stack / "app/Dockerfile").read_text()
+    named = {name: image for name in DEBIAN_PACKAGES if (image := f"pr-{name}:1") in text}
+    return {name: image for name, image in named.items() if not run("docker", "images", "--quiet", image).strip()}
+
+
+def build(name: str, image: str) -> None:
+    with tempfile.TemporaryDirectory() as folder:
+        root = Path(folder)
+        debian.unpack(("busybox", "dash", *DEBIAN_PACKAGES[name]), root, dependencies=True)
+        if name == "python":
+            options = ("--no-compile", "--python-version=3.11", "--only-binary=:all:", f"--target={root / 'pip'}")
+            run(sys.executable, "-m", "pip", "install", *options, *PYTHON_PACKAGES)
+        run("bash", Path(__file__).with_name("base.sh"), name, root, image)
