@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from pytest_swarm.analysis.audits.release.services import ServicesAudit as ServicesAudit
     from pytest_swarm.analysis.audits.release.skew import SkewAudit as SkewAudit
     from pytest_swarm.analysis.audits.release.statements import StatementsAudit as StatementsAudit
+    from pytest_swarm.analysis.audits.release.sweeps import SweepAudit as SweepAudit
     from pytest_swarm.analysis.audits.shutdown import ShutdownAudit as ShutdownAudit
     from pytest_swarm.analysis.audits.shutdown import ShutdownFault as ShutdownFault
     from pytest_swarm.analysis.audits.shutdown import TaskStop as TaskStop
@@ -88,6 +89,7 @@ _EXPORTS = {
     "analysis.audits.shutdown": ("ShutdownAudit", "ShutdownFault", "TaskStop"),
     "analysis.audits.release.skew": ("SkewAudit",),
     "analysis.audits.release.statements": ("StatementsAudit",),
+    "analysis.audits.release.sweeps": ("SweepAudit",),
     "analysis.audits.locustfile": ("LocustfileAudit",),
     "analysis.audits.writes": ("WritesAudit",),
     "analysis.budget": ("BadBudget", "Budget"),

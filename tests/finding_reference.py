@@ -33,6 +33,7 @@ _DESCRIPTIONS = {
     "broken-assets": "the assets that already failed before the change",
     "not-checked": "a limit of what was checked in the responses",
     "recording-limited": "what the recording left out",
+    "sweep-limited": "what the sweeps could not observe, such as a broker or a part of a log",
 }
 """For the messages that are only a parameter."""
 

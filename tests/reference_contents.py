@@ -97,6 +97,7 @@ LOAD_SETTINGS = {
     "stream": "Hold event streams open at this path.",
     "before": "How long a Locust file [measures the old version](locust-files.md#phases).",
     "locustfile env options tags exclude_tags": "[Run a Locust file](locust-files.md).",
+    "sweep": "`False` turns off the [sweeps](sweeps.md) of a release.",
 }
 """The keywords that `watch` lacks."""
 

@@ -61,10 +61,12 @@ LOCK_KEY = "migration_lock"
 LOCK_SECONDS = 10.0
 """The implied limit of that wait."""
 ABANDONED_KEY = "abandoned"
+QUEUES_KEY = "queues_stalled"
 AUDIT_KEYS = {
     ABANDONED_KEY: "only the fixture `load` and `check` test the shutdown",
-    "routes_failed": "no visit was replayed",
-    "assets_missing": "no visit was replayed",
+    "routes_failed": "no visit was replayed, and no Locust file swept",
+    "assets_missing": "no visit was replayed, and no Locust file swept",
+    QUEUES_KEY: "no Locust file was swept",
     "tests_failed": "no tests were rerun",
     "statements_failed": "no SQL of the tests was replayed",
     "errors_logged": "no version combination was tested",
@@ -102,7 +104,7 @@ _METRICS: Mapping[str, _Metric] = {
 }
 _IMPLIED = dict.fromkeys(
     ("routes_failed", "tests_failed", "errors_logged", "assets_missing", "services_failed", "writes_lost"), 0
-) | {"statements_failed": 0, "task_errors": 0, "routes_rejected": 0, LOCK_KEY: LOCK_SECONDS}
+) | {"statements_failed": 0, "task_errors": 0, "routes_rejected": 0, QUEUES_KEY: 0, LOCK_KEY: LOCK_SECONDS}
 """Limits that every budget includes, unless it is empty or names the key. They apply only if the run exceeds them."""
 
 

@@ -30,12 +30,19 @@ _TYPE = rf"(?<!{_NAME})(?:[A-Za-z]{_NAME}{{0,150}})?(?:Error|Exception|Violation
 _EXCEPTION = re.compile(
     rf"\b[A-Z]\w*(?:::[A-Z]\w*)+(?: \(|: )\S"  # Ruby: `PG::UndefinedColumn: ...`, and Rails: `Name (...)`
     rf"|{_TYPE}(?: \[\w+\])?(?:: |\(code: \d+\): | \()\S"
+    rf"|(?<=\d - ){_TYPE} - \S"  # Sinatra: `12:00:00 - NameError - ...`
     r"|(?:(?<=in `)|(?<=in '))[^']+': (?P<ruby>.+ \([A-Z][\w:]+\))$"
     r"|\bpanic(?: serving \S+|ked at .+)?: "
     r"|^fatal error: |\b(?:Fatal|Parse) error: (?! *Uncaught)"
     r"|^(?:[a-z_]\w*\.)+[A-Z]\w*[a-z]: \S"  # a qualified type of any name: `shop.DoesNotExist: ...`
     r"|^error: "  # Node's PostgreSQL driver, among others
 )
+_SCHEMA_MISMATCH = re.compile(
+    r"(?:column|relation|table|function)\b.* (?:does not|doesn't) exist|unknown column|no such (?:column|table)"
+    r"|has no column named|doesn't have a default value|ON CONFLICT (?:specification|clause does not match)",
+    re.IGNORECASE,
+)
+"""A statement that does not fit the schema. Unlike a deadlock or a duplicate key, that never happens by chance."""
 _LOGGER = re.compile(r"^[\w.]+: +(?=(?:TRACE|DEBUG|INFO|WARN|WARNING)\b)")
 """A logger may be named after a class, and then looks like the type of an exception."""
 _ERROR_LEVEL = re.compile(
@@ -115,6 +122,10 @@ def errors_in(lines: Sequence[str]) -> Iterator[str]:
             yield text[found.start() :]
         elif rank >= _Relevance.DATABASE_ERROR and not _NO_ERROR.search(text):
             yield text
+
+
+def shows_wrong_schema(line: str) -> bool:
+    return bool(_SCHEMA_MISMATCH.search(line))
 
 
 def shortened(text: str, redact: Callable[[str], str] = str) -> str:

@@ -24,7 +24,7 @@ class FlagDialect(Dialect):
     def use(self, setting: str, value: str) -> str:
         if setting not in self._flags:
             return super().use(setting, value)
-        return self._flags[setting] + ("" if value in ("", "True") else " " + value.strip("'"))
+        return self._flags[setting] + ("" if value in ("", "True", "False") else " " + value.strip("'"))
 
 
 class UrlDialect(FlagDialect):

@@ -7,6 +7,7 @@ from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Any, Protocol
 
 from pytest_swarm.analysis.audits.release.release import ReleaseAudit
+from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.engines import Engine
@@ -84,6 +85,8 @@ class RunningLoad(Protocol):
     def is_open_ended(self) -> bool: ...
 
     def add_release(self, audit: Callable[[], ReleaseAudit]) -> None: ...
+
+    def sweep(self, release: Any, state: State) -> None: ...
 
     def watching_migration(self) -> AbstractContextManager[None]: ...
 

@@ -101,6 +101,8 @@ class Swarm(abc.ABC):
         """The DNS watches and the leader failovers so far."""
         self.shutdown_checks: list[ShutdownAudit] = []
         """The results of `Service.check_shutdown` that no report has taken yet."""
+        self.old_trees: dict[str, Callable[[Path], Path]] = {}
+        """For each stack that runs a git ref, a function that returns the counterpart of a path in its checkout."""
         self.running_loads: list[RunningLoad] = []
         self._services: list[Service] = []
 

@@ -201,6 +201,7 @@ class LoadGenerator:
             self.stop_sending()
         else:
             timeout += self._settings.deadline
+        self._while_ending()
         wait_until(self._ended, what="the end of the load", timeout=timeout)
         self.read_writes()
         return self.output()
@@ -254,6 +255,9 @@ class LoadGenerator:
             self._launcher.stop(_REPORT_SECONDS if self._is_finished and not is_reading else 0.0)
         finally:
             shutil.rmtree(self._files, ignore_errors=True)
+
+    def _while_ending(self) -> None:
+        """Do what must precede the generator's exit."""
 
     @property
     def _drain_seconds(self) -> float:

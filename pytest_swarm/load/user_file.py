@@ -7,7 +7,7 @@ import dataclasses
 import json
 import threading
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 
 from pytest_swarm.analysis.audits.locustfile import LocustfileFinding
@@ -21,6 +21,7 @@ from pytest_swarm.load.generator_config import build_config, user_workload
 from pytest_swarm.load.launcher import ContainerLauncher, Launcher
 from pytest_swarm.load.locust_output import user_errors
 from pytest_swarm.load.node_targets import NodeTargets
+from pytest_swarm.load.sweep_channel import SweepChannel
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from swarm_loadgen.config import Config, PublishedPorts
 from swarm_loadgen.record import TIMED_OUT
@@ -62,6 +63,10 @@ class UserFileGenerator(LoadGenerator):
         self._users = 0
         self._frequent_routes: set[str] = set()
         self._end_of_duration: threading.Timer | None = None
+        self._ends = 0.0
+        self.sweeps = SweepChannel(files, results, lambda: "" if launcher.is_running() else "Locust has ended")
+        self.after_users: Callable[[], None] = lambda: None
+        """Runs while the users end. Locust waits for it, once it has made a sweep."""
 
     def begin(self) -> None:
         __tracebackhide__ = True
@@ -90,10 +95,33 @@ class UserFileGenerator(LoadGenerator):
         if self._have_users_ended() and (errors := self._user_errors()):
             raise InvalidRun(f"all users of the locustfile ended before the change: {errors[-1]}")
         if self._settings.duration is not None:
-            self._end_of_duration = threading.Timer(self._settings.duration, self.stop_sending)
-            self._end_of_duration.daemon = True
-            self._end_of_duration.start()
+            self._end_after(self._settings.duration)
         return findings
+
+    @contextlib.contextmanager
+    def outside_duration(self) -> Iterator[None]:
+        """The block's time does not count towards the load's duration, which must still cover the change."""
+        if self._end_of_duration is None:
+            yield
+            return
+        self._end_of_duration.cancel()
+        left = self._ends - time.monotonic()
+        try:
+            yield
+        finally:
+            self._end_after(max(left, 0.0))
+
+    def _end_after(self, seconds: float) -> None:
+        self._ends = time.monotonic() + seconds
+        self._end_of_duration = threading.Timer(seconds, self.stop_sending)
+        self._end_of_duration.daemon = True
+        self._end_of_duration.start()
+
+    def _while_ending(self) -> None:
+        if self._end_of_duration is not None:
+            self._end_of_duration.join()
+        self.after_users()
+        self.sweeps.end()
 
     def finish(self, after: float = AFTER_SECONDS) -> LoadOutput:
         """Users with long waits or long flows first get time to request the usual routes from the new version."""
@@ -142,6 +170,7 @@ class UserFileGenerator(LoadGenerator):
             # This includes partial copies.
             for file in self._results.glob(f"{Path(READS_FILE).stem}.*"):
                 file.unlink(missing_ok=True)
+            self.sweeps.remove_results()
 
     @property
     def _drain_seconds(self) -> float:

@@ -17,7 +17,7 @@ from pytest_swarm.load.node_targets import published_port, require_nodes, resolv
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.result import MeasureConfig
 from pytest_swarm.measure.saved_logs import notes_on_logs, save_logs
-from pytest_swarm.measure.service_target import ServiceTarget
+from pytest_swarm.measure.service_target import ServiceTarget, SweepSource
 from pytest_swarm.measure.stack_watch import SchemaSource
 from swarm_loadgen import routes
 from swarm_loadgen.masking import request_values
@@ -37,12 +37,14 @@ class Series:
         notes: Callable[[str], None] | None = None,
         *,
         schemas: SchemaSource | None = None,
+        sweeps: SweepSource | None = None,
     ) -> None:
         swarm.log_archive.clear()  # of an earlier test
         self._notes = notes or swarm.progress
         self.swarm = swarm
         self._configure = configure
         self._schemas = schemas
+        self._sweeps = sweeps
         self._targets: list[ServiceTarget] = []
         self._prepared: ContainerLauncher | None = None
 
@@ -78,7 +80,9 @@ class Series:
         self._close_targets()
         config = dataclasses.replace(self._configure(f"load{len(self._targets) + 1}"), expect_change=expect_change)
         prepared = None if self._targets else self._prepared
-        target = ServiceTarget(self.swarm, service, config.name, through, prepared, schemas=self._schemas)
+        target = ServiceTarget(
+            self.swarm, service, config.name, through, prepared, schemas=self._schemas, sweeps=self._sweeps
+        )
         self._targets.append(target)
         return Measurement(target, workload, config)
 

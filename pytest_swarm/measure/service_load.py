@@ -80,7 +80,7 @@ class ServiceLoad:
         self._leave_out_first_start()
         self._follow_redirects()
         self.generator.require_success(self.explain_failure)
-        if self.workload.assets and self._start_deadline:
+        if self.workload.assets and self.workload.locustfile is None and self._start_deadline:
             self._wait_for_assets()
         if self.workload.on_overload != "continue" and self.workload.rate is not None and self.workload.is_open_ended:
             self._avoid_overload()

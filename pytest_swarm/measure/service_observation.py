@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.replay import ReplayAudit
+from pytest_swarm.analysis.audits.release.sweeps import SweepAudit
 from pytest_swarm.analysis.causes.causes import Cause, LossCause
 from pytest_swarm.analysis.causes.stalls import migration_stalls
 from pytest_swarm.analysis.entry import ServerEvent
@@ -16,6 +17,7 @@ from pytest_swarm.analysis.ledger import Ledger, balance
 from pytest_swarm.analysis.phases import Operation, images_in_service, split_into_phases, with_first_served
 from pytest_swarm.analysis.reachability import ServiceRoute, route_findings
 from pytest_swarm.analysis.user_file.audit import audit_locustfile
+from pytest_swarm.analysis.user_file.early_requests import without_early_failures
 from pytest_swarm.analysis.user_file.steady_failures import with_steady_failures
 from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.load.first_responses import diagnose
@@ -38,6 +40,7 @@ class EndedLoad:
     operations: list[Operation]
     began: float
     warmed_up: float
+    sweeps: SweepAudit | None = None
 
 
 def observe(
@@ -47,6 +50,9 @@ def observe(
     workload = load.workload
     operations = ended.operations
     route = ended.route
+    if ended.sweeps is not None:
+        output = without_early_failures(ended.output, ended.sweeps.early_failures, operations)
+        ended = dataclasses.replace(ended, output=output)
     ledger, early_cuts = _ledger_of(load, observers, ended)
     causes: tuple[LossCause, ...] = ()
     if ledger.lost:
@@ -80,7 +86,8 @@ def observe(
     info = ServiceInfo(engine, deployment.image, deployment.replicas, observers.policy, version, title)
     audits = observers.stack.audits(ledger, ended.warmed_up, operations, observers.logs)
     findings += migration_stalls(ledger, audits.metrics())
-    audits = audits.merged(Audits(orchestration=load.swarm.orchestration.since(observers.earlier_orchestration)))
+    orchestration = load.swarm.orchestration.since(observers.earlier_orchestration)
+    audits = audits.merged(Audits(orchestration=orchestration, sweeps=ended.sweeps))
     observed = Observation(workload, ledger, operations, expected, findings, causes=causes, service=info, audits=audits)
     return observed if workload.locustfile is None else _with_users(observed, expected)
 

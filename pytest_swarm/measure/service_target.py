@@ -7,10 +7,12 @@ import dataclasses
 import math
 import secrets
 from collections.abc import Callable, Iterator, Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple, Protocol
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.release import ReleaseAudit, combined
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.analysis.audits.release.sweeps import SweepAudit
 from pytest_swarm.analysis.findings import Code, RunFinding
 from pytest_swarm.analysis.guards import LoadOutput
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
@@ -23,13 +25,14 @@ from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.generator import AFTER_SECONDS
 from pytest_swarm.load.launcher import Launcher, has_local_network
+from pytest_swarm.load.user_file import UserFileGenerator
 from pytest_swarm.measure.observers.proxy_traffic import ArrivalCounter, wait_for_stale_upstreams
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation
 from pytest_swarm.measure.saved_logs import write_logs
 from pytest_swarm.measure.service_load import ServiceLoad
 from pytest_swarm.measure.service_observation import EndedLoad, observe
 from pytest_swarm.measure.service_observers import ServiceObservers
-from pytest_swarm.measure.stack_watch import SchemaSource
+from pytest_swarm.measure.stack_watch import SchemaSource, SchemaWatch
 from pytest_swarm.runtime import clock
 from swarm_loadgen.masking import request_values
 
@@ -45,6 +48,19 @@ def cooldown_after(operations: Sequence[Operation], task_changes: Sequence[float
     if last is None or last.name not in ("update", "rollback") or now - last.finished > _MIN_COOLDOWN_SECONDS:
         return AFTER_SECONDS
     return min(max(max(task_changes, default=now) + AFTER_SECONDS - now, _MIN_COOLDOWN_SECONDS), AFTER_SECONDS)
+
+
+class Sweeps(Protocol):
+    """Runs every task of a Locust file in every state of a release. The methods are in the order of their use."""
+
+    def prepare(self) -> None: ...
+    def sweep(self, release: Any, state: State) -> None: ...
+    def after_users(self) -> None: ...
+    def close(self) -> None: ...
+    def audit(self) -> SweepAudit | None: ...
+
+
+SweepSource = Callable[[ServiceLoad, SchemaWatch | None], Sweeps]
 
 
 class _Parts(NamedTuple):
@@ -64,6 +80,7 @@ class ServiceTarget:
         prepared: Launcher | None = None,
         *,
         schemas: SchemaSource | None = None,
+        sweeps: SweepSource | None = None,
     ) -> None:
         self.swarm = swarm
         self.service = service
@@ -73,6 +90,8 @@ class ServiceTarget:
         self._name = name
         self._prepared = prepared
         self._schemas = schemas
+        self._sweep_source = sweeps
+        self._sweeps: Sweeps | None = None
         self._began = self._warmed_up = 0.0
         self._operations_end: int | None = None
         self._during_change = contextlib.ExitStack()
@@ -91,6 +110,11 @@ class ServiceTarget:
         return self._started.observers.policy
 
     @property
+    def has_failed_release(self) -> bool:
+        """Whether the latest operation is a step of a release, and has failed."""
+        return bool(self._releases) and any(operation.has_failed for operation in self.operations[-1:])
+
+    @property
     def is_open_ended(self) -> bool:
         return self._started.load.workload.is_open_ended
 
@@ -98,6 +122,11 @@ class ServiceTarget:
         """Make a release part of the result. `audit` is called when the load has ended."""
         if audit not in self._releases:
             self._releases.append(audit)
+
+    def sweep(self, release: Any, state: State) -> None:
+        """Sweep the state that a release has reached, if the load has a Locust file."""
+        if self._sweeps is not None:
+            self._sweeps.sweep(release, state)
 
     def watching_migration(self) -> contextlib.AbstractContextManager[None]:
         schemas = self._started.observers.stack.schemas
@@ -126,11 +155,15 @@ class ServiceTarget:
         )
         observers = ServiceObservers(load, self._schemas)
         self._parts = _Parts(load, observers)
+        if self._sweep_source and workload.locustfile is not None:
+            self._sweeps = self._sweep_source(load, observers.stack.schemas)
         self._began = clock.now()
         try:
             with self._timed("warm-up"):
                 with observers.starting():
                     load.prepare(has_fault=bool(self.operations))
+                if self._sweeps is not None:
+                    self._sweeps.prepare()
                 load.start()
                 for held, path in zip(observers.held, (workload.websocket, workload.stream), strict=True):
                     if path:
@@ -154,6 +187,8 @@ class ServiceTarget:
         __tracebackhide__ = True
         load, observers = self._started
         self._end_change()
+        if isinstance(load.generator, UserFileGenerator):
+            load.generator.after_users = self._after_users
         try:
             with self._timed("cooldown"):
                 output, route = self._cool_down()
@@ -173,6 +208,7 @@ class ServiceTarget:
             operations=self.operations,
             began=self._began,
             warmed_up=self._warmed_up,
+            sweeps=self._sweeps.audit() if self._sweeps else None,
         )
         observed = observe(load, observers, ended, change.audits.replay)
         if self._releases:
@@ -220,6 +256,13 @@ class ServiceTarget:
         return [
             transition.time for service in (self.service, *self.swarm.services) for transition in service.transitions
         ]
+
+    def _after_users(self) -> None:
+        """A task that fails beside a paused worker or a copy is no failure of the release."""
+        if self._sweeps is not None:
+            self._started.observers.stack.after_change()
+            self._sweeps.after_users()
+            self._sweeps.close()
 
     def _end_change(self) -> None:
         self._during_change.close()
@@ -274,6 +317,8 @@ class ServiceTarget:
             observers.discard()
         finally:
             load.generator.stop()
+            if self._sweeps is not None:
+                self._sweeps.close()
         if not isinstance(error, KeyboardInterrupt):
             observers.archive_logs()
             for finding in self._save_logs():

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import functools
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeGuard, TypeVar, cast
@@ -33,6 +34,8 @@ if TYPE_CHECKING:
     from pytest_swarm.cluster.services.service import Service
     from pytest_swarm.cluster.swarm import Swarm
     from pytest_swarm.measure.result import MeasureConfig
+    from pytest_swarm.measure.service_load import ServiceLoad
+    from pytest_swarm.measure.service_target import Sweeps
     from pytest_swarm.measure.stack_watch import SchemaWatch
     from pytest_swarm.plugin.compose_switch import ComposeSwitch
     from pytest_swarm.plugin.load import Load
@@ -184,7 +187,8 @@ def load(request: pytest.FixtureRequest, swarm: Swarm) -> Iterator[Load]:
 
     session = session_of(request.config)
     root = session.report_dir or swarm.directory / "results"
-    series = Series(swarm, lambda name: _configure(request, root, name, tests_shutdown=True), schemas=_stack_schemas)
+    configure = functools.partial(_configure, request, root, tests_shutdown=True)
+    series = Series(swarm, configure, schemas=_stack_schemas, sweeps=_load_sweeps)
     with contextlib.closing(series):
         if _is_local(swarm):
             series.prepare()
@@ -280,6 +284,12 @@ def _stack_schemas(swarm: Swarm, namespace: str) -> SchemaWatch:
     from pytest_swarm.release.database.schemas import StackSchemas
 
     return StackSchemas(swarm, namespace)
+
+
+def _load_sweeps(load: ServiceLoad, schemas: SchemaWatch | None) -> Sweeps:
+    from pytest_swarm.release.sweeps.sweeps import LoadSweeps
+
+    return LoadSweeps(load, schemas)
 
 
 def _recording(request: pytest.FixtureRequest, fixture: Measuring) -> Measuring:

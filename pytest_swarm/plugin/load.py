@@ -17,18 +17,20 @@ from pytest_swarm.analysis.budget import breach_report
 from pytest_swarm.analysis.load_settings.keywords import LoadOptions
 from pytest_swarm.analysis.load_settings.settings import LoadSettings, parse_settings
 from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.cluster.services.conditions import OperationFailed
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.service_spec import UpdatePolicy
 from pytest_swarm.cluster.swarm import Swarm
-from pytest_swarm.load.generator import InvalidRun
+from pytest_swarm.load.generator import InvalidRun, LoadFailed
 from pytest_swarm.load.keyword_files import with_files_read
 from pytest_swarm.measure.measurement import Measurement
-from pytest_swarm.measure.result import Location
+from pytest_swarm.measure.result import ChangeOutcome, Location
 from pytest_swarm.measure.series import Series, require_locustfile
 from pytest_swarm.measure.service_target import ServiceTarget
 from pytest_swarm.plugin.run import BudgetBroken, Run
 from pytest_swarm.runtime.arguments import read, reads_arguments
 from pytest_swarm.runtime.errors import is_expected
+from pytest_swarm.runtime.waiting import DeadlineExceeded
 
 if TYPE_CHECKING:
     from pytest_swarm.release.stack.stack import Stack
@@ -65,11 +67,23 @@ class LoadRun(Run):
         __tracebackhide__ = True
         caller = sys._getframe(1)
         self._with_block = TracebackType(None, caller, caller.f_lasti, caller.f_lineno)
+        if isinstance(error, OperationFailed | DeadlineExceeded) and self._target.has_failed_release:
+            self._conclude(error)
+            return
         super().__exit__(kind, error, trace)
         if self.unproven_reasons and self._fails_unproven:
             raise InvalidRun(self.explain())
         if self.unproven_reasons:
             warn(f"{self.name} is {self.verdict}; --swarm-fail-unproven makes this a failure", self.location)
+
+    def _conclude(self, error: Exception) -> None:
+        """Let the load end after a failed step, and add the verdict to the error, which the test may expect."""
+        try:
+            self._result = self._measurement.finish(ChangeOutcome(str(error)))
+        except (InvalidRun, LoadFailed, DeadlineExceeded) as second:
+            error.add_note(f"The load has no result: {second}")
+            return
+        error.add_note(self.explain())
 
     def attach_shutdown(self, audit: ShutdownAudit | None) -> None:
         """Add the result of the shutdown check, which follows the load, and renew `breach` with it."""

@@ -97,6 +97,8 @@ class ShutdownAfterTest:
 
     def _add_result(self, run: LoadRun, *, target: StopTarget = StopTarget.TASK, obstacle: str = "") -> None:
         self._checked.append(run)
+        if run.result.change.failure:
+            obstacle = "the release failed"
         audit = self._check.audit_of(run.result, run.service, run.entrance, target=target, obstacle=obstacle)
         run.attach_shutdown(audit)
 

@@ -87,7 +87,7 @@ def loss_drafts(run: Measured, versions: Versions) -> list[Draft]:
 def _of_finding(finding: LossCause) -> Iterator[Draft]:
     by_route: dict[FailedRoute | None, list[Entry]] = defaultdict(list)
     for entry in finding.losses:
-        by_route[_route(entry) if finding.cause in VERSION_SKEW_CAUSES else None].append(entry)
+        by_route[route_of_loss(entry) if finding.cause in VERSION_SKEW_CAUSES else None].append(entry)
     for route, entries in by_route.items():
         draft = _draft_with_fix(finding)
         draft.losses = entries
@@ -129,7 +129,7 @@ def _add_first_warm_up(drafts: Sequence[Draft], run: Measured) -> None:
             return
 
 
-def _route(entry: Entry) -> FailedRoute:
+def route_of_loss(entry: Entry) -> FailedRoute:
     return entry.record.method, path_without_ids(entry.record.path), entry.record.status or 0
 
 
@@ -138,7 +138,7 @@ def _by_appearance(losses: Sequence[Entry], *, is_watched: bool) -> Iterator[Dra
     groups: dict[tuple[_Text, FailedRoute | None], list[Entry]] = defaultdict(list)
     for entry in losses:
         text = _appearance(entry, is_watched=is_watched)
-        groups[text, _route(entry) if text is _ERRORS else None].append(entry)
+        groups[text, route_of_loss(entry) if text is _ERRORS else None].append(entry)
     for (text, route), entries in groups.items():
         yield Draft(Rank.RELEASE if route else Rank.LOSSES, *text, losses=entries, routes={route} if route else set())
 

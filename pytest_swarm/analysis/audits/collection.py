@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from msgspec import Struct, structs
 
 from pytest_swarm.analysis.audits.base import Audit
-from pytest_swarm.analysis.audits.locustfile import LocustfileAudit
+from pytest_swarm.analysis.audits.locustfile import LocustfileAudit, LocustfileFinding
 from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit
 from pytest_swarm.analysis.audits.release.acceptance import AcceptanceAudit
 from pytest_swarm.analysis.audits.release.proof import hidden_code, missing_evidence, missing_of_release
@@ -17,6 +17,8 @@ from pytest_swarm.analysis.audits.release.schema import SchemaAudit, SchemaChang
 from pytest_swarm.analysis.audits.release.services import ServicesAudit
 from pytest_swarm.analysis.audits.release.skew import SkewAudit
 from pytest_swarm.analysis.audits.release.statements import StatementsAudit
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.analysis.audits.release.sweeps import SweepAudit
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.audits.writes import WritesAudit
 from pytest_swarm.analysis.findings import RunFinding
@@ -36,6 +38,7 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
     orchestration: OrchestrationAudit | None = None
     shutdown: ShutdownAudit | None = None
     locustfile: LocustfileAudit | None = None
+    sweeps: SweepAudit | None = None
 
     def present(self) -> dict[str, Audit]:
         """Return the audits that ran, by name."""
@@ -44,10 +47,11 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
     def merged(self, other: Audits) -> Audits:
         """Return the audits of both. The schema changes that a failed route's exception names come first."""
         both = structs.replace(self, **other.present())
-        if both.schema is None or both.replay is None:
+        if both.schema is None or not (both.replay or both.sweeps):
             return both
-        lines = [failure.exception for failure in both.replay.failures]
+        lines = [failure.exception for failure in (both.replay.failures if both.replay else ())]
         lines += [error.line for problem in (both.skew.problems if both.skew else ()) for error in problem.errors]
+        lines += [error.line for problem in (both.sweeps.problems if both.sweeps else ()) for error in problem.errors]
         return structs.replace(both, schema=both.schema.explaining(lines))
 
     def with_names(self, names: VersionNames) -> Audits:
@@ -63,13 +67,15 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
     def findings(self, of_load: Sequence[RunFinding]) -> list[RunFinding]:
         """Return the load's findings, as far as the audits do not explain them, followed by those of the audits."""
         findings = [*of_load, *(finding for audit in self.present().values() for finding in audit.findings())]
+        if self.sweeps and State.NEW in self.sweeps.states:  # its new users have run `on_start` there
+            findings = [finding for finding in findings if finding.kind is not LocustfileFinding.ONLY_AT_START]
         if self.release is None:
             return findings
         return [self.release.explaining(finding) for finding in findings]
 
     def covered(self) -> set[str]:
-        """Return the budget keys whose failures another key counts."""
-        return self.skew.covered() if self.skew else set()
+        """Return the budget keys without an implied limit, mostly because another key counts their failures."""
+        return {key for audit in (self.skew, self.sweeps) if audit for key in audit.covered()}
 
     def schema_changes(self) -> Sequence[SchemaChange]:
         return self.schema.changes if self.schema else ()
@@ -88,5 +94,9 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
         return hidden_code(release)
 
     def metrics(self) -> dict[str, float]:
-        """Return the measured values by budget key."""
-        return {key: value for audit in self.present().values() for key, value in audit.metrics().items()}
+        """Return the measured values by budget key. The load and the sweeps both count the errors of tasks."""
+        metrics: dict[str, float] = {}
+        for audit in self.present().values():
+            for key, value in audit.metrics().items():
+                metrics[key] = metrics.get(key, 0) + value
+        return metrics

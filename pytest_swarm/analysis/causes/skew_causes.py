@@ -106,6 +106,11 @@ class SkewCause(_MessageAndFix, enum.Enum):
         "if that is intended, request a public page, or send a session with --header 'Cookie: ...'",
         "new",
     )
+    NEW_LOGIN = (
+        "users can no longer log in on the new version",
+        "let the new version verify the stored credentials, and accept the session that its own login issues",
+        "new",
+    )
     SERVICES = (
         "services of different versions are incompatible: a job or a call between them fails",
         "let the receiver accept both forms first, and change the sender one release later",

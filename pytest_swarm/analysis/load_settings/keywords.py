@@ -110,3 +110,4 @@ class LoadOptions(SharedOptions, total=False):
     tags: Sequence[str]
     exclude_tags: Sequence[str]
     before: Duration
+    sweep: bool

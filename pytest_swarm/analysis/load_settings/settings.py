@@ -61,7 +61,8 @@ class LoadSettings:
     `locustfile` runs your Locust file unchanged, with `users` for a `duration` from the start of the `with` block.
     `env` sets its environment variables; `options`, `tags` and `exclude_tags` go to Locust's command line. `url`
     replaces its host, `expect` accepts error statuses, also by route, and `path` names the shutdown check's request.
-    Its users run their tasks for the time `before` until the block begins.
+    Its users run their tasks for the time `before` until the block begins. Under a loss budget, each task also runs in
+    each state of a stack's release, unless `sweep` is false; `assets` then makes a missing script or style a failure.
 
     Requests go to `port`, by default the first that the service publishes, with `headers` and a `body` or `json`, which
     make POST the default method. A POST, PUT or PATCH without one sends `body_bytes` of filler. The upload takes
@@ -145,6 +146,7 @@ class LoadSettings:
     tags: Sequence[str] = ()
     exclude_tags: Sequence[str] = ()
     before: float = 4.0
+    sweep: bool = True
     workers: int = 1
     remote_workers: int = 0
     master_address: str | None = None

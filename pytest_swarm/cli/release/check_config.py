@@ -195,7 +195,7 @@ def _workload(args: argparse.Namespace) -> LoadSettings:
     request = {**request_keywords(args), "read_timeout": args.read_timeout, "before": args.before}
     keywords = {"rate": _DEFAULT_RATE if args.rate is None else args.rate, "targets": "all-nodes", **request}
     if args.locustfile is not None:
-        keywords = {"locustfile": args.locustfile, "users": args.users, **request}
+        keywords = {"locustfile": args.locustfile, "users": args.users, "sweep": args.sweep, **request}
     require_locustfile(workload := parse_settings(keywords))
     return workload
 

@@ -34,6 +34,7 @@ from pytest_swarm.release.stack.preparation import prepare
 from pytest_swarm.release.stack.project import observed_roles
 from pytest_swarm.release.stack.release import MIGRATION_SECONDS, Release
 from pytest_swarm.release.stack.stack import caveats_of, find_stack, starting
+from pytest_swarm.release.sweeps.sweeps import LoadSweeps
 from pytest_swarm.runtime.host.engine_client import connect_host, docker_host_warning, host_route_warning
 from pytest_swarm.session.clusters import session_cluster
 from pytest_swarm.session.outcome import noting_kept_clusters
@@ -86,9 +87,10 @@ def on_new_cluster(config: DeploymentConfig, reporter: Reporter) -> Iterator[Dep
         cluster = resources.enter_context(booting)
         if config.release.names:
             cluster.log_archive.named = config.release.names.apply
-        series = Series(
-            cluster, functools.partial(reporter.configure, f"{files[0].name}::{main}"), notes, schemas=StackSchemas
-        )
+        if config.release.old_tree:
+            cluster.old_trees[plan.name] = config.release.old_tree
+        configure = functools.partial(reporter.configure, f"{files[0].name}::{main}")
+        series = Series(cluster, configure, notes, schemas=StackSchemas, sweeps=LoadSweeps)
         resources.callback(series.close)
         if config.workload.locustfile is None:
             series.prepare()

@@ -25,6 +25,7 @@ from pytest_swarm.release.stack.port_discovery import discover_port
 from pytest_swarm.release.stack.preparation import prepare
 from pytest_swarm.release.stack.release import Release, update_timeout
 from pytest_swarm.release.stack.release_plan import repository_of
+from pytest_swarm.release.sweeps.sweeps import LoadSweeps
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.signals import defer_interrupts
 from pytest_swarm.session.clusters import existing_swarm
@@ -49,9 +50,8 @@ def on_existing_swarm(config: DeploymentConfig, reporter: Reporter) -> Iterator[
         config.require_replicas(release.main, running_member(service.inspect(), ()).replicas)
         console.notes(note)
         console.alert(f"{swarm.name}: {_announcement(release, config)}")
-        series = Series(
-            swarm, functools.partial(reporter.configure, f"{swarm.name}::{release.main}"), schemas=StackSchemas
-        )
+        configure = functools.partial(reporter.configure, f"{swarm.name}::{release.main}")
+        series = Series(swarm, configure, schemas=StackSchemas, sweeps=LoadSweeps)
         deployment = DeployedStack(series, release, service, through=through, workload=workload)
         try:
             with contextlib.closing(series):

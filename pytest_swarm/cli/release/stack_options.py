@@ -153,6 +153,8 @@ def _add_load_options(command: argparse.ArgumentParser) -> None:
     text = "number of users for --locustfile (default: as in Locust's configuration, or 10)"
     add("--users", type=count, metavar="N", help=text)
     add("--before", type=duration, metavar="TIME", help="how long --locustfile measures the old version (default: 4s)")
+    text = "do not run each task of --locustfile in each state of the release"
+    add("--no-sweep", dest="sweep", action="store_const", const=False, help=text)
     add("--read-timeout", type=duration, metavar="TIME", help="time after which a request is lost (default: 30s)")
     group = command.add_argument_group("cluster")
     add = group.add_argument

@@ -59,6 +59,11 @@ class LogArchive:
                 is_behind = log.error and len(log.lines) < len(known.lines)
                 self._logs[log.source.path] = dataclasses.replace(known, error=log.error) if is_behind else log
 
+    def logs(self) -> list[RawLog]:
+        """Return the unmasked log of each task."""
+        with self._lock:
+            return list(self._logs.values())
+
     def lines_of(self, service: str) -> list[LogLine]:
         """Return the unmasked lines of a service's own tasks, in the order of their times."""
         with self._lock:

@@ -10,7 +10,7 @@ import dataclasses
 import functools
 import os
 import warnings
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from pytest_swarm.load.project.references import References, module_names, named_variables, references_in
@@ -43,10 +43,15 @@ class Project:
         return self.working_directory if is_inside else self.file.parent
 
 
-def scan_project(file: Path, options: Sequence[str], env: Mapping[str, str]) -> Project:
-    """Scan a Locust file. Its command-line `options` and its `env` may name further files and modules."""
+def scan_project(
+    file: Path, options: Sequence[str], env: Mapping[str, str], relocated: Callable[[Path], Path] = Path
+) -> Project:
+    """Scan a Locust file. Its command-line `options` and its `env` may name further files and modules.
+
+    For a file in another checkout, `relocated` returns the counterpart of a folder there.
+    """
     file = file.resolve()
-    project = Project(file, Path.cwd(), [file.parent, *source_folders()])
+    project = Project(file, relocated(Path.cwd()), [file.parent, *map(relocated, source_folders())])
     arguments = {*options, *(option.partition("=")[2] for option in options), *env.values(), *_DEFAULT_FILES}
     scan = _Scan(project)
     pending = {file, *scan.follow(file, References({_IMPORTED_BY_LOCUST}, arguments))}

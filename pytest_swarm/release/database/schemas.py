@@ -7,6 +7,7 @@ import dataclasses
 import functools
 import re
 import threading
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import wait
 from typing import NamedTuple, TypeVar
@@ -14,6 +15,7 @@ from typing import NamedTuple, TypeVar
 from msgspec import structs
 
 from pytest_swarm.analysis.audits.release.schema import (
+    MAX_ROWS,
     LockWait,
     RewrittenTable,
     SchemaAudit,
@@ -156,6 +158,15 @@ class Schemas:
             yield
         finally:
             _gather({key: counter.stop for key, counter in period.counters.items()}, _COUNT_SECONDS)
+
+    def row_counts(self) -> dict[str, int]:
+        """Return the size of each table by its name, except for those that are unreadable or too large to count."""
+        probes, _ = self._probes(self._before)
+        counted, _ = _gather({name: probe.counts for name, probe in probes.items()}, _COUNT_SECONDS)
+        rows = Counter[str]()
+        for counts in counted.values():
+            rows.update({table: count.rows for (_, table), count in counts.items() if count.rows is not None})
+        return {table: count for table, count in rows.items() if count < MAX_ROWS}
 
     def compare(self) -> SchemaAudit | None:
         """Read the schemas again, and return what has changed since `read_before`; None without a database."""

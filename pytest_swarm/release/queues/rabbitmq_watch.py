@@ -28,8 +28,8 @@ class RabbitWatch:
     def start(self) -> None:
         self.read()
 
-    def read(self) -> list[tuple[str, QueueState]]:
-        if time.monotonic() - self._sampled_at >= SAMPLE_SECONDS:
+    def read(self, *, is_final: bool = False) -> list[tuple[str, QueueState]]:
+        if is_final or time.monotonic() - self._sampled_at >= SAMPLE_SECONDS:
             self._states = []  # after a failure, the earlier sample is too old
             try:
                 self._samples.append(self._sample())

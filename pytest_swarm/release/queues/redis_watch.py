@@ -68,7 +68,7 @@ class RedisWatch:
         # The plan has passwords, and command lines are logged.
         self._request(json.dumps(plan))
 
-    def read(self) -> list[tuple[str, QueueState]]:
+    def read(self, *, is_final: bool = False) -> list[tuple[str, QueueState]]:
         if self._has_failed:
             return []
         report = self._request("")

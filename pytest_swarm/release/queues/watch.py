@@ -33,7 +33,7 @@ class _BrokerWatch(Protocol):
 
     def start(self) -> None: ...
 
-    def read(self) -> list[tuple[str, QueueState]]:
+    def read(self, *, is_final: bool = False) -> list[tuple[str, QueueState]]:
         """The names are not masked, and may repeat."""
 
     def close(self) -> None: ...
@@ -42,12 +42,15 @@ class _BrokerWatch(Protocol):
 class QueueWatch:
     """One period of observation. It is valid inside the block of `Brokers.watching`, for one thread."""
 
-    def __init__(self, readers: Sequence[Callable[[], Queues]]) -> None:
+    def __init__(self, readers: Sequence[Callable[[bool], Queues]]) -> None:
         self._readers = readers
 
-    def queues(self) -> Queues:
-        """Return the state since the watch began, without the queues of a broker that cannot be read now."""
-        return {name: state for read in self._readers for name, state in read().items()}
+    def queues(self, *, is_final: bool = False) -> Queues:
+        """Return the state since the watch began, without the queues of a broker that cannot be read now.
+
+        A sample of RabbitMQ is costly, and may be some seconds old unless it `is_final`.
+        """
+        return {name: state for read in self._readers for name, state in read(is_final).items()}
 
 
 class Brokers:
@@ -110,9 +113,9 @@ class Brokers:
         node = next(node for node in self._cluster.nodes if node.client.api is container.api)
         return RedisWatch(container, broker.title, node, neighbours, self._known.setdefault(container.service, {}))
 
-    def _read(self, service: str, watch: _BrokerWatch) -> Queues:
+    def _read(self, service: str, watch: _BrokerWatch, is_final: bool) -> Queues:
         try:
-            states = watch.read()
+            states = watch.read(is_final=is_final)
         except read_errors() as error:
             self._note(service, error)
             return {}

@@ -61,6 +61,10 @@ class Checkout:
         real = Path(os.path.realpath(path.absolute().parent), path.absolute().name)
         return self.root / real.relative_to(self.working_tree) if real.is_relative_to(self.working_tree) else path
 
+    def counterpart(self, path: Path) -> Path:
+        """As `path_of`, for an absolute path without links, which may be the working tree itself."""
+        return self.root / path.relative_to(self.working_tree) if path.is_relative_to(self.working_tree) else path
+
     def compose_files(self, files: Sequence[Path], *, are_default: bool = False) -> list[Path]:
         """A file that the export lacks, such as one for this check, is taken from the working tree.
 
@@ -226,7 +230,7 @@ def built_versions(
         new_files, after = built(new)
         changed = changed_services(before, after)
         names = _names(old.base, before, after, request)
-        release = dataclasses.replace(request, to=tuple(new_files), names=names)
+        release = dataclasses.replace(request, to=tuple(new_files), names=names, old_tree=old.counterpart)
         explain = functools.partial(_nothing_to_release, names, new, before, after, changed)
         yield Versions((old, new), old_files, release, bool(changed), explain)
 

@@ -15,13 +15,20 @@ from pytest_swarm.analysis.audits.release.release import (
     SkippedMigration,
     VersionNames,
 )
+from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.load_settings.settings import MAX_LOAD_SECONDS
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_log
 from pytest_swarm.cluster.services.conditions import OperationFailed, has_run_once, is_live
 from pytest_swarm.cluster.services.one_shot import run_once
 from pytest_swarm.cluster.services.service import CONVERGE_SECONDS, Service
-from pytest_swarm.cluster.services.service_spec import Spec, pinned_image_of, replaces_tasks, with_image
+from pytest_swarm.cluster.services.service_spec import (
+    NAMESPACE_LABEL,
+    Spec,
+    pinned_image_of,
+    replaces_tasks,
+    with_image,
+)
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.release.stack.rollout import ServiceStep, recorded, roll_out
@@ -103,6 +110,9 @@ class Release:
 
     def __post_init__(self) -> None:
         self.under_load = UnderLoad(self.swarm, self.services)
+        self.is_held = False
+        """Whether the update had a `hold`."""
+        self._unheld: tuple[str, ...] = ()
         self._was_hurried = False
         self._runs: list[MigrationRun] = []
         self._created: list[str] = []
@@ -130,11 +140,19 @@ class Release:
         if self._runs:
             self._was_hurried = not self.under_load.can_pause
             with self.under_load.counting_table_use():
+                self._sweep(State.MIGRATED)
                 self.under_load.settle()
+        self.is_held = bool(hold)
+        if hold:
+            self._unheld = tuple(name for name, change in self.changes.items() if len(_live_tasks(change.service)) == 1)
         # Without a migration, the new version may migrate as it starts.
         with self.under_load.watching_migration(), self.swarm.progress.durations.of("release: update"):
             operation = self._update([*self.changes, *self.added], hold, timeout)
             self.under_load.end_step()
+        # The stack no longer runs the git ref.
+        self.swarm.old_trees.pop(self.services[self.main].deployment.labels.get(NAMESPACE_LABEL, ""), None)
+        if operation is not None:
+            self._sweep(State.NEW)
         return operation
 
     def rollback(self, *, timeout: Duration | None = None) -> Operation | None:
@@ -156,6 +174,7 @@ class Release:
                 keep_log(self.swarm, LoggedService(service.id, self.added[name]))
                 service.remove(timeout=timeout)
         self._old_tasks = {}
+        self._sweep(State.ROLLED_BACK)
         return operations[0]
 
     def summary(self) -> str:
@@ -192,11 +211,17 @@ class Release:
             is_restart=self.is_restart,
             untested_changes=self.untested_changes,
             skipped_pause=self._was_hurried,
+            unheld=self._unheld if self.main in self._unheld or len(self._unheld) == len(self.changes) else (),
         )
 
     def _join_loads(self) -> None:
         for load in self.under_load.loads:
             load.add_release(self.audit)
+        self._sweep(State.OLD)
+
+    def _sweep(self, state: State) -> None:
+        for load in self.under_load.loads:
+            load.sweep(self, state)
 
     def _is_healthy(self, name: str, spec: Spec) -> bool | None:
         """A task runs only once it is healthy. Never False, because an unhealthy one fails the update itself."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import graphlib
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 
 from pytest_swarm.analysis.audits.release.release import KeptService, VersionNames
@@ -35,6 +35,8 @@ class ReleaseRequest:
     service: str = ""
     """The main service, if the user has chosen it."""
     names: VersionNames | None = None
+    old_tree: Callable[[Path], Path] | None = None
+    """If the old version is a git ref, this returns the counterpart of a path in its checkout."""
     command_service: str = ""
     """Where the commands of the first deploy ran, if it had any. `migrate` then runs in the same way."""
     replaces_entrypoint: bool = False

@@ -161,6 +161,8 @@ class Stack(Mapping[str, Service]):
                     warnings.warn(str(finding), stacklevel=3)
         self._releases.append(release)
         take_steps(release, hold)
+        if not release.under_load.loads and (unheld := release.audit().unheld):
+            warnings.warn(str(ReleaseCode.NOTHING_HELD(services=", ".join(unheld))), stacklevel=3)
         return release
 
     def rollback(self) -> None:
@@ -208,6 +210,9 @@ def deploy_project(swarm: Swarm, options: ProjectOptions, timeout: float | None)
         swarm.progress(f"stack {plan.name}: {note}")
     if request.names:
         swarm.log_archive.named = request.names.apply
+    swarm.old_trees.pop(plan.name, None)  # of an earlier test
+    if request.old_tree:
+        swarm.old_trees[plan.name] = request.old_tree
     first = FirstDeploy(
         swarm, plan, project.roles, InitialCommands(service, options.migrate, seeds), warnings.warn, timeout
     )

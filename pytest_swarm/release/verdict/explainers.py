@@ -5,10 +5,12 @@ from pytest_swarm.release.verdict.safety import ReleaseExplainer
 from pytest_swarm.release.verdict.schema_problems import SchemaExplainer
 from pytest_swarm.release.verdict.skew_scope import ChangedRoutesExplainer, SkewExplainer
 from pytest_swarm.release.verdict.statement_problems import StatementsExplainer
+from pytest_swarm.release.verdict.sweep_problems import SweepExplainer
 
 RELEASE_EXPLAINERS = (
     StatementsExplainer(),
     SkewExplainer(),
+    SweepExplainer(),
     SchemaExplainer(),
     ChangedRoutesExplainer(),
     ReleaseExplainer(),

@@ -131,6 +131,8 @@ class UserLocustfile:
     insecure: bool = False
     accepted: Mapping[str, Sequence[int]] = dataclasses.field(default_factory=dict)
     """See `user_file/accepted.py`."""
+    only_sweeps: bool = False
+    """Whether the process starts no users of a load, as for the old version's file."""
 
 
 @dataclasses.dataclass(frozen=True)

@@ -55,6 +55,10 @@ class ReleaseCode(FindingKind):
         Severity.NOTE,
         "the old version did not serve alone after the migration: remove {use.requests} and {use.duration} for that",
     )
+    NOTHING_HELD = (
+        Severity.CAVEAT,
+        "{name.hold} mixed no versions of {services} under the load: that needs two replicas or more",
+    )
     OLD_IMAGE_KEPT = (
         Severity.NOTE,
         "{service} still runs {image}: {use.image} updates every service that runs the image",
@@ -156,6 +160,7 @@ class ReleaseAudit(Audit, frozen=True, kw_only=True):
     is_restart: Annotated[bool, Meta(description="Whether tasks were replaced without a new version.")] = False
     untested_changes: Annotated[str, Meta(description="Why changes in the working tree reached no service.")] = ""
     skipped_pause: Annotated[bool, Meta(description="Whether the update followed the migration at once.")] = False
+    unheld: Annotated[tuple[str, ...], Meta(description="The services whose single task `hold` cannot split.")] = ()
 
     def named(self, text: object) -> str:
         return self.names.apply(str(text)) if self.names else str(text)
@@ -191,6 +196,8 @@ class ReleaseAudit(Audit, frozen=True, kw_only=True):
                 yield ReleaseCode.CODE_MOUNTED(service=code.service, mount=code.mount)
         if self.skipped_pause:
             yield ReleaseCode.NO_PAUSE()
+        if self.unheld:
+            yield ReleaseCode.NOTHING_HELD(services=", ".join(self.unheld))
 
     def explaining(self, finding: RunFinding) -> RunFinding:
         """Return the finding, or a caveat if it says that nothing was replaced although services were added."""
@@ -220,4 +227,5 @@ def combined(releases: Sequence[ReleaseAudit]) -> ReleaseAudit:
         is_restart=all(release.is_restart for release in releases),
         untested_changes=releases[0].untested_changes,
         skipped_pause=any(release.skipped_pause for release in releases),
+        unheld=tuple(dict.fromkeys(name for release in releases for name in release.unheld)),
     )

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
@@ -11,6 +11,7 @@ from msgspec import Meta, Struct
 from pytest_swarm.analysis.audits.base import Audit
 from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
 from pytest_swarm.analysis.audits.release.proof import Exercised
+from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
 
 NOT_IN_RELEASE = "the release has no such services, or the recording no write"
@@ -30,6 +31,29 @@ CauseCode = Literal[
     "workers",
     "new-requests",
 ]
+CAUSES_BY_CODE: Mapping[CauseCode, Collection[SkewCause]] = {
+    "second-task": {SkewCause.SECOND_TASK},
+    "migration": {
+        *(SkewCause.MIGRATION, SkewCause.MIGRATION_OF_BOTH, SkewCause.STARTUP),
+        *(SkewCause.CACHED_SCHEMA, SkewCause.SCHEMA_REFUSED),
+    },
+    "data-lost": {SkewCause.DATA_LOST},
+    "workers": {SkewCause.WORKERS},
+    "restart": {SkewCause.RESTART},
+    "new-data": {SkewCause.NEW_DATA, SkewCause.NEW_SESSIONS},
+    "old-data": {SkewCause.OLD_DATA, SkewCause.OLD_SESSIONS, SkewCause.OLD_PASSWORDS},
+    "services": {SkewCause.SERVICES},
+    "address": {SkewCause.ADDRESS, SkewCause.ASSETS},
+    "new-requests": {SkewCause.NEW_REQUEST},
+    "new-version": {
+        SkewCause.NEW_VERSION,
+        SkewCause.NEW_LOGIN,
+        SkewCause.CHANGED_REQUEST,
+        SkewCause.CRASHING_REQUEST,
+        SkewCause.CHANGED_RESPONSE,
+    },
+}
+CODES = {cause: code for code, causes in CAUSES_BY_CODE.items() for cause in causes}
 
 
 class Method(enum.StrEnum):

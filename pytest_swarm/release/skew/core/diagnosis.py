@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping
 
 from pytest_swarm.analysis.audits.release.combinations import Combination
-from pytest_swarm.analysis.audits.release.skew import CauseCode, LoggedError, SkewProblem, TestFailure
+from pytest_swarm.analysis.audits.release.skew import CODES, LoggedError, SkewProblem, TestFailure
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.release.skew.core.evidence import Failures, Occurrence, Symptom, SymptomKind, VersionAge
 from pytest_swarm.release.skew.core.plan import Layout
@@ -13,28 +13,6 @@ from pytest_swarm.release.skew.core.plan import Layout
 Occurrences = Mapping[Combination, Occurrence]
 _BY_METHOD = (Combination.NEW_WRITES, Combination.OLD_WRITES)
 _DIRECTED = (SkewCause.NEW_DATA, SkewCause.NEW_SESSIONS, SkewCause.OLD_DATA, SkewCause.OLD_SESSIONS)
-CAUSES_BY_CODE: Mapping[CauseCode, Collection[SkewCause]] = {
-    "second-task": {SkewCause.SECOND_TASK},
-    "migration": {
-        *(SkewCause.MIGRATION, SkewCause.MIGRATION_OF_BOTH, SkewCause.STARTUP),
-        *(SkewCause.CACHED_SCHEMA, SkewCause.SCHEMA_REFUSED),
-    },
-    "data-lost": {SkewCause.DATA_LOST},
-    "workers": {SkewCause.WORKERS},
-    "restart": {SkewCause.RESTART},
-    "new-data": {SkewCause.NEW_DATA, SkewCause.NEW_SESSIONS},
-    "old-data": {SkewCause.OLD_DATA, SkewCause.OLD_SESSIONS, SkewCause.OLD_PASSWORDS},
-    "services": {SkewCause.SERVICES},
-    "address": {SkewCause.ADDRESS, SkewCause.ASSETS},
-    "new-requests": {SkewCause.NEW_REQUEST},
-    "new-version": {
-        SkewCause.NEW_VERSION,
-        SkewCause.CHANGED_REQUEST,
-        SkewCause.CRASHING_REQUEST,
-        SkewCause.CHANGED_RESPONSE,
-    },
-}
-_CODES = {cause: code for code, causes in CAUSES_BY_CODE.items() for cause in causes}
 
 
 def diagnose(
@@ -134,7 +112,7 @@ def problems_of(
             is_clear = combination in _BY_METHOD or evidence.is_of_old_data or is_of_session
             has_direction = cause in _DIRECTED and is_clear
             other = _data_cause(evidence, evidence.age) if has_direction and evidence.age else cause
-            group = groups.setdefault(cause if _CODES[other] == _CODES[cause] else other, {})
+            group = groups.setdefault(cause if CODES[other] == CODES[cause] else other, {})
             group.setdefault(symptom, {})[combination] = evidence
     problems = [problem_of(cause, group, workers=layout.overlapping_workers) for cause, group in groups.items()]
     return sorted(problems, key=lambda problem: list(Combination).index(problem.combinations[0]))
@@ -150,7 +128,7 @@ def _is_of_old_service(occurrences: Occurrences, layout: Layout) -> bool:
 
 def _outlasts_rollback(cause: SkewCause, occurrences: Occurrences) -> bool:
     """Whether an old service fails on the new version's output. A rejection may be a mere consequence."""
-    if _CODES[cause] == "new-data" or (cause is SkewCause.SERVICES and Combination.NEW in occurrences):
+    if CODES[cause] == "new-data" or (cause is SkewCause.SERVICES and Combination.NEW in occurrences):
         return True
     if next(iter(occurrences)) in (Combination.SECOND_TASK, Combination.OLD):
         return False  # it needs no output of the new version, so the rollback's own combinations decide
@@ -175,7 +153,7 @@ def problem_of(
     failing = {*combinations, *(combination for occurrences in failures.values() for combination in occurrences)}
     evidence = [occurrence for occurrences in failures.values() for occurrence in occurrences.values()]
     return SkewProblem(
-        cause=_CODES[cause],
+        cause=CODES[cause],
         message=cause.message,
         fix=cause.fix,
         version=cause.version,

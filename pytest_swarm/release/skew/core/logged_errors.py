@@ -8,7 +8,7 @@ import re
 from collections.abc import Callable, Iterable, Sequence
 
 from pytest_swarm.analysis.audits.release.combinations import Combination
-from pytest_swarm.analysis.log_errors import errors_in, relevant_line, shortened
+from pytest_swarm.analysis.log_errors import errors_in, relevant_line, shortened, shows_wrong_schema
 from pytest_swarm.release.skew.core.evidence import Occurrence, Symptom, SymptomKind, Symptoms, VersionAge
 from pytest_swarm.release.skew.core.plan import Layout
 from pytest_swarm.release.skew.replay.messages import Response
@@ -16,14 +16,8 @@ from pytest_swarm.release.skew.replay.versions import LOG_DELAY_SECONDS, Service
 from swarm_loadgen.ids import without_ids
 
 _MAX_ERRORS = 200
-_JOB_SECONDS = 2.0
+JOB_SECONDS = 2.0
 _VARYING = re.compile(r"[\w-]*\d[\w-]*|\b(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun)\b|\W+")
-_SCHEMA_MISMATCH = re.compile(
-    r"(?:column|relation|table|function)\b.* (?:does not|doesn't) exist|unknown column|no such (?:column|table)"
-    r"|has no column named|doesn't have a default value|ON CONFLICT (?:specification|clause does not match)",
-    re.IGNORECASE,
-)
-"""A statement that does not fit the schema. Unlike a deadlock or a duplicate key, that never happens by chance."""
 _MISSING_VALUE = "violates not-null constraint"
 """This shows a wrong schema if it recurs, but a race can cause it, too."""
 _STALE_STATEMENT = "cached plan must not change"
@@ -34,11 +28,7 @@ Redact = Callable[[str], str]
 def log_delay(combination: Combination, layout: Layout) -> float:
     """Return how long after the last request the logs are read."""
     has_jobs = layout.workers and combination in (Combination.NEW, Combination.BOTH_WORKERS, Combination.OLD_WEB)
-    return _JOB_SECONDS if has_jobs else LOG_DELAY_SECONDS
-
-
-def shows_wrong_schema(line: str) -> bool:
-    return bool(_SCHEMA_MISMATCH.search(line))
+    return JOB_SECONDS if has_jobs else LOG_DELAY_SECONDS
 
 
 def with_effects(found: Symptoms, layout: Layout) -> Symptoms:

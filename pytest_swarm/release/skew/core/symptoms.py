@@ -7,9 +7,9 @@ import functools
 from collections.abc import Callable, Collection, Sequence
 
 from pytest_swarm.analysis.audits.release.combinations import Outcome
-from pytest_swarm.analysis.log_errors import shortened
+from pytest_swarm.analysis.log_errors import shortened, shows_wrong_schema
 from pytest_swarm.release.skew.core.evidence import Occurrence, Symptom
-from pytest_swarm.release.skew.core.logged_errors import logged_during, logged_errors, shows_wrong_schema
+from pytest_swarm.release.skew.core.logged_errors import logged_during, logged_errors
 from pytest_swarm.release.skew.core.traffic import RouteBaseline, ServedExchange
 from pytest_swarm.release.skew.core.trials import Trial
 from pytest_swarm.release.skew.replay.junit_results import Case

@@ -22,7 +22,7 @@ from pytest_swarm.release.skew.core.backend import UNNAMED, Copy, CopyFailed
 from pytest_swarm.release.skew.core.plan import Layout
 from pytest_swarm.release.skew.replay.suite import Suite, SuiteRun, run_suite
 from pytest_swarm.release.skew.replay.versions import ServiceLine, Version, public_origin, upstream_at
-from pytest_swarm.release.skew.swarm.copies import RequestPath, SwarmCopy, find_request_path
+from pytest_swarm.release.skew.swarm.copies import RequestPath, SwarmCopy, request_path
 from pytest_swarm.release.skew.swarm.worker_copies import new_workers
 from pytest_swarm.release.stack.release import Release
 from pytest_swarm.release.stack.release_plan import names_of_versions, repository_of
@@ -146,9 +146,10 @@ class SwarmBackend:
         stack = list(release.services.values())
         measured = release.services[release.main]
         try:
-            return find_request_path(release.swarm, stack, self._entrance, measured, specs, self._workload)
+            path = request_path(release.swarm, stack, self._entrance, measured, specs, self._workload)
         except CopyFailed as error:
             return str(error)
+        return path if path.new_specs else "no service that the release changes accepts connections"
 
     def _layout(self) -> Layout:
         release = self._release
@@ -164,7 +165,7 @@ class SwarmBackend:
             back_ends=tuple(name for name, service in others.items() if service in copied),
             workers=(*workers, *release.added),
             overlapping_workers=tuple(name for name in workers if _runs_twice(release.changes[name].new_spec, new)),
-            has_overlap=change is not None and _has_overlap(change.new_spec),
+            has_overlap=change is not None and has_overlap(change.new_spec),
             is_disposable=isinstance(release.swarm, Cluster),
         )
 
@@ -172,9 +173,9 @@ class SwarmBackend:
 def _runs_twice(worker: Spec, application: str) -> bool:
     """Another image with a volume may be a database, which a second server would corrupt."""
     is_application = repository_of(image_of(worker)) == repository_of(application)
-    return _has_overlap(worker) and (is_application or not has_writable_volume(worker))
+    return has_overlap(worker) and (is_application or not has_writable_volume(worker))
 
 
-def _has_overlap(spec: Spec) -> bool:
+def has_overlap(spec: Spec) -> bool:
     replicas = (spec["Mode"].get("Replicated") or {}).get("Replicas", 1)
     return bool(replicas > 1 or (replicas and update_policy(spec).order == "start-first"))

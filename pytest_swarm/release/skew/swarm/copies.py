@@ -84,7 +84,7 @@ class RequestPath:
         return dataclasses.replace(self, services=services, new_specs=new_specs)
 
 
-def find_request_path(
+def request_path(
     cluster: Cluster,
     stack: Sequence[Service],
     entrance: Service,
@@ -92,7 +92,7 @@ def find_request_path(
     new_specs: Mapping[str, Spec],
     workload: LoadSettings,
 ) -> RequestPath:
-    """Call this before the release. Workers and databases are not copied. Raises CopyFailed."""
+    """`new_specs` are the versions that the stack does not run. No worker or database is copied. Raises CopyFailed."""
     try:
         specs = {service.name: service.inspect()["Spec"] for service in stack}
         services = [entrance]
@@ -108,8 +108,6 @@ def find_request_path(
     except api_errors(RuntimeError) as error:
         raise CopyFailed(one_line(error)) from None
     changed = {service.name: new_specs[service.name] for service in services if service.name in new_specs}
-    if not changed:
-        raise CopyFailed("no service that the release changes accepts connections")
     return RequestPath(cluster, services, specs, changed, workload)
 
 
@@ -137,6 +135,11 @@ class SwarmCopy:
         """The IDs of the copies, by the name of their service."""
         self._containers: dict[str, _TaskContainer] = {}
         self._redirected: dict[str, dict[str, str]] = {}
+
+    @property
+    def address(self) -> str:
+        """HOST:PORT of the entrance on the cluster's network, once it is ready."""
+        return f"{self._containers[self._path.services[0].name].node.address}:{self._port}"
 
     def start(self) -> None:
         """Create the services, without waiting for them. Raises CopyFailed."""

@@ -62,6 +62,10 @@ CASES = {
         "ActiveRecord::StatementInvalid (PG::UndefinedColumn: body):",
     ),
     "ruby": ("a.rb:1:in `f': undefined method x (NoMethodError)\n\tfrom a.rb:2", "undefined method x (NoMethodError)"),
+    "sinatra": (
+        "2027-01-01 10:00:00 - NameError - undefined local variable banner:\n\t/app/app.rb:3:in `show'",
+        "NameError - undefined local variable banner:",
+    ),
     "php": (
         "PHP Fatal error:  Uncaught PDOException: SQLSTATE[42S22]: Unknown column\nStack trace:\n#0 /a.php(3): f()",
         "PDOException: SQLSTATE[42S22]: Unknown column",

@@ -53,7 +53,7 @@ def release(
         for cause, own in losses
     ]
     audits = Audits(release=RELEASE).merged(audits)
-    covered = audits.skew.covered() if audits.skew else ()
+    covered = audits.covered()
     return dataclasses.replace(
         load_run(ledger, operations, budget=budget),
         verdicts=tuple(Budget.parse(budget).judge(ledger, audits.metrics(), covered)),

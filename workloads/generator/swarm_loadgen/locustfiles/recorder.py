@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import os
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -22,9 +23,10 @@ from swarm_loadgen.control import ControlProbe
 from swarm_loadgen.http_client import Settings
 from swarm_loadgen.masking import printable
 from swarm_loadgen.placeholders import redact_url, redact_urls
-from swarm_loadgen.record import ACCEPTED, ANSWERED
 from swarm_loadgen.record_files import FLUSH_SECONDS
-from swarm_loadgen.user_file.accepted import is_accepted
+from swarm_loadgen.sweep.context import current_sweep
+from swarm_loadgen.sweep.sweeper import Sweeper
+from swarm_loadgen.user_file.accepted import with_acceptance
 from swarm_loadgen.user_file.connections import UserConnections
 from swarm_loadgen.user_file.events import mask_of, record_of_event
 from swarm_loadgen.user_file.hosts import HTTP_USERS, assign_hosts
@@ -77,8 +79,7 @@ class Recorder:
         request_id = f"{self._prefix}-{self._role.share.number(self._finished):06d}"
         record = record_of_event(event, request_id, _load().host, self._started)
         record.in_start = self.users.is_starting(gevent.getcurrent()) or None
-        if is_accepted(record, _load().accepted):
-            record = record.altered(request_class=ANSWERED, error=ACCEPTED)
+        record = with_acceptance(record, _load().accepted)
         self.errors.on_response(record, event.get("response"))
         # Only the shutdown check of a local cluster needs the credentials.
         if _load().ports.is_isolated:
@@ -87,6 +88,14 @@ class Recorder:
 
     def on_stopping(self, **_: Any) -> None:
         self._greenlets.append(gevent.spawn(self.users.end_after, locustfiles.CONFIG.read_timeout))
+
+    def wait_for_sweeps(self, sweeper: Sweeper, **_: Any) -> None:
+        """The last sweeps follow the load's users. Their copies would slow the control target down."""
+        if sweeper.has_begun:
+            self._role.wait_for_workers()
+            if self._control is not None:
+                self._control.stop()
+            sweeper.outlast_load()
 
     def on_stop(self, **_: Any) -> None:
         self._is_closed = True
@@ -142,7 +151,9 @@ def _recording_exit(original: Callable[..., bool], on_request: Callable[..., Non
                 response.raise_for_status()
             except fasthttp.FAILURE_EXCEPTIONS as status_error:
                 failure = status_error
-            on_request(**{**response.request_meta, "exception": failure})
+            sweep = current_sweep()
+            listener = sweep.on_request if sweep else on_request
+            listener(**{**response.request_meta, "exception": failure})
         return original(response, kind, error, traceback)
 
     return exit_and_record
@@ -206,9 +217,21 @@ def start(environment: Environment, **_: Any) -> None:
     environment.events.request.add_listener(recorder.on_request)  # type: ignore[no-untyped-call]
     environment.events.test_stopping.add_listener(recorder.on_stopping)  # type: ignore[no-untyped-call]
     environment.events.test_stop.add_listener(recorder.on_stop)  # type: ignore[no-untyped-call]
+    if locustfiles.ROLE.writes_results and not _load().only_sweeps:
+        sweeper = Sweeper(environment, locustfiles.CONFIG)
+        environment.events.test_stop._handlers.insert(0, functools.partial(recorder.wait_for_sweeps, sweeper))
+        gevent.spawn(sweeper.serve)
+
+
+def sweep_without_load(environment: Environment, **_: Any) -> None:
+    """Locust would start its users after this listener."""
+    if _load().only_sweeps:
+        Sweeper(environment, locustfiles.CONFIG).serve()
+        os._exit(0)
 
 
 events.init_command_line_parser.add_listener(control_options)  # type: ignore[no-untyped-call]
 # These run before the file's own listeners, which may send requests.
 events.init._handlers.insert(0, prepare)
 events.test_start._handlers.insert(0, start)
+events.test_start.add_listener(sweep_without_load)  # type: ignore[no-untyped-call]

@@ -6,7 +6,7 @@ import fnmatch
 from collections.abc import Collection, Mapping
 
 from swarm_loadgen.ids import path_without_ids
-from swarm_loadgen.record import HTTP_ERROR, ClientRecord
+from swarm_loadgen.record import ACCEPTED, ANSWERED, HTTP_ERROR, ClientRecord
 
 ANY_ROUTE = "*"
 MIN_STATUS = 400
@@ -28,6 +28,10 @@ def is_accepted(record: ClientRecord, accepted: Accepted) -> bool:
     if not has_error_status(record):
         return False
     return any(record.status in statuses and _matches(route, record) for route, statuses in accepted.items())
+
+
+def with_acceptance(record: ClientRecord, accepted: Accepted) -> ClientRecord:
+    return record.altered(request_class=ANSWERED, error=ACCEPTED) if is_accepted(record, accepted) else record
 
 
 def _matches(route: str, record: ClientRecord) -> bool:

@@ -18,15 +18,24 @@ from swarm_loadgen.user_file.site import Site, address_of
 _MAX_ROUTES = 200
 
 
+def is_good_read(record: ClientRecord) -> bool:
+    # A streamed response has no shape, and may never end.
+    is_complete = record.request_class == ANSWERED and record.shape is not None
+    return record.method == "GET" and record.status in SUCCESS_STATUSES and is_complete
+
+
+def url_of(request: object) -> str:
+    # Only `url_split` has the `params` of FastHttpUser.
+    return str(getattr(request, "url_split", None) or getattr(request, "url", ""))
+
+
 class Reads:
     def __init__(self, site: Site) -> None:
         self._site = site
         self._latest: dict[str, tuple[Any, float]] = {}
 
     def on_response(self, record: ClientRecord, response: object) -> None:
-        # A streamed response has no shape, and may never end.
-        is_complete = record.request_class == ANSWERED and record.shape is not None
-        if record.method != "GET" or record.status not in SUCCESS_STATUSES or not is_complete:
+        if not is_good_read(record):
             return
         name = path_without_ids(record.path)
         if name in self._latest or len(self._latest) < _MAX_ROUTES:
@@ -36,8 +45,7 @@ class Reads:
 
     def of_site(self) -> Iterator[Read]:
         for name, (request, seconds) in self._latest.items():
-            # Only `url_split` has the `params` of FastHttpUser.
-            url = str(getattr(request, "url_split", None) or getattr(request, "url", ""))
+            url = url_of(request)
             address = address_of(url)
             port = self._site.published_port(address) if address else None
             if port is None:

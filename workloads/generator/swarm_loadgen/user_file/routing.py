@@ -11,6 +11,8 @@ from typing import Any
 
 import gevent.socket
 
+from swarm_loadgen.sweep.context import current_sweep
+from swarm_loadgen.targets import Target
 from swarm_loadgen.user_file.nodes import Nodes
 from swarm_loadgen.user_file.site import Site
 
@@ -30,13 +32,17 @@ def redirect_connections(site: Site, nodes: Nodes) -> None:
         require_inside(name)
         return resolve(host, port, *arguments, **keywords)
 
+    def target_of(port: int) -> Target:
+        sweep = current_sweep()
+        return sweep.target if sweep and sweep.target and port == site.target[1] else nodes.next(port)
+
     def redirecting(connect: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
         def connect_to_node(sock: Any, address: Any) -> Any:
             if sock.family != socket.AF_INET:
                 return connect(sock, address)
             name = str(address[0])
             if port := site.published_port((name, address[1])):
-                return connect(sock, nodes.next(port))
+                return connect(sock, target_of(port))
             require_inside(name)
             return connect(sock, address)
 

@@ -15,6 +15,7 @@ from locust.contrib.fasthttp import FastHttpSession
 from locust.runners import Runner
 from locust.user.task import DefaultTaskSet
 
+from swarm_loadgen.sweep.context import current_sweep
 from swarm_loadgen.user_file.hosts import HTTP_USERS
 from swarm_loadgen.user_file.reports import UserCounts
 
@@ -81,6 +82,8 @@ class Users:
     def _noting_request(self, send: Callable[..., Any]) -> Callable[..., Any]:
         @functools.wraps(send)
         def request(*arguments: Any, **keywords: Any) -> Any:
+            if current_sweep():
+                return send(*arguments, **keywords)
             greenlet = gevent.getcurrent()
             if self._is_overdue and greenlet in self._runner.user_greenlets:
                 raise gevent.GreenletExit

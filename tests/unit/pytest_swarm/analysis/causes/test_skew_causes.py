@@ -5,10 +5,9 @@ from __future__ import annotations
 import re
 from typing import get_args
 
-from pytest_swarm.analysis.audits.release.skew import CauseCode
+from pytest_swarm.analysis.audits.release.skew import CAUSES_BY_CODE, CauseCode
 from pytest_swarm.analysis.causes.advice import VERSION_SKEW_CAUSES, Cause
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
-from pytest_swarm.release.skew.core.diagnosis import CAUSES_BY_CODE
 from tests.documents import CHECKOUT, first_column
 
 

@@ -20,9 +20,13 @@ class FakeLoad:
         self.service = service
         self.seen = []
         self.releases = {}
+        self.swept = []
 
     def add_release(self, audit):
         self.releases[audit] = None
+
+    def sweep(self, release, state):
+        self.swept.append((state, *(operation.name for operation in self.swarm.operations)))
 
     def codes(self):
         return [finding.code for finding in combined([audit() for audit in self.releases]).findings()]
@@ -71,6 +75,25 @@ def test_the_migration_is_watched_and_each_version_serves_alone(stack, running, 
     assert running.seen == [("locks and rows", "migration"), ("table use",)]
     assert min(update.started - migration.finished, rollback.started - update.finished) > 0.19
     assert running.codes() == []
+    assert [entry for entry in running.swept if entry[0] != "old" or len(entry) == 1] == [
+        ("old",),
+        ("migrated", "migration"),
+        ("new", "migration", "update"),
+        ("rolled-back", "migration", "update", "rollback"),
+    ]
+
+
+def test_a_hold_that_one_replica_cannot_split_is_reported(stack, running):
+    stack.release(update={"web": "shop:2"}, hold=0.01)
+
+    assert "nothing-held" in running.codes()
+
+
+def test_without_a_load_such_a_hold_is_a_warning(stack):
+    stack["web"].cluster.api.next_states = ["complete"]
+
+    with pytest.warns(UserWarning, match="hold mixed no versions of web"):
+        stack.release("shop:2", hold=0.01)
 
 
 def test_a_skipped_migration_reaches_the_load_until_a_later_release_runs_it(stack, running):

@@ -16,6 +16,6 @@ def check() -> Iterator[Callable]:
 @pytest.fixture(autouse=True)
 def _without_delays(monkeypatch: pytest.MonkeyPatch) -> None:
     """The servers on the loopback log before they respond."""
-    for name in ("LOG_DELAY_SECONDS", "_JOB_SECONDS"):
+    for name in ("LOG_DELAY_SECONDS", "JOB_SECONDS"):
         monkeypatch.setattr(logged_errors, name, 0.0)
     monkeypatch.setattr(proxy, "_POLL_SECONDS", 0.002)

@@ -1,0 +1,55 @@
+"""The states of a release in which the tasks of a Locust file are swept. Pure."""
+
+from __future__ import annotations
+
+import enum
+from typing import NamedTuple
+
+
+class _Versions(NamedTuple):
+    is_web_new: bool
+    are_back_ends_new: bool
+    are_workers_new: bool
+    description: str
+
+
+class State(enum.StrEnum):
+    """In the order of their sweeps. Those after `rolled-back` follow the load, and need private copies of services."""
+
+    OLD = "old"
+    MIGRATED = "migrated"
+    NEW = "new"
+    ROLLED_BACK = "rolled-back"
+    OLD_WORKERS = "old-workers"
+    OLD_WEB = "old-web"
+    OLD_BACK_ENDS = "old-back-ends"
+    NEW_BACK_ENDS = "new-back-ends"
+
+    @property
+    def versions(self) -> _Versions:
+        return _VERSIONS[self]
+
+    @property
+    def description(self) -> str:
+        """The end of a sentence such as "2 routes fail ..."."""
+        return self.versions.description
+
+    @property
+    def has_old_server(self) -> bool:
+        return not (self.versions.is_web_new and self.versions.are_back_ends_new)
+
+    @property
+    def has_new_server(self) -> bool:
+        return self.versions.is_web_new or self.versions.are_back_ends_new
+
+
+_VERSIONS = {
+    State.OLD: _Versions(False, False, False, "on the old version"),
+    State.MIGRATED: _Versions(False, False, False, "on the old version after the migration"),
+    State.NEW: _Versions(True, True, True, "on the new version"),
+    State.ROLLED_BACK: _Versions(False, False, False, "on the old version after the rollback"),
+    State.OLD_WORKERS: _Versions(True, True, False, "on the new web service with the old workers"),
+    State.OLD_WEB: _Versions(False, False, True, "on the old web service beside the new version"),
+    State.OLD_BACK_ENDS: _Versions(True, False, True, "on the new web service with the old back ends"),
+    State.NEW_BACK_ENDS: _Versions(False, True, True, "on the old web service with the new back ends"),
+}

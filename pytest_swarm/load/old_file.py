@@ -1,0 +1,96 @@
+"""Runs the old version's Locust file for sweeps, in a container of its own: its modules have the new ones' names."""
+
+from __future__ import annotations
+
+import dataclasses
+import filecmp
+import os
+import shutil
+from collections.abc import Callable
+from pathlib import Path
+
+from pytest_swarm.analysis.load_settings.settings import MAX_LOAD_SECONDS, LoadSettings
+from pytest_swarm.cluster.local import Cluster
+from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.load.generator_config import build_config, user_workload
+from pytest_swarm.load.launcher import ContainerLauncher, files_of
+from pytest_swarm.load.locust_output import exit_reason
+from pytest_swarm.load.node_targets import NodeTargets, other_targets
+from pytest_swarm.load.project.scan import Project, scan_project
+from pytest_swarm.load.sweep_channel import SweepChannel
+from swarm_loadgen.config import PublishedPorts
+from swarm_loadgen.masking import Mask, environment_values
+from swarm_loadgen.sweep.messages import Order
+
+OldTree = Callable[[Path], Path]
+"""Returns the counterpart of a path in the checkout of the old version."""
+
+
+def old_project(settings: LoadSettings, old_tree: OldTree) -> Project | None:
+    """Return the old version's file; None if that lacks it, or if the release changes nothing that it uses."""
+    assert settings.locustfile is not None
+    new = scan_project(settings.locustfile, settings.options, settings.env)
+    pairs = [(path, old_tree(path)) for path in (*new.modules, *new.named_paths)]
+    has_changed = any(old.is_file() and not filecmp.cmp(path, old, shallow=False) for path, old in pairs)
+    if not has_changed or not old_tree(new.file).is_file():
+        return None
+    return scan_project(old_tree(new.file), settings.options, settings.env, old_tree)
+
+
+class OldFile:
+    """`proxied` are the ports of the measured service, if the entrance is a proxy. The caller stops it."""
+
+    def __init__(
+        self,
+        cluster: Cluster,
+        name: str,
+        project: Project,
+        settings: LoadSettings,
+        entrance: Service,
+        proxied: list[int],
+    ) -> None:
+        self._name = name
+        self._settings = dataclasses.replace(settings, workers=1, deadline=2 * MAX_LOAD_SECONDS)
+        self._files = files_of(cluster, name)
+        self._results = files_of(cluster, f"{name}-results")
+        self._launcher = ContainerLauncher(cluster, name, self._files, self._results, project)
+        self._targets = NodeTargets(cluster, entrance, settings.targets, settings.port)
+        self._others = other_targets(cluster, entrance, settings.targets)
+        is_target_fixed = "port" not in settings.left_to_file
+        self._ports = PublishedPorts(entrance.published_ports, list(self._others), proxied, is_target_fixed, True)
+        self.channel = SweepChannel(self._files, self._results, self._exit_reason)
+
+    def start(self) -> None:
+        """Return when the file has been imported, and its listeners have run. Raises SweepFailed."""
+        launcher = self._launcher
+        settings = self._settings
+        self._results.mkdir(parents=True, exist_ok=True)
+        launcher.prepare(has_locustfile=True)
+        for targets in (self._targets, *self._others.values()):
+            targets.start(self._files)
+        workload = user_workload(
+            settings,
+            launcher.locustfile,
+            self._targets.current[0],
+            follows_tasks=self._targets.follows_tasks,
+            ports=self._ports,
+        )
+        workload = dataclasses.replace(workload, only_sweeps=True)
+        launcher.start(build_config(settings, workload, self._name, "", launcher.files, launcher.results), settings.env)
+        self.channel.send(Order())
+        self.channel.receive()
+
+    def stop(self) -> None:
+        for targets in (self._targets, *self._others.values()):
+            targets.stop()
+        try:
+            self._launcher.stop()
+        finally:
+            for folder in (self._files, self._results):
+                shutil.rmtree(folder, ignore_errors=True)
+
+    def _exit_reason(self) -> str:
+        if self._launcher.is_running():
+            return ""
+        mask = Mask.of(environment_values({**os.environ, **self._settings.env}))
+        return self._launcher.interruption() or mask(exit_reason(self._launcher.output(), self._launcher.user))

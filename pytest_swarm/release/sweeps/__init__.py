@@ -1,0 +1,1 @@
+"""Runs every task of a Locust file in every state of a release."""

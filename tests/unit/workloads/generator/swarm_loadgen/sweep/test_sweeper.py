@@ -1,0 +1,347 @@
+"""Sweeps in a real Locust process. Most tests share one run, because each start takes a second."""
+
+from __future__ import annotations
+
+import contextlib
+import csv
+import dataclasses
+import http.server
+import threading
+from collections.abc import Iterator
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from pytest_swarm.analysis.load_settings.settings import parse_settings
+from pytest_swarm.load.generator_config import STOP_FILE, build_config, user_workload
+from pytest_swarm.load.sweep_channel import SweepChannel
+from swarm_loadgen.config import PublishedPorts
+from swarm_loadgen.sweep.messages import Order, Result, Step
+from tests.unit.pytest_swarm.locust_runs import records_in, start_locust
+from tests.until import TIMEOUT_S, wait_until
+
+HEAD = """\
+import itertools, time, gevent, requests
+from time import sleep
+from locust import *
+from locust.exception import StopUser
+ACCOUNTS = itertools.count()
+class Loader(HttpUser):
+    wait_time = constant(0.02)
+    def on_start(self):
+        self.client.post(f"/login/{next(ACCOUNTS)}", name="/login")
+    @task
+    def browse(self):
+        self.client.get("/browse")
+"""
+SHOP = """
+Loader.fixed_count = 1
+heard = open("heard", "w", buffering=1)
+events.request.add_listener(lambda name, **_: print(name, file=heard))
+events.test_stop.add_listener(lambda **_: print("test_stop", file=heard))
+
+class Weighted(HttpUser):
+    @task
+    def read(self):
+        if hasattr(self, "written"):
+            self.client.get("/read")
+    @task(1000)
+    def write(self):
+        self.written = self.client.post("/write")
+    @task
+    def forget(self):
+        del self.written
+    @tag("slow")
+    @task
+    def excluded(self):
+        self.client.get("/excluded")
+    @task
+    def crash(self):
+        with self.client.get("/crash", catch_response=True) as response:
+            response.json()["absent"]
+    @task
+    def quit(self):
+        self.client.get("/quit")
+        self.environment.runner.quit()
+    @task
+    def page(self):
+        self.client.get("/page?number=2")
+
+class Account(TaskSet):
+    def on_start(self):
+        self.client.post(f"/login/{next(ACCOUNTS)}", name="/login")
+    @task
+    def leave(self):
+        self.interrupt()
+    @task
+    class Checkout(SequentialTaskSet):
+        def add(self):
+            self.client.get("/add")
+        def pay(self):
+            self.client.get("/pay")
+            self.interrupt()
+        tasks = [add, add, pay]
+    @task
+    def profile(self):
+        self.client.get("/profile")
+class Plain(HttpUser):
+    tasks = [Account]
+class Fast(FastHttpUser):
+    tasks = [Account]
+
+SCARCE = ["only"]
+class Scarce(HttpUser):
+    def on_start(self):
+        if SCARCE:
+            self.client.post("/login/" + SCARCE.pop(), name="/login")
+    @task
+    def inbox(self):
+        self.client.get("/inbox")
+
+class Sleeper(HttpUser):
+    @task
+    def think(self):
+        for pause in (time.sleep, gevent.sleep, sleep):
+            pause(60)
+        self.client.get("/think")
+    def finish(self, began):
+        sleep(0.2)
+        self.client.get("/done" if time.monotonic() - began > 0.1 else "/early")
+    @task
+    def job_of_a_read(self):
+        began = time.monotonic()
+        self.client.get("/job")
+        self.finish(began)
+    @task
+    def job_of_a_write(self):
+        self.client.post("/job")
+        self.finish(time.monotonic())
+"""
+PAGE = b'<html><script src="/app.js"></script></html>'
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    wbufsize = -1
+
+    def handle(self) -> None:
+        try:
+            super().handle()
+        finally:
+            self.server.open.pop(self, None)
+
+    def do_GET(self) -> None:
+        self.server.open[self] = self.path
+        self.server.seen.append((self.path, self.headers["Cookie"]))
+        body = PAGE if self.path.startswith("/page") else b"{}"
+        self.send_response(404 if self.path in self.server.missing else 200)
+        if self.path.startswith("/login/"):
+            self.send_header("Set-Cookie", f"session=account-{self.path.removeprefix('/login/')}; Path=/")
+        self.send_header("Content-Type", "text/html" if body is PAGE else "application/json")
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+    def do_POST(self) -> None:
+        self.do_GET()
+
+    def log_message(self, *_: object) -> None:
+        pass
+
+
+class Server(http.server.ThreadingHTTPServer):
+    request_queue_size = 64
+
+    def __init__(self) -> None:
+        super().__init__(("127.0.0.2", 0), Handler)
+        self.address = f"127.0.0.2:{self.server_port}"
+        self.seen: list[tuple[str, str | None]] = []
+        self.open: dict[Handler, str] = {}
+        """The latest path of each open connection."""
+        self.missing = {"/early"}
+
+    @property
+    def paths(self) -> list[str]:
+        return [path for path, _ in self.seen]
+
+
+@contextlib.contextmanager
+def serving() -> Iterator[Server]:
+    with Server() as server:
+        threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01}).start()
+        try:
+            yield server
+        finally:
+            server.shutdown()
+
+
+@contextlib.contextmanager
+def running(folder: Path, source: str, server: Server, *, only_sweeps: bool = False, **keywords: Any):
+    """Yield a function that carries out an order. Locust must end normally after the block."""
+    file = folder / "locustfile.py"
+    file.write_text(HEAD + source)
+    settings = parse_settings({"locustfile": file, "users": 1, "duration": 60, **keywords})
+    ports = PublishedPorts([server.server_port], is_isolated=True)
+    workload = user_workload(settings, str(file), server.address, ports=ports)
+    workload = dataclasses.replace(workload, only_sweeps=only_sweeps)
+    locust = start_locust(build_config(settings, workload, "load1", "", str(folder), str(folder)), folder)
+    channel = SweepChannel(folder, folder, lambda: "" if locust.poll() is None else (folder / "output").read_text())
+
+    def order(**fields: Any) -> Result:
+        channel.send(Order(**fields))
+        return channel.receive()
+
+    try:
+        yield order
+        (folder / STOP_FILE).touch()
+        channel.end()
+        assert locust.wait(TIMEOUT_S) == 0, (folder / "output").read_text()
+    finally:
+        locust.kill()
+        locust.wait()
+
+
+@pytest.fixture(scope="module")
+def shop(tmp_path_factory: pytest.TempPathFactory) -> SimpleNamespace:
+    """The results of several orders. The load has one user, a `Loader`."""
+    folder = tmp_path_factory.mktemp("shop")
+    with serving() as server, serving() as copy, running(folder, SHOP, server, exclude_tags=["slow"]) as order:
+        run = SimpleNamespace(folder=folder, server=server, copy=copy)
+        wait_until(lambda: "/browse" in server.paths)
+        run.first = order(cohorts=["a"], teacher="a")
+        with contextlib.suppress(TimeoutError):
+            wait_until(lambda: len(server.open) == 1, 5)
+        run.open = list(server.open.values())
+        server.missing.add("/app.js")
+        others = [task for task in run.first.tasks if task.startswith(("Loader", "Sleeper"))]
+        run.revisited = order(revisits=True, skipped=others)
+        earlier = len(server.seen)
+        run.second = order(cohorts=["a", "b"], skipped=others, target=copy.address)
+        wait_until(lambda: len(server.seen) > earlier)
+        run.beside_copy = server.paths[earlier:]
+        (folder / STOP_FILE).touch()
+        order(follows_load=True)
+        run.last = order(cohorts=["a"], skipped=[task for task in run.first.tasks if task != "Weighted.page"])
+        run.heard_before_end = (folder / "heard").read_text().split()
+    return run
+
+
+def steps_of(result: Result, user: str, cohort: str = "a") -> list[Step]:
+    return [step for step in result.steps if step.cohort == cohort and step.task.startswith(user)]
+
+
+def paths_of(result: Result, user: str, cohort: str = "a") -> list[str]:
+    return [record.path for step in steps_of(result, user, cohort) for record in step.records]
+
+
+def test_each_task_runs_once_whatever_its_weight_and_an_idle_one_after_the_others(shop) -> None:
+    assert paths_of(shop.first, "Weighted") == ["/write", "/crash", "/quit", "/page", "/read"]
+
+
+def test_the_tasks_leave_out_excluded_tags_and_what_cannot_send_a_request(shop) -> None:
+    listed = {task.partition(".")[2] for task in shop.first.tasks if task.startswith(("Weighted", "Fast"))}
+
+    assert listed == {
+        *("read", "write", "crash", "quit", "page"),
+        *("Account.Checkout.add", "Account.Checkout.pay", "Account.profile"),
+    }
+
+
+def test_an_exception_belongs_to_its_step(shop) -> None:
+    (step,) = steps_of(shop.first, "Weighted.crash")
+
+    assert step.error.kind == "KeyError"
+    assert step.error.location.startswith("locustfile.py:")
+
+
+@pytest.mark.parametrize("user", ["Plain", "Fast"])
+def test_a_sequence_keeps_its_order_and_a_returning_user_its_task_set(shop, user: str) -> None:
+    tasks = ["/add", "/add", "/pay", "/profile"]
+
+    assert paths_of(shop.first, user) == paths_of(shop.second, user, "b") == ["/login", *tasks]
+    assert paths_of(shop.second, user) == tasks
+
+
+def test_returning_users_keep_their_cookies(shop) -> None:
+    first, second = ({cookie for path, cookie in s.seen if path == "/profile"} for s in (shop.server, shop.copy))
+
+    assert (len(first), len(second)) == (2, 4)
+    assert first < second
+    assert {cookie.removeprefix("session=") for cookie in second} <= set(shop.second.secrets)
+
+
+def test_no_account_of_a_module_is_used_twice(shop) -> None:
+    logins = [path for path in (*shop.server.paths, *shop.copy.paths) if path.startswith("/login/")]
+
+    assert len(logins) == len(set(logins)) == 7
+
+
+def test_a_user_for_whom_no_account_is_left_is_marked(shop) -> None:
+    marked = [(step.cohort, step.task) for step in shop.second.steps if step.lacks_login]
+
+    assert marked == [("b", "Scarce.inbox")]
+
+
+def test_only_the_load_reaches_the_records_the_statistics_and_the_listeners(shop) -> None:
+    of_load = [path for path, cookie in shop.server.seen if cookie == "session=account-0"]
+    expected = ["/login", *of_load]
+    (statistics,) = shop.folder.glob("*_stats.csv")
+    total = list(csv.DictReader(statistics.read_text().splitlines()))[-1]
+
+    assert [record.path for record in records_in(shop.folder / "requests.jsonl")] == expected
+    assert int(total["Request Count"]) == len(expected)
+    assert shop.heard_before_end == expected
+
+
+def test_a_target_receives_only_the_sweep_and_the_load_outlives_a_quit(shop) -> None:
+    assert shop.copy.paths.count("/quit") == 2
+    assert "/browse" not in shop.copy.paths
+    assert set(shop.beside_copy) == {"/browse"}
+
+
+def test_the_teardown_of_the_file_waits_for_the_last_order(shop) -> None:
+    assert paths_of(shop.last, "") == ["/page"]
+    assert "test_stop" not in shop.heard_before_end
+    assert (shop.folder / "heard").read_text().split()[-1] == "test_stop"
+
+
+def test_only_the_connection_of_the_load_stays_open(shop) -> None:
+    assert shop.open == ["/browse"]
+
+
+def test_revisits_repeat_successful_reads_and_the_assets_of_their_pages(shop) -> None:
+    found = {(revisit.task, revisit.asset, revisit.record.status) for revisit in shop.revisited.revisits}
+
+    assert {("Weighted.page", "", 200), ("Weighted.page", "/app.js", 404)} < found
+    assert not {task for task, _, _ in found} & {"Weighted.write", "Weighted.crash", "Sleeper.think"}
+    assert shop.server.paths.count("/page?number=2") == 3
+
+
+def test_think_time_is_shortened_but_not_the_wait_for_a_job(shop) -> None:
+    assert paths_of(shop.first, "Sleeper") == ["/think", "/job", "/done", "/job", "/done"]
+    # Only a failure shows that a read has started a job.
+    assert shop.server.paths.count("/early") == 1
+
+
+def test_the_master_of_two_workers_sweeps_and_outlasts_them(tmp_path: Path) -> None:
+    with serving() as server, serving() as copy, running(tmp_path, "", server, users=2, workers=2) as order:
+        wait_until(lambda: "/browse" in server.paths)
+        order(cohorts=["a"], target=copy.address)
+        (tmp_path / STOP_FILE).touch()
+        order(cohorts=["a"], target=copy.address, follows_load=True)
+
+    assert copy.paths == ["/login/0", "/browse", "/browse"]
+    assert len(records_in(tmp_path / "requests.jsonl")) == len(server.seen)
+
+
+def test_only_sweeps_runs_the_setup_of_a_file_but_no_load(tmp_path: Path) -> None:
+    source = 'events.test_start.add_listener(lambda environment, **_: requests.get(environment.host + "/setup"))'
+
+    with serving() as server, running(tmp_path, source, server, only_sweeps=True) as order:
+        listed = order()
+        order(cohorts=["a"])
+
+    assert (listed.tasks, listed.steps) == (["Loader.browse"], [])
+    assert server.paths == ["/setup", "/login/0", "/browse"]

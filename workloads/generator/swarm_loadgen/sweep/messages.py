@@ -1,0 +1,106 @@
+"""What the plugin orders, and what a sweep returns. Each travels as one JSON file. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+from collections.abc import Sequence
+
+from swarm_loadgen.record import ClientRecord
+from swarm_loadgen.user_file.reports import TaskError
+
+ORDER_FILE = "sweep-order.json"
+RESULT_FILE = "sweep.json"
+"""Has credentials, so the plugin removes it from the results."""
+START = "on_start"
+"""The last part of the name of a step that starts a user or a task set."""
+TASK_SECONDS = 20.0
+SWEEP_SECONDS = 60.0
+"""The users of a sweep run side by side, each for at most this long."""
+
+
+@dataclasses.dataclass(frozen=True)
+class Order:
+    """One sweep. An order without cohorts and without `revisits` only lists the tasks."""
+
+    number: int = 0
+    cohorts: Sequence[str] = ()
+    """Each cohort has one user of each class. An unknown name starts new users, and a known one brings them back."""
+    skipped: Sequence[str] = ()
+    """The tasks that do not run. Neither does a user class without any other task."""
+    teacher: str = ""
+    """The cohort whose successful GET requests, and the assets of whose pages, are kept for revisits."""
+    only_assets: bool = False
+    """Whether only those assets are kept."""
+    revisits: bool = False
+    target: str = ""
+    """HOST:PORT of a copy that receives the entrance's requests."""
+    follows_load: bool = False
+    """Whether the sweep waits until the load's users have ended."""
+    is_last: bool = False
+    """Whether Locust may end now."""
+
+    def to_json(self) -> str:
+        return json.dumps(vars(self))
+
+
+@dataclasses.dataclass
+class Step:
+    """One run of a task, such as `Agent.export`, or of an `on_start`."""
+
+    cohort: str
+    task: str
+    records: list[ClientRecord] = dataclasses.field(default_factory=list)
+    error: TaskError | None = None
+    is_cut: bool = False
+    """Whether it reached its time limit."""
+    lacks_login: bool = False
+    """Whether its user's `on_start` sent nothing, unlike an earlier user's: the file may have run out of accounts."""
+
+    @property
+    def is_start(self) -> bool:
+        return self.task.endswith(f".{START}")
+
+
+@dataclasses.dataclass(frozen=True)
+class Revisit:
+    """A request for a URL that `task` has used earlier. `number` identifies the URL."""
+
+    number: int
+    task: str
+    asset: str
+    """The unmasked path of a script or a stylesheet; empty for any other URL."""
+    record: ClientRecord
+
+
+@dataclasses.dataclass(frozen=True)
+class Result:
+    number: int
+    tasks: Sequence[str]
+    """All tasks of the file that its tags select, and that can send a request."""
+    failure: str = ""
+    own_loops: Sequence[str] = ()
+    """The user classes that cannot be swept, because they override `run`."""
+    steps: Sequence[Step] = ()
+    revisits: Sequence[Revisit] = ()
+    secrets: Sequence[str] = dataclasses.field(default=(), repr=False)
+    """The cookies and tokens that the users have sent, which a service may log."""
+
+    def to_json(self) -> str:
+        return json.dumps(self, default=lambda part: part.to_json() if isinstance(part, ClientRecord) else vars(part))
+
+    @classmethod
+    def from_json(cls, text: str) -> Result:
+        fields = json.loads(text)
+        for step in fields["steps"]:
+            step["records"] = [ClientRecord.from_json(record) for record in step["records"]]
+            step["error"] = step["error"] and TaskError(**step["error"])
+        for revisit in fields["revisits"]:
+            revisit["record"] = ClientRecord.from_json(revisit["record"])
+        fields["steps"] = [Step(**step) for step in fields["steps"]]
+        fields["revisits"] = [Revisit(**revisit) for revisit in fields["revisits"]]
+        return cls(**fields)
+
+
+def class_of(task: str) -> str:
+    return task.partition(".")[0]

@@ -1,0 +1,88 @@
+"""Keeps URLs that have succeeded, and the assets of their pages, to request them again in later states."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections import Counter
+from collections.abc import Callable, Collection, Mapping
+from typing import Any
+from urllib.parse import urljoin, urlsplit
+
+from locust.clients import HttpSession
+from locust.event import EventHook
+
+from swarm_loadgen.assets import find_assets
+from swarm_loadgen.ids import path_without_ids
+from swarm_loadgen.reading_limits import MAX_PAGE_BYTES
+from swarm_loadgen.record import ClientRecord
+from swarm_loadgen.sweep.connections import close_connections
+from swarm_loadgen.sweep.messages import Revisit
+from swarm_loadgen.user_file.events import headers_of
+from swarm_loadgen.user_file.reads import is_good_read, url_of
+
+_URLS_PER_ROUTE = 3
+_MAX_URLS = 200
+_ASSET_TYPES = ("javascript", "css")
+
+
+@dataclasses.dataclass(frozen=True)
+class _Read:
+    task: str
+    name: str
+    headers: Mapping[str, str]
+    """They include the cookies, so no revisit uses or changes the session of a returning user."""
+    asset: str = ""
+
+
+class Revisits:
+    def __init__(self) -> None:
+        self.results: list[Revisit] = []
+        """Those of the latest `send`."""
+        self._reads: dict[str, _Read] = {}
+        self._routes = Counter[str]()
+        self._of_pages: set[str] = set()
+
+    def learn(self, task: str, record: ClientRecord, response: Any, *, only_assets: bool) -> None:
+        if not is_good_read(record) or record.shape is None:
+            return
+        url = url_of(response.request)
+        headers = headers_of(response.request)
+        media_type = record.shape.media_type
+        route = path_without_ids(record.path)
+        if media_type.endswith(_ASSET_TYPES):
+            self._keep(url, _Read(task, record.path, headers, urlsplit(url).path))
+        # A page's images may have new names in each version.
+        elif not only_assets and url not in self._of_pages and self._routes[route] < _URLS_PER_ROUTE:
+            self._routes[route] += 1
+            self._keep(url, _Read(task, record.path, headers))
+        if "html" in media_type:
+            self._learn_assets(task, url, response.content[:MAX_PAGE_BYTES].decode(errors="replace"), headers)
+
+    def send(self, skipped: Collection[str], record: Callable[[Mapping[str, Any]], ClientRecord]) -> None:
+        """Request each URL once, except for those of the `skipped` tasks."""
+        self.results = []
+        events: list[Mapping[str, Any]] = []
+        hook = EventHook()  # type: ignore[no-untyped-call]
+        hook.add_listener(lambda **event: events.append(event))  # type: ignore[no-untyped-call]
+        with HttpSession("", hook, None) as session:
+            session.trust_env = False
+            for number, (url, read) in enumerate(list(self._reads.items())):
+                if read.task not in skipped:
+                    session.cookies.clear()
+                    # FastHttpUser accepts any certificate, and these requests stay in a disposable cluster.
+                    session.get(url, name=read.name, headers=dict(read.headers), verify=False)
+                    self.results.append(Revisit(number, read.task, read.asset, record(events.pop())))
+            close_connections(session)
+
+    def _learn_assets(self, task: str, url: str, page: str, headers: Mapping[str, str]) -> None:
+        session = {name: value for name, value in headers.items() if name.lower() in ("cookie", "host")}
+        for asset in find_assets(page, url).assets:
+            address = urljoin(url, asset.path)
+            self._of_pages.add(address)
+            if asset.use:
+                path = asset.path.partition("?")[0]
+                self._keep(address, _Read(task, path, session, path))
+
+    def _keep(self, url: str, read: _Read) -> None:
+        if len(self._reads) < _MAX_URLS:
+            self._reads.setdefault(url, read)

@@ -1,0 +1,164 @@
+"""Carries out the plugin's orders for sweeps.
+
+It runs in the load's process, so a file's setup runs once, and its modules give the sweeps' users other accounts and
+ids than the load's. The requests of those users reach no listener: neither Locust's statistics nor the file's own.
+"""
+
+from __future__ import annotations
+
+import functools
+import json
+import warnings
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any, cast
+
+import gevent
+from gevent.event import Event
+from locust import User
+from locust.env import Environment
+from locust.exception import StopUser
+from urllib3.exceptions import InsecureRequestWarning
+
+from swarm_loadgen.config import Config, UserLocustfile
+from swarm_loadgen.masking import MAX_REQUEST_VALUES, request_values
+from swarm_loadgen.record import ClientRecord
+from swarm_loadgen.record_files import write_atomically
+from swarm_loadgen.sweep.context import SweepContext, current_sweep, spawn_in
+from swarm_loadgen.sweep.messages import ORDER_FILE, RESULT_FILE, SWEEP_SECONDS, Order, Result, Step
+from swarm_loadgen.sweep.revisits import Revisits
+from swarm_loadgen.sweep.task_tree import Node, tree_of
+from swarm_loadgen.sweep.think_time import intercept_sleeps
+from swarm_loadgen.sweep.visitor import Habits, Visitor
+from swarm_loadgen.targets import Target, parse_target
+from swarm_loadgen.user_file.accepted import with_acceptance
+from swarm_loadgen.user_file.events import headers_of, record_of_event
+
+_POLL_SECONDS = 0.05
+_KILL_SECONDS = 1.0
+_END_SECONDS = 900.0
+"""How long Locust's end waits for the last order."""
+
+
+class Sweeper:
+    def __init__(self, environment: Environment, config: Config) -> None:
+        self._environment = environment
+        self._load = cast(UserLocustfile, config.workload)
+        self._order_file = Path(config.targets_file).with_name(ORDER_FILE)
+        self._result_file = Path(config.results, RESULT_FILE)
+        self._order = Order()
+        self._visitors: dict[tuple[str, str], Visitor] = {}
+        self._habits = Habits()
+        self._revisits = Revisits()
+        self._secrets: set[str] = set()
+        self._has_load_ended = Event()
+        self._has_ended = Event()
+
+    @functools.cached_property
+    def _trees(self) -> list[Node]:
+        """By the first order, Locust has selected the tasks by their tags, and the file's listeners have run."""
+        return [tree_of(user, user.__name__) for user in self._environment.user_classes if user.run is User.run]
+
+    @property
+    def has_begun(self) -> bool:
+        return self._order.number > 0
+
+    def serve(self) -> None:
+        """Carry out each order, until the last one."""
+        while not self._order.is_last:
+            gevent.sleep(_POLL_SECONDS)
+            if not self._order_file.exists():
+                continue
+            order = Order(**json.loads(self._order_file.read_text(encoding="utf-8")))
+            if order.number > self._order.number:
+                if not self.has_begun:
+                    _isolate(self._environment)
+                    intercept_sleeps()
+                self._order = order
+                write_atomically(self._result_file, self._result_of(order).to_json())
+        self._has_ended.set()
+
+    def outlast_load(self) -> None:
+        """Call this when the load's users have ended. It delays the file's teardown until the last order."""
+        self._has_load_ended.set()
+        self._has_ended.wait(_END_SECONDS)
+
+    def _result_of(self, order: Order) -> Result:
+        try:
+            return self._sweep(order)
+        except Exception as error:  # noqa: BLE001 - a file may change any part of Locust, and its load must go on
+            return Result(order.number, (), failure=f"its users raised {type(error).__name__} outside their tasks")
+
+    def _sweep(self, order: Order) -> Result:
+        if order.follows_load:
+            self._has_load_ended.wait()
+        target = parse_target(order.target) if order.target else None
+        trees = [tree for tree in self._trees if not tree.is_skipped(order.skipped)]
+        visitors = [self._visitor(cohort, tree) for cohort in order.cohorts for tree in trees]
+        _await([visitor.start_sweep(order.skipped, target) for visitor in visitors])
+        for visitor in visitors:
+            visitor.end_sweep()
+        if order.revisits:
+            self._revisit(order, target)
+        return Result(
+            number=order.number,
+            tasks=[name for tree in self._trees for name in tree.task_names()],
+            own_loops=[user.__name__ for user in self._environment.user_classes if user.run is not User.run],
+            steps=[step for visitor in visitors for step in visitor.steps],
+            revisits=self._revisits.results if order.revisits else (),
+            secrets=sorted(self._secrets),
+        )
+
+    def _revisit(self, order: Order, target: Target | None) -> None:
+        warnings.simplefilter("ignore", InsecureRequestWarning)
+        send = functools.partial(self._revisits.send, order.skipped, self._record)
+        _await([spawn_in(SweepContext(lambda **_: None, target), send)])
+
+    def _visitor(self, cohort: str, tree: Node) -> Visitor:
+        key = cohort, tree.name
+        if key not in self._visitors:
+            self._visitors[key] = Visitor(
+                tree, cohort, self._environment, self._load.path, self._record_of_step, self._habits
+            )
+        return self._visitors[key]
+
+    def _record_of_step(self, step: Step, event: Mapping[str, Any]) -> ClientRecord:
+        record = self._record(event)
+        response = event.get("response")
+        if step.cohort == self._order.teacher:
+            self._revisits.learn(step.task, record, response, only_assets=self._order.only_assets)
+        if len(self._secrets) < MAX_REQUEST_VALUES:
+            self._secrets.update(request_values(headers_of(getattr(response, "request", None)), None, "/"))
+        return record
+
+    def _record(self, event: Mapping[str, Any]) -> ClientRecord:
+        return with_acceptance(record_of_event(event, "sweep", self._load.host, 0.0), self._load.accepted)
+
+
+def _await(greenlets: list[gevent.Greenlet[Any, Any]]) -> None:
+    gevent.joinall(greenlets, timeout=SWEEP_SECONDS)
+    gevent.killall(greenlets, block=False)
+    # A bare `except:` in a task's loop survives the kill.
+    gevent.joinall(greenlets, timeout=_KILL_SECONDS)
+
+
+def _isolate(environment: Environment) -> None:
+    """Keep the requests of a sweep from Locust's listeners, and its tasks from ending the load."""
+    fire = environment.events.request.fire
+
+    def fire_or_divert(**event: Any) -> None:
+        sweep = current_sweep()
+        listener: Callable[..., None] = sweep.on_request if sweep else fire
+        listener(**event)
+
+    def only_for_load(end: Callable[..., None]) -> Callable[..., None]:
+        def end_or_stop_user(*arguments: Any, **keywords: Any) -> None:
+            if current_sweep():
+                raise StopUser
+            end(*arguments, **keywords)
+
+        return end_or_stop_user
+
+    environment.events.request.fire = fire_or_divert  # type: ignore[method-assign]
+    for name in ("quit", "stop"):
+        setattr(environment.runner, name, only_for_load(getattr(environment.runner, name)))

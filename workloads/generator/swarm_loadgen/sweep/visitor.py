@@ -1,0 +1,229 @@
+"""One user of a Locust file, who runs each of its tasks once in each sweep, and keeps its session between them."""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+import time
+from collections.abc import Callable, Collection, Mapping
+from typing import Any
+
+import gevent
+from gevent.pool import Group
+from locust import TaskSet
+from locust import exception as errors
+from locust.env import Environment
+from locust.user.task import LOCUST_STATE_RUNNING, DefaultTaskSet
+
+from swarm_loadgen.record import ANSWERED, ClientRecord
+from swarm_loadgen.sweep.connections import close_connections
+from swarm_loadgen.sweep.context import SweepContext, spawn_in
+from swarm_loadgen.sweep.messages import START, TASK_SECONDS, Step
+from swarm_loadgen.sweep.task_tree import Node
+from swarm_loadgen.sweep.think_time import ThinkTime, is_write
+from swarm_loadgen.targets import Target
+from swarm_loadgen.user_file.task_errors import TaskErrors
+
+_STOPS = (errors.StopUser, getattr(errors, "StopTest", errors.StopUser), SystemExit)  # older Locusts lack StopTest
+_RETRIES = 10
+_IDLE_SECONDS = 0.1
+"""A task that takes longer without a request is not tried again: it sleeps, or uses a client of its own."""
+_SEQUENCE_ATTEMPTS = 3
+_MAX_SCHEDULED = 20
+_MAX_RECORDS = 200  # per step
+
+Recording = Callable[[Step, Mapping[str, Any]], ClientRecord]
+"""Converts a `request` event of a step."""
+
+
+@dataclasses.dataclass
+class Habits:
+    """What the visitors of a file have learned about its steps, by their names."""
+
+    logins: set[str] = dataclasses.field(default_factory=set)
+    """The starts that have sent a request."""
+    sleepers: set[str] = dataclasses.field(default_factory=set)
+    """The tasks that have failed with shortened sleeps."""
+
+
+class Visitor:
+    """It runs the tasks itself: Locust's loop would pick them at random, wait, and log their exceptions."""
+
+    def __init__(
+        self, tree: Node, cohort: str, environment: Environment, user_file: str, record: Recording, habits: Habits
+    ) -> None:
+        self.steps: list[Step] = []
+        """Those of the latest sweep."""
+        self._tree = tree
+        self._cohort = cohort
+        self._environment = environment
+        self._record = record
+        self._errors = TaskErrors(user_file)
+        self._habits = habits
+        self._context = SweepContext(self._on_request, sleep_length=self._sleep_length)
+        self._think_time = ThinkTime(is_needed=True)
+        self._silent_logins: set[str] = set()
+        self._user: Any = None
+        self._sets: dict[Node, Any] = {}
+        """The started task sets. They last until they interrupt themselves, so a login in `on_start` lasts too."""
+        self._skipped: Collection[str] = ()
+        self._step: Step | None = None
+
+    def start_sweep(self, skipped: Collection[str], target: Target | None) -> gevent.Greenlet[Any, Any]:
+        self.steps = []
+        self._skipped = skipped
+        self._context.target = target
+        return spawn_in(self._context, self._sweep)
+
+    def end_sweep(self) -> None:
+        self._step = None
+        for holder in filter(None, (self._user, *self._sets.values())):
+            for attribute in list(vars(holder).values()):
+                close_connections(attribute)
+
+    def _sweep(self) -> None:
+        if self._user is None:
+            self._start(self._tree, self._start_user)
+        if self._user is not None:
+            self._user._greenlet = gevent.getcurrent()
+            self._visit(self._tree, self._user)
+
+    def _start(self, node: Node, action: Callable[[], None]) -> None:
+        """A start keeps its sleeps, because another try would take another account."""
+        name = f"{node.name}.{START}"
+        self._silent_logins.discard(name)
+        self._think_time = ThinkTime(is_needed=True)
+        if self._run(name, action).records:
+            self._habits.logins.add(name)
+        elif name in self._habits.logins and node in self._sets:
+            self._silent_logins.add(name)
+
+    def _start_user(self) -> None:
+        user = self._tree.task.__new__(self._tree.task)
+        # A class may share one pool of connections among its users, and so with the load.
+        user.pool_manager = user.client_pool = None
+        user.__init__(self._environment)
+        user._state = LOCUST_STATE_RUNNING
+        user._group = Group()
+        user._greenlet = gevent.getcurrent()
+        user._taskset_instance = _without_waits(DefaultTaskSet(user))
+        user.on_start()
+        self._sets[self._tree] = user._taskset_instance
+        self._user = user
+
+    def _start_set(self, node: Node, parent: Any) -> None:
+        tasks = _without_waits(node.task(parent))
+        tasks.on_start()
+        self._sets[node] = tasks
+
+    def _visit(self, node: Node, parent: Any) -> None:
+        """Run the tasks of a user or a task set. `parent` is the user, or the enclosing set."""
+        children = [child for child in node.children or () if not child.is_skipped(self._skipped)]
+        if node.is_sequence:
+            # A sequence may leave early at random.
+            for _ in range(_SEQUENCE_ATTEMPTS):
+                if self._run_sequence(node, children, parent):
+                    return
+            return
+        # A task may send nothing until another one has run, or only at random.
+        for _ in range(_RETRIES):
+            children = [child for child in children if self._is_idle(node, child, parent)]
+
+    def _run_sequence(self, node: Node, children: list[Node], parent: Any) -> bool:
+        """Return whether it has reached its last task."""
+        for position, child in enumerate(children, 1):
+            self._run_child(node, child, parent)
+            if node not in self._sets:
+                return position == len(children)
+        return True
+
+    def _is_idle(self, node: Node, child: Node, parent: Any) -> bool:
+        """Run a task, and return whether it is worth another try. Only its last try is reported."""
+        self.steps = [step for step in self.steps if step.task != child.name]
+        began = time.monotonic()
+        step = self._run_child(node, child, parent)
+        is_silent = step is not None and not step.records and not self._think_time.shortened
+        return is_silent and node in self._sets and time.monotonic() - began < _IDLE_SECONDS
+
+    def _run_child(self, node: Node, child: Node, parent: Any) -> Step | None:
+        """Return the step of a task; None for a nested set, or if the task's own set did not start."""
+        if node not in self._sets:
+            self._start(node, functools.partial(self._start_set, node, parent))
+        if node not in self._sets:
+            return None
+        if child.children is None:
+            return self._run_task(node, child, parent)
+        self._visit(child, self._user if node is self._tree else self._sets[node])
+        return None
+
+    def _run_task(self, node: Node, child: Node, parent: Any) -> Step | None:
+        """A task that fails with shortened sleeps runs again with its own, and keeps them from then on."""
+        previous = [step for step in self.steps[-1:] if not step.is_start]
+        follows_write = any(is_write(record) for step in previous for record in step.records)
+        self._think_time = ThinkTime(is_needed=follows_write or child.name in self._habits.sleepers)
+        step = self._run(child.name, functools.partial(self._execute, node, child))
+        if not (self._think_time.shortened and _has_failed(step)):
+            return step
+        self._habits.sleepers.add(child.name)
+        self.steps.pop()
+        return self._run_child(node, child, parent)
+
+    def _execute(self, node: Node, child: Node) -> None:
+        tasks = self._sets[node]
+        try:
+            tasks.execute_task(child.task)
+            for _ in range(_MAX_SCHEDULED):
+                if tasks._task_queue:
+                    tasks.execute_next_task()
+        except errors.InterruptTaskSet:
+            if node is not self._tree:
+                self._leave(node)
+
+    def _leave(self, node: Node) -> None:
+        for child in node.children or ():
+            self._sets.pop(child, None)
+        self._sets.pop(node).on_stop()
+
+    def _run(self, name: str, action: Callable[[], None]) -> Step:
+        """A task that stops its user only ends: the user has further tasks to run."""
+        step = self._step = Step(self._cohort, name, is_cut=True, lacks_login=bool(self._silent_logins))
+        self.steps.append(step)
+        with gevent.Timeout(TASK_SECONDS, False):
+            try:
+                action()
+            except (*_STOPS, errors.RescheduleTask, errors.RescheduleTaskImmediately, errors.InterruptTaskSet):
+                pass
+            except gevent.GreenletExit:
+                # The time of the whole sweep is over, which says nothing about this task.
+                step.is_cut = False
+                raise
+            except Exception as error:  # noqa: BLE001 - the file's own code may raise anything, which is a result
+                self._errors.on_error(error, error.__traceback__)
+                step.error = self._errors.take()[0]
+            step.is_cut = False
+        if self._user is not None:
+            self._user._state = LOCUST_STATE_RUNNING
+        return step
+
+    def _on_request(self, **event: Any) -> None:
+        """A greenlet of the user may go on sending between the sweeps."""
+        if self._step is not None and len(self._step.records) < _MAX_RECORDS:
+            record = self._record(self._step, event)
+            self._errors.on_response(record, event.get("response"))
+            self._think_time.on_request(record)
+            self._step.records.append(record)
+
+    def _sleep_length(self, seconds: float) -> float:
+        """A greenlet that the user has spawned keeps its pace, and so does a task that has survived its kill."""
+        is_task = self._step is not None and gevent.getcurrent() is getattr(self._user, "_greenlet", None)
+        return self._think_time.length_of(seconds) if is_task else seconds
+
+
+def _has_failed(step: Step) -> bool:
+    """A cut task is not among them: it would only take longer with its own sleeps."""
+    return not step.is_cut and (bool(step.error) or any(record.request_class != ANSWERED for record in step.records))
+
+
+def _without_waits(tasks: TaskSet) -> TaskSet:
+    tasks._sleep = lambda seconds: gevent.sleep(0)  # type: ignore[method-assign]
+    return tasks
