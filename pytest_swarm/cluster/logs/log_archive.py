@@ -24,6 +24,8 @@ _MAX_LINES = 5000  # per task
 _MAX_BYTES = 1024 * 1024  # per task
 _MASK_SECONDS = 0.5  # of CPU time, for all services
 _READERS = 8
+_ENGINE_ERROR = "Error grabbing logs: "
+"""How a manager reports an unreachable node."""
 
 
 class LogArchive:
@@ -132,6 +134,6 @@ def _read(api: Any, source: LogSource, deadline: float) -> RawLog:
         lines = lines[1:]
     if error:
         lines = lines[:-1]
-    # A manager reports an unreachable node in a line without a timestamp.
-    error = error or next((line for line in lines if line and not TIMESTAMP.match(line)), "")
+    error = error or next((line for line in lines if line.startswith(_ENGINE_ERROR)), "")
+    # Any other line without a timestamp is the rest of a long one, which the task's other stream has interrupted.
     return bounded_log(source, without_statements(list(filter(TIMESTAMP.match, lines))), is_cut=is_cut, error=error)

@@ -22,7 +22,13 @@ _MAX_TAIL_BYTES = 4 * 1024 * 1024
 
 def split_lines(text: str) -> list[str]:
     """Return the lines without their endings, which are CRLF for a service with `tty: true`."""
-    return [line.rstrip("\r") for line in text.split("\n")]
+    return [_rejoined(line.rstrip("\r")) for line in text.split("\n")]
+
+
+def _rejoined(line: str) -> str:
+    """The engine repeats the timestamp within a long line. No mask would recognise a secret that it divides."""
+    found = TIMESTAMP.match(line)
+    return found[0] + line.replace(found[0], "") if found else line
 
 
 def without_timestamp(line: str) -> str:

@@ -81,6 +81,23 @@ def test_a_large_log_keeps_its_end(limit: str, tmp_path: Path, monkeypatch: pyte
     assert 0 < len(lines) <= 100
 
 
+def test_the_parts_of_a_long_line_are_masked_together_and_are_no_read_error(tmp_path: Path) -> None:
+    parts = [line(1, "login wombat"), line(1, "-walks\n"), "the rest of an interrupted line\n"]
+    archive = LogArchive()
+    with log_engine(lambda _: [frame(part.encode()) for part in parts]) as api:
+        archive.read(api, [source("web.1", "DB_PASSWORD=wombat-walks")])
+
+    assert saved(archive, tmp_path) == [line(1, "web.1 (web:1) | login *")]
+
+
+def test_an_unreachable_node_makes_a_log_incomplete(tmp_path: Path) -> None:
+    archive = LogArchive()
+    with log_engine(lambda _: [frame(b"Error grabbing logs: node n2 is not available\n")]) as api:
+        archive.read(api, [source("web.1")])
+
+    assert saved(archive, tmp_path)[0].endswith("could not be read: Error grabbing logs: node n2 is not available]")
+
+
 def test_stalled_logs_share_one_deadline(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def stalling(ended: threading.Event) -> Iterator[bytes]:
         yield frame(line(1, "first\n").encode()) + frame(line(2, "half a secr").encode())
