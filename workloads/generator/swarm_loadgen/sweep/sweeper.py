@@ -33,6 +33,7 @@ from swarm_loadgen.sweep.visitor import Habits, Visitor
 from swarm_loadgen.targets import Target, parse_target
 from swarm_loadgen.user_file.accepted import with_acceptance
 from swarm_loadgen.user_file.events import headers_of, record_of_event
+from swarm_loadgen.user_file.task_errors import TaskErrors
 
 _POLL_SECONDS = 0.05
 _KILL_SECONDS = 1.0
@@ -87,7 +88,14 @@ class Sweeper:
         try:
             return self._sweep(order)
         except Exception as error:  # noqa: BLE001 - a file may change any part of Locust, and its load must go on
-            return Result(order.number, (), failure=f"its users raised {type(error).__name__} outside their tasks")
+            return Result(order.number, (), failure=self._describe(error))
+
+    def _describe(self, error: Exception) -> str:
+        """Name the innermost line of the user's files. If the error passed through none, the line is the plugin's."""
+        errors = TaskErrors(self._load.path)
+        errors.on_error(error, error.__traceback__)
+        (found,) = errors.take()
+        return f"outside the tasks, {found.location} raised {found.kind}: {found.message}".removesuffix(": ")
 
     def _sweep(self, order: Order) -> Result:
         if order.follows_load:

@@ -16,7 +16,7 @@ import pytest
 
 from pytest_swarm.analysis.load_settings.settings import parse_settings
 from pytest_swarm.load.generator_config import STOP_FILE, build_config, user_workload
-from pytest_swarm.load.sweep_channel import SweepChannel
+from pytest_swarm.load.sweep_channel import SweepChannel, SweepFailed
 from swarm_loadgen.config import PublishedPorts
 from swarm_loadgen.sweep.messages import Order, Result, Step
 from tests.unit.pytest_swarm.locust_runs import records_in, start_locust
@@ -345,3 +345,11 @@ def test_only_sweeps_runs_the_setup_of_a_file_but_no_load(tmp_path: Path) -> Non
 
     assert (listed.tasks, listed.steps) == (["Loader.browse"], [])
     assert server.paths == ["/setup", "/login/0", "/browse"]
+
+
+def test_an_error_outside_the_tasks_names_its_line(tmp_path: Path) -> None:
+    source = "class Odd:\n    def __get__(self, *_): return 1 // 0\nLoader.run = Odd()"
+    failure = pytest.raises(SweepFailed, match=r"locustfile.py:\d+ raised ZeroDivisionError: ")
+
+    with serving() as server, running(tmp_path, source, server, only_sweeps=True) as order, failure:
+        order()
