@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import signal
 import sys
 import time
 from pathlib import Path
@@ -12,7 +11,7 @@ from tabulate import tabulate
 
 from tests.benchmarks.incidents import checks, images, truth
 from tests.benchmarks.incidents.cases import CASES, NEW_IMAGES, Case
-from tests.benchmarks.releases.programs import ProgramError
+from tests.benchmarks.releases.programs import exit_status_of, say
 
 MODES = ("images", "truth", *NEW_IMAGES)
 
@@ -67,21 +66,5 @@ def measure(options: argparse.Namespace) -> bool:
     return right
 
 
-def say(text: str) -> None:
-    print(text, flush=True)  # noqa: T201
-
-
-def main() -> int:
-    options = parse_options()
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the containers are removed
-    try:
-        return 0 if measure(options) else 1
-    except ProgramError as error:
-        say(str(error))
-        return 2
-    except KeyboardInterrupt:
-        return 130
-
-
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(exit_status_of(lambda: measure(parse_options())))

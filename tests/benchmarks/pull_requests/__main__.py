@@ -18,7 +18,7 @@ from tabulate import tabulate
 from tests.benchmarks.pull_requests import images
 from tests.benchmarks.pull_requests.cases import STACKS, Case, create_repository, select
 from tests.benchmarks.pull_requests.outcomes import Outcome, mistake, read_outcome
-from tests.benchmarks.releases.programs import ProgramError
+from tests.benchmarks.releases.programs import exit_status_of, say
 
 TIMEOUT_SECONDS = 1200
 CLEANUP_SECONDS = 120
@@ -35,6 +35,8 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--stack", choices=STACKS, help="default: both")
     parser.add_argument("--times", type=int, default=1, metavar="N", help="runs of each case (default: %(default)s)")
     parser.add_argument("--replicas", type=int, default=2, metavar="N", help="of web (default: %(default)s)")
+    parser.add_argument("--nodes", type=int, default=1, metavar="N", help="of the cluster (default: %(default)s)")
+    parser.add_argument("--engine", choices=("swarmd", "docker"), default="swarmd", help="default: %(default)s")
     parser.add_argument(
         "--pytest",
         default=str(Path(sys.executable).with_name("pytest")),
@@ -49,8 +51,8 @@ def parse_options() -> argparse.Namespace:
         help="gets a new folder with the table, and each run's output and report (default: %(default)s)",
     )
     options = parser.parse_intermixed_args()
-    if min(options.times, options.replicas) < 1:
-        parser.error("--times and --replicas must be at least 1")
+    if min(options.times, options.replicas, options.nodes) < 1:
+        parser.error("--times, --replicas and --nodes must be at least 1")
     if not (pytest := shutil.which(options.pytest)):
         parser.error(f"cannot run {options.pytest}")
     options.pytest = os.path.abspath(pytest)
@@ -63,7 +65,8 @@ def parse_options() -> argparse.Namespace:
 
 def run_case(case: Case, options: argparse.Namespace, report: Path) -> Outcome:
     report.mkdir(parents=True)
-    command = [options.pytest, "--swarm-nodes=1", f"--swarm-report-dir={report}", "--color=no", "test_release.py"]
+    cluster = [f"--swarm-nodes={options.nodes}", f"--swarm-engine={options.engine}"]
+    command = [options.pytest, *cluster, f"--swarm-report-dir={report}", "--color=no", "test_release.py"]
     with tempfile.TemporaryDirectory() as temporary, (report / "output.txt").open("w") as output:
         repository = Path(temporary) / f"pr-{case.stack}"
         create_repository(case, repository, options.replicas)
@@ -121,21 +124,5 @@ def measure(options: argparse.Namespace) -> bool:
     return all(row["judgment"] == "right" for row in rows)
 
 
-def say(text: str) -> None:
-    print(text, flush=True)  # noqa: T201
-
-
-def main() -> int:
-    options = parse_options()
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the cluster is removed
-    try:
-        return 0 if measure(options) else 1
-    except ProgramError as error:
-        say(str(error))
-        return 2
-    except KeyboardInterrupt:
-        return 130
-
-
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(exit_status_of(lambda: measure(parse_options())))

@@ -14,7 +14,7 @@ from tests.benchmarks.releases.checks import COMPOSE, arguments_of, run_check
 from tests.benchmarks.releases.images import prepare
 from tests.benchmarks.releases.page import ENGINES, page_of
 from tests.benchmarks.releases.pairs import PAIRS, Pair
-from tests.benchmarks.releases.programs import ProgramError
+from tests.benchmarks.releases.programs import ProgramError, say
 from tests.benchmarks.releases.scoring import score
 from tests.benchmarks.releases.truth import establish
 from tests.benchmarks.results import PAGES
@@ -80,10 +80,6 @@ def check_once(pair: Pair, compose: Path, mode: str, index: int, options: argpar
             measured.checks = [each for each in measured.checks if (each.engine, each.recorded) != (engine, recorded)]
         measured.checks.append(check)
     return check
-
-
-def say(line: str) -> None:
-    print(line, flush=True)  # noqa: T201
 
 
 def main() -> int:
