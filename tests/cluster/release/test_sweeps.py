@@ -26,6 +26,17 @@ class Admin(HttpUser):
     def export(self) -> None:
         self.client.get("/export")
 """
+PRICES = """
+  prices:
+    <<: *shop
+    command: python3 -m http.server 9000 --directory prices
+    stop_grace_period: 1s
+    deploy:
+      update_config: {order: start-first}
+
+volumes:
+"""
+CALL = 'self.run(lambda: self.respond(200, urlopen("http://prices:9000/v1").read().decode()))'
 
 
 @pytest.fixture
@@ -100,6 +111,25 @@ def test_an_old_worker_fails_the_jobs_of_the_new_version(swarm, load, shop, roll
     (problem,) = run.result.audits.sweeps.problems
     assert (problem.cause, problem.states) == ("services", ("old-workers",))
     assert (problem.errors[0].source, problem.errors[0].line.partition(":")[0]) == ("old worker", "UnicodeEncodeError")
+
+
+def test_an_old_back_end_lacks_what_the_new_web_service_requests(swarm, load, shop):
+    edit(shop / "compose.yml", "\nvolumes:\n", PRICES)
+    edit(shop / "app/web.py", "import orders", "import orders\nfrom urllib.request import urlopen")
+    edit(shop / "app/web.py", "self.respond(200, FORM)", CALL)
+    (shop / "app/prices").mkdir()
+    (shop / "app/prices/v1").write_text("3")
+    commit(shop)
+    (shop / "app/prices/v2").write_text("3")
+    edit(shop / "app/web.py", "/v1", "/v2")
+    stack = deploy_main(swarm, shop)
+
+    with pytest.raises(BudgetBroken, match="GET / returns 500"), load(stack, locustfile="locustfile.py") as run:
+        stack.release()
+
+    audit = run.result.audits.sweeps
+    assert [(problem.cause, problem.states) for problem in audit.problems] == [("services", ("old-back-ends",))]
+    assert "new-back-ends" in audit.states
 
 
 def test_a_failed_migration_keeps_its_run(swarm, load, shop):
