@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 from pytest_swarm.analysis.audits.locustfile import TASK_ERRORS_KEY
 from pytest_swarm.analysis.audits.release.skew import CODES
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import GrowingQueue, SweepAudit, SweepProblem, TaskFailure, Visitor
 from pytest_swarm.analysis.budget import QUEUES_KEY
+from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict.drafts import Draft, LoggedLine, Rank
@@ -78,10 +79,18 @@ def _audit_of(run: Measured) -> SweepAudit:
 def _keep_codes_of_load(run: Measured, drafts: Sequence[Draft]) -> None:
     """Codes are stable, so a cause that the load finds too keeps the code that it has without sweeps."""
     swept = {problem.cause for problem in _audit_of(run).problems}
-    of_load = {CODES[found.cause.skew]: found.cause.code for found in run.causes if found.cause.skew}
     for draft in drafts:
-        if draft.losses and draft.code in swept:
-            draft.code = of_load.get(draft.code, draft.code)
+        if draft.code in swept:
+            losses = set(map(id, draft.losses))
+            own = [found.cause for found in run.causes if not losses.isdisjoint(map(id, found.losses))]
+            draft.code = next((cause.code for cause in own if draft.code in _codes_of_sweeps(cause)), draft.code)
+
+
+def _codes_of_sweeps(cause: Cause) -> Collection[str]:
+    """The load alone cannot tell which version stored the data, or issued the session, that the other one fails on."""
+    if cause.skew is None:
+        return ()
+    return [CODES[cause.skew]] if cause.skew in CODES else ["old-data", "new-data"]
 
 
 def _counts_assets(run: Measured) -> bool:

@@ -15,7 +15,7 @@ from pytest_swarm.analysis.audits.release.sweeps import (
     TaskFailure,
     Visitor,
 )
-from pytest_swarm.analysis.causes.advice import Cause
+from pytest_swarm.analysis.causes.advice import VERSION_SKEW_CAUSES, Cause
 from pytest_swarm.release.sweeps.diagnosis import problems_of
 from pytest_swarm.runtime.messages import KEYWORDS
 from pytest_swarm.verdict.conclusion import verdict_of
@@ -56,6 +56,21 @@ def test_a_cause_that_the_load_finds_too_keeps_its_code():
     (only,) = verdict_of(swept((Cause.OLD_VERSION_MIGRATED, range(160, 170)), problems=(found,)), KEYWORDS)[1]
 
     assert (only.code, only.lost) == ("old-version-failed-after-migration", 10)
+
+
+@pytest.mark.parametrize("cause", sorted(VERSION_SKEW_CAUSES, key=str))
+def test_any_version_skew_of_the_load_gets_a_verdict_beside_the_sweeps(cause):
+    (only,) = verdict_of(swept((cause, range(160, 170))), KEYWORDS)[1]
+
+    assert (only.code, only.lost) == (cause.code, 10)
+
+
+def test_a_failed_rollback_keeps_its_code():
+    found = problem("new-data", State.ROLLED_BACK, GRANTS, version="old")
+
+    (only,) = verdict_of(swept((Cause.NO_WAY_BACK, range(160, 170)), problems=(found,)), KEYWORDS)[1]
+
+    assert (only.code, only.lost) == ("rollback-failed", 10)
 
 
 def test_an_old_worker_that_misses_a_column_is_a_fault_of_the_migration():
