@@ -12,6 +12,7 @@ from pytest_swarm.cli.arguments import add_examples
 from pytest_swarm.cli.bench_options import add_bench_command
 from pytest_swarm.cli.clean import add_clean_command
 from pytest_swarm.cli.cluster_commands import add_cluster_commands
+from pytest_swarm.cli.diagnose import add_diagnose_command
 from pytest_swarm.cli.release.stack_options import add_stack_commands
 from pytest_swarm.cli.watch_options import add_watch_command
 from pytest_swarm.cli.worker import add_worker_command
@@ -87,6 +88,7 @@ def _parser() -> argparse.ArgumentParser:
         text = f"ignore the {what} in swarm-rollout.toml or pyproject.toml"
         commands.choices[name].add_argument("--no-settings", action="store_true", help=text)
         commands.choices[name].set_defaults(accept=(), skew_parser=commands.choices["skew"])
+    add_diagnose_command(commands)
     add_worker_command(commands)
     add_cluster_commands(commands)
     add_clean_command(commands)

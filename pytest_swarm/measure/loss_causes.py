@@ -8,11 +8,12 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 from pytest_swarm.analysis.causes.blame import Replayed
-from pytest_swarm.analysis.causes.causes import LossCause, ServiceFacts, find_causes, with_unobserved
+from pytest_swarm.analysis.causes.causes import LossCause, ServiceFacts, with_unobserved
 from pytest_swarm.analysis.causes.fixes import Form
 from pytest_swarm.analysis.causes.healthchecks import paths_to_check
 from pytest_swarm.analysis.causes.paths import callers_from
 from pytest_swarm.analysis.causes.proxy_config import Routing, may_concern, routing_of
+from pytest_swarm.analysis.causes.recording import Recording
 from pytest_swarm.analysis.causes.upstream_errors import UpstreamError
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger
@@ -23,6 +24,7 @@ from pytest_swarm.measure.observers.fix_trials import with_trials
 from pytest_swarm.measure.observers.outgoing import read_outgoing, stale_addresses
 from pytest_swarm.measure.observers.proxy_inspection import Caller, inspect_caller
 from pytest_swarm.measure.observers.service_inspection import add_container_facts, facts_from_spec, form_of
+from pytest_swarm.measure.observers.single_instance import changed_settings, observed_harm
 from pytest_swarm.measure.observers.watched_services import WatchedService, owner_of
 from pytest_swarm.measure.service_load import ServiceLoad
 from pytest_swarm.runtime.nested import lookup
@@ -64,7 +66,7 @@ class LossInspection:
         specs = [spec for service in services for spec in (service.before["Spec"], service.spec)]
         self._secrets = {*self._swarm.confidential, *(value for spec in specs for value in secrets_in_spec(spec))}
 
-    def causes(self, replayed: Replayed | None, *, has_stale_upstreams: bool) -> tuple[LossCause, ...]:
+    def recording(self, replayed: Replayed, swept: Replayed, *, has_stale_upstreams: bool) -> Recording:
         has_cookies = any(entry.record.shape and entry.record.shape.had_cookies for entry in self._ledger.entries)
         facts = dataclasses.replace(
             self._facts(self._measured),
@@ -73,11 +75,15 @@ class LossInspection:
         )
         on_paths = [self._by_name[name] for name in self._callers if name != self._measured.name]
         others = [(service.lifetimes, self._facts(service)) for service in on_paths]
-        causes = find_causes(
-            self._ledger, self._measured.lifetimes, facts, replayed, others=others, try_fixes=self._try
-        )
-        existing = [watched for watched in (self._measured, *on_paths) if watched.service in self._swarm.services]
-        return with_unobserved(causes, {watched.name: watched.unobserved.reasons for watched in existing}, facts.redact)
+        return Recording(self._ledger, [(self._measured.lifetimes, facts), *others], replayed, swept)
+
+    def causes(self, recording: Recording) -> tuple[LossCause, ...]:
+        """This tries the fixes in running tasks."""
+        causes = recording.causes(self._try)
+        existing = [self._by_name[facts.name] for _, facts in recording.services if not facts.is_removed]
+        reasons = {watched.name: watched.unobserved.reasons for watched in existing}
+        _, measured = recording.services[0]
+        return with_unobserved(causes, reasons, measured.redact)
 
     def _callees_of(self, caller: WatchedService) -> set[str]:
         owners = (owner_of(address, math.inf, self._services) for address in self._outgoing[caller].ports)
@@ -117,6 +123,7 @@ class LossInspection:
             own_ports=self._own_ports(watched),
             callees=frozenset(callees),
             is_proxy=bool(callees) and self._inspect(watched).proxy is not None,
+            changed_settings=changed_settings(watched.before["Spec"], watched.spec),
             is_removed=service not in swarm.services,
             rollback_order=rollback_order if watched.was_rolled_back else "",
             lacks_ipvs=lacks_ipvs,
@@ -127,6 +134,7 @@ class LossInspection:
             facts = add_container_facts(facts, swarm, service, watched.unobserved)
         if watched.stops and has_local_network(swarm):
             facts = dataclasses.replace(facts, has_healthcheck=bool(facts.newest.healthcheck))
+        facts = dataclasses.replace(facts, harm_of_second_task=observed_harm(swarm, watched, facts))
         return self._behind(caller, watched, facts) if caller else facts
 
     def _behind(self, caller: WatchedService, watched: WatchedService, facts: ServiceFacts) -> ServiceFacts:

@@ -24,6 +24,7 @@ from pytest_swarm.load.first_responses import diagnose
 from pytest_swarm.measure.loss_causes import LossInspection
 from pytest_swarm.measure.observers.held_connections import add_disconnects
 from pytest_swarm.measure.observers.server_log import first_served
+from pytest_swarm.measure.recording_file import RECORDING_FILE, save_recording
 from pytest_swarm.measure.result import Observation, ServiceInfo
 from pytest_swarm.measure.service_load import ServiceLoad
 from pytest_swarm.measure.service_observers import ServiceObservers
@@ -55,10 +56,14 @@ def observe(
         ended = dataclasses.replace(ended, output=output)
     ledger, early_cuts = _ledger_of(load, observers, ended)
     causes: tuple[LossCause, ...] = ()
+    not_saved: list[RunFinding] = []
     if ledger.lost:
         inspection = LossInspection(load, [observers.measured, *observers.others], ledger, ended.output.reads)
-        replayed = replay.causes() if replay else None
-        causes = inspection.causes(replayed, has_stale_upstreams=bool(route.has_stale_upstreams))
+        replayed = replay.causes() if replay else {}
+        swept = ended.sweeps.causes() if ended.sweeps else {}
+        recording = inspection.recording(replayed, swept, has_stale_upstreams=bool(route.has_stale_upstreams))
+        not_saved = save_recording(recording, load.config.results / RECORDING_FILE)
+        causes = inspection.causes(recording)
         of_change = [found for found in causes if found.cause is not Cause.FAILS_ANYWAY]
         route = dataclasses.replace(
             route,
@@ -66,7 +71,7 @@ def observe(
             # With any other cause, the update also loses requests on a kernel that has IPVS.
             lacks_virtual_ip=bool(of_change) and all(found.needs_ipvs for found in of_change),
         )
-    findings = [*route_findings(ledger, operations, route), *load.findings, *early_cuts]
+    findings = [*route_findings(ledger, operations, route), *load.findings, *early_cuts, *not_saved]
     if ledger.lost == ledger.sent > 0:
         failures = [entry.record for entry in ledger.entries]
         reason = load.explain_failure() or diagnose(failures, has_locustfile=workload.locustfile is not None)

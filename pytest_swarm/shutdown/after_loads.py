@@ -11,6 +11,7 @@ from msgspec import structs
 
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.budget import ABANDONED_KEY
+from pytest_swarm.analysis.single_instances import STORE_PORTS
 from pytest_swarm.analysis.task_lifetimes import lifetimes_of
 from pytest_swarm.cluster.services.conditions import is_running
 from pytest_swarm.cluster.services.listening_ports import listening_ports
@@ -31,6 +32,7 @@ _START_SECONDS = 2.0
 """The tasks have already served the load."""
 _REPLACEMENT_SECONDS = 30.0
 _WORKER = "it accepts no connections"
+_STORE = "it is a database or a broker"
 
 
 class StopTarget(enum.Enum):
@@ -77,9 +79,9 @@ class ShutdownAfterLoads:
             for service in (measured, *changed)
         }
         for service in changed:
-            if service is not measured and not obstacles[service] and self._is_worker(service):
-                obstacles[service] = _WORKER
-        if is_required and all(obstacles[service] == _WORKER for service in changed):
+            if service is not measured and not obstacles[service]:
+                obstacles[service] = self._why_no_http(service)
+        if is_required and all(obstacles[service] in (_WORKER, _STORE) for service in changed):
             changed.append(measured)  # the budget needs evidence
         audits = []
         stopped: list[Service] = []
@@ -94,11 +96,15 @@ class ShutdownAfterLoads:
                 stopped.append(service)
         return _as_one(audits, measured)
 
-    def _is_worker(self, service: Service) -> bool:
+    def _why_no_http(self, service: Service) -> str:
         with contextlib.suppress(*api_errors()):  # the check reports that
             tables = [socket_tables(self.swarm, task) for task in service.tasks() if is_running(task)]
-            return any(tables) and not any(map(listening_ports, tables))
-        return False
+            ports = listening_ports("\n".join(tables))
+            if ports & STORE_PORTS:
+                return _STORE
+            if any(tables) and not ports:
+                return _WORKER
+        return ""
 
     def _wait_for_replacements(self, stopped: Collection[Service]) -> None:
         """The next service's route may need those whose tasks an earlier check has stopped."""

@@ -7,7 +7,14 @@ import textwrap
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from pytest_swarm.analysis.causes import evidence, fixes
-from pytest_swarm.analysis.causes.advice import DOWN_CAUSES, QUOTING_CAUSES, START_CAUSES, STOP_CAUSES, settings_for
+from pytest_swarm.analysis.causes.advice import (
+    DOWN_CAUSES,
+    QUOTING_CAUSES,
+    START_CAUSES,
+    STOP_CAUSES,
+    VERSION_SKEW_CAUSES,
+    settings_for,
+)
 from pytest_swarm.analysis.causes.advice import Cause as Cause
 from pytest_swarm.analysis.causes.advice_context import AdviceContext
 from pytest_swarm.analysis.causes.blame import Blame, Replayed, blames_of
@@ -20,6 +27,7 @@ from pytest_swarm.analysis.causes.version_skew import describe_first_failure, sk
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.log_errors import shortened
+from pytest_swarm.analysis.responses.changes import endpoint_of
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
 
 ObservedService = tuple[Sequence[TaskLifetime], ServiceFacts]
@@ -85,6 +93,7 @@ def find_causes(
     facts: ServiceFacts,
     replayed: Replayed | None = None,
     *,
+    swept: Replayed | None = None,
     others: Sequence[ObservedService] = (),
     try_fixes: FixTrial = lambda facts, _: facts,
 ) -> tuple[LossCause, ...]:
@@ -97,7 +106,8 @@ def find_causes(
     if steady:
         # As evidence, they would make healthy tasks look faulty.
         ledger = dataclasses.replace(ledger, entries=tuple(entry for entry in ledger.entries if not entry.fails_anyway))
-    services = [Circumstances(ledger, lives, facts, skew_causes(ledger, lives, facts))]
+    of_versions = _with_sweeps(skew_causes(ledger, lives, facts), ledger, swept or {})
+    services = [Circumstances(ledger, lives, facts, of_versions)]
     services += [Circumstances(ledger, *other, {}) for other in others]
     findings = list(_findings(services, replayed or {}, try_fixes))
     if steady:
@@ -106,6 +116,17 @@ def find_causes(
             LossCause(Cause.FAILS_ANYWAY, len(steady), examples, str(Cause.FAILS_ANYWAY.advice), losses=steady)
         )
     return tuple(findings)
+
+
+def _with_sweeps(inferred: Mapping[str, Cause], ledger: Ledger, swept: Replayed) -> dict[str, Cause]:
+    """What fails in a steady state is no fault of a start or a stop. A skew that the load names keeps its code."""
+    causes = dict(inferred)
+    for entry in ledger.losses:
+        record = entry.record
+        known = swept.get((*endpoint_of(record), record.status))
+        if known and inferred.get(record.request_id) not in VERSION_SKEW_CAUSES:
+            causes[record.request_id] = known
+    return causes
 
 
 def with_unobserved(

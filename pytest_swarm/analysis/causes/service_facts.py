@@ -75,6 +75,8 @@ class TaskFacts:
     version: int = 0
     """Equal for tasks whose containers have the same specification."""
     addresses: frozenset[str] = frozenset()
+    ports: frozenset[int] = frozenset()
+    """Those on which its version listened when its first task was withdrawn; empty if that is unknown."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -110,6 +112,12 @@ class ServiceFacts:
     form: Form = Form.COMPOSE
     listens: bool = True
     """Whether all tasks were listening when the load ended, as far as is known."""
+    ports: frozenset[int] = frozenset()
+    """Those on which they listened."""
+    harm_of_second_task: str = ""
+    """Why it must never run twice, as a clause after its name."""
+    changed_settings: tuple[str, ...] = ()
+    """The Compose keys whose change replaced its tasks."""
     labels: frozenset[str] = frozenset()
     """The keys of the service's labels, which proxies read."""
     is_dnsrr: bool = False

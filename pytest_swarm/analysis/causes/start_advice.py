@@ -9,10 +9,13 @@ from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.analysis.causes.advice_context import AdviceContext
 from pytest_swarm.analysis.causes.fixes import Advice, Fix
 from pytest_swarm.analysis.causes.healthchecks import combined, default_check, requested_paths
+from pytest_swarm.analysis.causes.service_facts import ServiceFacts
 
 
 def for_one_replica(context: AdviceContext) -> Advice:
     facts = context.facts
+    if facts.harm_of_second_task:
+        return _for_single_instance(facts)
     sections = ["update_config"] if facts.order != "start-first" else []
     if facts.rollback_order == "stop-first":
         sections.append("rollback_config")
@@ -30,6 +33,16 @@ def for_one_replica(context: AdviceContext) -> Advice:
     return with_healthcheck(context, advice, [fixes.start_first(sections)])
 
 
+def _for_single_instance(facts: ServiceFacts) -> Advice:
+    """No update policy avoids this downtime without a worse harm."""
+    change = f"the change that restarted it ({', '.join(facts.changed_settings)})"
+    return (
+        f"Keep one task at a time: {facts.name} {facts.harm_of_second_task}. Move "
+        f"{change if facts.changed_settings else 'its restart'} to a maintenance window, and let its clients reconnect "
+        "and retry."
+    ), []
+
+
 def for_all_replicas(context: AdviceContext) -> Advice:
     if 1 in (context.facts.replicas, context.facts.parallelism):
         return for_one_replica(context)
@@ -44,6 +57,8 @@ def for_proxy_down(context: AdviceContext) -> Advice:
 
 def for_overload(context: AdviceContext) -> Advice:
     facts = context.facts
+    if facts.harm_of_second_task:
+        return _for_single_instance(facts)
     remedies = ["the order start-first"] if facts.order != "start-first" else []
     remedies.append("more replicas" if facts.parallelism == 1 else "a lower parallelism")
     return (

@@ -38,7 +38,7 @@ _PATTERNS = {failure: re.compile(failure.value) for failure in Failure}
 _UPSTREAM = re.compile(
     r'(?:upstream: "\w+://|dial tcp |dial tcp: lookup |->(?=\d)|@\w+" "\w+://|"ServiceAddr":"'
     r"""|connecting to (?=[\w.-]+:\d)|\(host='|server at \""""
-    r"|E(?:CONNREFUSED|HOSTUNREACH|NOTFOUND) |\*\d+ (?=\S+ could not be resolved))([\w.-]+)"
+    r"|E(?:CONNREFUSED|HOSTUNREACH|NOTFOUND) |\*\d+ (?=\S+ could not be resolved))([\w.-]+)(?::(\d{1,5}))?"
 )
 _GROUP = re.compile(r'no live upstreams.*upstream: "\w+://([\w.-]+)|\] \S+ ([\w.-]+)/\S+ -?\d+/')
 _COLOURS = re.compile(r"\x1b\[[0-9;]*m")
@@ -56,6 +56,8 @@ class UpstreamError(NamedTuple):
     """Not masked."""
     group: str = ""
     """nginx's upstream block or HAProxy's backend."""
+    port: int = 0
+    """The upstream's port; 0 if the line has none."""
 
 
 def upstream_errors(log: Iterable[tuple[float, str]]) -> Iterator[UpstreamError]:
@@ -68,7 +70,8 @@ def upstream_errors(log: Iterable[tuple[float, str]]) -> Iterator[UpstreamError]
             # Without an upstream, nginx names its group of servers, which is no service.
             upstream = None if failure is Failure.NO_UPSTREAM else _UPSTREAM.search(message)
             group = "".join(next(iter(_GROUP.findall(message)), ()))
-            yield UpstreamError(time, failure, upstream[1] if upstream else "", line, group)
+            host, port = upstream.groups("0") if upstream else ("", "0")
+            yield UpstreamError(time, failure, host, line, group, int(port))
 
 
 def without_request(line: str) -> str:

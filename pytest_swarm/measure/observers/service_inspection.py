@@ -105,9 +105,10 @@ def add_container_facts(facts: ServiceFacts, cluster: Swarm, service: Service, u
             program, caught = _main_process(cluster, running[0])
             facts = _with_server(facts, _server_of_process(program, caught))
             facts = dataclasses.replace(facts, runs_without_shell=program not in SHELLS)
+            ports = [listening_ports(tables) for task in running if (tables := socket_tables(cluster, task))]
+            facts = dataclasses.replace(facts, ports=frozenset().union(*ports))
             if not service.published_ports:
-                ports = [listening_ports(tables) for task in running if (tables := socket_tables(cluster, task))]
-                port = min(set().union(*ports), default=facts.target_port)
+                port = min(facts.ports, default=facts.target_port)
                 facts = dataclasses.replace(facts, target_port=port, listens=all(ports))
     return facts
 
@@ -142,7 +143,9 @@ def inspected_stop(cluster: Cluster, task: Mapping[str, Any]) -> TaskFacts:
     program, caught = _main_process(cluster, task)
     facts = declared_stop(task, _container_config(cluster, task))
     is_behind_shell = program in SHELLS and facts.signal not in caught
-    return dataclasses.replace(facts, server=_server_of_process(program, caught), is_behind_shell=is_behind_shell)
+    server = _server_of_process(program, caught)
+    ports = frozenset(listening_ports(socket_tables(cluster, task)))
+    return dataclasses.replace(facts, server=server, is_behind_shell=is_behind_shell, ports=ports)
 
 
 def _server_of_command(container: Mapping[str, Any], image: Mapping[str, Any]) -> KnownServer | None:

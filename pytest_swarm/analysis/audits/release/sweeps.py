@@ -15,7 +15,9 @@ from pytest_swarm.analysis.audits.release.replay import MissingAsset
 from pytest_swarm.analysis.audits.release.skew import CauseCode
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.budget import QUEUES_KEY
+from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
+from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
 from pytest_swarm.analysis.responses.changes import format_paths
 from pytest_swarm.runtime.messages import counted
 from swarm_loadgen.sweep.messages import START
@@ -113,6 +115,17 @@ class SweepProblem(_SweepPart, frozen=True, kw_only=True):
     failures: tuple[TaskFailure, ...] = ()
     errors: tuple[ServiceError, ...] = ()
 
+    def cause_of_loss(self, failure: TaskFailure) -> Cause:
+        """Return the closest among the causes of a load."""
+        first = self.states[0]
+        if first is State.MIGRATED:
+            return Cause.OLD_VERSION_MIGRATED if self.version == "old" else Cause.BOTH_VERSIONS_BROKEN
+        if failure.is_denied and self.cause in ("old-data", "new-data"):
+            return Cause.SESSION_UNKNOWN
+        if first is State.ROLLED_BACK:
+            return Cause.NO_WAY_BACK
+        return Cause.NEW_VERSION_BROKEN if first is State.NEW else Cause.VERSIONS_CLASH
+
 
 class GrowingQueue(_SweepPart, frozen=True, kw_only=True):
     """A queue that receives messages, and has no consumer."""
@@ -187,6 +200,19 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
         if all(problem.failures for problem in self.problems):
             keys.add("errors_logged")
         return keys
+
+    def causes(self) -> dict[tuple[str, str, int | None], Cause]:
+        """Return the cause of the responses that fail in a steady state, by method, route and status.
+
+        A gateway error is left out: a start or a stop causes the same one.
+        """
+        found: dict[tuple[str, str, int | None], Cause] = {}
+        for problem in self.problems:
+            for failure in problem.failures:
+                method, _, path = failure.route.partition(" ")
+                if failure.status and failure.status not in GATEWAY_STATUSES:
+                    found.setdefault((method, path, failure.status), problem.cause_of_loss(failure))
+        return found
 
     def coverage(self) -> str:
         """Return a text such as "5 of 5 tasks in 6 states"."""

@@ -7,9 +7,10 @@ import re
 from collections.abc import Collection, Mapping
 
 from pytest_swarm.analysis.load_settings.url import Destination
+from pytest_swarm.analysis.single_instances import STORE_PORTS
 from pytest_swarm.cluster.compose.compose_files import Merged
 from pytest_swarm.cluster.compose.translation import BadStack, Body
-from pytest_swarm.release.stack.accessories import STORE_PORTS, is_accessory
+from pytest_swarm.release.stack.accessories import is_accessory
 from pytest_swarm.release.stack.migrations import appears_to_migrate
 from pytest_swarm.release.stack.port_discovery import find_entrance
 from pytest_swarm.release.stack.release_plan import Member, ReleaseRequest, main_service

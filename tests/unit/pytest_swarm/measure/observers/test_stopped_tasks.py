@@ -35,7 +35,7 @@ def test_a_version_is_inspected_while_it_stops_and_its_exit_code_is_added() -> N
     stopped.on_tasks([task(1, "shop:1", "shutdown", "shutdown", 137), task(2, "shop:2")])
 
     assert stopped.facts()["task1"] == TaskFacts(
-        "shop:1", grace_seconds=3.0, is_behind_shell=True, exit_code=137, version=ANY
+        "shop:1", grace_seconds=3.0, is_behind_shell=True, exit_code=137, version=ANY, ports=frozenset({8080, 9000})
     )
 
 
