@@ -103,6 +103,8 @@ class Swarm(abc.ABC):
         """The results of `Service.check_shutdown` that no report has taken yet."""
         self.old_trees: dict[str, Callable[[Path], Path]] = {}
         """For each stack that runs a git ref, a function that returns the counterpart of a path in its checkout."""
+        self.is_for_compose_up: dict[str, bool] = {}
+        """For each stack that was deployed from here, whether its files have no setting that only a swarm reads."""
         self.running_loads: list[RunningLoad] = []
         self._services: list[Service] = []
 

@@ -15,6 +15,7 @@ from typing import Generic, Protocol, TypeVar
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.scenario_names import folder_name
 from pytest_swarm.cluster.logs.log_archive import LOGS_FOLDER
+from pytest_swarm.measure.override_file import save_override
 from pytest_swarm.measure.recording_file import RECORDING_FILE
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, evaluate
 from pytest_swarm.measure.writes import with_writes
@@ -76,7 +77,8 @@ class Measurement(Generic[T]):
 
     def finish(self, outcome: ChangeOutcome) -> Result:
         __tracebackhide__ = True
-        return evaluate(with_writes(self.target.finish(outcome), self.config.results), self.config, outcome)
+        observed = with_writes(self.target.finish(outcome), self.config.results)
+        return save_override(evaluate(observed, self.config, outcome))
 
 
 def results_directory(root: Path, scenario: str, name: str) -> Path:

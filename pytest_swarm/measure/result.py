@@ -110,6 +110,10 @@ class Result:
         return Status.OVER_BUDGET if self.broken else Status.PASSED
 
     @property
+    def results(self) -> Path:
+        return self.config.results
+
+    @property
     def broken(self) -> list[Verdict]:
         return [limit for limit in self.verdicts if not limit.is_kept]
 

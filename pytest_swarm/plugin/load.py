@@ -24,6 +24,7 @@ from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.generator import InvalidRun, LoadFailed
 from pytest_swarm.load.keyword_files import with_files_read
 from pytest_swarm.measure.measurement import Measurement
+from pytest_swarm.measure.override_file import save_override
 from pytest_swarm.measure.result import ChangeOutcome, Location
 from pytest_swarm.measure.series import Series, require_locustfile
 from pytest_swarm.measure.service_target import ServiceTarget
@@ -87,7 +88,7 @@ class LoadRun(Run):
 
     def attach_shutdown(self, audit: ShutdownAudit | None) -> None:
         """Add the result of the shutdown check, which follows the load, and renew `breach` with it."""
-        self._result = self.result.with_shutdown(audit)
+        self._result = save_override(self.result.with_shutdown(audit))
         if not self.broken:
             return
         if self.breach is None:

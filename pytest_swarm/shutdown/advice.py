@@ -59,9 +59,10 @@ def fault_of(evidence: FaultEvidence, redact: Callable[[str], str]) -> ShutdownF
     evidence = evidence.masked(redact)
     remedy = _remedy(diagnosis, evidence)
     is_certain = _is_certain(diagnosis.cause, evidence)
-    config = fixes.render(remedy.settings, evidence.definition.form)
-    if has_secrets and "*" in config:
-        config += "\n# * stands for your own value"
+    settings = remedy.settings
+    if has_secrets and "*" in fixes.render(settings):
+        settings = [*settings, fixes.Fix(instruction="# * stands for your own value")]
+    settings = fixes.for_service(settings, evidence.definition.name, evidence.definition.form)
     cause = diagnosis.cause
     return ShutdownFault(
         code=cause.code,
@@ -69,7 +70,8 @@ def fault_of(evidence: FaultEvidence, redact: Callable[[str], str]) -> ShutdownF
         seen=_seen(cause, evidence.stop, evidence.direct),
         cost=_cost(cause, evidence.stop, evidence.definition.engine),
         fix=remedy.text if is_certain else f"{_TEST_A_HANDLER} {remedy.text}",
-        config=config,
+        config=fixes.render(settings),
+        fixes=settings,
         in_code=remedy.in_code,
         changed=_changed(evidence),
         is_certain=is_certain,

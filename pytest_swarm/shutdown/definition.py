@@ -26,6 +26,8 @@ class ServiceDefinition:
     grace: float
     form: Form
     engine: str
+    name: str = ""
+    """Its name in the Compose file, if it has one."""
 
     def command(self, launcher: ObservedProcess, argv: Sequence[str]) -> Fix:
         """Return the setting that starts `argv` in place of the launcher, where the launcher was set."""
@@ -36,16 +38,14 @@ class ServiceDefinition:
             field = "Command"
             instruction = "ENTRYPOINT"
             key = "entrypoint"
-            keyword = "command"
         else:
             field = "Args"
             instruction = "CMD"
             key = "command"
-            keyword = "args"
         if self.container_spec.get(field):
-            return _setting(key, keyword, argv)
+            return Fix(key, tuple(argv))
         is_shell_form = tuple(argv[:-1]) == ("/bin/sh", "-c")
-        return Fix(f"# in the Dockerfile\n{instruction} {argv[-1] if is_shell_form else _as_list(argv)}")
+        return Fix(instruction=f"# in the Dockerfile\n{instruction} {argv[-1] if is_shell_form else _as_list(argv)}")
 
     @property
     def entrypoint(self) -> list[str]:
@@ -55,14 +55,14 @@ class ServiceDefinition:
 
     def with_entrypoint(self, argv: Sequence[str]) -> Fix:
         """Return the service's setting that replaces `entrypoint`. It needs no new image."""
-        return _setting("entrypoint", "command", argv)
+        return Fix("entrypoint", tuple(argv))
 
     def with_command_edited(self, edit: Callable[[list[str]], list[str]]) -> Fix | None:
         """Return the service's setting with an edit of the command, or None if the edit changes nothing."""
         if (edited := edit(self.entrypoint)) != self.entrypoint:
             return self.with_entrypoint(edited)
         arguments = list(self.container_spec.get("Args") or ())
-        return _setting("command", "args", edit(arguments)) if edit(arguments) != arguments else None
+        return Fix("command", tuple(edit(arguments))) if edit(arguments) != arguments else None
 
     def masked(self, redact: Callable[[str], str]) -> ServiceDefinition:
         """Quoting may change a secret, so the commands are masked before they are printed."""
@@ -91,11 +91,6 @@ class ServiceDefinition:
         if names := sorted({variable.partition("=")[0] for variable in variables}):
             more = " and others" if len(names) > _MAX_VARIABLES_SHOWN else ""
             yield f"ENV {', '.join(names[:_MAX_VARIABLES_SHOWN])}{more}"
-
-
-def _setting(key: str, keyword: str, argv: Sequence[str]) -> Fix:
-    words = _as_list(argv)
-    return Fix(f"{key}: {words.replace('$', '$$')}", keyword=f"{keyword}={words}")
 
 
 def _as_list(argv: Sequence[str]) -> str:

@@ -85,4 +85,4 @@ def _without_launcher(launcher: ObservedProcess, server: ObservedProcess, defini
     files = [word for word in launcher.argv[1:] if not word.startswith("-")]
     where = f"`{files[0]}`" if files and "-c" not in launcher.argv[1:2] else "the shell's command"
     text = f"In {where}, start {server.title} last, in the foreground and with `exec`, so that it replaces the shell"
-    return (f"{text}:", [Fix(f"exec {shlex.join(argv)}")]) if argv else (f"{text}.", [])
+    return (f"{text}:", [Fix(instruction=f"exec {shlex.join(argv)}")]) if argv else (f"{text}.", [])

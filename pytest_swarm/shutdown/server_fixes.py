@@ -21,7 +21,7 @@ _MARGIN_SECONDS = 2
 _EXIT_SECONDS = 5
 """The part of the grace period that remains for the exit."""
 _BUSYBOX = "/bin/busybox"
-_ADD_SHELL = Fix(f"# in the Dockerfile, to add a shell\nCOPY --from=busybox:musl {_BUSYBOX} {_BUSYBOX}")
+_ADD_SHELL = Fix(instruction=f"# in the Dockerfile, to add a shell\nCOPY --from=busybox:musl {_BUSYBOX} {_BUSYBOX}")
 _GRACEFUL_STEPS = (
     "close the listening socket, send `Connection: close` with each further response, and exit only when the in-flight "
     "requests have finished"

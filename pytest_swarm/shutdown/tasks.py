@@ -136,10 +136,12 @@ class TaskStopper:
     @property
     def definition(self) -> ServiceDefinition:
         spec = self._subject.spec
+        stack = (spec.get("Labels") or {}).get(NAMESPACE_LABEL)
         return ServiceDefinition(
             container_spec=spec["TaskTemplate"]["ContainerSpec"],
             container_config=self.container_config,
             grace=stop_grace_seconds(spec),
-            form=Form.COMPOSE if NAMESPACE_LABEL in (spec.get("Labels") or {}) else Form.DEPLOY,
+            form=Form.COMPOSE if stack else Form.DEPLOY,
+            name=spec["Name"].removeprefix(f"{stack}_") if stack else "",
             engine=self._swarm.engine.name,
         )

@@ -10,6 +10,7 @@ from typing import Literal, NamedTuple
 from msgspec import structs
 
 from pytest_swarm.analysis.audits.release.schema import SchemaChange, changes_named_in
+from pytest_swarm.analysis.causes.fixes import Fix
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.verdict.model import Evidence, Step
 from swarm_loadgen.ids import without_ids
@@ -48,7 +49,7 @@ class Draft:
     code: str
     title: str
     fix: str = ""
-    config: str = ""
+    fixes: Sequence[Fix] = ()
     age: OldOrNew = ""
     """The version that fails, if it is only one."""
     evidence: list[Evidence] = dataclasses.field(default_factory=list)

@@ -9,9 +9,9 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from pytest_swarm.analysis.audits.locustfile import ROUTES_REJECTED_KEY, TASK_ERRORS_KEY, FailingTask, LoadPhase
 from pytest_swarm.analysis.causes.advice import Cause
+from pytest_swarm.analysis.causes.fixes import Fix
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.kinds import format_times
-from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
 from pytest_swarm.analysis.user_file.routes import families_of
 from pytest_swarm.runtime.messages import Dialect, Message, counted
 from pytest_swarm.verdict.clients import format_duration
@@ -25,6 +25,7 @@ _TASK_FIX = Message(
     "Keep the response compatible with this client, or correct that line. If the task is rare, or late in a flow, "
     "check whether the old version fails too, with {use.before:'30s'}."
 )
+_IF_RARE = Message(" If the status is normal but rare, {use.before:'30s'} may show it before the change.")
 
 
 class LocustfileExplainer(Explainer):
@@ -46,17 +47,17 @@ class LocustfileExplainer(Explainer):
                 yield draft
 
     def complete(self, run: ExplainedRun, drafts: list[Draft], dialect: Dialect) -> list[Draft]:
-        # Each line replaces the test's keyword, so it includes the statuses that are more certainly normal.
-        accepted: Accepted = run.settings.accepted
-        by_code = {draft.code: draft for draft in drafts}
-        for cause in (Cause.FAILS_ANYWAY, Cause.REJECTED):
-            draft = by_code.get(cause.code)
-            if draft and (losses := list(filter(_may_be_normal, draft.losses))):
-                accepted = _extended(accepted, losses)
-                draft.fix += " If these statuses are normal, accept them:"
-                draft.config = _as_options(accepted) if dialect.is_command else _as_keyword(accepted)
         for draft in drafts:
-            if draft.code == _TASK_ERROR:
+            losses = list(filter(_may_be_normal, draft.losses))
+            if draft.code == Cause.FAILS_ANYWAY.code and losses:
+                # The line replaces the test's keyword, so it includes that.
+                accepted = _extended(run.settings.accepted, losses)
+                line = _as_options(accepted) if dialect.is_command else _as_keyword(accepted)
+                draft.fix += " If these statuses are normal, accept them:"
+                draft.fixes = [Fix(instruction=line)]
+            elif draft.code == Cause.REJECTED.code:
+                draft.fix += _IF_RARE.render(dialect)
+            elif draft.code == _TASK_ERROR:
                 draft.fix = _TASK_FIX.render(dialect)
         return drafts
 
@@ -87,8 +88,8 @@ def _describe_phase(phase: LoadPhase) -> str:
 
 
 def _may_be_normal(entry: Entry) -> bool:
-    """Accepting a gateway error would hide the losses of an update."""
-    return has_error_status(entry.record) and entry.record.status not in GATEWAY_STATUSES
+    """Accepting a server error would hide the losses of an update."""
+    return has_error_status(entry.record) and entry.record.status in range(400, 500)
 
 
 def _extended(accepted: Accepted, losses: Sequence[Entry]) -> dict[str, list[int]]:

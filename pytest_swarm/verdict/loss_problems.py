@@ -108,7 +108,7 @@ def _of_finding(finding: LossCause) -> Iterator[Draft]:
 def _draft_with_fix(finding: LossCause) -> Draft:
     draft = draft_of_cause(finding.cause)
     draft.fix = finding.advice
-    draft.config = finding.config
+    draft.fixes = finding.settings
     draft.service = finding.full_name
     if finding.service:
         draft.title = f"At {finding.service}, {finding.message}"

@@ -7,6 +7,7 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
+from pytest_swarm.analysis.causes.fixes import Fix
 from pytest_swarm.runtime.messages import counted
 
 
@@ -53,6 +54,7 @@ class Problem(_VerdictPart, frozen=True, kw_only=True):
     evidence: tuple[Evidence, ...] = ()
     fix: str = ""
     config: Annotated[str, Meta(description="Lines for the Compose file or the proxy that belong to the fix.")] = ""
+    fixes: Annotated[tuple[Fix, ...], Meta(description="The same as data.")] = ()
     accept: Annotated[tuple[str, ...], Meta(description="Lines for the settings that accept it, given a reason.")] = ()
     affects: tuple[Step, ...] = ()
     is_allowed: Annotated[bool, Meta(description="Whether the run's budget allows it.")] = False
@@ -75,6 +77,7 @@ class Conclusion(_VerdictPart, frozen=True, kw_only=True):
     subject: Annotated[str, Meta(description="The old and the new version, or the URL and the deploy command.")] = ""
     safety: Annotated[dict[Step, Safety], Meta(description="Empty unless the change was a release.")] = {}
     totals: Annotated[str, Meta(description="How many requests were lost, and what was tested.")] = ""
+    override: Annotated[str, Meta(description="How to try the Compose file with the fixes, and its path.")] = ""
     facts: Annotated[tuple[str, ...], Meta(description="Durations, latencies and other measurements.")] = ()
     acceptance: Annotated[tuple[str, ...], Meta(description="What the settings accepted, and unused entries.")] = ()
     warnings: Annotated[tuple[str, ...], Meta(description="What may harm users, but does not fail the run.")] = ()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import enum
 from collections.abc import Sequence
+from pathlib import PurePath
 from typing import Protocol
 
 from pytest_swarm.analysis.audits.collection import Audits
@@ -101,5 +102,7 @@ class Measured(Protocol):
     def address(self) -> str: ...
     @property
     def audits(self) -> Audits: ...
+    @property
+    def results(self) -> PurePath: ...
     @property
     def measures_update(self) -> bool: ...

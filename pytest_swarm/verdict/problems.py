@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import textwrap
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.release.schema import SchemaChange, changes_named_in
 from pytest_swarm.analysis.budget import LOCK_KEY, is_latency_key, unit_of
+from pytest_swarm.analysis.causes.fixes import render
 from pytest_swarm.analysis.causes.slow_requests import cause_of_slow_requests
 from pytest_swarm.analysis.findings import Code, Severity
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
@@ -144,7 +144,8 @@ def _as_problem(draft: Draft, run: Measured, versions: Versions) -> Problem:
         evidence=tuple(sorted(dict.fromkeys(evidence), key=lambda found: _ORDER.get(found.label, len(_ORDER)))),
         fix=draft.fix,
         accept=draft.accept_lines,
-        config=textwrap.dedent(draft.config).rstrip(),
+        config=render(draft.fixes),
+        fixes=tuple(draft.fixes),
         affects=tuple(step for step in Step if step in draft.steps),
         is_allowed=_is_allowed(draft, run),
     )

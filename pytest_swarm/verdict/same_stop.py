@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.causes.advice import Cause
-from pytest_swarm.analysis.causes.fixes import ALTERNATIVE
+from pytest_swarm.analysis.causes.fixes import GRACE_PERIOD, Advice, Fix, preferred
 from pytest_swarm.verdict.drafts import Draft
 from pytest_swarm.verdict.wording import capitalized
 
+_ENTRYPOINT = "entrypoint"
 _AT_A_STOP = (Cause.STOPPED_BUSY.code, Cause.ERRORS_WHILE_STOPPING.code)
-_GRACE = "stop_grace_period"
-_WRAPPER = "trap '"
 
 
 def with_one_explanation(drafts: list[Draft], audit: ShutdownAudit) -> list[Draft]:
@@ -24,31 +25,38 @@ def with_one_explanation(drafts: list[Draft], audit: ShutdownAudit) -> list[Draf
     if checked is None:
         for draft in at_stop if fault.is_certain else ():
             draft.add("seen", f"the shutdown check found that {fault.title}")
-            draft.fix, draft.config = _with_grace(fault.fix, fault.config, draft)
+            draft.fix, draft.fixes = _with_grace(fault.fix, fault.fixes, draft)
         return drafts
     for draft in at_stop:
         checked.absorb(draft)
-        checked.fix, checked.config = _with_grace(checked.fix, checked.config, draft)
+        checked.fix, checked.fixes = _with_grace(checked.fix, checked.fixes, draft)
     for draft in own:
-        if draft.code == Cause.PROXY.code and (_WRAPPER in fault.config or _GRACE in fault.config):
+        if draft.code == Cause.PROXY.code and _sets(fault.fixes, _ENTRYPOINT, GRACE_PERIOD):
             _keep_one_pause(draft, checked, fault.in_code)
     return [draft for draft in drafts if draft not in at_stop]
 
 
-def _with_grace(fix: str, config: str, of_load: Draft) -> tuple[str, str]:
+def _sets(fixes: Sequence[Fix], *keys: str) -> bool:
+    return any(fix.key in keys for fix in fixes)
+
+
+def _with_grace(text: str, fixes: Sequence[Fix], of_load: Draft) -> Advice:
     """Keep the load's grace period if the check names none: a repaired server still needs the time."""
-    if _GRACE in config or _GRACE not in of_load.config:
-        return fix, config
-    return f"{fix.rstrip('.:')}. Its requests also need a longer grace period:", f"{config}\n{of_load.config}".strip()
+    grace = [fix for fix in of_load.fixes if fix.key == GRACE_PERIOD]
+    if _sets(fixes, GRACE_PERIOD) or not grace:
+        return text, fixes
+    return f"{text.rstrip('.:')}. Its requests also need a longer grace period:", [*fixes, *grace]
 
 
 def _keep_one_pause(stale: Draft, checked: Draft, repair: str) -> None:
-    """A service has one entrypoint and one grace period."""
-    stale.config = stale.config.partition(ALTERNATIVE)[0]
-    if _WRAPPER not in stale.config:
+    """A service has one entrypoint and one grace period. With a `repair`, the check's settings are only a pause."""
+    stale.fixes = preferred(stale.fixes)
+    if not _sets(stale.fixes, GRACE_PERIOD):
         return
-    if _WRAPPER in checked.config:
-        checked.fix = f"{repair} The pause for the proxy also lets short requests end first.".strip()
-        checked.config = ""
+    if repair:
+        checked.fix = f"{repair} The pause for the proxy also lets short requests end first."
+        checked.fixes = ()
+    elif _sets(checked.fixes, _ENTRYPOINT):
+        checked.fix = f"Combine this entrypoint with the pause for the proxy. {checked.fix}"
     else:
         checked.fix = f"Add the pause for the proxy to this grace period. {checked.fix}"

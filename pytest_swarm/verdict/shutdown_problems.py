@@ -68,7 +68,7 @@ def shutdown_drafts(run: Measured) -> Iterator[Draft]:
     for audit in _audits(run) if _is_limited(run) else ():
         title = capitalized(audit.headline)
         if audit.fault is not None:
-            draft = Draft(Rank.LOSSES, audit.fault.code, title, audit.fault.fix, audit.fault.config)
+            draft = Draft(Rank.LOSSES, audit.fault.code, title, audit.fault.fix, audit.fault.fixes)
         elif audit.remedy:
             draft = Draft(Rank.LIMIT, OVER_BUDGET, title, audit.remedy)
         else:
@@ -86,7 +86,7 @@ def credit_new_version(run: Measured, drafts: Sequence[Draft]) -> None:
         if audit.fault_of_old and draft.code in _FIXED_BY_A_SHUTDOWN and draft.service in ("", audit.service):
             draft.add("seen", f"only in the old version, {audit.fault_of_old.title}")
             draft.fix = _RELEASE_IS_THE_FIX
-            draft.config = ""
+            draft.fixes = ()
 
 
 def _is_limited(run: Measured) -> bool:

@@ -87,10 +87,15 @@ def _of_a_failure(
     lines = [*problem_lines(problems[:_PROBLEMS_SHOWN], is_cut=is_cut, room=room), Styled("")]
     if rest := len(problems[_PROBLEMS_SHOWN:]):
         lines += [Styled(f"... and {counted(rest, 'more problem')}"), Styled("")]
+    lines += _override(conclusion)
     lines += map(Styled, _wrap(conclusion.totals))
     lines += [line for fact in conclusion.facts for line in _paragraph(fact)]
     lines += [line for note in conclusion.notes[:_NOTES_SHOWN] for line in _paragraph(note, "note: ")]
     return lines, len(conclusion.notes[_NOTES_SHOWN:])
+
+
+def _override(conclusion: Conclusion) -> list[Styled]:
+    return [*map(Styled, conclusion.override.splitlines()), Styled("")] if conclusion.override else []
 
 
 def quiet(conclusion: Conclusion) -> list[Styled]:
@@ -101,6 +106,7 @@ def quiet(conclusion: Conclusion) -> list[Styled]:
 def explanation(first_line: str, conclusion: Conclusion, problems: Sequence[Problem], details: Iterable[str]) -> str:
     """Return the whole verdict of a test's run. The first line is not wrapped: tests match it in an exception."""
     lines = [*problem_lines(problems, is_cut=False), Styled("")] if problems else []
+    lines += _override(conclusion)
     lines += [*footnotes(conclusion), *(line for detail in details for line in _paragraph(detail))]
     return "\n".join([first_line, *(line.text for line in lines)])
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from pytest_swarm.analysis.causes.fixes import Fix
 from pytest_swarm.runtime.messages import Dialect, Message
 from pytest_swarm.verdict.drafts import Draft, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer
@@ -64,7 +65,7 @@ class WritesExplainer(Explainer):
                 draft.fix = _BACKGROUND_FIX
             else:
                 draft.fix = _JOB_FIX
-                draft.config = _JOB_SETTINGS
+                draft.fixes = [Fix(instruction=_JOB_SETTINGS)]
         yield draft
 
     def facts(self, run: ExplainedRun) -> Iterator[str]:

@@ -11,6 +11,7 @@ from msgspec import Meta, Struct, structs
 
 from pytest_swarm.analysis.audits.base import Audit
 from pytest_swarm.analysis.budget import ABANDONED_KEY
+from pytest_swarm.analysis.causes.fixes import Fix
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 
 StopOutcome = Literal["finished", "abandoned", "rejected", "allowed"]
@@ -89,6 +90,7 @@ class ShutdownFault(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     cost: Annotated[str, Meta(description="What it costs in an update on the tested orchestrator.")]
     fix: str
     config: Annotated[str, Meta(description="The Dockerfile line, Compose key or keyword of the fix.")] = ""
+    fixes: Annotated[tuple[Fix, ...], Meta(description="The same as data.")] = ()
     in_code: Annotated[str, Meta(description="The repair alone, if `config` is only a workaround.")] = ""
     changed: Annotated[str, Meta(description="How the old version differs, if its shutdown is correct.")] = ""
     is_certain: Annotated[bool, Meta(description="False if a correct server could have done the same.")] = True

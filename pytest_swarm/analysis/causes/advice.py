@@ -85,6 +85,13 @@ def _for_errors_while_stopping(context: AdviceContext) -> Advice:
     ), []
 
 
+def _for_rejection(context: AdviceContext) -> Advice:
+    observed = "The requests before the change had fewer of these, or did not include the route."
+    if context.facts.has_one_version:
+        return f"{observed} Check whether a restart loses the users' sessions or data.", []
+    return f"{observed} Check whether the new version still serves it, and knows the users' sessions and data.", []
+
+
 class Cause(Enum):
     """Why a request was lost. Each member is (value, code, message, advice), or (value, code, skew cause).
 
@@ -287,8 +294,7 @@ class Cause(Enum):
         "the application rejected requests",
         "rejected-by-application",
         "the application rejected requests with a 4xx status",
-        "The requests before the change had fewer of these, or did not include the route. Check whether the new version"
-        " still serves it, and knows the users' sessions and data.",
+        _for_rejection,
     )
     HANGS = (
         "a route stopped responding",
@@ -334,4 +340,4 @@ def advice_for_cause(
     `stale_seconds` is how long a proxy kept using a task after its shutdown began.
     """
     advice, settings = settings_for(cause, AdviceContext(facts, max_latency, stale_seconds, stop or Stop()))
-    return advice, fixes.render([fix for fix in settings if not fix.is_alternative], facts.form)
+    return advice, fixes.render(fixes.for_service(fixes.preferred(settings), "", facts.form))

@@ -19,7 +19,7 @@ from pytest_swarm.analysis.causes.advice import Cause as Cause
 from pytest_swarm.analysis.causes.advice_context import AdviceContext
 from pytest_swarm.analysis.causes.blame import Blame, Replayed, blames_of
 from pytest_swarm.analysis.causes.circumstances import Circumstances
-from pytest_swarm.analysis.causes.fixes import Form
+from pytest_swarm.analysis.causes.fixes import Fix, Form
 from pytest_swarm.analysis.causes.paths import path_to
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts as ServiceFacts
 from pytest_swarm.analysis.causes.stops import Stop, stop_behind
@@ -36,6 +36,7 @@ FixTrial = Callable[[ServiceFacts, Sequence[Entry]], ServiceFacts]
 _NEED_A_TRIAL = DOWN_CAUSES | START_CAUSES | {Cause.PROXY, Cause.MARKED_DOWN}
 _OF_ONE_SERVICE = _NEED_A_TRIAL | STOP_CAUSES
 _EXAMPLES = 3
+_ONLY_IN_A_SWARM = "`docker compose up` ignores this fix: deploy on a swarm of one node (docs/recipes.md)"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -46,13 +47,11 @@ class LossCause:
     count: int
     requests: tuple[str, ...]
     advice: str
-    lines: str = ""
-    """The settings of the advice, for a Compose file or the proxy."""
+    settings: Sequence[Fix] = dataclasses.field(default=(), hash=False)
+    """The fixes that belong to the advice."""
     first: str = ""
     """Describes the first failed response, if that explains the others."""
     losses: Sequence[Entry] = dataclasses.field(default=(), repr=False, compare=False)
-    own_lines: str = ""
-    """The same settings in the form in which this service is defined, such as keywords of `deploy`."""
     stopped_images: tuple[str, ...] = ()
     """For losses at a stop, the images of the tasks that stopped."""
     difference: str = ""
@@ -79,7 +78,12 @@ class LossCause:
     @property
     def config(self) -> str:
         """The lines to show to the user."""
-        return self.own_lines or self.lines
+        return fixes.render(self.settings)
+
+    @property
+    def lines(self) -> str:
+        """The first fix, for a Compose file or the proxy, however the service is defined."""
+        return fixes.render(fixes.for_service(fixes.preferred(self.settings), "", Form.COMPOSE))
 
     def __str__(self) -> str:
         where = f" at {self.service}" if self.service else ""
@@ -173,18 +177,16 @@ def _finding(blame: Blame, facts: ServiceFacts, services: Sequence[Circumstances
     advice, settings = settings_for(cause, context)
     is_named = not facts.is_measured or (cause in _OF_ONE_SERVICE and any(other.changes for other in services[1:]))
     service = facts.name if is_named else ""
-    preferred = [fix for fix in settings if not fix.is_alternative]
     is_of_stack = facts.full_name.endswith(f"_{facts.name}")
-    own_lines = fixes.render(preferred, facts.form, facts.name if is_of_stack else service)
-    if alternative := [fix for fix in settings if fix.is_alternative]:
-        own_lines += f"{fixes.ALTERNATIVE}{fixes.render(alternative, facts.form, facts.name)}"
     first = ""
     # The copies of a check start after the migration, so the time of their first clash would point to it.
     if cause in QUOTING_CAUSES and not (replayed and cause is Cause.VERSIONS_CLASH):
         first = describe_first_failure(entries, list(version_changes(run.ledger, run.tasks)))
     rows = list(evidence.account_of_caller(blame.losses))
-    if facts.was_tried_in_old_version and ("healthcheck" in own_lines or "/bin/sh" in own_lines):
+    if facts.was_tried_in_old_version and any(fix.key in ("healthcheck", "entrypoint") for fix in settings):
         rows.append(("tried", "only in the old version, which ran at the end: the new image needs the same programs"))
+    if facts.is_for_compose_up and any(fix.key.startswith("deploy.") for fix in settings):
+        rows.append(("applies", _ONLY_IN_A_SWARM))
     if blame.hidden:
         rows.append(("also", f"some of these may belong to {' or '.join(blame.hidden)}, which failed at the same time"))
     if cause is Cause.UNEXPLAINED:
@@ -197,10 +199,9 @@ def _finding(blame: Blame, facts: ServiceFacts, services: Sequence[Circumstances
         count=len(entries),
         requests=tuple(entry.record.request_id for entry in entries[:_EXAMPLES]),
         advice=advice,
-        lines=fixes.render(preferred, Form.COMPOSE),
+        settings=fixes.for_service(settings, facts.name if is_of_stack else service, facts.form),
         first=first,
         losses=entries,
-        own_lines=own_lines,
         stopped_images=context.stop.images,
         difference=_difference(cause, run),
         service=service,

@@ -1,75 +1,155 @@
-"""The settings that advice recommends, in the form in which the user defines the service. Pure."""
+"""The fixes that advice recommends, as data, and their text in the form in which the user defines the service. Pure."""
 
 from __future__ import annotations
 
-import dataclasses
 import enum
 import json
-from collections.abc import Sequence
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Annotated, Any
 
-from pytest_swarm.analysis.causes.healthchecks import START_PERIOD_MINUTES, Command, compose_lines
+from msgspec import Meta, Struct, structs
 
-ALTERNATIVE = "\n# or instead:\n"
-"""Separates the lines of two fixes."""
+from pytest_swarm.analysis.causes.healthchecks import START_PERIOD_MINUTES, Command
+
+GRACE_PERIOD = "stop_grace_period"
+_ALTERNATIVE = "\n# or instead:\n"
+_KEYWORDS = {
+    "command": "args",
+    "deploy.endpoint_mode": "endpoint_mode",
+    "deploy.labels": "labels",
+    "deploy.update_config.order": "order",
+    "deploy.update_config.parallelism": "parallelism",
+    "entrypoint": "command",
+    "healthcheck": "healthcheck",
+    GRACE_PERIOD: GRACE_PERIOD,
+    "stop_signal": "stop_signal",
+}
+"""The keyword of `swarm.deploy` for each Compose key."""
+_PLAIN_TEXT = re.compile(r"(?!(?:true|false|yes|no|on|off|null|y|n)$)(?:[a-z][\w.,@-]*|\d+[sm])", re.IGNORECASE)
+"""YAML reads these as strings without quotes."""
 
 
-class Form(enum.Enum):
-    """How a service is defined."""
+class Form(enum.StrEnum):
+    """How a service is defined: in a Compose file, or by the keywords of `swarm.deploy`."""
 
-    COMPOSE = enum.auto()
-    DEPLOY = enum.auto()
-    """By the keywords of `swarm.deploy`."""
+    COMPOSE = "compose"
+    DEPLOY = "deploy"
 
 
-@dataclasses.dataclass(frozen=True)
-class Fix:
-    """One setting in each form. A proxy's own configuration has only `lines`, which then apply to every form."""
+class Fix(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+    """One setting of a service, or an instruction for a person."""
 
-    lines: str
-    """For the Compose file."""
-    keyword: str = ""
-    is_alternative: bool = False
-    """Whether it belongs to a second fix, which works without the first."""
+    key: Annotated[str, Meta(description="A Compose key, such as `deploy.update_config.order`.")] = ""
+    value: Annotated[
+        str | int | tuple[str, ...] | dict[str, str | tuple[str, ...]],
+        Meta(description="As the container gets it: a dollar sign is not doubled."),
+    ] = ""
+    instruction: Annotated[str, Meta(description="In place of a key: lines for a Dockerfile, a proxy or a test.")] = ""
+    service: Annotated[str, Meta(description="Its name in the Compose file; absent for a test's only service.")] = ""
+    form: Form = Form.COMPOSE
+    is_alternative: Annotated[bool, Meta(description="Whether it belongs to a second fix, which works alone.")] = False
 
 
 Advice = tuple[str, Sequence[Fix]]
 """What to do, and the settings for it."""
 
 
-def render(fixes: Sequence[Fix], form: Form, service: str = "") -> str:
-    """Return the lines that the user adds. A comment names the `service`, if one is given."""
-    if form is Form.COMPOSE:
-        heading = [f"# in the service {service}"] if service and any(fix.keyword for fix in fixes) else []
-        return "\n".join([*heading, *(fix.lines for fix in fixes)])
-    lines = [fix.lines for fix in fixes if not fix.keyword]
-    if keywords := [fix.keyword for fix in fixes if fix.keyword]:
-        lines += [f"# in swarm.deploy() of {service}" if service else "# in swarm.deploy()", ", ".join(keywords)]
-    return "\n".join(lines)
-
-
 def entrypoint(argv: Sequence[str]) -> Fix:
-    words = json.dumps(list(argv), ensure_ascii=False)
-    return Fix(f"entrypoint: {words.replace('$', '$$')}", keyword=f"command={words}")
+    return Fix("entrypoint", tuple(argv))
 
 
-def start_first(sections: Sequence[str]) -> Fix:
-    """`sections` are `update_config`, `rollback_config` or both."""
-    lines = "".join(f"\n  {section}:\n    order: start-first" for section in sections)
-    return Fix(f"deploy:{lines}", keyword='order="start-first"' if "update_config" in sections else "")
+def start_first(section: str) -> Fix:
+    """`section` is `update_config` or `rollback_config`."""
+    return Fix(f"deploy.{section}.order", "start-first")
 
 
 def stop_signal(name: str) -> Fix:
-    return Fix(f"stop_signal: {name}", keyword=f"stop_signal={json.dumps(name)}")
+    return Fix("stop_signal", name)
 
 
 def stop_grace_period(seconds: int) -> Fix:
-    return Fix(f"stop_grace_period: {seconds}s", keyword=f"stop_grace_period={seconds}")
+    return Fix(GRACE_PERIOD, f"{seconds}s")
 
 
 def update_config(key: str, value: str | int) -> Fix:
-    return Fix(f"deploy:\n  update_config:\n    {key}: {value}", keyword=f"{key}={json.dumps(value)}")
+    return Fix(f"deploy.update_config.{key}", value)
 
 
 def healthcheck(check: Command) -> Fix:
-    fields = {"test": ["CMD", *check], "start_period": f"{START_PERIOD_MINUTES}m"}
-    return Fix(compose_lines(check), keyword=f"healthcheck={json.dumps(fields)}")
+    return Fix("healthcheck", {"test": ("CMD", *check), "interval": "1s", "start_period": f"{START_PERIOD_MINUTES}m"})
+
+
+def seconds_of(grace_period: Fix) -> int:
+    return int(str(grace_period.value).removesuffix("s"))
+
+
+def for_service(fixes: Iterable[Fix], service: str, form: Form) -> tuple[Fix, ...]:
+    return tuple(structs.replace(fix, service=service, form=form) for fix in fixes)
+
+
+def preferred(fixes: Iterable[Fix]) -> list[Fix]:
+    return [fix for fix in fixes if not fix.is_alternative]
+
+
+def options_of(fixes: Sequence[Fix]) -> list[list[Fix]]:
+    """Return the groups that each work alone, the preferred one first."""
+    alternative = [fix for fix in fixes if fix.is_alternative]
+    return [option for option in (preferred(fixes), alternative) if option]
+
+
+def render(fixes: Sequence[Fix]) -> str:
+    """Return the lines that the user adds for one service."""
+    return _ALTERNATIVE.join("\n".join(_lines_of(option)) for option in options_of(fixes))
+
+
+def _lines_of(fixes: Sequence[Fix]) -> Iterator[str]:
+    service = fixes[0].service
+    keywords = [fix for fix in fixes if fix.form is Form.DEPLOY and fix.key in _KEYWORDS]
+    settings = [fix for fix in fixes if fix.key and fix not in keywords]
+    instructions = [fix.instruction for fix in fixes if fix.instruction]
+    if fixes[0].instruction:
+        yield instructions.pop(0)
+    if settings and service:
+        yield f"# in the service {service}"
+    yield from yaml_lines(nested(settings))
+    yield from instructions
+    if keywords:
+        yield f"# in swarm.deploy() of {service}" if service else "# in swarm.deploy()"
+        yield ", ".join(map(_as_keyword, keywords))
+
+
+def _as_keyword(fix: Fix) -> str:
+    value = seconds_of(fix) if fix.key == GRACE_PERIOD else fix.value
+    if fix.key == "healthcheck" and isinstance(value, dict):
+        value = {name: part for name, part in value.items() if name != "interval"}  # `deploy` has a short default
+    return f"{_KEYWORDS[fix.key]}={json.dumps(value, ensure_ascii=False)}"
+
+
+def nested(settings: Iterable[Fix]) -> dict[str, Any]:
+    """Return the body of a service that has these settings."""
+    body: dict[str, Any] = {}
+    for setting in settings:
+        *parents, name = setting.key.split(".")
+        section = body
+        for parent in parents:
+            section = section.setdefault(parent, {})
+        section[name] = setting.value
+    return body
+
+
+def yaml_lines(section: Mapping[str, Any]) -> Iterator[str]:
+    for name, value in section.items():
+        if isinstance(value, Mapping):
+            yield f"{_scalar(name)}:"
+            yield from (f"  {line}" for line in yaml_lines(value))
+        else:
+            # Compose interpolates a single dollar sign.
+            yield f"{_scalar(name)}: {_scalar(value).replace('$', '$$')}"
+
+
+def _scalar(value: object) -> str:
+    """JSON is valid YAML."""
+    if isinstance(value, str) and _PLAIN_TEXT.fullmatch(value):
+        return value
+    return json.dumps(value, ensure_ascii=False)

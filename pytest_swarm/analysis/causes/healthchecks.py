@@ -5,7 +5,6 @@ They use 127.0.0.1: for `localhost`, some programs try only `::1`, where many se
 
 from __future__ import annotations
 
-import json
 import re
 import shlex
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -65,12 +64,6 @@ def combined(test: Sequence[str], check: Command) -> Command:
     """Return a check that passes only if both do. `test` starts with CMD or CMD-SHELL."""
     existing = f"( {' '.join(test[1:]).strip()} )" if test[0] == "CMD-SHELL" else shlex.join(test[1:])
     return "/bin/sh", "-c", f"{existing} && {shlex.join(check)}"
-
-
-def compose_lines(check: Command) -> str:
-    """Format a check for a compose file."""
-    test = json.dumps(["CMD", *check]).replace("$", "$$")  # Compose interpolates a single dollar sign.
-    return f"healthcheck:\n  test: {test}\n  interval: 1s\n  start_period: {START_PERIOD_MINUTES}m"
 
 
 def _http_check(program: str, url: str, host: str) -> Command:

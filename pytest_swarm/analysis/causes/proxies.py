@@ -30,7 +30,7 @@ _RESOLVE_AND_RETRY = "Resolve the tasks every second, and retry on another task 
 TRAEFIK = Proxy(
     "Traefik",
     "Traefik polls for tasks, by default every 15 s. Route to the service's virtual IP, which the swarm keeps current:",
-    'deploy:\n{endpoint}  labels:\n    {label}: "true"',
+    "",
     logging="--accesslog or --log.level=DEBUG",
     own_503=" (no available server|Service Unavailable)$",
     resolves_each_connection=True,

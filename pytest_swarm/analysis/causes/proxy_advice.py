@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import dataclasses
 import json
 import math
 import re
+
+from msgspec import structs
 
 from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.analysis.causes.advice_context import AdviceContext
@@ -20,7 +21,7 @@ _OWN_PAUSE = re.compile(r"trap 'sleep (\d+); kill ")
 _WRAPPER_WORDS = 4
 _ROUTER = re.compile(r"traefik\.http\.routers\.[^.]+")
 _DIAL_TIMEOUT = "--serversTransport.forwardingTimeouts.dialTimeout=1s"
-_VIRTUAL_IP = Fix("deploy:\n  endpoint_mode: vip", 'endpoint_mode="vip"')
+_VIRTUAL_IP = Fix("deploy.endpoint_mode", "vip")
 
 
 def for_stale_upstream(context: AdviceContext) -> Advice:
@@ -38,7 +39,7 @@ def for_stale_upstream(context: AdviceContext) -> Advice:
         return f"{observed}, and still did so at the end. {advice}", settings
     pause_advice, pause = _pause(context)
     if settings:
-        alternative = [dataclasses.replace(fix, is_alternative=True) for fix in pause]
+        alternative = [structs.replace(fix, is_alternative=True) for fix in pause]
         return f"{observed}. {pause_advice}. Or change the proxy. {advice}", [*settings, *alternative]
     return with_healthcheck(context, f"{observed}. {advice} {pause_advice}", pause)
 
@@ -80,7 +81,7 @@ def _change_of_proxy(facts: ServiceFacts) -> Advice:
         advice = "Make nginx resolve the service's own name, every second:"
     if proxy is NGINX and protocol:
         template = NGINX_OTHER_PROTOCOL
-    return advice, [Fix(template.format(name=facts.name, port=facts.target_port, protocol=protocol))]
+    return advice, [Fix(instruction=template.format(name=facts.name, port=facts.target_port, protocol=protocol))]
 
 
 def _change_of_traefik(facts: ServiceFacts) -> Advice:
@@ -94,12 +95,9 @@ def _change_of_traefik(facts: ServiceFacts) -> Advice:
         return "The label that routes to the virtual IP is already set.", []
     if facts.lacks_ipvs:
         return f"The label {label} avoids that with a virtual IP, which this kernel lacks (no IPVS).", []
-    keyword = f'labels={{"{label}": "true"}}'
-    if not facts.is_dnsrr:
-        return TRAEFIK.advice, [Fix(TRAEFIK.lines.format(label=label, endpoint=""), keyword)]
+    setting = Fix("deploy.labels", {label: "true"})
     # With this label, Traefik drops a service that has no virtual IP.
-    lines = TRAEFIK.lines.format(label=label, endpoint="  endpoint_mode: vip\n")
-    return TRAEFIK.advice, [Fix(lines, f'endpoint_mode="vip", {keyword}')]
+    return TRAEFIK.advice, [_VIRTUAL_IP, setting] if facts.is_dnsrr else [setting]
 
 
 def _retries_of_traefik(facts: ServiceFacts) -> Advice:
@@ -111,12 +109,12 @@ def _retries_of_traefik(facts: ServiceFacts) -> Advice:
     if facts.routing.has_usual_fix or not routers:
         return f"{advice}. On the stop signal, fail the healthcheck first, and serve until Traefik has noticed.", []
     retry = f"{facts.name}-retry"
-    lines = ["labels:", f'  traefik.http.middlewares.{retry}.retry.attempts: "4"']
+    added = {f"traefik.http.middlewares.{retry}.retry.attempts": "4"}
     for router in routers:
         middlewares = filter(None, [labels.get(f"{router}.middlewares"), retry])
-        lines.append(f"  {router}.middlewares: {','.join(middlewares)}")
-    lines.append(f"# and in Traefik's command: {_DIAL_TIMEOUT}")
-    return f"{advice}. Retry on another container, with a short timeout for one that is gone:", [Fix("\n".join(lines))]
+        added[f"{router}.middlewares"] = ",".join(middlewares)
+    settings = [Fix("labels", dict(added)), Fix(instruction=f"# and in Traefik's command: {_DIAL_TIMEOUT}")]
+    return f"{advice}. Retry on another container, with a short timeout for one that is gone:", settings
 
 
 def _pause(context: AdviceContext) -> Advice:
@@ -143,5 +141,5 @@ def _pause(context: AdviceContext) -> Advice:
     setting = fixes.entrypoint([*wrapper, *entrypoint])
     if not facts.can_print(entrypoint):
         words = json.dumps(wrapper).replace("$", "$$" if facts.form is Form.COMPOSE else "$")
-        setting = Fix(f"# as the entrypoint, followed by the words of the present command: {words}")
+        setting = Fix(instruction=f"# as the entrypoint, followed by the words of the present command: {words}")
     return advice, [setting, fixes.stop_grace_period(grace)]

@@ -110,6 +110,8 @@ class ServiceFacts:
     full_name: str = ""
     """Its name in the swarm, which starts with that of its stack."""
     form: Form = Form.COMPOSE
+    is_for_compose_up: bool = False
+    """Whether its Compose file has no setting that only a swarm reads."""
     listens: bool = True
     """Whether all tasks were listening when the load ended, as far as is known."""
     ports: frozenset[int] = frozenset()
@@ -180,6 +182,10 @@ class ServiceFacts:
         """The version that appeared last. After a rollback, that is still the one to fix."""
         versions = {task.version: task for task in self.stops.values()}
         return next(reversed(versions.values()), TaskFacts())
+
+    @property
+    def has_one_version(self) -> bool:
+        return len({task.version for task in self.stops.values()}) == 1
 
     def can_print(self, words: Sequence[str]) -> bool:
         """A masked command would not work when it is pasted."""

@@ -30,7 +30,7 @@ def for_one_replica(context: AdviceContext) -> Advice:
         advice += ", if two tasks can safely share its volumes"
     if facts.lacks_spare_node:
         advice += ". Without IPVS, its port is bound on the node, so the test needs one more node"
-    return with_healthcheck(context, advice, [fixes.start_first(sections)])
+    return with_healthcheck(context, advice, list(map(fixes.start_first, sections)))
 
 
 def _for_single_instance(facts: ServiceFacts) -> Advice:
@@ -114,5 +114,5 @@ def for_weak_healthcheck(context: AdviceContext) -> Advice:
     if not (facts.has_shell and existing):
         return f"{advice}.", []
     if not facts.can_print(existing):
-        return f"{advice}:", [Fix(f"# append to its test, in a shell: && {shlex.join(facts.check)}")]
+        return f"{advice}:", [Fix(instruction=f"# append to its test, in a shell: && {shlex.join(facts.check)}")]
     return f"{advice}:", [fixes.healthcheck(combined(existing, facts.check))]

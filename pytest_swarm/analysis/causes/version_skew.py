@@ -81,7 +81,7 @@ def skew_causes(ledger: Ledger, tasks: Sequence[TaskLifetime], facts: ServiceFac
         signed_out = Cause.SESSION_UNKNOWN if facts.has_session else Cause.LOGIN_ASKED
     else:
         signed_out = Cause.SESSION_GONE if facts.has_session else Cause.UNEXPLAINED
-        if len({task.version for task in facts.stops.values()}) == 1:
+        if facts.has_one_version:
             missing_asset = Cause.ASSETS_NOT_READY
     by_error = {SIGNED_OUT: signed_out, **dict.fromkeys(MISSING_ASSET, missing_asset)}
     causes = {

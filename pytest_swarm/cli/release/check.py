@@ -10,6 +10,7 @@ from pytest_swarm.cli.release.check_config import CheckConfig
 from pytest_swarm.cli.release.deployment import DeployedStack, Deploying
 from pytest_swarm.cli.reporting import FAILED, PASSED, Reporter, exit_status
 from pytest_swarm.load.generator import InvalidRun, LoadFailed, Overloaded
+from pytest_swarm.measure.override_file import save_override
 from pytest_swarm.measure.result import Result
 from pytest_swarm.release.skew.core.entry import prepare_check
 from pytest_swarm.release.skew.core.stages import Stages
@@ -54,7 +55,7 @@ def _with_shutdown(result: Result, deployment: DeployedStack, reporter: Reporter
         target=StopTarget.TASK_OR_COPY if options.keep == "never" else StopTarget.COPY,
         obstacle="the release failed" if result.change.failure else "",
     )
-    return result.with_shutdown(audit)
+    return save_override(result.with_shutdown(audit))
 
 
 @contextlib.contextmanager

@@ -33,6 +33,8 @@ from pytest_swarm.runtime.nested import lookup
 _CREATED_ON_NODES = (Origin.NODE, Origin.EMPTY_FOLDER, Origin.EMPTY_FILE)
 _BUILD_KEYS = word_set("args cache_from cache_to context dockerfile labels no_cache platforms pull tags target")
 """The keys of `build` that the local engine's builder supports or can ignore."""
+_ONLY_OF_A_SWARM = word_set("endpoint_mode labels placement rollback_config update_config")
+"""The keys of `deploy` that `docker compose up` ignores."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -76,6 +78,10 @@ class StackPlan:
     """For each writable mount that this version changes, the folder of the previous version."""
     labels: Mapping[str, str] = dataclasses.field(default_factory=dict)
     """Further labels for what the deploy creates."""
+
+    @property
+    def has_swarm_settings(self) -> bool:
+        return any(lookup(body, f"deploy.{key}") for body in self.all_services.values() for key in _ONLY_OF_A_SWARM)
 
 
 def plan_stack(

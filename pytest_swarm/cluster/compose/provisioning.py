@@ -71,6 +71,7 @@ class StackCluster(ClusterAccess, Protocol):
     directory: Path
     host: docker.DockerClient
     given_images: set[str]
+    is_for_compose_up: dict[str, bool]
     _until_closed: contextlib.ExitStack
 
     def _load_stack_images(self, images: Mapping[str, Source]) -> None: ...
@@ -127,6 +128,7 @@ def _pull(plan: StackPlan, tag: str, progress: Callable[[str], None]) -> str:
 def provide(cluster: StackCluster, plan: StackPlan, homes: Mapping[str, str] | None = None) -> None:
     """Provide the plan's mounts, external networks and node labels. `homes` maps labels of machines to node IDs."""
     cluster.confidential.update(plan.confidential, _secret_values(plan))
+    cluster.is_for_compose_up[plan.name] = not plan.has_swarm_settings
     record_stack(cluster.directory, {})
     if plan.mounts or plan.empty:
         archive = _archive(plan.mounts, plan.left_out)

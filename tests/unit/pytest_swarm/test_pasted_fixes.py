@@ -28,16 +28,16 @@ CONTAINER = "TaskTemplate.ContainerSpec"
 SCRIPT = ["/bin/sh", "-c", """trap 'kill $!' TERM; "$@" & wait \\\n # é 🐳"""]
 DEFINITION = ServiceDefinition({"Args": ["old"]}, {}, 10.0, Form.DEPLOY, "docker")
 NEW_ARGUMENTS = DEFINITION.with_command_edited(lambda argv: argv and SCRIPT)
-_, (TRAEFIK,) = _change_of_traefik(replace(TWO, is_dnsrr=True))
+_, (VIRTUAL_IP, TRAEFIK) = _change_of_traefik(replace(TWO, is_dnsrr=True))
 KINDS = [
     (fixes.stop_signal("SIGQUIT"), f"{CONTAINER}.StopSignal", "stop_signal", "SIGQUIT"),
     (fixes.stop_grace_period(30), f"{CONTAINER}.StopGracePeriod", "stop_grace_period", "30s"),
-    (fixes.start_first(["update_config"]), "UpdateConfig.Order", "deploy.update_config.order", "start-first"),
+    (fixes.start_first("update_config"), "UpdateConfig.Order", "deploy.update_config.order", "start-first"),
     (fixes.update_config("parallelism", 2), "UpdateConfig.Parallelism", "deploy.update_config.parallelism", 2),
     (DEFINITION.with_entrypoint(SCRIPT), f"{CONTAINER}.Command", "entrypoint", SCRIPT),
     (NEW_ARGUMENTS, f"{CONTAINER}.Args", "command", SCRIPT),
     (TRAEFIK, "Labels", "deploy.labels", {"traefik.docker.lbswarm": "true"}),
-    (TRAEFIK, "EndpointSpec.Mode", "deploy.endpoint_mode", "vip"),
+    (VIRTUAL_IP, "EndpointSpec.Mode", "deploy.endpoint_mode", "vip"),
     *(
         (fixes.healthcheck(check), f"{CONTAINER}.Healthcheck.Test", "healthcheck.test", ["CMD", *check])
         for checks in candidate_checks(80, ["/"])
@@ -50,11 +50,13 @@ KINDS = [
 def test_a_pasted_fix_sets_its_value(fix: Fix, field: str, key: str, value: object) -> None:
     swarm = mock.MagicMock()
 
-    Cluster.deploy(swarm, "app:1", name="web", publish={}, **keywords_in(fixes.render([fix], Form.DEPLOY)))
+    Cluster.deploy(
+        swarm, "app:1", name="web", publish={}, **keywords_in(fixes.render(fixes.for_service([fix], "", Form.DEPLOY)))
+    )
 
     deployment, options = swarm._create.call_args.args
     assert lookup(with_options(service_spec(deployment), options, {}), field) == (30e9 if value == "30s" else value)
-    compose = fixes.render([fix], Form.COMPOSE)
+    compose = fixes.render([fix])
     assert "$" not in compose.replace("$$", "")
     assert lookup(yaml.safe_load(compose.replace("$$", "$")), key) == value
 

@@ -19,6 +19,7 @@ from tests.unit.pytest_swarm.rollouts import STARTED, books, load_run
 FAULT = ShutdownFault(code="exits-at-once", title="the server exits", seen="", cost="", fix="Wait.")
 STOP = TaskStop(signal="SIGTERM", exit_seconds=0.1, exit_code=0, was_killed=False, abandoned=0, completed=9, rejected=0)
 BEFORE, DURING, LATER = STARTED - 10, STARTED + 3, STARTED + 60
+SOCKETS = {"web": "0: 00000000:0050 00000000:0000 0A", "db": "0: 00000000:1538 00000000:0000 0A", "worker": "sl"}
 
 
 class FakeService:
@@ -33,7 +34,7 @@ class FakeService:
         self.transitions = []
         self._tasks = []
         for number, (image, started) in enumerate(history):
-            self._tasks.append({"ID": str(number), "Spec": {"ContainerSpec": {"Image": image}}})
+            self._tasks.append({"ID": str(number), "ServiceID": name, "Spec": {"ContainerSpec": {"Image": image}}})
             if number:
                 self.transitions.append(Transition(started, str(number - 1), 1, "n1", "shutdown", "shutdown"))
             self.transitions.append(Transition(started, str(number), 1, "n1", "running", "running"))
@@ -58,7 +59,8 @@ def faulty(monkeypatch: pytest.MonkeyPatch) -> set[str]:
 
     monkeypatch.setattr(shutdown, "ShutdownCheck", check)
     monkeypatch.setattr(shutdown, "listens", lambda *_: True)
-    monkeypatch.setattr(shutdown.ShutdownAfterLoads, "_is_worker", lambda _, service: service.name == "worker")
+    monkeypatch.setattr(shutdown, "is_running", lambda _: True)
+    monkeypatch.setattr(shutdown, "socket_tables", lambda _, task: SOCKETS.get(task["ServiceID"], SOCKETS["web"]))
     return images
 
 
@@ -164,8 +166,9 @@ def test_each_changed_server_is_tested_and_a_worker_is_named(faulty: set[str], n
         assert "shutdown of worker was not tested: it accepts no connections" in " ".join(result.explain().split())
 
 
-def test_if_only_a_worker_changes_the_measured_service_meets_the_budget(faulty: set[str]) -> None:
-    result = checked(under_budget(), FakeService("web", ("web:1", BEFORE)), updated("worker"))
+@pytest.mark.parametrize("name", ["worker", "db"])
+def test_if_no_server_changes_the_measured_service_meets_the_budget(faulty: set[str], name: str) -> None:
+    result = checked(under_budget(), FakeService("web", ("web:1", BEFORE)), updated(name))
 
     assert (result.audits.shutdown.image, result.broken) == ("web:1", [])
 

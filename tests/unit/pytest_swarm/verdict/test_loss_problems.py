@@ -9,6 +9,7 @@ from msgspec import structs
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.writes import WritesAudit
+from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.connection_tracking import TaskPlace
 from pytest_swarm.analysis.phases import Replacement
@@ -22,12 +23,12 @@ from tests.unit.pytest_swarm.verdict.releases import UPDATE, release
 )
 def test_a_loss_at_a_stop_names_the_version_that_stopped(images: tuple[str, ...], version: str) -> None:
     run = release(Audits(), (Cause.STOPPED_BUSY, range(160, 165)))
-    finding = dataclasses.replace(run.causes[0], stopped_images=images, lines="a: 1", own_lines="a=1")
+    finding = dataclasses.replace(run.causes[0], stopped_images=images, settings=[fixes.stop_signal("SIGINT")])
 
     (problem,) = problems_of(dataclasses.replace(run, causes=(finding,)))
 
     assert [line.text.partition(":")[0] for line in problem.evidence if line.label == "version"] == [version]
-    assert problem.config == "a=1"
+    assert problem.config == "stop_signal: SIGINT"
 
 
 @pytest.mark.parametrize(

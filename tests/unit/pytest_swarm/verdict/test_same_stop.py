@@ -9,44 +9,48 @@ from msgspec import structs
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit, ShutdownFault, TaskStop
+from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.verdict.problems import problems_of
 from tests.unit.pytest_swarm.verdict.releases import release
 
-SHORT = "trap 'sleep 5"
-LONG = "trap 'sleep 20"
+GRACE = fixes.stop_grace_period(30)
+SHORT = (fixes.entrypoint(["pause", "5"]),)
+LONG = (fixes.entrypoint(["pause", "20"]), GRACE)
 STOP = TaskStop(signal="SIGTERM", exit_seconds=10, exit_code=137, was_killed=True, abandoned=2, completed=0, rejected=0)
-FAULT = ShutdownFault(code="signal-ignored", title="it runs on", seen="", cost="", fix="Wait.", config=SHORT)
+FAULT = ShutdownFault(
+    code="signal-ignored", title="it runs on", seen="", cost="", fix="Wait.", fixes=SHORT, in_code="Drain."
+)
 AUDIT = ShutdownAudit(service="web", abandoned=2, fault=FAULT, stops=(STOP,))
 
 
 @pytest.mark.parametrize(
     ("cause", "service", "budget", "problems"),
     [
-        (Cause.STOPPED_BUSY, "web", "abandoned=0", [("signal-ignored", 5, SHORT)]),
-        (Cause.STOPPED_BUSY, "web", "lost=0", [("stopped-in-flight", 5, SHORT)]),
+        (Cause.STOPPED_BUSY, "web", "abandoned=0", [("signal-ignored", 5, (*SHORT, GRACE))]),
+        (Cause.STOPPED_BUSY, "web", "lost=0", [("stopped-in-flight", 5, (*SHORT, GRACE))]),
         (Cause.STOPPED_BUSY, "api", "abandoned=0", [("stopped-in-flight", 5, LONG), ("signal-ignored", 0, SHORT)]),
-        (Cause.PROXY, "web", "abandoned=0", [("stale-upstream", 5, LONG), ("signal-ignored", 0, "")]),
+        (Cause.PROXY, "web", "abandoned=0", [("stale-upstream", 5, LONG), ("signal-ignored", 0, ())]),
     ],
 )
 def test_a_service_gets_one_setting_for_its_stop(cause: Cause, service: str, budget: str, problems: list) -> None:
     run = release(Audits(shutdown=AUDIT), (cause, range(160, 165)), budget=budget)
 
-    found = problems_of(replace(run, causes=(replace(run.causes[0], full_name=service, lines=LONG),)))
+    found = problems_of(replace(run, causes=(replace(run.causes[0], full_name=service, settings=LONG),)))
 
-    assert [(problem.code, problem.lost, problem.config) for problem in found] == problems
+    assert [(problem.code, problem.lost, problem.fixes) for problem in found] == problems
 
 
 @pytest.mark.parametrize("budget", ["lost=0", "abandoned=0"])
-@pytest.mark.parametrize("of_check", ["", "stop_grace_period: 36s"])
-def test_the_grace_period_of_the_load_stays_unless_the_check_has_one(budget: str, of_check: str) -> None:
-    audit = structs.replace(AUDIT, fault=structs.replace(FAULT, config=of_check))
+@pytest.mark.parametrize("of_check", [(), (fixes.stop_grace_period(36),)])
+def test_the_grace_period_of_the_load_stays_unless_the_check_has_one(budget: str, of_check: tuple) -> None:
+    audit = structs.replace(AUDIT, fault=structs.replace(FAULT, fixes=of_check))
     run = release(Audits(shutdown=audit), (Cause.STOPPED_BUSY, range(160, 165)), budget=budget)
-    cause = replace(run.causes[0], full_name="web", lines="stop_grace_period: 31s")
+    cause = replace(run.causes[0], full_name="web", settings=[fixes.stop_grace_period(31)])
 
     (problem,) = problems_of(replace(run, causes=(cause,)))
 
-    assert problem.config == (of_check or cause.lines)
+    assert problem.config == f"stop_grace_period: {36 if of_check else 31}s"
 
 
 def test_a_server_that_listened_until_sigkill_is_not_said_to_have_accepted_for_no_time() -> None:

@@ -28,7 +28,7 @@ def shutdown_advice(
 
 @pytest.mark.parametrize("cause", Cause)
 def test_each_cause_has_a_unique_code_a_message_and_advice(cause: Cause) -> None:
-    finding = LossCause(cause, 2, (), *advice_for_cause(cause, FACTS, 1.0))
+    finding = LossCause(cause, 2, (), advice_for_cause(cause, FACTS, 1.0)[0])
 
     assert re.fullmatch(r"[a-z]+(-[a-z]+)*", finding.code)
     assert [each for each in Cause if each.code == finding.code] == [cause]

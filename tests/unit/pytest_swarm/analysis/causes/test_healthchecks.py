@@ -14,10 +14,10 @@ import pytest
 import yaml
 
 from orchestrator.model.node import NodeRole
+from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.analysis.causes.healthchecks import (
     candidate_checks,
     combined,
-    compose_lines,
     default_check,
     paths_to_check,
     requested_paths,
@@ -113,7 +113,7 @@ def test_a_path_that_would_need_quotes_is_left_out() -> None:
 def test_a_compose_file_has_the_same_command() -> None:
     """Compose would interpolate a single `$` as a variable."""
     for check in [*checks(80, "/ready"), ("sh", "-c", 'test "$HOME"')]:
-        test = yaml.safe_load(compose_lines(check))["healthcheck"]["test"]
+        test = yaml.safe_load(fixes.render([fixes.healthcheck(check)]))["healthcheck"]["test"]
 
         assert [word.replace("$$", "$") for word in test] == ["CMD", *check]
         assert "$" not in " ".join(test).replace("$$", "")

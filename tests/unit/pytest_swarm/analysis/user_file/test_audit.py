@@ -88,7 +88,14 @@ def test_a_rare_4xx_is_not_blamed_on_a_stop() -> None:
     result = judge([*traffic(), request(6.95, 404, "/seats/17")])
 
     assert causes_of(result) == [("rejected-by-application", 1)]
-    assert 'expect={"GET /seats/*": 404}' in result.explain()
+    assert "expect=" not in result.explain()
+
+
+def test_a_steady_server_error_is_not_offered_for_acceptance() -> None:
+    result = judge(traffic(lambda tick: 200 if tick % 10 else 500))
+
+    assert causes_of(result) == [("fails-without-update", 12)]
+    assert "expect=" not in result.explain()
 
 
 @pytest.mark.parametrize("share", [0.1, 0.5, 0.9])

@@ -40,7 +40,7 @@ def swept(*losses, budget="lost=0", schema=None, **fields):
 def test_the_losses_of_a_route_that_fails_in_a_steady_state_belong_to_it():
     found = problem("new-version", State.NEW, GRANTS, version="new")
 
-    (only,) = verdict_of(swept((Cause.REJECTED, range(160, 170)), problems=(found,)), KEYWORDS)[1]
+    (only,) = verdict_of(swept((Cause.OWN_FAILURE, range(160, 170)), problems=(found,)), KEYWORDS)[1]
 
     assert (only.code, only.lost) == ("new-version", 10)
     assert [evidence.text for evidence in only.evidence] == [

@@ -1,0 +1,31 @@
+"""Saves the Compose settings of a result's fixes in its results folder."""
+
+from __future__ import annotations
+
+import dataclasses
+
+from pytest_swarm.analysis.findings import FindingKind, Severity
+from pytest_swarm.measure.result import Result
+from pytest_swarm.runtime.host.writable import write_atomically
+from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.verdict.override import override_of
+from pytest_swarm.verdict.problems import problems_of
+
+
+class OverrideFinding(FindingKind):
+    """The findings about the override file."""
+
+    OVERRIDE_NOT_SAVED = Severity.CAVEAT, "the Compose file with the fixes was not saved: {reason}"
+
+
+def save_override(result: Result) -> Result:
+    """Write the file that the verdict names. Return the result, with a finding for any failure."""
+    override = override_of(problems_of(result))
+    if override is None:
+        return result
+    try:
+        write_atomically(result.results / override.name, override.text)
+    except OSError as error:
+        finding = OverrideFinding.OVERRIDE_NOT_SAVED(reason=one_line(error))
+        return dataclasses.replace(result, findings=(*result.findings, finding))
+    return result
