@@ -12,7 +12,6 @@ from pytest_swarm.analysis.causes.advice import (
     QUOTING_CAUSES,
     START_CAUSES,
     STOP_CAUSES,
-    VERSION_SKEW_CAUSES,
     settings_for,
 )
 from pytest_swarm.analysis.causes.advice import Cause as Cause
@@ -35,6 +34,13 @@ FixTrial = Callable[[ServiceFacts, Sequence[Entry]], ServiceFacts]
 """Adds what works in a task of the service. Its healthcheck must detect these error responses."""
 _NEED_A_TRIAL = DOWN_CAUSES | START_CAUSES | {Cause.PROXY, Cause.MARKED_DOWN}
 _OF_ONE_SERVICE = _NEED_A_TRIAL | STOP_CAUSES
+_MORE_PRECISE = {
+    Cause.OLD_VERSION_MIGRATED: {Cause.NO_WAY_BACK},
+    Cause.VERSIONS_CLASH: {Cause.OLD_VERSION_BROKEN, Cause.NEW_VERSION_TOO_EARLY, Cause.NO_WAY_BACK},
+    Cause.NO_WAY_BACK: {Cause.OLD_VERSION_BROKEN, Cause.VERSIONS_CLASH},
+    Cause.NEW_VERSION_BROKEN: {Cause.LOGIN_ASKED},
+}
+"""For the cause that a sweep shows, those of a load that agree with it, and also say when or how a request failed."""
 _EXAMPLES = 3
 _ONLY_IN_A_SWARM = "`docker compose up` ignores this fix: deploy on a swarm of one node (docs/recipes.md)"
 
@@ -123,12 +129,12 @@ def find_causes(
 
 
 def _with_sweeps(inferred: Mapping[str, Cause], ledger: Ledger, swept: Replayed) -> dict[str, Cause]:
-    """What fails in a steady state is no fault of a start or a stop. A skew that the load names keeps its code."""
+    """A sweep is an experiment in a steady state, so it outweighs what the times of the losses suggest."""
     causes = dict(inferred)
     for entry in ledger.losses:
         record = entry.record
         known = swept.get((*endpoint_of(record), record.status))
-        if known and inferred.get(record.request_id) not in VERSION_SKEW_CAUSES:
+        if known and inferred.get(record.request_id) not in _MORE_PRECISE.get(known, ()):
             causes[record.request_id] = known
     return causes
 

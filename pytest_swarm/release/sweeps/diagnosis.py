@@ -92,8 +92,8 @@ def _cause_in_new_version(failure: TaskFailure) -> SkewCause:
 
 
 def _cause_of_error(error: ServiceError, *, is_of_job: bool) -> SkewCause:
-    if error.version == "old" and shows_wrong_schema(error.line):
-        return SkewCause.MIGRATION
+    if error.version and shows_wrong_schema(error.line):
+        return SkewCause.MIGRATION if error.version == "old" else SkewCause.NEW_VERSION
     match error.states[0]:
         case State.MIGRATED:
             return SkewCause.MIGRATION

@@ -13,7 +13,7 @@ from pytest_swarm import BudgetBroken
 from tests.cluster.example_shop import SHOP, commit, copy_shop, edit
 from tests.tutorials import RECIPES
 
-pytestmark = [pytest.mark.timeout(600), pytest.mark.loss_budget(lost=0)]
+pytestmark = pytest.mark.timeout(600)
 COMPOSE = """\
 services:
   web:
@@ -42,21 +42,23 @@ def shop(tmp_path, swarm_host, monkeypatch) -> Path:
     return folder
 
 
+@pytest.mark.loss_budget(lost=0)
 def test_the_override_file_makes_the_next_run_pass(swarm, load, shop):
     edit(shop / "app/web.py", 'os.environ["RELEASE"]', '"next"')
     stack = swarm.deploy_stack("compose.yml", from_ref="main")
     with pytest.raises(BudgetBroken, match="`docker compose up` ignores"), load(stack, rate=20) as run:
         stack.release()
-    stack["web"].remove()
+    stack.remove()
 
     (override,) = run.results.glob("compose.fixes-*.yml")
-    stack = swarm.deploy_stack("compose.yml", override, from_ref="main", name="fixed")
+    stack = swarm.deploy_stack("compose.yml", override, from_ref="main")
     with load(stack, rate=20) as run:
         stack.release()
 
     assert run.result.status == "passed"
 
 
+@pytest.mark.loss_budget(lost=0)
 def test_a_single_writer_is_not_advised_to_start_first(swarm, load, shop):
     (shop / "compose.yml").write_text(COMPOSE + '    volumes: ["data:/data"]\nvolumes:\n  data:\n')
     edit(shop / "app/web.py", "import orders", LOCK)

@@ -81,6 +81,14 @@ def test_an_old_worker_that_misses_a_column_is_a_fault_of_the_migration():
     assert (only.cause, only.errors) == ("migration", (error,))
 
 
+def test_a_new_worker_that_misses_a_column_is_no_second_problem():
+    error = ServiceError(service="worker", version="new", line=MISSING, states=(State.OLD_WEB,))
+
+    (only,) = problems_of({GRANTS: [State.NEW]}, [error], workers={"worker"})
+
+    assert (only.cause, only.errors) == ("new-version", (error,))
+
+
 def test_other_losses_keep_their_own_cause():
     found = problem("new-version", State.NEW, GRANTS, version="new")
 
