@@ -115,6 +115,7 @@ class Release:
         self._unheld: tuple[str, ...] = ()
         self._was_hurried = False
         self._runs: list[MigrationRun] = []
+        self._update_for_migration: Operation | None = None
         self._created: list[str] = []
         self._converged: set[str] = set()
         self._exited: set[str] = set()
@@ -147,7 +148,10 @@ class Release:
             self._unheld = tuple(name for name, change in self.changes.items() if len(_live_tasks(change.service)) == 1)
         # Without a migration, the new version may migrate as it starts.
         with self.under_load.watching_migration(), self.swarm.progress.durations.of("release: update"):
-            operation = self._update([*self.changes, *self.added], hold, timeout)
+            operation = self._update_for_migration
+            # If that has changed everything, another update would end before any request, which makes a load invalid.
+            if operation is None or self.added or self._old_tasks.keys() != self.changes.keys():
+                operation = self._update([*self.changes, *self.added], hold, timeout)
             self.under_load.end_step()
         # The stack no longer runs the git ref.
         self.swarm.old_trees.pop(self.services[self.main].deployment.labels.get(NAMESPACE_LABEL, ""), None)
@@ -247,7 +251,8 @@ class Release:
     def _migrate(self, migration: Migration, timeout: float) -> Operation:
         added = [name for name in migration.needs if name in self.added]
         self._create(added)
-        self._update([name for name in migration.needs if name not in added and name not in self._old_tasks])
+        update = self._update([name for name in migration.needs if name not in added and name not in self._old_tasks])
+        self._update_for_migration = update or self._update_for_migration
         self._wait_for(added, CONVERGE_SECONDS)
         started = clock.now()
         ended = run_once(self.swarm, migration.spec, timeout, stops_server=migration.direct_spec is not None)

@@ -78,6 +78,22 @@ def test_a_service_with_its_new_image_is_left_out_if_another_changes(update: dic
         assert (release.main, list(release.changes)) == ("web", changes)
 
 
+def test_a_release_of_only_the_migrations_database_has_one_update() -> None:
+    bodies = {"web": {"image": "shop:1"}, "db": {"image": "db:1"}, "migrate": {"image": "shop:1"}}
+    merged = Merged({"services": bodies}, depends_on={"migrate": {"db": {}}}, awaited=frozenset(["migrate"]))
+    with MemorySwarm() as swarm:
+        services = {"web": swarm.add("web"), "db": swarm.add("db", "db:1")}
+        services["migrate"] = swarm.add("migrate", restart="none", state="complete")
+        request = ReleaseRequest(updates={"db": "db:2", "migrate": "shop:2"}, service="web")
+        release = prepare(swarm, services, request, plan_stack("shop", merged, "ingress"))
+        swarm.api.next_states = ["running", "complete"]
+
+        release.migrate()
+
+        assert release.update() is swarm.operations[0]
+        assert [operation.name for operation in swarm.operations] == ["update", "migration"]
+
+
 @pytest.mark.parametrize("fails", [False, True])
 def test_a_changed_dependency_is_updated_before_its_migration_and_is_rolled_back(fails: bool) -> None:
     bodies = {"web": {"image": "shop:1"}, "db": {"image": "db:1"}, "migrate": {"image": "shop:1"}}
