@@ -82,26 +82,20 @@ class Mixes:
             overlapping=[name for name in storing if is_held or has_overlap(release.changes[name].new_spec)],
         )
 
-    def start(self, mix: Mix) -> None:
-        """Create the copies of a mix, without waiting for them."""
+    def start_servers(self, mix: Mix) -> None:
+        """Create those copies of a mix that may start early, without waiting. A worker would take jobs at once."""
         if mix.servers and mix not in self._servers:
             assert self._path is not None
             path = dataclasses.replace(self._path, new_specs=self._by_full_name(mix.servers))
             self._servers[mix] = SwarmCopy(path, f"a copy of {mix.servers[0]}", is_new=True)
             self._servers[mix].start()
-        for name in mix.workers:
-            if name not in self._workers:
-                node = node_of(self._release.services[name])
-                self._workers[name] = self._cluster.create_service(
-                    copy_spec(self._specs[name], "copy", node, STACK_LABELS, {})
-                )
 
     @contextlib.contextmanager
     def running(self, mix: Mix) -> Iterator[str]:
         """Yield the address of the copied entrance, or "" for the stack's own."""
         with contextlib.ExitStack() as state:
             state.callback(self._remove, mix)
-            self.start(mix)
+            self.start_servers(mix)
             if mix.workers:
                 state.enter_context(self._replacing_workers(mix))
             copy = self._servers.get(mix)
@@ -142,6 +136,9 @@ class Mixes:
 
     @contextlib.contextmanager
     def _replacing_workers(self, mix: Mix) -> Iterator[None]:
+        for name in mix.workers:
+            spec = copy_spec(self._specs[name], "copy", node_of(self._release.services[name]), STACK_LABELS, {})
+            self._workers[name] = self._cluster.create_service(spec)
         self._paused = containers_of(self._cluster, [self._release.services[name].id for name in mix.workers])
         try:
             self._pause_workers()

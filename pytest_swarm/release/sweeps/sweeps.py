@@ -138,8 +138,8 @@ class _ReleaseSweeps:
         self._tables = tables
         self._workers = {name for name, service in release.services.items() if not listens(cluster, service)}
         self._logs = StackLogs(release)
-        brokers = Brokers(cluster, load.service.deployment.labels.get(NAMESPACE_LABEL, ""))
-        self._background = BackgroundWork(brokers, self._worker_containers)
+        self._brokers = Brokers(cluster, load.service.deployment.labels.get(NAMESPACE_LABEL, ""))
+        self._background = BackgroundWork(self._brokers, self._worker_containers)
         self._trials = Trials(files, self._logs, self._background, self._workers)
         self._reached: list[State] = []
         self._untested: dict[State, str] = {}
@@ -193,6 +193,11 @@ class _ReleaseSweeps:
                     self._trials.sweep(mix.state, clock.now(), Setting(target, mix.has_overlap, mixes.release_locks))
                     if mix.state is State.OLD_WEB and self._trials.refused_urls:
                         self._trials.revisit(mix.state, target)
+                    if mix.workers and self._brokers.pushing:
+                        self._limits.append(
+                            f"only some jobs ran {mix.state.description}: {min(self._brokers.pushing)} also delivers "
+                            "them to the paused workers of the other version"
+                        )
 
     def audit(self, limits: list[str]) -> SweepAudit:
         files = self._files
@@ -245,7 +250,7 @@ class _ReleaseSweeps:
             raise CopyFailed(self._untested[live])
         self._files.wait_for_users()
         for mix in planned[:2]:
-            mixes.start(mix)
+            mixes.start_servers(mix)
         self._trials.control_again(live)
         return planned
 
