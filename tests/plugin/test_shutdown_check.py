@@ -11,6 +11,7 @@ from tests.plugin.test_loss_budget import FAKE_LOAD, NO_REWRITING
 
 FAKE_CHECK = """
     from pytest_swarm.analysis.audits.shutdown import ShutdownAudit, ShutdownFault, TaskStop
+    from pytest_swarm.analysis.causes.fixes import Fix
 
 
     class Service(Changed):
@@ -27,7 +28,8 @@ FAKE_CHECK = """
             self.stops += 1
             counts = {"abandoned": self.abandoned, "completed": 0, "rejected": 0}
             stop = TaskStop(signal="SIGTERM", exit_seconds=0.0, exit_code=143, was_killed=False, **counts)
-            fault = ShutdownFault(code="c", title="it exits", seen="", cost="", fix="Wait:", config="STOPSIGNAL X")
+            fix = {"fix": "Wait:", "config": "STOPSIGNAL X", "fixes": (Fix(instruction="STOPSIGNAL X"),)}
+            fault = ShutdownFault(code="c", title="it exits", seen="", cost="", **fix)
             found = {"abandoned": self.abandoned, "fault": fault} if self.abandoned else {}
             return ShutdownAudit(service="web", image="app:2", request="GET /", stops=(stop,), **found)
 

@@ -10,7 +10,6 @@ from pytest_swarm.analysis.single_instances import harm_of_second_task
 from pytest_swarm.cluster.services.service_spec import image_of
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.observers.service_inspection import container_of
-from pytest_swarm.runtime.nested import lookup
 
 if TYPE_CHECKING:
     from pytest_swarm.analysis.causes.service_facts import ServiceFacts
@@ -69,7 +68,8 @@ def changed_settings(before: Mapping[str, Any], after: Mapping[str, Any]) -> tup
 
 
 def _template_of(spec: Mapping[str, Any]) -> dict[str, Any]:
-    fields = {**spec["TaskTemplate"], **lookup(spec, "TaskTemplate.ContainerSpec")}
+    template = spec["TaskTemplate"]
+    fields = template | template["ContainerSpec"]
     return {field: value for field, value in fields.items() if value and field != "ContainerSpec"}
 
 

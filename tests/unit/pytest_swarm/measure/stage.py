@@ -142,6 +142,7 @@ class Stage:
             log_archive=LogArchive(),
             orchestration=OrchestrationAudit(),
             confidential=set(),
+            is_for_compose_up={},
             services=(),
             api=SimpleNamespace(services=list),
         )
@@ -149,7 +150,10 @@ class Stage:
             id="service",
             name="shop",
             published_ports=[8080],
-            inspect=lambda: {"Spec": {}, "UpdatedAt": "2020-01-01T00:00:00Z"},
+            inspect=lambda: {
+                "Spec": {"TaskTemplate": {"ContainerSpec": {"Image": "shop:1"}}},
+                "UpdatedAt": "2020-01-01T00:00:00Z",
+            },
             transitions=(),
             observer=SimpleNamespace(follow=contextlib.nullcontext),
             deployment=Deployment("shop:1", "shop"),
