@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 
 from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
-from pytest_swarm.cluster.logs.log_archive import LOGS_FOLDER, LogArchive
+from pytest_swarm.cluster.logs.log_archive import LOGS_FOLDER, READ_SECONDS, LogArchive
 from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_logs
 from pytest_swarm.cluster.services.conditions import ApiObject
 from pytest_swarm.cluster.services.service import Service
@@ -22,13 +22,13 @@ class LogsFinding(FindingKind):
     LOGS_NOT_SAVED = Severity.NOTE, "the logs of the services were not all saved: {reason}"
 
 
-def read_logs(swarm: Swarm, measured: Service) -> None:
+def read_logs(swarm: Swarm, measured: Service, seconds: float = READ_SECONDS) -> None:
     """Add the logs of the swarm's services and of their stacks to its archive.
 
     Of an existing swarm, only the stack of the measured service is read: the others may belong to other teams.
     """
     services = swarm.services if has_local_network(swarm) else [measured]
-    keep_logs(swarm, lambda: _with_stacks({service.id for service in services}, swarm.api.services()))
+    keep_logs(swarm, lambda: _with_stacks({service.id for service in services}, swarm.api.services()), seconds)
 
 
 def save_logs(swarm: Swarm, measured: Service, results: Path) -> list[RunFinding]:

@@ -39,14 +39,16 @@ class LogArchive:
         self._problems: list[str] = []
         self._lock = threading.Lock()
 
-    def read(self, api: Any, sources: Sequence[LogSource], *, is_final: bool = False) -> None:
-        """Read these logs now, within `READ_SECONDS` for all. The files report what could not be read.
+    def read(
+        self, api: Any, sources: Sequence[LogSource], *, is_final: bool = False, seconds: float = READ_SECONDS
+    ) -> None:
+        """Read these logs now, within `seconds` for all. The files report what could not be read.
 
         With `is_final`, the sources are about to be deleted, so a later read that fails has missed nothing.
         """
-        deadline = time.monotonic() + READ_SECONDS
+        deadline = time.monotonic() + seconds
         with ThreadPoolExecutor(_READERS, "log-archive") as threads:
-            logs = list(threads.map(lambda source: _read(api, source, deadline), sources))
+            logs = list(threads.map(lambda source: _read(api, source, deadline, seconds), sources))
         self.add(logs)
         with self._lock:
             self._final.update(log.source.path for log in logs if is_final and not log.error)
@@ -111,9 +113,9 @@ def bounded_log(source: LogSource, lines: Sequence[str], *, is_cut: bool = False
     return RawLog(source, lines[len(lines) - count :], is_cut or count < len(lines), error)
 
 
-def _read(api: Any, source: LogSource, deadline: float) -> RawLog:
+def _read(api: Any, source: LogSource, deadline: float, limit: float) -> RawLog:
     if (seconds := deadline - time.monotonic()) <= 0:
-        return RawLog(source, error=f"the other logs took the {READ_SECONDS:g} s that all have")
+        return RawLog(source, error=f"the other logs took the {limit:g} s that all have")
     data = bytearray()
     is_cut = False
     error = ""
@@ -125,7 +127,7 @@ def _read(api: Any, source: LogSource, deadline: float) -> RawLog:
                 del data[:-_MAX_BYTES]
                 is_cut = True
     except DeadlineExceeded:
-        error = f"it did not end within {READ_SECONDS:g} s"
+        error = f"it did not end within {limit:g} s"
     except errors as raised:
         error = one_line(raised)
     lines = split_lines(data.decode(errors="replace"))

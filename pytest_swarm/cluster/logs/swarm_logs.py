@@ -41,7 +41,9 @@ def keep_log(swarm: Swarm, service: LoggedService) -> None:
     keep_logs(swarm, lambda: [service])
 
 
-def keep_logs(swarm: Swarm, find_services: Callable[[], Iterable[LoggedService]]) -> None:
+def keep_logs(
+    swarm: Swarm, find_services: Callable[[], Iterable[LoggedService]], seconds: float = READ_SECONDS
+) -> None:
     """Read the logs of these services. A failure is recorded in the archive, and never raised."""
     archive = swarm.log_archive
 
@@ -60,16 +62,16 @@ def keep_logs(swarm: Swarm, find_services: Callable[[], Iterable[LoggedService]]
                         archive.add([RawLog(source, error=f"only the latest {_MAX_TASKS} tasks are read")])
                     else:
                         sources.append(source)
-            archive.read(swarm.api, sources)
+            archive.read(swarm.api, sources, seconds=seconds)
         except Exception as error:  # noqa: BLE001 - a missing log must not end a release or change its verdict
             archive.add_problem(one_line(error))
 
     # Without a quorum, the requests that list the tasks last until the client's long timeout.
     thread = threading.Thread(target=read, name="swarm-logs", daemon=True)
     thread.start()
-    thread.join(2 * READ_SECONDS)
+    thread.join(2 * seconds)
     if thread.is_alive():
-        archive.add_problem(f"the managers did not respond within {2 * READ_SECONDS:g} s")
+        archive.add_problem(f"the managers did not respond within {2 * seconds:g} s")
 
 
 def _has_started(task: ApiObject) -> bool:

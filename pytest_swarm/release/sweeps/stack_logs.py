@@ -21,6 +21,8 @@ from pytest_swarm.release.sweeps.plan import code_of
 
 Errors = dict[Symptom, Occurrence]
 _Filter = Callable[[RawLog, float], bool]
+_READ_SECONDS = 20.0
+"""Longer than for a log that is only saved: an unread exception would let the release pass."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -39,7 +41,7 @@ class StackLogs:
 
     def new_errors(self, since: float) -> Errors:
         """Read the logs now."""
-        read_logs(self._release.swarm, self._release.services[self._release.main])
+        read_logs(self._release.swarm, self._release.services[self._release.main], _READ_SECONDS)
         return self._errors(lambda _, moment: moment >= since)
 
     def while_running(self, span: Span, excluded: list[Span]) -> Errors:

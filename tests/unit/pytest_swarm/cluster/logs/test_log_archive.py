@@ -103,11 +103,10 @@ def test_stalled_logs_share_one_deadline(tmp_path: Path, monkeypatch: pytest.Mon
         yield frame(line(1, "first\n").encode()) + frame(line(2, "half a secr").encode())
         ended.wait(30)
 
-    monkeypatch.setattr(log_archive, "READ_SECONDS", 0.5)
     monkeypatch.setattr(log_archive, "_READERS", 1)
     archive, began = LogArchive(), time.monotonic()
     with log_engine(stalling) as api:
-        archive.read(api, [source(f"web.{number}") for number in range(40)])
+        archive.read(api, [source(f"web.{number}") for number in range(40)], seconds=0.5)
         assert time.monotonic() - began < 10
 
     lines = saved(archive, tmp_path)
