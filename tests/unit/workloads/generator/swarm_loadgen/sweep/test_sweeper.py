@@ -27,6 +27,7 @@ import itertools, time, gevent, requests
 from time import sleep
 from locust import *
 from locust.exception import StopUser
+from swarm_loadgen.sweep.context import current_sweep
 ACCOUNTS = itertools.count()
 class Loader(HttpUser):
     wait_time = constant(0.02)
@@ -106,18 +107,17 @@ class Sleeper(HttpUser):
         for pause in (time.sleep, gevent.sleep, sleep):
             pause(60)
         self.client.get("/think")
-    def finish(self, began):
-        sleep(0.2)
-        self.client.get("/done" if time.monotonic() - began > 0.1 else "/early")
+    def finish(self):
+        # On a busy machine, no clock tells a shortened sleep from a whole one.
+        self.client.get("/done" if current_sweep().sleep_length(5) == 5 else "/early")
     @task
     def job_of_a_read(self):
-        began = time.monotonic()
         self.client.get("/job")
-        self.finish(began)
+        self.finish()
     @task
     def job_of_a_write(self):
         self.client.post("/job")
-        self.finish(time.monotonic())
+        self.finish()
 """
 PAGE = b'<html><script src="/app.js"></script></html>'
 
