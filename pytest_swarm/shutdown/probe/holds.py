@@ -68,9 +68,9 @@ class Hold:
         try:
             if route.scheme == "https":
                 # The server sends its session tickets between these two reads, so that they precede any filler.
-                self._wait_until(lambda: self.is_read)
+                self._wait_until_read()
             self._connection.sendall(start)
-            self._wait_until(lambda: self.is_read)
+            self._wait_until_read()
             self._discard_tickets()
         except (NotHeld, OSError):
             self.close()
@@ -191,6 +191,12 @@ class Hold:
     def _has_received_all(self) -> bool:
         end = self._sockets.server_end(self._route.address, self.exchange.client)
         return end is None or not end.unsent
+
+    def _wait_until_read(self) -> None:
+        """Bytes on their way are not yet unread. With TLS, the tickets that follow them would look like a response."""
+        if self._route.scheme == "https":
+            self._wait_until(lambda: fcntl.ioctl(self._connection, termios.TIOCOUTQ, bytes(4)) == bytes(4))
+        self._wait_until(lambda: self.is_read)
 
     def _wait_until(self, condition: Callable[[], bool]) -> None:
         deadline = time.monotonic() + self._timeout
