@@ -197,7 +197,7 @@ jobs:
     if: github.event_name != 'schedule'
     uses: ./.github/workflows/gate.yml
     with:
-      install: .
+      plugin: .
       tests: tests/cluster/test_rolling_update.py
       loss-budget: lost=0,duplicates=0,p99=5s,longest_gap=3s
       baseline: article

@@ -1,17 +1,16 @@
-# Fails a pull request if its rolling update loses more requests than allowed. Copy it to your
-# .github/workflows/, and call it from your own workflow:
+# Fails a pull request if its rolling update loses more requests than allowed. Usage:
 #
 #   jobs:
 #     loss-budget:
-#       uses: ./.github/workflows/gate.yml
+#       uses: OWNER/REPO/.github/workflows/gate.yml@REF # see docs/ci.md
 #       with:
-#         install: ./vendor/swarm-rollout # a copy of this project: see docs/ci.md
+#         plugin: git+https://github.com/OWNER/REPO@REF
 #         tests: tests/rollout
 #         engine: docker # your production orchestrator
 #         loss-budget: lost=0,abandoned=0,p99=2s
 #
 # To log in, build or write .env first, use the action in .github/actions/gate instead. This file repeats its steps,
-# because a copy cannot know where that action is. A test keeps the two equal.
+# because it cannot know where that action is. A test keeps the two equal.
 name: loss budget
 
 on:
@@ -21,10 +20,18 @@ on:
         description: Tests to run, separated by spaces
         type: string
         required: true
-      install:
-        description: Requirements to install with pip, one per line; include this plugin, from a source you trust, and your test dependencies
+      working-directory:
+        description: Folder of your project, where the paths of the tests and requirements begin (default the repository's root)
         type: string
-        required: true
+        default: ""
+      plugin:
+        description: This plugin for pip, as a git URL or a path from the repository's root; otherwise install must name it
+        type: string
+        default: ""
+      install:
+        description: Requirements of your tests, one per line, such as -r requirements.txt
+        type: string
+        default: ""
       loss-budget:
         description: Loss budget for each load; a test's marker overrides it
         type: string
@@ -71,13 +78,23 @@ jobs:
           python-version: ${{ inputs.python-version }}
       - name: Install
         id: install
+        working-directory: ${{ inputs.working-directory || '.' }}
         env:
           REQUIREMENTS: ${{ inputs.install }}
+          PLUGIN: ${{ inputs.plugin }}
         run: |
-          printf '%s\n' "$REQUIREMENTS" > "$RUNNER_TEMP/requirements.txt"
-          python -m pip install --requirement "$RUNNER_TEMP/requirements.txt"
+          # pip resolves a line such as `-r requirements.txt` from the folder of this file.
+          requirements=$(mktemp "$PWD/.swarm-requirements.XXXXXX")
+          trap 'rm "$requirements"' EXIT
+          printf '%s\n' "$REQUIREMENTS" > "$requirements"
+          python -m pip install --requirement "$requirements"
+          if [ -n "$PLUGIN" ]; then
+            cd "$GITHUB_WORKSPACE"
+            python -m pip install "$PLUGIN"
+          fi
       # actions/checkout fetches one commit, but from_ref="main" needs that branch and its merge base.
       - name: Fetch the history
+        working-directory: ${{ inputs.working-directory || '.' }}
         run: |
           unshallow='if git rev-parse --is-shallow-repository | grep -q true; then
             git fetch --quiet --unshallow --no-recurse-submodules origin "+refs/heads/*:refs/remotes/origin/*"
@@ -89,14 +106,24 @@ jobs:
       - name: Load IPVS
         if: contains(inputs.engine, 'docker')
         run: sudo modprobe ip_vs
+      # The runner's profile for its own MySQL would attach to the stack's, and deny it its files.
+      - name: Unload MySQL's AppArmor profile
+        if: runner.environment == 'github-hosted'
+        env:
+          PROFILE: /etc/apparmor.d/usr.sbin.mysqld
+        run: |
+          if [ -s "$PROFILE" ] && ! sudo apparmor_parser --remove "$PROFILE"; then
+            echo "::notice::$PROFILE was not unloaded: if MySQL does not start, look for DENIED in dmesg"
+          fi
       - if: inputs.baseline != ''
         uses: actions/cache/restore@v5
         with:
-          path: .swarm
+          path: ${{ inputs.working-directory && format('{0}/', inputs.working-directory) }}.swarm
           key: swarm-baseline-${{ inputs.baseline }}-${{ github.run_id }}-${{ github.run_attempt }}
           restore-keys: swarm-baseline-${{ inputs.baseline }}-
       - name: Update under load
         id: tests
+        working-directory: ${{ inputs.working-directory || '.' }}
         env:
           SWARM_NODES: ${{ inputs.nodes }}
           SWARM_ENGINE: ${{ inputs.engine }}
@@ -125,13 +152,13 @@ jobs:
       - if: steps.tests.outputs.saves-baseline == 'true'
         uses: actions/cache/save@v5
         with:
-          path: .swarm
+          path: ${{ inputs.working-directory && format('{0}/', inputs.working-directory) }}.swarm
           key: swarm-baseline-${{ inputs.baseline }}-${{ github.run_id }}-${{ github.run_attempt }}
       - if: always()
         uses: actions/upload-artifact@v6
         with:
           name: ${{ inputs.report-name }}
-          path: swarm-report
+          path: ${{ inputs.working-directory && format('{0}/', inputs.working-directory) }}swarm-report
           if-no-files-found: ignore
       - name: Clean up
         if: always() && steps.install.outcome == 'success'

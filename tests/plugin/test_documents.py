@@ -144,6 +144,7 @@ def test_a_documented_command_is_accepted(
     elif program in {
         "docker",
         "dockerd",
+        "git",
         "cd",
         "source",
         "pip",
@@ -206,7 +207,7 @@ def test_a_workflow_passes_valid_inputs(example: Example) -> None:
         parse(Path(program).name, arguments)
         return
     *_, call = source if isinstance(source, list) else source["jobs"].values()
-    used = CHECKOUT / call["uses"].removeprefix("./vendor/swarm-rollout/")
+    used = CHECKOUT / re.sub(r"^OWNER/REPO/|@REF$|^\./\.github/swarm-rollout/", "", call["uses"])
     if used.is_dir():
         inputs = yaml.safe_load((used / "action.yml").read_text())["inputs"]
     else:

@@ -5,7 +5,7 @@
 #     with:
 #       python-version: "3.13"
 #   - run: cp .env.example .env # or log in to a registry, or build
-#   - uses: ./vendor/swarm-rollout/.github/actions/gate # a copy of this project: see docs/ci.md
+#   - uses: OWNER/REPO/.github/actions/gate@REF # see docs/ci.md
 #     with:
 #       tests: tests/rollout
 name: enforce a loss budget
@@ -15,6 +15,9 @@ inputs:
   tests:
     description: Tests to run, separated by spaces
     required: true
+  working-directory:
+    description: Folder of your project, where the paths of the tests and requirements begin (default the repository's root)
+    default: ""
   install:
     description: Requirements of your tests, one per line, such as -r requirements.txt; the action adds this plugin
     default: ""
@@ -46,6 +49,7 @@ runs:
     # The tests import the project's packages, so the plugin joins the job's Python environment.
     - name: Install
       id: install
+      working-directory: ${{ inputs.working-directory || '.' }}
       env:
         REQUIREMENTS: ${{ inputs.install }}
       shell: bash
@@ -58,9 +62,20 @@ runs:
         requirements=$(mktemp ./.swarm-requirements.XXXXXX)
         trap 'rm "$requirements"' EXIT
         printf '%s\n' "$REQUIREMENTS" > "$requirements"
-        python -m pip install --requirement "$requirements" "$GITHUB_ACTION_PATH/../../.."
+        # The plugin gets a call of its own, because one hash in a call makes pip require them for all packages.
+        if [ -n "$REQUIREMENTS" ]; then
+          python -m pip install --requirement "$requirements"
+        fi
+        plugin=$GITHUB_ACTION_PATH/../../..
+        python -m pip list --format=freeze --exclude pytest-swarm-rollout > "$requirements"
+        if ! python -m pip install --constraint "$requirements" "$plugin"; then
+          python -m pip install "$plugin"
+          replaced=$(python -m pip list --format=freeze | grep -vxFf - "$requirements" | xargs) || true
+          echo "::warning::the plugin needs other versions than the job had, and replaced: ${replaced:-nothing}"
+        fi
     # actions/checkout fetches one commit, but from_ref="main" needs that branch and its merge base.
     - name: Fetch the history
+      working-directory: ${{ inputs.working-directory || '.' }}
       shell: bash
       run: |
         unshallow='if git rev-parse --is-shallow-repository | grep -q true; then
@@ -74,14 +89,25 @@ runs:
       if: contains(inputs.engine, 'docker')
       shell: bash
       run: sudo modprobe ip_vs
+    # The runner's profile for its own MySQL would attach to the stack's, and deny it its files.
+    - name: Unload MySQL's AppArmor profile
+      if: runner.environment == 'github-hosted'
+      env:
+        PROFILE: /etc/apparmor.d/usr.sbin.mysqld
+      shell: bash
+      run: |
+        if [ -s "$PROFILE" ] && ! sudo apparmor_parser --remove "$PROFILE"; then
+          echo "::notice::$PROFILE was not unloaded: if MySQL does not start, look for DENIED in dmesg"
+        fi
     - if: inputs.baseline != ''
       uses: actions/cache/restore@v5
       with:
-        path: .swarm
+        path: ${{ inputs.working-directory && format('{0}/', inputs.working-directory) }}.swarm
         key: swarm-baseline-${{ inputs.baseline }}-${{ github.run_id }}-${{ github.run_attempt }}
         restore-keys: swarm-baseline-${{ inputs.baseline }}-
     - name: Update under load
       id: tests
+      working-directory: ${{ inputs.working-directory || '.' }}
       env:
         SWARM_NODES: ${{ inputs.nodes }}
         SWARM_ENGINE: ${{ inputs.engine }}
@@ -111,13 +137,13 @@ runs:
     - if: steps.tests.outputs.saves-baseline == 'true'
       uses: actions/cache/save@v5
       with:
-        path: .swarm
+        path: ${{ inputs.working-directory && format('{0}/', inputs.working-directory) }}.swarm
         key: swarm-baseline-${{ inputs.baseline }}-${{ github.run_id }}-${{ github.run_attempt }}
     - if: always()
       uses: actions/upload-artifact@v6
       with:
         name: ${{ inputs.report-name }}
-        path: swarm-report
+        path: ${{ inputs.working-directory && format('{0}/', inputs.working-directory) }}swarm-report
         if-no-files-found: ignore
     - name: Clean up
       if: always() && steps.install.outcome == 'success'

@@ -21,6 +21,7 @@ CHECKOUT = Path(__file__).parents[4]
 FOLDER = CHECKOUT / ".github/actions/gate"
 ACTION = yaml.safe_load((FOLDER / "action.yml").read_text())
 SCRIPTS = {step["name"]: step for step in ACTION["runs"]["steps"] if "run" in step}
+IN_BACKEND = {"working-directory": "backend"}
 
 
 def run(name: str, *, on_default_branch: str = "false", **given: str) -> subprocess.CompletedProcess[str]:
@@ -31,12 +32,13 @@ def run(name: str, *, on_default_branch: str = "false", **given: str) -> subproc
         environment[variable] = re.sub(r"\$\{\{ inputs\.(\S+) }}", lambda found: inputs[found[1]], value)
     environment["ON_DEFAULT_BRANCH"] = on_default_branch
     command = ["bash", "--noprofile", "--norc", "-eo", "pipefail", "-c", SCRIPTS[name]["run"]]
-    return subprocess.run(command, env=environment, capture_output=True, text=True, timeout=300, check=False)
+    folder = inputs["working-directory"] if "working-directory" in SCRIPTS[name] else ""
+    return subprocess.run(command, cwd=folder or None, env=environment, capture_output=True, text=True, timeout=300, check=False)
 
 
-def replace_python(script: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    write(Path.cwd(), {"bin/python": f"#!/bin/sh\n{script}\n"})
-    Path("bin/python").chmod(0o755)
+def replace_program(name: str, script: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    write(Path.cwd(), {f"bin/{name}": f"#!/bin/sh\n{script}\n"})
+    Path("bin", name).chmod(0o755)
     monkeypatch.setenv("PATH", str(Path("bin").resolve()), prepend=os.pathsep)
 
 
@@ -46,7 +48,7 @@ def test_the_workflow_has_the_steps_and_defaults_of_the_action() -> None:
     inputs = workflow[True]["workflow_call"]["inputs"]  # YAML parses the key `on` as a boolean
 
     assert [step | {"shell": "bash"} if "run" in step else step for step in steps] == ACTION["runs"]["steps"][1:]
-    for name in inputs.keys() - {"install", "tests", "python-version"}:
+    for name in inputs.keys() - {"plugin", "tests", "python-version"}:
         assert str(inputs[name]["default"]).lower() == ACTION["inputs"][name]["default"]
 
 
@@ -79,8 +81,9 @@ def pull_request(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
 
 
 def test_a_test_finds_the_base_branch_and_its_submodules(pull_request: str) -> None:
+    Path("backend").mkdir()
     for _ in range(2):  # the second time, the clone is complete and has the branch
-        ended = run("Fetch the history")
+        ended = run("Fetch the history", **IN_BACKEND)
         assert (ended.returncode, ended.stdout, ended.stderr) == (0, "", "")
 
     with checked_out("main", Path.cwd()) as (old, _):
@@ -106,7 +109,7 @@ def test_a_failed_fetch_does_not_stop_tests_that_need_no_history(tmp_path: Path)
 def test_pytest_gets_the_inputs_and_decides_the_status(
     monkeypatch: pytest.MonkeyPatch, on_default_branch: str, saved: str, expected: tuple[str | None, str | None]
 ) -> None:
-    replace_python('echo "$@" > arguments; env | grep ^SWARM_ > variables; exit 1', monkeypatch)
+    replace_program("python", 'echo "$@" > arguments; env | grep ^SWARM_ > variables; exit 1', monkeypatch)
     write(Path.cwd(), {f".swarm/{saved}.json": ""})
 
     ended = run("Update under load", tests="a b", nodes="2", baseline="main", on_default_branch=on_default_branch)
@@ -121,7 +124,7 @@ def test_pytest_gets_the_inputs_and_decides_the_status(
 
 
 def test_a_runner_without_a_recent_python_gets_advice(monkeypatch: pytest.MonkeyPatch) -> None:
-    replace_python("exit 1", monkeypatch)
+    replace_program("python", "exit 1", monkeypatch)
 
     ended = run("Install")
 
@@ -129,17 +132,66 @@ def test_a_runner_without_a_recent_python_gets_advice(monkeypatch: pytest.Monkey
     assert "put actions/setup-python before it" in ended.stdout
 
 
+def test_a_project_in_a_subfolder_is_installed_and_tested_there(monkeypatch: pytest.MonkeyPatch) -> None:
+    replace_program("python", 'echo "$@" >> calls', monkeypatch)
+    Path("backend").mkdir()
+
+    run("Install", install="-r requirements.txt", **IN_BACKEND)
+    run("Update under load", tests="test_it.py", **IN_BACKEND)
+
+    calls = Path("backend/calls").read_text()
+    assert re.search(r"install --requirement \S+\n.*install --constraint .*pytest .* test_it.py", calls, re.DOTALL)
+    assert all("inputs.working-directory" in step["with"]["path"] for step in ACTION["runs"]["steps"] if "with" in step)
+
+
+def test_a_profile_that_stays_loaded_does_not_stop_the_job(monkeypatch: pytest.MonkeyPatch) -> None:
+    step = "Unload MySQL's AppArmor profile"
+    replace_program("sudo", "exit 254", monkeypatch)
+    monkeypatch.setitem(SCRIPTS[step]["env"], "PROFILE", "profile")
+    assert run(step).stdout == ""
+    Path("profile").write_text("rules")
+
+    ended = run(step)
+
+    assert ended.returncode == 0
+    assert ended.stdout.startswith("::notice::profile was not unloaded")
+
+
+def test_the_rules_of_another_repository_drop_no_source_of_a_copy(tmp_path: Path) -> None:
+    sources = ["pytest_swarm/cluster/logs/a.py", "pytest_swarm/release/a.py", "pytest_swarm/report/a.min.js"]
+    copy = tmp_path / ".github/swarm-rollout"
+    write(tmp_path, {".gitignore": "logs\n[Rr]elease/\nreport/\n*.min.js\n"})
+    write(copy, dict.fromkeys([*sources, "pytest_swarm/__pycache__/a.pyc"], ""))
+    write(copy, {".gitignore": (CHECKOUT / ".gitignore").read_text()})
+    git(tmp_path, "init", "-q")
+
+    git(tmp_path, "add", ".")
+
+    assert git(copy, "ls-files", "pytest_swarm").split() == sources
+
+
 @pytest.mark.soak
+@pytest.mark.parametrize(
+    ("requirements", "replaced"),
+    [
+        ("six\nrequests==2.32.5\ncertifi==2026.1.4", []),
+        ("six==1.16.0 --hash=sha256:8abb2f1d86890a2dfb989f9a77cfcfd3e47c2a354b01111771326f8aa26e0254", []),
+        ("six\npytest==7.4.4", ["pytest==7.4.4"]),
+    ],
+    ids=["pinned", "hashed", "too old"],
+)
 def test_it_installs_the_plugin_beside_the_requirements_of_the_tests(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, requirements: str, replaced: list[str]
 ) -> None:
     subprocess.run([sys.executable, "-m", "venv", "environment"], check=True, timeout=120)
     monkeypatch.setenv("PATH", str(tmp_path / "environment/bin"), prepend=os.pathsep)
-    write(tmp_path, {"requirements.txt": "execnet", "test_it.py": "import execnet\ndef test_it(swarm_engine): pass"})
+    project = tmp_path / "backend"
+    write(project, {"requirements.txt": requirements, "test_it.py": "import six\ndef test_it(swarm_engine): pass"})
 
-    installed = run("Install", install="-r requirements.txt")
-    tested = run("Update under load", tests="test_it.py")
+    installed = run("Install", install="-r requirements.txt", **IN_BACKEND)
+    tested = run("Update under load", tests="test_it.py", **IN_BACKEND)
 
     assert (installed.returncode, tested.returncode) == (0, 0), installed.stderr + tested.stdout
-    assert Path("swarm-report/junit.xml").exists()
-    assert list(tmp_path.glob(".swarm-requirements.*")) == []
+    assert re.findall(r"::warning::.* replaced: (.*)", installed.stdout) == replaced
+    assert (project / "swarm-report/junit.xml").exists()
+    assert list(project.glob(".swarm-requirements.*")) == []
