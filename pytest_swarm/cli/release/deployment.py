@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.cli.release.check_config import DeploymentConfig
-from pytest_swarm.cli.release.stack_plans import plan_versions
+from pytest_swarm.cli.release.stack_plans import Plans, plan_versions
 from pytest_swarm.cli.reporting import Reporter
 from pytest_swarm.cluster.compose.compose_files import find_file
 from pytest_swarm.cluster.compose.plan import StackPlan
@@ -27,9 +27,9 @@ from pytest_swarm.measure.series import Series
 from pytest_swarm.measure.service_target import ServiceTarget
 from pytest_swarm.options import Options
 from pytest_swarm.release.database.schemas import StackSchemas
-from pytest_swarm.release.stack.accessories import is_accessory
+from pytest_swarm.release.stack.entrance_choice import choose_entrance, published_ports, web_ports
 from pytest_swarm.release.stack.first_deploy import FirstDeploy, InitialCommands
-from pytest_swarm.release.stack.port_discovery import discover_port, find_entrance
+from pytest_swarm.release.stack.port_discovery import discover_port
 from pytest_swarm.release.stack.preparation import prepare
 from pytest_swarm.release.stack.project import observed_roles
 from pytest_swarm.release.stack.release import MIGRATION_SECONDS, Release
@@ -77,7 +77,7 @@ def on_new_cluster(config: DeploymentConfig, reporter: Reporter) -> Iterator[Dep
         plans = plan_versions(config, engine.publish_mode(), progress)
         plan = plans.old
         main = plans.request.service
-        entrance, port = _entrance(plan, main, config)
+        entrance, port = _entrance(plans, config)
         # Everything that may be missing is reported before a cluster boots.
         images = find_images(image_sources(host, plans.needs, progress), host, progress)
         notes(*plans.notes, host_route_warning(host.version()["ApiVersion"]))
@@ -127,14 +127,17 @@ def on_new_cluster(config: DeploymentConfig, reporter: Reporter) -> Iterator[Dep
         yield DeployedStack(series, release, service, through=through, workload=workload, hint=hint)
 
 
-def _entrance(plan: StackPlan, main: str, config: DeploymentConfig) -> tuple[str, int | None]:
-    """A store or a developer's tool receives the requests only if it is named, or if nothing else publishes a port."""
-    bodies = plan.configuration["services"]
+def _entrance(plans: Plans, config: DeploymentConfig) -> tuple[str, int | None]:
+    roles = plans.roles
+    main = plans.request.service
+    ports = {name: published_ports(body) for name, body in plans.old.configuration["services"].items()}
     destination = config.workload.destination
-    web = {name: body for name, body in bodies.items() if name == main or not is_accessory(name, body)}
-    if not (config.through or destination) and any(body.get("ports") for body in web.values()):
-        bodies = web
-    return find_entrance(bodies, main, config.through, destination)
+    addresses = [("", destination.port)] if destination else []
+    # A store may speak HTTP, and be what the check is about.
+    is_subject = main == config.release.service or not web_ports(roles, ports)
+    if is_subject and main in roles.stores and ports[main] and not (config.through or addresses):
+        return main, None
+    return choose_entrance(roles, ports, addresses, main, config.through)
 
 
 def _reuse_hint(options: Options, name: str, boot_seconds: float) -> str:

@@ -13,7 +13,8 @@ from pytest_swarm.cluster.engines import PublishMode
 from pytest_swarm.release.stack.members import planned_members
 from pytest_swarm.release.stack.preparation import needs_of, with_new_images
 from pytest_swarm.release.stack.project import read_stack
-from pytest_swarm.release.stack.release_plan import NoChange, ReleaseRequest, main_service, new_images
+from pytest_swarm.release.stack.release_plan import NoChange, ReleaseRequest, new_images
+from pytest_swarm.release.stack.roles import Roles, roles_of
 
 
 @dataclasses.dataclass(frozen=True)
@@ -26,6 +27,7 @@ class Plans:
     """Lists the images of both versions, and what is missing."""
     request: ReleaseRequest
     """Names the main service, and the images as the nodes know them."""
+    roles: Roles
     notes: tuple[str, ...]
 
 
@@ -50,7 +52,8 @@ def plan_versions(config: DeploymentConfig, publish_mode: PublishMode, progress:
     after = final.configuration["services"]
     changed = [*new_images(request, members | planned_members(final))]
     changed += [name for name in after if after[name] != before.get(name)]
-    main = main_service(request, members, changed, config.through.partition(":")[0])
+    roles = roles_of(members, before, {}, ())
+    main = roles.main(request, changed, config.through.partition(":")[0])
     config.require_replicas(main, members[main].replicas)
     if new and new.configuration == old.configuration and not (changed or request.migrate):
         raise NoChange(f"--to {request.to[-1]} describes the same stack: change an image or a setting in it")
@@ -60,4 +63,6 @@ def plan_versions(config: DeploymentConfig, publish_mode: PublishMode, progress:
     notes = note("the new file lacks {}, which docker stack deploy leaves running", removed)
     late = [name for name in sorted(final.one_shots) if name in changed and main in final.depends_on[name]]
     notes += note(f"{{}} depends on {main}, but one-shot services run before its update", late, " and ")
-    return Plans(old, new, needs, request, tuple(dict.fromkeys([*old.notes, *(new.notes if new else ()), *notes])))
+    return Plans(
+        old, new, needs, request, roles, tuple(dict.fromkeys([*old.notes, *(new.notes if new else ()), *notes]))
+    )

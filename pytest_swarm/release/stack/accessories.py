@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import re
-
 from pytest_swarm.analysis.single_instances import STORE_IMAGE, STORE_PORTS
+from pytest_swarm.analysis.tool_services import is_tool
 from pytest_swarm.cluster.compose.translation import Body
 from pytest_swarm.release.stack.release_plan import repository_of
-
-_TOOL = re.compile(r"(?:.*/)?(?:adminer|pgadmin4|phpmyadmin|mail(?:hog|pit|dev|catcher)|inbucket|localstack)")
 
 
 def is_store(body: Body) -> bool:
@@ -18,4 +15,4 @@ def is_store(body: Body) -> bool:
 
 
 def is_accessory(name: str, body: Body) -> bool:
-    return is_store(body) or any(map(_TOOL.fullmatch, (name, repository_of(body.get("image") or ""))))
+    return is_store(body) or is_tool(name, body.get("image") or "")

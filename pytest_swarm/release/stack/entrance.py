@@ -1,22 +1,21 @@
-"""Chooses the service and the port that receive the requests of `load(stack)`."""
+"""Routes the requests of `load(stack)` to the entrance of a running stack."""
 
 from __future__ import annotations
 
 import dataclasses
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import NamedTuple
 
 from pytest_swarm.analysis.load_settings.settings import BadLoad, LoadSettings
-from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.task_ports import wait_until_listening
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.project.hosts import hosts_of
+from pytest_swarm.release.stack.entrance_choice import NoEntrance, choose_entrance
 from pytest_swarm.release.stack.members import running_roles
-from pytest_swarm.release.stack.port_discovery import discover_port, find_entrance
+from pytest_swarm.release.stack.port_discovery import discover_port
 from pytest_swarm.release.stack.project import Project, image_settings
-from pytest_swarm.release.stack.release_plan import dependencies_of
 from pytest_swarm.release.stack.roles import Roles, exposed_by
 from pytest_swarm.release.stack.stack import Stack
 from pytest_swarm.runtime.errors import is_expected
@@ -25,8 +24,6 @@ from swarm_loadgen.user_file.site import Address
 __tracebackhide__ = is_expected
 _HTTPS_PORT = 443
 _LISTEN_SECONDS = 30.0
-Ports = Mapping[str, Mapping[int, int]]
-"""By service, the target of each published port."""
 
 
 class Route(NamedTuple):
@@ -78,7 +75,10 @@ def _route(
     preferred = next((host for host, _ in addresses if host in roles.applications), preferred)
     port = settings.port
     if through is None:
-        name, found = choose_entrance(roles, ports, addresses, preferred)
+        try:
+            name, found = choose_entrance(roles, ports, addresses, preferred)
+        except NoEntrance as error:
+            raise BadLoad(*error.args) from None
         through = services[name]
         port = port or found
     if through in names:
@@ -96,38 +96,6 @@ def _route(
     if bypassed and not is_proxied:
         swarm.progress.note(f"the load bypasses {bypassed[0]}: through={bypassed[0]!r} tests that proxy too")
     return Route(measured, through if is_proxied else None, settings)
-
-
-def choose_entrance(roles: Roles, ports: Ports, addresses: Sequence[Address], preferred: str) -> tuple[str, int | None]:
-    """Return the service, and its published port if one of the load's `addresses` names it. Raises BadLoad."""
-    named = [found for address in addresses if (found := _owner_of(address, ports))]
-    if named:
-        return next((found for found in named if found[0] == preferred), named[0])
-    web = {name: own for name, own in ports.items() if own and name not in roles.stores | roles.tools}
-    applications = [host for host, _ in addresses if host in ports]
-    if not applications:
-        applications = [preferred] if preferred else roles.applications
-    fronts = [name for name in applications if name in web]
-    if len(fronts) != 1:
-        proxies = [name for name in web if name in roles.proxies]
-        fronts = [name for name in proxies if dependencies_of([name], roles.members).issuperset(fronts)] or fronts
-    bodies = {name: {"ports": [{"published": port} for port in web[name]]} for name in fronts or web}
-    if not bodies:
-        service = roles.likeliest(applications)
-        raise BadLoad(f"the stack publishes no web port: give {service} or its proxy `ports:` in a second Compose file")
-    try:
-        return find_entrance(bodies, "", "")
-    except BadStack:
-        choices = ", ".join(f"port={port} ({name})" for name, own in web.items() for port in own)
-        raise BadLoad(f"several services could receive the requests: pass one of {choices}") from None
-
-
-def _owner_of(address: Address, ports: Ports) -> tuple[str, int] | None:
-    """A file that runs inside the stack names a service and its own port."""
-    host, port = address
-    if host in ports:
-        return next(((host, published) for published, target in ports[host].items() if target == port), None)
-    return next(((name, port) for name, own in ports.items() if port in own), None)
 
 
 def _addresses(settings: LoadSettings) -> list[Address]:

@@ -1,14 +1,13 @@
-"""Finds where `check` sends its requests: a service that publishes ports (the entrance), and its HTTP port."""
+"""Finds the HTTP port of the service that receives the requests."""
 
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Mapping, Sequence
-from typing import Any, cast
+from collections.abc import Mapping
+from typing import cast
 
 from pytest_swarm.analysis.load_settings.keywords import Scheme
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
-from pytest_swarm.analysis.load_settings.url import Destination
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.swarm import Swarm
@@ -18,38 +17,6 @@ from pytest_swarm.load.proxy_route import DISCOVERY_SECONDS, NO_ROUTE, NOT_START
 
 _STARTUP_SECONDS = 10.0
 _USE_THROUGH = "choose the target with --through SERVICE:PORT"
-
-
-def find_entrance(
-    services: Mapping[str, Any], updated: str, through: str, destination: Destination | None = None
-) -> tuple[str, int | None]:
-    """Return the compose service that receives the requests, and its port if known. Raises BadStack.
-
-    In order of precedence: `through` (SERVICE, SERVICE:PORT or :PORT), the service that publishes the URL's port, the
-    updated service, the only service with published ports.
-    """
-    published = {name: _tcp_ports(body.get("ports") or ()) for name, body in services.items()}
-    if through:
-        name, _, port = through.partition(":")
-        if not name:
-            owners = [service for service, ports in published.items() if port in map(str, ports)]
-            name = updated if updated in owners else next(iter(owners), "")
-        ports = published.get(name) or []
-        if not ports or (port and port not in map(str, ports)):
-            available = ", ".join(f"{service}:{number}" for service, numbers in published.items() for number in numbers)
-            option = f"--through is {through}" if through[0] != ":" else f"--port is {port}"
-            raise BadStack(f"{option}, but the published TCP ports are: {available or 'none'}")
-        return name, int(port) if port else None
-    if destination is not None and (owners := [name for name, ports in published.items() if destination.port in ports]):
-        return owners[0], destination.port
-    if published.get(updated):
-        return updated, None
-    candidates = [name for name, ports in published.items() if ports]
-    if not candidates:
-        raise BadStack(f"no service publishes a TCP port: publish one for {updated} or for its proxy")
-    if len(candidates) != 1:
-        raise BadStack(f"{updated} publishes no port, but {' and '.join(candidates)} do: {_USE_THROUGH}")
-    return candidates[0], None
 
 
 def discover_port(
@@ -95,7 +62,3 @@ def choose(results: Mapping[int, Result], scheme: str | None = None) -> tuple[in
 
     best = min(results, key=rank)
     return best, scheme or results[best][0] or "http"
-
-
-def _tcp_ports(ports: Sequence[Mapping[str, Any]]) -> list[int]:
-    return [int(port["published"]) for port in ports if port.get("published") and port.get("protocol", "tcp") == "tcp"]

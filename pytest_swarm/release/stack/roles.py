@@ -6,8 +6,9 @@ import dataclasses
 import posixpath
 from collections.abc import Collection, Mapping, Sequence
 
+from pytest_swarm.analysis.tool_services import is_tool
 from pytest_swarm.cluster.compose.translation import BadStack, Body, word_set
-from pytest_swarm.release.stack.accessories import is_accessory, is_store
+from pytest_swarm.release.stack.accessories import is_store
 from pytest_swarm.release.stack.release_plan import (
     Member,
     ReleaseRequest,
@@ -20,8 +21,6 @@ from pytest_swarm.release.stack.release_plan import (
 from pytest_swarm.runtime.messages import Message
 
 _PROXIES = word_set("caddy envoy haproxy nginx openresty traefik varnish varnishd")
-_TOOLS = word_set("flower locust")
-"""These often run from the application's image, and publish a port."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -49,6 +48,13 @@ class Roles:
             template = "the commands could run in {names}: choose one with {use.service:{chosen!r}}"
             raise BadStack(Message(template, names=" or ".join(candidates), chosen=chosen))
         return chosen
+
+    def main(self, request: ReleaseRequest, changed: Collection[str], through: str) -> str:
+        """As `main_service`, but a store or a tool only if it is named, or nothing else changes. Raises BadStack."""
+        lasting = [name for name, member in self.members.items() if not member.is_one_shot]
+        candidates = [name for name in changed if name in lasting] or lasting
+        plain = {*lasting} - self.stores - self.tools
+        return main_service(request, self.members, _preferring(candidates, {*plain, through}), through)
 
     def behind(self, entrance: str, preferred: str = "") -> str:
         """Return the application that serves the requests which the entrance receives."""
@@ -93,7 +99,7 @@ def roles_of(
             has_server = any(are_related(members[name], other) for other in needed)
             is_client = members[name].is_one_shot or (has_server and name not in awaited)
             (tools if is_client else stores).add(name)
-        elif is_accessory(name, body) or _TOOLS & {name, *programs}:
+        elif is_tool(name, members[name].image, programs):
             tools.add(name)
         elif _PROXIES & programs:
             proxies.add(name)

@@ -15,9 +15,10 @@ from pytest_swarm.cluster.compose.selection import Selection
 from pytest_swarm.cluster.compose.translation import BadStack, Body
 from pytest_swarm.release.skew.compose.deployment import ComposeConfig
 from pytest_swarm.release.skew.compose.engine import ComposeEngine
-from pytest_swarm.release.skew.compose.entrance import NoEntrance, entrances_of, main_of, web_ports
+from pytest_swarm.release.skew.compose.entrance import entrances_of, main_of, reachable_ports
 from pytest_swarm.release.skew.compose.obstacles import not_isolated, require_no_obstacles
 from pytest_swarm.release.stack.discovery import default_files, env_files_for, unread_override
+from pytest_swarm.release.stack.entrance_choice import NoEntrance
 from pytest_swarm.release.stack.git_ref import Checkout, built_versions, releasable
 from pytest_swarm.release.stack.members import declared_members
 from pytest_swarm.release.stack.release_plan import repository_of
@@ -116,7 +117,7 @@ def _entrance_problems(merged: Merged, config: ComposeConfig) -> Iterator[str]:
         main = main_of(merged, declared_members(merged, images), changed, release, named)
         entrances_of(merged, main, config.through, config.workload.destination)
     except NoEntrance as error:
-        if config.needs_entrance and not (release.to and web_ports(merged)):
+        if config.needs_entrance and not (release.to and reachable_ports(merged)):
             yield str(error)
     except BadStack as error:
         if not isinstance(error.args[0], str):  # the front end spells its settings

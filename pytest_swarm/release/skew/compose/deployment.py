@@ -15,7 +15,7 @@ from pytest_swarm.measure.saved_logs import notes_on_logs
 from pytest_swarm.release.skew.compose.backend import ComposeBackend
 from pytest_swarm.release.skew.compose.containers import POLL_SECONDS
 from pytest_swarm.release.skew.compose.engine import ComposeEngine, owning
-from pytest_swarm.release.skew.compose.entrance import Entrance, NoEntrance, entrances_of, main_of, web_ports
+from pytest_swarm.release.skew.compose.entrance import Entrance, entrances_of, main_of, reachable_ports
 from pytest_swarm.release.skew.compose.initial_data import InitialData, NotForOldVersion
 from pytest_swarm.release.skew.compose.project import Project, create_project
 from pytest_swarm.release.skew.compose.release import command_service, prepare_release
@@ -27,6 +27,7 @@ from pytest_swarm.release.skew.core.backend import START_SECONDS
 from pytest_swarm.release.skew.replay.versions import Probe, Version, public_origin, upstream_at
 from pytest_swarm.release.stack.accessories import is_store
 from pytest_swarm.release.stack.dormant import with_dormant_migration
+from pytest_swarm.release.stack.entrance_choice import NoEntrance
 from pytest_swarm.release.stack.migrations import may_migrate
 from pytest_swarm.release.stack.release_plan import ReleaseRequest
 from pytest_swarm.release.stack.stack import NotStarted, starting
@@ -166,7 +167,7 @@ class _Front:
 
     def explain_choice(self, project: Project, entrance: Entrance, notes: Callable[..., None]) -> None:
         is_named = bool(self._config.through)
-        others = [] if is_named else [name for name in web_ports(project.before) if name not in self.services]
+        others = [] if is_named else [name for name in reachable_ports(project.before) if name not in self.services]
         has_alternatives = bool(others) or len(self._candidates) > 1
         is_expected = is_named or entrance.service in project.new
         if has_alternatives or not is_expected:

@@ -19,46 +19,7 @@ import pytest
 from pytest_swarm.analysis.load_settings.settings import BadLoad, parse_settings
 from pytest_swarm.cluster.compose.compose_files import BadStack
 from pytest_swarm.load import probe as prober
-from pytest_swarm.release.stack.port_discovery import choose, discover_port, find_entrance
-
-SERVICES: dict[str, Any] = {
-    "web": {},
-    "edge": {"ports": [{"published": 80}, {"published": "443", "protocol": "tcp"}]},
-    "admin": {"ports": [{"published": 8080}]},
-    "dns": {"ports": [{"published": 53, "protocol": "udp"}]},
-}
-
-
-def test_the_target_of_the_requests() -> None:
-    def by_url(url: str, updated: str = "web") -> tuple[str, int | None]:
-        return find_entrance(SERVICES, updated, "", parse_settings({"url": url}).destination)
-
-    assert by_url("https://shop.example/") == ("edge", 443)
-    assert by_url("http://shop.example:8080/") == ("admin", 8080)
-    assert by_url("http://shop.example/", "admin") == ("edge", 80)
-    assert find_entrance(SERVICES, "admin", "") == ("admin", None)
-    assert find_entrance(SERVICES, "web", "edge:443") == ("edge", 443)
-    assert find_entrance(SERVICES, "web", ":8080") == ("admin", 8080)
-    assert find_entrance({name: SERVICES[name] for name in ("web", "edge", "dns")}, "web", "") == ("edge", None)
-
-
-@pytest.mark.parametrize(
-    ("updated", "through", "complaint"),
-    [
-        ("web", "", r"web publishes no port, but edge and admin do: choose the target with --through"),
-        ("dns", "", r"dns publishes no port, but edge and admin do"),
-        ("web", "edge:81", r"--through is edge:81, but the published TCP ports are: edge:80, edge:443, admin:8080$"),
-        ("web", ":53", r"--port is 53, but the published TCP ports are: edge:80, edge:443, admin:8080$"),
-    ],
-)
-def test_an_invalid_entrance_is_refused(updated: str, through: str, complaint: str) -> None:
-    with pytest.raises(BadStack, match=complaint):
-        find_entrance(SERVICES, updated, through)
-
-
-def test_without_any_port_the_advice_is_to_publish_one() -> None:
-    with pytest.raises(BadStack, match=r"^no service publishes a TCP port: publish one for dns or for its proxy"):
-        find_entrance({name: SERVICES[name] for name in ("web", "dns")}, "dns", "")
+from pytest_swarm.release.stack.port_discovery import choose, discover_port
 
 
 class Page(http.server.BaseHTTPRequestHandler):

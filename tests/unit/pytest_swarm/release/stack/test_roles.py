@@ -2,9 +2,10 @@
 
 import pytest
 
-from pytest_swarm import BadLoad, BadStack
-from pytest_swarm.release.stack.entrance import choose_entrance
+from pytest_swarm import BadStack
+from pytest_swarm.release.stack.entrance_choice import NoEntrance, choose_entrance, published_ports
 from pytest_swarm.release.stack.members import member_of
+from pytest_swarm.release.stack.release_plan import ReleaseRequest
 from pytest_swarm.release.stack.roles import roles_of
 
 # name: image, published ports, dependencies, command
@@ -34,8 +35,9 @@ def roles(names):
     return roles_of(members, bodies, IMAGES, bodies.keys() - {"cache", "charts"})
 
 
-def entrance(names, *addresses, preferred=""):
-    return choose_entrance(roles(names), {name: SERVICES[name][1] for name in names.split()}, addresses, preferred)
+def entrance(names, *addresses, preferred="", through=""):
+    ports = {name: SERVICES[name][1] for name in names.split()}
+    return choose_entrance(roles(names), ports, addresses, preferred, through)
 
 
 def test_a_restart_includes_workers_and_proxies_but_no_database_that_the_project_builds():
@@ -79,11 +81,40 @@ def test_a_client_with_the_image_of_a_store_is_no_store():
 
 
 def test_an_ambiguous_entrance_lists_the_choices_unless_a_service_is_named():
-    with pytest.raises(BadLoad, match=r"one of port=3000 \(pages\), port=8001 \(api\)$"):
+    with pytest.raises(NoEntrance, match=r"one of port=3000 \(pages\), port=8001 \(api\)$"):
         entrance("pages api db cache", ("localhost", 443))
     assert entrance("pages api db", preferred="api") == ("api", None)
 
 
 def test_a_stack_without_a_web_port_says_what_to_add():
-    with pytest.raises(BadLoad, match="give web or its proxy `ports:`"):
+    with pytest.raises(NoEntrance, match="give web or its proxy `ports:`"):
         entrance("web db cache")
+
+
+@pytest.mark.parametrize(
+    ("through", "expected"), [("monitor", ("monitor", None)), ("edge:80", ("edge", 80)), (":3001", ("charts", 3001))]
+)
+def test_any_service_can_be_named(through, expected):
+    assert entrance(PROXIED, ("", 80), through=through) == expected
+
+
+@pytest.mark.parametrize(
+    ("through", "option"), [("edge:81", "--through is edge:81"), ("web", "--through is web"), (":53", "--port is 53")]
+)
+def test_a_named_port_must_be_published(through, option):
+    with pytest.raises(BadStack, match=f"^{option}, but the published TCP ports are: edge:80, api:8001$"):
+        entrance("web edge api", through=through)
+
+
+def test_only_tcp_ports_receive_requests():
+    ports = [{"published": "443", "target": 8443}, {"published": 53, "target": 53, "protocol": "udp"}, {"target": 80}]
+
+    assert published_ports({"ports": ports}) == {443: 8443}
+
+
+@pytest.mark.parametrize(
+    ("changed", "through", "main"),
+    [("monitor worker web cache", "", "web"), ("monitor web", "monitor", "monitor"), ("cache", "", "cache")],
+)
+def test_a_command_measures_a_tool_or_a_store_only_if_it_must(changed, through, main):
+    assert roles(PROXIED).main(ReleaseRequest(), changed.split(), through) == main

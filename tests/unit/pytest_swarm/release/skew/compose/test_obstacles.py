@@ -128,6 +128,17 @@ def test_a_changed_database_is_no_entrance() -> None:
     assert (main, [each.service for each in entrances_of(merged, main, "", None)]) == ("worker", ["web"])
 
 
+def test_a_dashboard_with_the_image_of_the_application_is_no_entrance() -> None:
+    Path("compose.yml").write_text("""services:
+      web: {image: "app:1"}
+      monitor: {image: "app:1", command: celery flower, ports: ["5555:5555"]}
+      edge: {image: nginx, ports: ["80:80"], depends_on: [web]}
+    """)
+    merged = ours()
+    main = main_of(merged, declared_members(merged, images(merged.model)), ["monitor", "web"], RELEASE, "")
+    assert (main, [each.service for each in entrances_of(merged, main, "", None)]) == ("web", ["edge"])
+
+
 def test_missing_packages_are_explained_only_with_evidence(tmp_path: Path) -> None:
     body = {"volumes": [{"type": "bind", "source": str(tmp_path), "target": "/app"}]}
     log = "Failed opening required '/app/vendor/autoload.php'"
