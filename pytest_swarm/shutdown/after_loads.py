@@ -13,10 +13,11 @@ from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.budget import ABANDONED_KEY
 from pytest_swarm.analysis.single_instances import STORE_PORTS
 from pytest_swarm.analysis.task_lifetimes import lifetimes_of
+from pytest_swarm.analysis.tool_services import is_dashboard, short_name
 from pytest_swarm.cluster.services.conditions import is_running
 from pytest_swarm.cluster.services.listening_ports import listening_ports
 from pytest_swarm.cluster.services.service import Service
-from pytest_swarm.cluster.services.service_spec import Spec
+from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL, Spec
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.services.task_ports import listens, socket_tables
 from pytest_swarm.cluster.swarm import ON_EXISTING_SWARM, Swarm
@@ -33,6 +34,8 @@ _START_SECONDS = 2.0
 _REPLACEMENT_SECONDS = 30.0
 _WORKER = "it accepts no connections"
 _STORE = "it is a database or a broker"
+_DASHBOARD = "it is a dashboard or a tool, and not the load's target"
+_REMOVED = "the service was removed before the end of the test"
 
 
 class StopTarget(enum.Enum):
@@ -74,14 +77,21 @@ class ShutdownAfterLoads:
             return None
         if is_required:
             target = StopTarget.TASK_OR_COPY
+        if self._obstacle_for(measured, is_required=is_required) == _REMOVED:
+            successor = self._successor_of(measured, entrance, result)
+            entrance = successor if entrance is measured else entrance
+            measured = successor
+            changed = list(dict.fromkeys([successor, *changed]))
         obstacles = {
             service: self._obstacle_for(service, is_required=is_required) or obstacle
             for service in (measured, *changed)
         }
         for service in changed:
-            if service is not measured and not obstacles[service]:
-                obstacles[service] = self._why_no_http(service)
-        if is_required and all(obstacles[service] in (_WORKER, _STORE) for service in changed):
+            if service is measured or obstacles[service]:
+                continue
+            gets_load = service is entrance or any(read.port in service.published_ports for read in result.reads)
+            obstacles[service] = _DASHBOARD if not gets_load and _is_dashboard(service) else self._why_no_http(service)
+        if is_required and all(obstacles[service] in (_WORKER, _STORE, _DASHBOARD) for service in changed):
             changed.append(measured)  # the budget needs evidence
         audits = []
         stopped: list[Service] = []
@@ -95,6 +105,25 @@ class ShutdownAfterLoads:
             if audits[-1].stops and service is not entrance:
                 stopped.append(service)
         return _as_one(audits, measured)
+
+    def _successor_of(self, removed: Service, entrance: Service, result: Result) -> Service:
+        """Return the server that took over in a blue-green switch, or `removed` if there is none.
+
+        It runs the same repository, or was created during the load. Of several, it is the newest.
+        """
+        began, _ = _span(result)
+
+        def rank(service: Service) -> tuple[bool, float]:
+            has_same_image = short_name(service.deployment.image) == short_name(removed.deployment.image)
+            return has_same_image, min((transition.time for transition in service.transitions), default=0.0)
+
+        for service in sorted(self.swarm.services, key=rank, reverse=True):
+            has_same_image, created = rank(service)
+            if service is entrance or service.is_declared_one_shot or not (has_same_image or created >= began):
+                continue
+            if not (_is_dashboard(service) or self._why_no_http(service)):
+                return service
+        return removed
 
     def _why_no_http(self, service: Service) -> str:
         with contextlib.suppress(*api_errors()):  # the check reports that
@@ -166,7 +195,7 @@ class ShutdownAfterLoads:
         if not has_local_network(self.swarm):
             return ON_EXISTING_SWARM
         if service not in self.swarm.services:
-            return "the service was removed before the end of the test"
+            return _REMOVED
         if service in self.lasting and not is_required:
             return "the service outlives the test; with the budget key abandoned, a copy of it is tested"
         return ""
@@ -184,6 +213,16 @@ def _as_one(audits: Sequence[ShutdownAudit], measured: Service) -> ShutdownAudit
     return structs.replace(
         first, others=tuple(structs.replace(audit, remedy="") for audit in others), other_services=untested
     )
+
+
+def _is_dashboard(service: Service) -> bool:
+    deployment = service.deployment
+    name = service.name.removeprefix(f"{deployment.labels.get(NAMESPACE_LABEL)}_")
+    command = []
+    with contextlib.suppress(*api_errors()):  # the check reports that
+        container = service.inspect()["Spec"]["TaskTemplate"]["ContainerSpec"]
+        command = [*(container.get("Command") or ()), *(container.get("Args") or ())]
+    return is_dashboard(name, deployment.image, command)
 
 
 def _changed(service: Service, result: Result) -> bool:

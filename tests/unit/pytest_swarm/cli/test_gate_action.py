@@ -33,7 +33,9 @@ def run(name: str, *, on_default_branch: str = "false", **given: str) -> subproc
     environment["ON_DEFAULT_BRANCH"] = on_default_branch
     command = ["bash", "--noprofile", "--norc", "-eo", "pipefail", "-c", SCRIPTS[name]["run"]]
     folder = inputs["working-directory"] if "working-directory" in SCRIPTS[name] else ""
-    return subprocess.run(command, cwd=folder or None, env=environment, capture_output=True, text=True, timeout=300, check=False)
+    return subprocess.run(
+        command, cwd=folder or None, env=environment, capture_output=True, text=True, timeout=300, check=False
+    )
 
 
 def replace_program(name: str, script: str, monkeypatch: pytest.MonkeyPatch) -> None:

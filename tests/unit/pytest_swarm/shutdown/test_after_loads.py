@@ -13,6 +13,7 @@ from pytest_swarm.analysis.audits.shutdown import ShutdownFault, TaskStop
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.causes.causes import Cause, LossCause
 from pytest_swarm.analysis.task_lifetimes import Transition
+from pytest_swarm.cluster.services.service_spec import Deployment
 from pytest_swarm.shutdown import after_loads as shutdown
 from tests.unit.pytest_swarm.rollouts import STARTED, books, load_run
 
@@ -27,10 +28,10 @@ class FakeService:
 
     is_declared_one_shot = False
     published_ports = (80,)
-    deployment = SimpleNamespace(publish={80: 80})
 
     def __init__(self, name: str, *history: tuple[str, float]) -> None:
         self.name = name
+        self.deployment = Deployment(history[0][0], name, publish={80: 80})
         self.transitions = []
         self._tasks = []
         for number, (image, started) in enumerate(history):
@@ -166,7 +167,7 @@ def test_each_changed_server_is_tested_and_a_worker_is_named(faulty: set[str], n
         assert "shutdown of worker was not tested: it accepts no connections" in " ".join(result.explain().split())
 
 
-@pytest.mark.parametrize("name", ["worker", "db"])
+@pytest.mark.parametrize("name", ["worker", "db", "flower"])
 def test_if_no_server_changes_the_measured_service_meets_the_budget(faulty: set[str], name: str) -> None:
     result = checked(under_budget(), FakeService("web", ("web:1", BEFORE)), updated(name))
 
@@ -197,3 +198,30 @@ def test_an_untested_shutdown_under_the_budget_key_says_what_to_change() -> None
 
     assert result.status == "over-budget"
     assert re.search(r"was not tested: it is not HTTP\n +fix +Set the port.", result.explain())
+
+
+@pytest.mark.parametrize("name", ["flower", "grafana"])
+def test_a_dashboard_decides_only_if_it_is_measured(faulty: set[str], name: str) -> None:
+    faulty.add(f"{name}:2")
+
+    result = checked(under_budget(), updated("web"), updated(name))
+
+    assert (result.broken, result.audits.shutdown.other_services) == ([], (name,))
+    assert checked(under_budget(), updated(name), updated("web")).broken
+
+
+@pytest.mark.parametrize(
+    ("green", "abandoned"),
+    [(("web:2", BEFORE), 0), (("site:1", DURING), 0), (("web:3", BEFORE), 1), (("site:1", BEFORE), None)],
+    ids=["waiting", "new", "faulty", "unrelated"],
+)
+def test_after_a_blue_green_switch_the_successor_decides(faulty: set[str], green: tuple, abandoned: int | None) -> None:
+    faulty.add("web:3")
+    blue = FakeService("blue", ("web:1", BEFORE))
+    proxy = updated("proxy")
+    services = [proxy, FakeService("worker", ("web:2", DURING)), FakeService("green", green)]
+    swarm = SimpleNamespace(services=services, network="network", nodes=[SimpleNamespace(address="n1")])
+
+    audit = shutdown.ShutdownAfterLoads(swarm).audit_of(under_budget(), blue, proxy)
+
+    assert audit.metrics().get("abandoned") == abandoned
