@@ -9,6 +9,8 @@ from collections.abc import Iterable
 
 NEAR_SECONDS = 1.0
 """The usual timing tolerance: tasks are polled five times a second, and a client notices an exit a little later."""
+SIGNAL_SECONDS = 2.0
+"""Docker signals a task this long after its withdrawal."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -48,6 +50,11 @@ class TaskLifetime:
     @property
     def left_service(self) -> float:
         return min(self.stop_requested, self.finished)
+
+    @property
+    def signalled(self) -> float:
+        """The earliest time at which it may have got its stop signal."""
+        return min(self.stop_requested + SIGNAL_SECONDS, self.finished) - self.near
 
     def has_left_by(self, moment: float) -> bool:
         return self.left_service <= moment + self.near

@@ -110,8 +110,7 @@ def _draft_with_fix(finding: LossCause) -> Draft:
     draft.fix = finding.advice
     draft.fixes = finding.settings
     draft.service = finding.full_name
-    if finding.service:
-        draft.title = f"At {finding.service}, {finding.message}"
+    draft.title = capitalized(finding.statement)
     for label, text in finding.evidence:
         draft.add(label, text)
     if finding.needs_ipvs:

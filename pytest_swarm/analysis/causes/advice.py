@@ -1,6 +1,6 @@
 """The causes of lost requests, and the advice for each. Pure.
 
-To add a cause, add one member to `Cause`, a rule to `cause_rules.py` or `version_skew.py`, and a test.
+CONTRIBUTING.md shows how to add one.
 """
 
 from __future__ import annotations
@@ -179,6 +179,13 @@ class Cause(Enum):
         "a caller kept the address of a stopped task",
         _for_stale_address,
     )
+    PORT_CHANGED = (
+        "the two versions listen on different ports",
+        "port-changed",
+        "the two versions listen on different ports",
+        "A caller and its tasks never change at the same moment. Listen on both ports for one release, and switch the"
+        " caller in the next.",
+    )
     STOPPED_BUSY = (
         "a task was stopped with requests in hand",
         "stopped-in-flight",
@@ -318,7 +325,8 @@ class Cause(Enum):
 
 
 VERSION_SKEW_CAUSES = frozenset(cause for cause in Cause if cause.skew)
-QUOTING_CAUSES = VERSION_SKEW_CAUSES | {Cause.DURING_MIGRATION, Cause.OVERLOADED, Cause.OWN_FAILURE, Cause.UNEXPLAINED}
+VAGUE_CAUSES = frozenset({Cause.OWN_FAILURE, Cause.UNEXPLAINED})
+QUOTING_CAUSES = VERSION_SKEW_CAUSES | VAGUE_CAUSES | {Cause.DURING_MIGRATION, Cause.OVERLOADED}
 """The first failed response of these explains the others, so the finding quotes it."""
 DOWN_CAUSES = frozenset({Cause.ONE_REPLICA, Cause.ALL_REPLICAS, Cause.PROXY_DOWN})
 """The service had no task to serve these requests."""

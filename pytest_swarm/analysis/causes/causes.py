@@ -1,4 +1,4 @@
-"""Attributes each lost request to a cause, from the state of the service's tasks when the request ended. Pure."""
+"""Finds the causes of a run's lost requests, each with its evidence and advice. Pure."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from pytest_swarm.analysis.causes.advice import (
 from pytest_swarm.analysis.causes.advice import Cause as Cause
 from pytest_swarm.analysis.causes.advice_context import AdviceContext
 from pytest_swarm.analysis.causes.blame import Blame, Replayed, blames_of
-from pytest_swarm.analysis.causes.circumstances import Circumstances
+from pytest_swarm.analysis.causes.circumstances import Circumstances, Loss
 from pytest_swarm.analysis.causes.fixes import Fix, Form
 from pytest_swarm.analysis.causes.paths import path_to
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts as ServiceFacts
@@ -33,7 +33,7 @@ ObservedService = tuple[Sequence[TaskLifetime], ServiceFacts]
 FixTrial = Callable[[ServiceFacts, Sequence[Entry]], ServiceFacts]
 """Adds what works in a task of the service. Its healthcheck must detect these error responses."""
 _NEED_A_TRIAL = DOWN_CAUSES | START_CAUSES | {Cause.PROXY, Cause.MARKED_DOWN}
-_OF_ONE_SERVICE = _NEED_A_TRIAL | STOP_CAUSES
+_OF_ONE_SERVICE = _NEED_A_TRIAL | STOP_CAUSES | {Cause.PORT_CHANGED}
 _MORE_PRECISE = {
     Cause.OLD_VERSION_MIGRATED: {Cause.NO_WAY_BACK},
     Cause.VERSIONS_CLASH: {Cause.OLD_VERSION_BROKEN, Cause.NEW_VERSION_TOO_EARLY, Cause.NO_WAY_BACK},
@@ -72,6 +72,8 @@ class LossCause:
     """The faults of services further along the path, which would have lost the same requests."""
     needs_ipvs: bool = False
     """Whether a virtual IP, which the service lacks only on this kernel, would have prevented the losses."""
+    alternatives: tuple[LossCause, ...] = ()
+    """The causes that explain these losses equally well."""
 
     @property
     def code(self) -> str:
@@ -80,6 +82,14 @@ class LossCause:
     @property
     def message(self) -> str:
         return self.cause.message
+
+    @property
+    def statement(self) -> str:
+        """The message with its service, and with the alternatives of a tie."""
+        own = f"at {self.service}, {self.message}" if self.service else self.message
+        if not self.alternatives:
+            return own
+        return ", or ".join([f"either {own}", *(other.statement for other in self.alternatives)])
 
     @property
     def config(self) -> str:
@@ -93,7 +103,8 @@ class LossCause:
 
     def __str__(self) -> str:
         where = f" at {self.service}" if self.service else ""
-        text = " ".join(filter(None, [f"{self.count} lost{where} because {self.message}.", self.first, self.advice]))
+        reason = f" because {self.statement}" if self.alternatives else f"{where} because {self.message}"
+        text = " ".join(filter(None, [f"{self.count} lost{reason}.", self.first, self.advice]))
         return f"{text}\n{textwrap.indent(self.config, '    ')}" if self.config else text
 
 
@@ -166,13 +177,17 @@ def _findings(services: Sequence[Circumstances], replayed: Replayed, try_fixes: 
             facts = try_fixes(facts, [loss.entry for loss in errors if loss.facts.name == facts.name])
         return _finding(blame, facts, services, replayed=blame.cause in replayed.values())
 
+    def without_losses(cause: Cause, loss: Loss) -> LossCause:
+        return dataclasses.replace(explain(Blame(cause, [loss])), count=0, requests=(), losses=())
+
     for blame in blames:
         hidden = []
-        for name, (cause, loss) in blame.hidden.items():
+        for name, (cause, loss, *_) in blame.hidden.items():
             if (name, cause) not in reported:
                 reported.add((name, cause))
-                hidden.append(dataclasses.replace(explain(Blame(cause, [loss])), count=0, requests=(), losses=()))
-        yield dataclasses.replace(explain(blame), hidden=tuple(hidden))
+                hidden.append(without_losses(cause, loss))
+        alternatives = [without_losses(rival.cause, rival.loss) for rival in blame.rivals.values()]
+        yield dataclasses.replace(explain(blame), hidden=tuple(hidden), alternatives=tuple(alternatives))
 
 
 def _finding(blame: Blame, facts: ServiceFacts, services: Sequence[Circumstances], *, replayed: bool) -> LossCause:
@@ -195,6 +210,8 @@ def _finding(blame: Blame, facts: ServiceFacts, services: Sequence[Circumstances
         rows.append(("applies", _ONLY_IN_A_SWARM))
     if blame.hidden:
         rows.append(("also", f"some of these may belong to {' or '.join(blame.hidden)}, which failed at the same time"))
+    if blame.rivals:
+        rows.append(evidence.what_would_decide(blame.losses[0], [rival.loss for rival in blame.rivals.values()]))
     if cause is Cause.UNEXPLAINED:
         rows += evidence.state_at(blame.losses[0], path_to(entries[0].record.target, services))
     # A virtual IP does not help a caller that opens no new connection.
@@ -234,6 +251,10 @@ def _context(blame: Blame, facts: ServiceFacts) -> AdviceContext:
 
 def _difference(cause: Cause, run: Circumstances) -> str:
     """Compare the versions in the settings that decide about this cause."""
+    if cause is Cause.PORT_CHANGED:
+        versions = dict.fromkeys(filter(None, map(run.ports_of, run.tasks)))
+        old_ports, new_ports, *_ = (" and ".join(map(str, sorted(ports))) for ports in versions)
+        return f"the old version listens on port {old_ports}, and the new one on {new_ports}"
     known = [task for task in run.tasks if task.task in run.facts.stops]
     before = [run.facts.stops[task.task] for task in known if task.started < run.change_started]
     after = [run.facts.stops[task.task] for task in known if task.started >= run.change_started]

@@ -1,18 +1,19 @@
-"""The state of a service's tasks around a lost request, as input for the rules that name its cause. Pure."""
+"""The state of a service's tasks around a lost request, as input for the candidate faults. Pure."""
 
 from __future__ import annotations
 
 import dataclasses
 import functools
 import math
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.loss_outages import Outage, outages_of
-from pytest_swarm.analysis.causes.service_facts import ServiceFacts
+from pytest_swarm.analysis.causes.proxies import NGINX
+from pytest_swarm.analysis.causes.service_facts import ServiceFacts, TaskFacts
 from pytest_swarm.analysis.causes.upstream_errors import Failure, UpstreamError
 from pytest_swarm.analysis.causes.version_skew import is_migration
 from pytest_swarm.analysis.entry import Entry
@@ -24,6 +25,9 @@ from swarm_loadgen.record import ANSWERED, CLOSED_EARLY, HTTP_ERROR, REFUSED, RE
 
 EXIT_LAG_SECONDS = 0.3  # the delay until the exit of a task is observed
 MAX_STARTUP_SECONDS = 30.0
+STALE_SECONDS = 30.0  # how long a load balancer may still route to a task that has exited
+_WITHDRAWAL_SECONDS = 1.0  # a proxy with current routes sends a task nothing this long after its withdrawal
+_REFUSAL_SECONDS = 1.0  # a closed port refuses sooner, and an address without a task makes the caller wait longer
 _TAIL_SECONDS = 3.0  # the end of a run; the load continues longer than this after a proxy drops its stale upstreams
 _LOG_LAG_SECONDS = 0.5  # between a caller's log line and the client's record of the same failure
 
@@ -47,7 +51,11 @@ class Circumstances:
 
     @functools.cached_property
     def change_started(self) -> float:
-        return min((operation.started for operation in operations_in(self.ledger.phases)), default=math.inf)
+        return min((operation.started for operation in operations_in(self.ledger.phases)), default=self.ledger.began)
+
+    @functools.cached_property
+    def change_ended(self) -> float:
+        return max((operation.finished for operation in operations_in(self.ledger.phases)), default=-math.inf)
 
     @functools.cached_property
     def successes(self) -> list[Entry]:
@@ -86,14 +94,31 @@ class Circumstances:
         return by_route
 
     @functools.cached_property
+    def _served(self) -> list[tuple[Sequence[TaskLifetime], Entry]]:
+        """Each success, with the tasks that may have served it."""
+        return [
+            (self.tasks_of(entry) or [task for task in self.tasks if task.may_serve_at(_sent(entry))], entry)
+            for entry in self.successes
+        ]
+
+    @functools.cached_property
     def served_since(self) -> Mapping[tuple[TaskLifetime, Endpoint], float]:
-        """When each task first served each route: it is known to have had the request, or no other task ran."""
-        served: dict[tuple[TaskLifetime, Endpoint], float] = {}
-        for entry in self.successes:
-            tasks = self.tasks_of(entry) or [task for task in self.tasks if task.may_serve_at(_sent(entry))]
-            if len(tasks) == 1:
-                served.setdefault((tasks[0], endpoint_of(entry.record)), entry.record.finished)
-        return served
+        """When each task is first known to have served each route."""
+        known = [(tasks[0], entry.record) for tasks, entry in reversed(self._served) if len(tasks) == 1]
+        return {(task, endpoint_of(record)): record.finished for task, record in known}
+
+    @functools.cached_property
+    def served_until(self) -> Mapping[tuple[TaskLifetime, Endpoint], float]:
+        known = [(tasks[0], entry.record) for tasks, entry in self._served if len(tasks) == 1]
+        return {(task, endpoint_of(record)): record.scheduled for task, record in known}
+
+    @functools.cached_property
+    def last_served_by_new_task(self) -> Mapping[Endpoint, float]:
+        return {
+            endpoint_of(entry.record): _sent(entry)
+            for tasks, entry in self._served
+            if all(task.started >= self.untouched_until for task in tasks)
+        }
 
     @functools.cached_property
     def outages(self) -> Mapping[str, Outage]:
@@ -158,6 +183,45 @@ class Circumstances:
         since = max([*exits, last_sent - _TAIL_SECONDS])
         return not self.facts.has_stale_upstreams and self.next_success(since) < math.inf
 
+    @functools.cached_property
+    def may_keep_addresses(self) -> bool:
+        """Whether a caller may hold the addresses of tasks, rather than a virtual IP or the result of a new lookup."""
+        facts = self.facts
+        if not facts.is_proxied:
+            return False
+        if facts.routing.finds_tasks or facts.has_stale_upstreams:
+            return True
+        if facts.routing.finds_tasks is None:
+            # nginx resolves a name only once. If it still reaches the new tasks, it uses the virtual IP.
+            return facts.is_dnsrr or not (facts.proxy is NGINX and self.reaches_new_tasks)
+        return facts.is_dnsrr and facts.proxy is not None and not facts.proxy.resolves_each_connection
+
+    @property
+    def never_finds_new_tasks(self) -> bool:
+        has_found_them = self.reaches_new_tasks or self.facts.is_reached_by_caller
+        return self.may_keep_addresses and self.facts.listens and not has_found_them
+
+    @functools.cached_property
+    def errors_with_port(self) -> Sequence[UpstreamError]:
+        return [error for error in self.facts.upstream_errors if error.port]
+
+    def has_healthcheck(self, task: TaskLifetime) -> bool:
+        """After a rollback, the service's own healthcheck is that of the other version."""
+        own = self.facts.stops.get(task.task)
+        return bool(own.healthcheck) if own else self.facts.has_healthcheck
+
+    def ports_of(self, task: TaskLifetime) -> frozenset[int]:
+        """Return the ports on which the task listened; none if that is unknown."""
+        if task.finished == math.inf:
+            return self.facts.ports
+        return self.facts.stops.get(task.task, TaskFacts()).ports
+
+    def ports_only_of_others(self, task: TaskLifetime) -> frozenset[int]:
+        own = self.ports_of(task)
+        if not own or self.facts.has_one_version:
+            return frozenset()
+        return frozenset(port for other in self.tasks for port in self.ports_of(other)) - own
+
     def tasks_of(self, entry: Entry) -> list[TaskLifetime]:
         """Return the tasks that are known to have had the request."""
         task_ids = entry.task_ids
@@ -185,7 +249,6 @@ class Loss:
         self.began = entry.record.scheduled
         self.ended = entry.record.finished
         self.operations: set[Operation] = {*entry.phase.operations, *entry.ended_in.operations}
-        self.faults = [operation for operation in self.operations if operation.is_fault]
         self.was_refused = entry.record.stage == "connect" or entry.request_class == REFUSED
         self.was_cut = entry.request_class in (RESET, CLOSED_EARLY, TRUNCATED)
         self.is_server_error = entry.record.status in range(500, 600)
@@ -197,7 +260,7 @@ class Loss:
         self.failure = self.account.failure if self.account else None
         self.lacks_route = run.facts.may_lack_route(entry.record) and self._precedes_next_poll()
         self.is_from_proxy = run.facts.is_from_proxy(entry.record) or self.lacks_route or self.account is not None
-        self.skew_cause = run.skew_causes.get(entry.record.request_id)
+        self.skew_cause = None if self.lacks_route else run.skew_causes.get(entry.record.request_id)
         self.known_tasks = run.tasks_of(entry) or self._tasks_at_logged_address()
         # If the request's task is unknown, it may have been any of them.
         self.possible_tasks = self.known_tasks or run.tasks
@@ -235,9 +298,25 @@ class Loss:
         return self.run.outages[self.record.request_id]
 
     @property
-    def seconds_from_a_change(self) -> float:
-        """The time between the start of the outage and the nearest change of a task."""
-        return min((abs(moment - self.outage.since) for moment in self.run.changes), default=math.inf)
+    def port(self) -> int:
+        """The port to which the caller connected. A line without a port follows one that has it."""
+        errors = self.run.errors_with_port
+        index = bisect_right(errors, self.account.time if self.account else self.ended, key=lambda error: error.time)
+        return errors[index - 1].port if index else self.facts.target_port
+
+    @property
+    def had_no_task(self) -> bool:
+        return self.gap is not None and self.began <= self.gap.until
+
+    @property
+    def met_a_stop(self) -> bool:
+        since = self.began - NEAR_SECONDS
+        has_exited = any(since <= task.finished <= self.ended + task.near for task in self.possible_tasks)
+        # Managers may learn of the exit late.
+        return has_exited or any(task.stop_requested <= self.ended + task.near for task in self.known_tasks)
+
+    def was_sent_after_withdrawal(self, task: TaskLifetime) -> bool:
+        return min(task.left_service + _WITHDRAWAL_SECONDS, task.finished - EXIT_LAG_SECONDS) < self.began
 
     @property
     def gap(self) -> Gap | None:
@@ -255,7 +334,7 @@ class Loss:
 
     @property
     def is_migrating(self) -> bool:
-        """A migration replaces no task, so no rule about starting and stopping tasks applies to it."""
+        """Whether a migration ran, and nothing else had begun."""
         return any(map(is_migration, self.operations)) and all(map(is_migration, self.entry.phase.operations))
 
     @property
@@ -276,6 +355,14 @@ class Loss:
     @property
     def ended_with_task(self) -> bool:
         return any(self.ended <= task.finished + EXIT_LAG_SECONDS for task in self.exits_in_flight)
+
+    @property
+    def waited_until_an_exit(self) -> bool:
+        return self.ended_with_task and self.record.seconds > EXIT_LAG_SECONDS
+
+    @property
+    def failed_at_once(self) -> bool:
+        return self.record.seconds < _REFUSAL_SECONDS and not self.waited_until_an_exit
 
 
 def _sent(entry: Entry) -> float:

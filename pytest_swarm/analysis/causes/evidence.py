@@ -28,6 +28,16 @@ def account_of_caller(losses: Sequence[Loss]) -> Iterator[Row]:
         yield "seen", f"no line of {facts.proxy.title}'s log explains these; check that it has {facts.proxy.logging}"
 
 
+def what_would_decide(loss: Loss, rivals: Sequence[Loss]) -> Row:
+    """Name the experiment or the log that tells the faults of a tie apart."""
+    names = list(dict.fromkeys(each.facts.name for each in (loss, *rivals)))
+    if len(names) > 1:
+        return "decide", f"the fix below is for the first; update {' and '.join(names)} one at a time to tell which"
+    if loss.facts.caller and not loss.known_tasks:
+        return "decide", f"the fix below is for the first; let {loss.facts.caller} log each failed upstream's address"
+    return "decide", "the fix below is for the first; if the losses remain with it, the other is the cause"
+
+
 def state_at(loss: Loss, path: Sequence[Circumstances]) -> Iterator[Row]:
     """Describe each service on the path at the end of a request."""
     for run in path:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import math
 from collections.abc import Iterable, Mapping
 
 from pytest_swarm.analysis.entry import Entry
@@ -13,10 +14,12 @@ _RECOVERY_SECONDS = 2.0  # other replicas go on serving, so one success ends no 
 
 @dataclasses.dataclass(eq=False)
 class Outage:
-    """The times are those at which its first and its last request were sent."""
+    """Its first request was sent at `since`, and its last one at `until`."""
 
     since: float
     until: float
+    first_failure: float = math.inf
+    last_failure: float = -math.inf
     routes: set[Endpoint] = dataclasses.field(default_factory=set)
     is_interrupted: bool = False
     """Whether one of its routes has succeeded since its last loss."""
@@ -36,6 +39,8 @@ def outages_of(entries: Iterable[Entry]) -> Mapping[str, Outage]:
         if outage.is_interrupted and sent > outage.until + _RECOVERY_SECONDS:
             outage = latest[entry.kind] = Outage(sent, sent)
         outage.until = sent
+        outage.first_failure = min(outage.first_failure, entry.record.finished)
+        outage.last_failure = max(outage.last_failure, entry.record.finished)
         outage.routes.add(endpoint_of(entry.record))
         outage.is_interrupted = False
         found[entry.record.request_id] = outage

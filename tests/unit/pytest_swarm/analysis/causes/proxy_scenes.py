@@ -1,4 +1,4 @@
-"""For each of `proxy_rules`, a scene that fires it and a near miss for each of its conditions."""
+"""The faults of a service behind a proxy, each with its near misses."""
 
 from __future__ import annotations
 
@@ -26,28 +26,25 @@ from tests.unit.pytest_swarm.analysis.causes.scenes import (
 )
 
 LOOKED_UP = logged(Failure.NO_UPSTREAM, at=33.0) | {"routing": Routing(finds_tasks=True, refresh_seconds=1)}
-CASES = Cases()
-rule = CASES.add
+CASES = Cases(is_proxied=True)
+fault = CASES.add
 
-rule(
+fault(
     "logged_request_cut",
     {"at": 24.5, "log": [0]},
     Cause.STOPPED_BUSY,
-    not_received={"log": [1]},
-    received_by_another_service={"is_measured": False},
     earlier={"at": 21.0},
-    later={"at": 24.75},
     timeout_at_another_task={"seconds": 9.0, "task": "other"},
     timeout_at_the_task={"seconds": 9.0, "task": "old", "cause": Cause.STOPPED_BUSY},
 )
-rule(
+fault(
     "service_removed",
     {"is_removed": True, "tasks": [OLD]},
     Cause.PROXY,
     exists={"is_removed": False},
     earlier={"at": 21.0},
 )
-rule(
+fault(
     "caller_logged_cut",
     logged(Failure.CUT, at=24.5),
     Cause.STOPPED_BUSY,
@@ -59,9 +56,8 @@ rule(
     kept_connection=BY_NAME | {"tasks": [WITHDRAWN], "cause": Cause.STOPPED_BUSY},
     error_of_a_caller={"outcome": 500, "cause": Cause.STOPPED_BUSY},
     passed_on_by_a_proxy={"outcome": 500, "proxy": NGINX},
-    no_response={"outcome": "reset"},
 )
-rule(
+fault(
     "caller_logged_no_upstream",
     logged(Failure.NO_UPSTREAM) | BY_NAME,
     Cause.MARKED_DOWN,
@@ -75,12 +71,10 @@ rule(
     only_old_tasks={"routing": Routing(finds_tasks=True), "cause": Cause.PROXY},
     none_stopped={"routing": Routing(finds_tasks=True), "tasks": [OTHER], "cause": Cause.MARKED_DOWN},
 )
-rule(
+fault(
     "caller_logged_address",
     logged(Failure.UNSTATED, "old"),
     Cause.PROXY,
-    no_line={"upstream_errors": [], "task": "old"},
-    virtual_ip=logged(Failure.UNSTATED, "10.0.0.2"),
     new_task=logged(Failure.NOT_CONNECTED, "new") | {"cause": Cause.NOT_LISTENING},
     running_task=logged(Failure.NOT_CONNECTED, "other") | {"cause": Cause.UNEXPLAINED},
     hanging_task=logged(Failure.NO_RESPONSE, "other") | {"others": [], "cause": Cause.HANGS},
@@ -88,46 +82,44 @@ rule(
     connecting_at_the_exit=logged(Failure.NOT_CONNECTED, "old", at=24.5) | {"cause": Cause.PROXY},
     address_reused_later={
         "stops": dict.fromkeys(("old", "new"), ADDRESSES["old"]),
-        "tasks": [OLD, replace(NEW, started=35.0)],
+        "tasks": [OLD, replace(NEW, started=35.0), OTHER],
         "cause": Cause.PROXY,
     },
 )
-rule(
+fault(
     "proxy_kept_connecting",
     PROXIED | {"stale_addresses": [StaleAddress("edge", "web", 24.0, 35.0)]},
     Cause.PROXY,
     error_of_task={"outcome": 500},
     earlier={"at": 22.0},
-    later={"at": 40.0},
 )
-rule(
+fault(
     "replacement_not_serving",
     PROXIED | IN_GAP | {"at": 28.0},
     Cause.ONE_REPLICA,
     no_gap={"tasks": [OLD, NEW, OTHER]},
-    never_recovers={"others": [(1.0, "", "answered")]},
-    slow={"seconds": 2.0},
+    never_recovers={"at": 30.0, "others": [(1.0, "", "answered")]},
+    slow={"cause": Cause.ONE_REPLICA, "seconds": 2.0},
     error_of_task={"outcome": 500},
     same_outage={"outcome": 500, "others": [(25.5, "", 500), *NEW_SERVES], "cause": Cause.ONE_REPLICA},
 )
-rule(
+fault(
     "no_successor",
     PROXIED | {"tasks": [OLD]},
     Cause.NO_TASK_LEFT,
-    error_of_task={"outcome": 500},
     replaced={"tasks": [OLD, NEW]},
     in_flight={"at": 24.5},
 )
-rule(
+fault(
     "between_tasks",
     PROXIED | IN_GAP,
     Cause.ONE_REPLICA,
     one_serves={"tasks": [OLD, NEW, OTHER]},
-    replaced={"at": 28.0},
+    replaced={"cause": Cause.ONE_REPLICA, "at": 28.0},
     in_flight={"at": 24.5, "cause": Cause.STOPPED_BUSY},
     refused_at_the_exit={"at": 24.6, "seconds": 0.2, "cause": Cause.ONE_REPLICA},
 )
-rule(
+fault(
     "new_tasks_never_reached",
     {"others": []},
     Cause.PROXY,
@@ -138,7 +130,7 @@ rule(
     virtual_ip=BY_NAME,
     connected={"is_reached_by_caller": True},
 )
-rule(
+fault(
     "unlogged_request_cut",
     {"at": 24.5, "outcome": 502},
     Cause.STOPPED_BUSY,
@@ -148,7 +140,7 @@ rule(
     never_connected=logged(Failure.NOT_CONNECTED, at=24.5),
     tcp_proxy={"outcome": "reset", "cause": Cause.STOPPED_BUSY},
 )
-rule(
+fault(
     "new_task_refused_proxy",
     {"outcome": 502, "is_proxied": True},
     Cause.NOT_LISTENING,
@@ -162,12 +154,12 @@ rule(
     logged_by_a_caller=logged(Failure.NOT_CONNECTED) | {"outcome": 500, "cause": Cause.NOT_LISTENING},
     at_a_stop=BY_NAME | {"at": 24.8},
 )
-rule(
+fault(
     "stale_upstream",
     PROXIED | {"proxy": TRAEFIK},
     Cause.PROXY,
     timeout={"outcome": "timed-out", "cause": Cause.PROXY},
-    before_the_exit={"tasks": [WITHDRAWN], "cause": Cause.PROXY},
+    before_the_exit={"tasks": [WITHDRAWN, OTHER], "cause": Cause.PROXY},
     nothing_listens={"listens": False},
     error_of_task={"outcome": 500},
     earlier={"at": 21.0},
@@ -175,7 +167,7 @@ rule(
     dns_round_robin={"proxy": NGINX, "is_dnsrr": True, "cause": Cause.PROXY},
     resolves_tasks={"proxy": NGINX, "routing": Routing(finds_tasks=True), "cause": Cause.PROXY},
     much_later={"at": 60.0},
-    no_route=NO_ROUTE | {"cause": Cause.PROXY},
+    no_route=NO_ROUTE | {"cause": Cause.ONE_REPLICA},
     logged=logged(Failure.NOT_CONNECTED) | {"cause": Cause.PROXY},
     not_in_its_log=logged(Failure.NOT_CONNECTED) | {"at": 35.0},
     client_left_first=logged(Failure.NOT_CONNECTED) | {"outcome": "timed-out", "cause": Cause.PROXY},

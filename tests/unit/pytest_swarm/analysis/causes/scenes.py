@@ -6,7 +6,6 @@ import dataclasses
 import math
 from collections.abc import Sequence
 from dataclasses import replace
-from types import ModuleType
 
 from pytest_swarm.analysis.causes import circumstances
 from pytest_swarm.analysis.causes.advice import Cause
@@ -58,10 +57,12 @@ class Scene:
     warmed_up: float = -math.inf
 
 
-def loss_in(settings: dict, module: ModuleType = circumstances) -> circumstances.Loss:
+def loss_in(settings: dict) -> circumstances.Loss:
     """The settings are fields of `Scene` and of `ServiceFacts`."""
     scene = Scene(**{name: value for name, value in settings.items() if name in Scene.__annotations__})
     facts = replace(TWO, **{name: value for name, value in settings.items() if name not in Scene.__annotations__})
+    if facts.has_healthcheck and facts.stops is ADDRESSES:
+        facts = replace(facts, stops={name: replace(task, healthcheck=("true",)) for name, task in ADDRESSES.items()})
     records = []
     led_to = {}
     for number, (at, task, outcome) in enumerate([(scene.at, scene.task, scene.outcome), *scene.others]):
@@ -76,19 +77,21 @@ def loss_in(settings: dict, module: ModuleType = circumstances) -> circumstances
     ledger = balance(records, events, split_into_phases(0.0, 99.0, scene.operations), len(records), led_to)
     ledger = replace(ledger, users_started=scene.users_started, untouched_until=scene.warmed_up)
     lost_id = records[0].request_id
-    run = module.Circumstances(ledger, scene.tasks, facts, {lost_id: scene.skew})
-    return module.Loss(next(entry for entry in ledger.entries if entry.record.request_id == lost_id), run)
+    run = circumstances.Circumstances(ledger, scene.tasks, facts, {lost_id: scene.skew} if scene.skew else {})
+    return circumstances.Loss(next(entry for entry in ledger.entries if entry.record.request_id == lost_id), run)
 
 
 class Cases(dict):
-    """The rule, the scene's settings and the expected cause, by the name of the case."""
+    """A scene's settings, a cause, and whether the scene shows that cause, by the name of the case."""
 
-    def add(self, name: str, fires: dict, cause: Cause, **variants: dict) -> None:
-        """Each variant changes the scene that `fires` the rule. It has no cause, unless it names one."""
-        self[f"{name}-fires"] = (name, fires, cause)
-        for variant, changes in variants.items():
-            settings = fires | changes
-            self[f"{name}-{variant}"] = (name, settings, settings.pop("cause", None))
+    def __init__(self, **common) -> None:
+        self._common = common
+
+    def add(self, name: str, scene: dict, cause: Cause, **variants: dict) -> None:
+        """Each variant changes the scene. It refutes the cause, unless it names the one that it shows."""
+        for variant, changes in ({"plain": {"cause": cause}} | variants).items():
+            settings = self._common | scene | changes
+            self[f"{name}-{variant}"] = (settings, settings.pop("cause", cause), "cause" in changes)
 
 
 NEW_SERVES = [(32.0, "new", "answered")]

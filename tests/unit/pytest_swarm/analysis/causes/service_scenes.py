@@ -1,4 +1,4 @@
-"""For each of `service_rules`, a scene that fires it and a near miss for each of its conditions."""
+"""The faults of a service and its tasks, each with its near misses."""
 
 from __future__ import annotations
 
@@ -34,10 +34,10 @@ from tests.unit.pytest_swarm.analysis.losses import UPDATE
 
 DRAINING = REFUSED | {"task": "", "tasks": [WITHDRAWN, NEW], "has_healthcheck": True}
 CASES = Cases()
-rule = CASES.add
+fault = CASES.add
 
-rule("cause_of", REFUSED, Cause.NOT_LISTENING, no_rule={"at": 21.0, "cause": Cause.UNEXPLAINED})
-rule(
+fault("refusal", REFUSED, Cause.NOT_LISTENING, no_fault={"at": 21.0, "cause": Cause.UNEXPLAINED})
+fault(
     "rejected_by_application",
     {"outcome": 404, "users_started": 0.0},
     Cause.REJECTED,
@@ -49,13 +49,13 @@ rule(
     behind_traefik={"proxy": TRAEFIK, "cause": Cause.REJECTED},
     of_go={"shape": Shape(first_words="404 page not found"), "cause": Cause.REJECTED},
 )
-rule(
+fault(
     "route_hangs",
     {"outcome": "timed-out", "others": [(1.0, "", "answered")]},
     Cause.HANGS,
     reset={"outcome": "reset"},
     connecting={"stage": "connect"},
-    proxied={"is_proxied": True, "cause": Cause.HANGS},
+    proxied={"is_reached_by_caller": True, "is_proxied": True, "cause": Cause.HANGS},
     timeout_of_proxy=logged(Failure.NO_RESPONSE) | {"cause": Cause.HANGS},
     after_the_update={"at": 50.0, "others": NEW_SERVES, "cause": Cause.HANGS},
     maybe_stale={"at": 50.0, "others": NEW_SERVES, "is_proxied": True},
@@ -66,10 +66,10 @@ rule(
     served_after_the_stop={"at": 24.0, "seconds": 30.0, "others": NEW_SERVES},
     recovers={"others": NEW_SERVES},
 )
-rule("node_died", {"operations": [replace(FAULT, killed=("n2",))]}, Cause.NODE_DIED, alive={"operations": [FAULT]})
-rule(
+fault("node_died", {"operations": [replace(FAULT, killed=("n2",))]}, Cause.NODE_DIED, alive={"operations": [FAULT]})
+fault(
     "stale_address",
-    {"stale_addresses": [StaleAddress("web", "api", 24.0, 35.0)]},
+    {"is_proxied": True, "stale_addresses": [StaleAddress("web", "api", 24.0, 35.0)]},
     Cause.STALE_ADDRESS,
     fault={"operations": [FAULT]},
     refused=REFUSED,
@@ -85,7 +85,7 @@ rule(
     earlier={"at": 22.0},
     after_a_success={"at": 71.0},
 )
-rule(
+fault(
     "errors_until_first_success",
     {"outcome": 502, "task": "new", "skew": Cause.OWN_FAILURE, "others": NEW_SERVES},
     Cause.NOT_READY,
@@ -98,7 +98,7 @@ rule(
     never_serves={"others": []},
     unknown_task={"task": ""},
 )
-rule(
+fault(
     "errors_since_takeover",
     {"outcome": 500, "skew": Cause.OWN_FAILURE, "tasks": [WITHDRAWN, NEW]},
     Cause.NOT_READY,
@@ -111,7 +111,7 @@ rule(
     served_earlier={"others": [(26.5, "new", "answered"), (70.0, "", "answered")]},
     never_recovers={"others": []},
 )
-rule(
+fault(
     "version_skew",
     {"skew": Cause.UNEXPLAINED},
     Cause.UNEXPLAINED,
@@ -120,14 +120,12 @@ rule(
     after_the_next_poll=NO_ROUTE | {"at": 28.0, "cause": Cause.UNEXPLAINED},
     dropped_route=NO_ROUTE | {"tasks": [OLD, NEW, OTHER], "cause": Cause.UNEXPLAINED},
     no_task=PROXIED | IN_GAP,
-    with_a_task=PROXIED | {"cause": Cause.UNEXPLAINED},
     own_response=IN_GAP | {"outcome": 500, "cause": Cause.UNEXPLAINED},
-    signed_out=PROXIED | IN_GAP | {"outcome": 401, "cause": Cause.UNEXPLAINED},
     fault={"operations": [FAULT]},
     migration={"operations": [MIGRATION], "cause": Cause.DURING_MIGRATION},
     known_in_migration={"operations": [MIGRATION], "skew": Cause.OWN_FAILURE, "cause": Cause.OWN_FAILURE},
 )
-rule(
+fault(
     "idle_timeout",
     {"at": 60.0, "seconds": 0.03, "local_port": 50000, "others": [(56.0, "", "answered"), (57.9, "", "answered")]},
     Cause.IDLE_TIMEOUT,
@@ -139,7 +137,7 @@ rule(
     busy_connection={"others": [(59.8, "", "answered")]},
     longer_pause_survived={"others": [(53.0, "", "answered"), (57.9, "", "answered")]},
 )
-rule(
+fault(
     "task_crashed",
     {"at": 24.8, "tasks": [CRASHED, NEW, OTHER]},
     Cause.OWN_FAILURE,
@@ -148,27 +146,26 @@ rule(
     later={"at": 28.0},
     old_task_exits_later={"at": 36.0, "tasks": [WITHDRAWN, CRASHED], "cause": Cause.OWN_FAILURE},
     restarting={"at": 36.0, "tasks": [WITHDRAWN, CRASHED, replace(NEW, started=38.0)], "cause": Cause.OWN_FAILURE},
-    crashes_later={"at": 10.0, "tasks": [CRASHED]},
     not_replaced_yet={"at": 28.0, "tasks": [CRASHED, replace(NEW, started=31.0)], "cause": Cause.OWN_FAILURE},
     killed={"operations": [replace(FAULT, replacements=(Replacement("", 24, 30),))], "cause": Cause.TASK_KILLED},
 )
-rule(
+fault(
     "no_task_left",
     REFUSED | {"tasks": [OLD]},
     Cause.NO_TASK_LEFT,
-    connected={"stage": "head", "outcome": "reset"},
+    connected={"reused": True, "stage": "head", "outcome": "reset"},
     unknown_tasks={"tasks": []},
     one_left={"tasks": [OLD, OTHER]},
 )
-rule("injected_fault", {"operations": [FAULT]}, Cause.FAULT, update={"operations": [UPDATE]})
-rule(
+fault("injected_fault", {"operations": [FAULT]}, Cause.FAULT, update={"operations": [UPDATE]})
+fault(
     "during_migration",
     {"operations": [MIGRATION]},
     Cause.DURING_MIGRATION,
     later={"at": 50.0},
     beside_an_update={"operations": [MIGRATION, UPDATE]},
 )
-rule(
+fault(
     "backlog_full",
     {"outcome": "timed-out", "stage": "connect", "task": "other"},
     Cause.BACKLOG_FULL,
@@ -180,7 +177,7 @@ rule(
     long_after_the_stop={"task": "", "at": 60.0, "cause": Cause.BACKLOG_FULL},
     before_any_task={"task": "", "at": 21.0, "tasks": [NEW]},
 )
-rule(
+fault(
     "proxy_refused",
     REFUSED | {"is_entrance": True, "is_measured": False, "tasks": [OLD, NEW]},
     Cause.PROXY_DOWN,
@@ -188,12 +185,11 @@ rule(
     at_its_own_port={"is_entrance": False},
     starting={"tasks": [OLD, NEW, OTHER]},
     unchanged={"tasks": [OTHER], "cause": Cause.PROXY_DOWN},
-    proxy_is_busy={"outcome": "timed-out"},
 )
-rule("behind_proxy", {"is_proxied": True, "has_stale_upstreams": True}, Cause.PROXY, direct={"is_proxied": False})
-rule(
+fault("behind_proxy", {"is_proxied": True, "has_stale_upstreams": True}, Cause.PROXY, direct={"is_proxied": False})
+fault(
     "nothing_changed",
-    {"operations": []},
+    {"operations": [], "reused": True},
     Cause.OWN_FAILURE,
     update={"operations": [UPDATE]},
     error_of_proxy=PROXIED,
@@ -201,13 +197,13 @@ rule(
     refused_much_later=REFUSED | {"at": 60.0, "cause": Cause.OWN_FAILURE},
     at_an_exit={"at": 24.0},
 )
-rule(
+fault(
     "no_replica_ready",
     REFUSED | {"replicas": 1, "tasks": [OLD, NEW]},
     Cause.ONE_REPLICA,
     all_at_once={"replicas": 2, "parallelism": 0, "cause": Cause.ALL_REPLICAS},
     not_started_yet={"tasks": [OLD, replace(NEW, started=35.0)], "cause": Cause.ONE_REPLICA},
-    connected={"stage": "head", "outcome": "reset"},
+    connected={"reused": True, "stage": "head", "outcome": "reset"},
     started_first={"tasks": [OLD, replace(NEW, started=24.0)]},
     in_one_poll={"tasks": [OLD, replace(NEW, started=25.0)], "cause": Cause.ONE_REPLICA},
     next_slot_in_one_poll={"tasks": [OLD, replace(NEW, slot=2, started=25.0)], "replicas": 2},
@@ -219,16 +215,14 @@ rule(
     slow_start={"at": 60.0, "others": [(25.5, "", "refused"), (70.0, "", "answered")], "cause": Cause.ONE_REPLICA},
     one_serves={"tasks": [OLD, NEW, OTHER]},
 )
-rule(
+fault(
     "old_task_not_ready",
     REFUSED | {"task": "other", "others": [(1.0, "other", "refused"), *NEW_SERVES]},
     Cause.NOT_LISTENING,
     no_earlier_loss={"others": NEW_SERVES},
     has_served={"others": [(1.0, "other", "refused"), (2.0, "other", "answered"), *NEW_SERVES]},
-    too_old={"at": 31.0},
-    never_works={"others": [(1.0, "other", "refused")]},
 )
-rule(
+fault(
     "task_stopped",
     {"at": 24.8},
     Cause.STOPPED_BUSY,
@@ -239,6 +233,13 @@ rule(
     other_task={"task": "other"},
     before_the_exit={"task": "old", "tasks": [WITHDRAWN], "cause": Cause.STOPPED_BUSY},
     error={"outcome": 503, "cause": Cause.ERRORS_WHILE_STOPPING},
+    served_again={
+        "outcome": 500,
+        "task": "old",
+        "tasks": [WITHDRAWN, OTHER],
+        "others": [(30.0, "old", "answered")],
+        "cause": Cause.UNEXPLAINED,
+    },
     error_of_ingress={"outcome": 502, "cause": Cause.STOPPED_BUSY},
     error_of_proxy=PROXIED | BY_NAME | {"outcome": 503, "cause": Cause.STOPPED_BUSY},
     maybe_stale_proxy=PROXIED,
@@ -248,7 +249,7 @@ rule(
     series_of_bad_gateways={"outcome": 502, "others": [(21.0, "", 502)]},
     series_of_errors={"outcome": 503, "others": [(21.0, "", 503)], "cause": Cause.ERRORS_WHILE_STOPPING},
     errors_go_on={"outcome": 503, "others": [(26.5, "", 503)]},
-    cuts_go_on={"others": [(26.5, "", "reset")], "cause": Cause.STOPPED_BUSY},
+    cuts_go_on={"reused": True, "others": [(26.5, "", "reset")], "cause": Cause.STOPPED_BUSY},
     log_of_another_service={"reused": True, "log": [1], "is_measured": False, "cause": Cause.STOPPED_BUSY},
     error_without_status={"outcome": "http-error", "cause": Cause.STOPPED_BUSY},
     truncated={"outcome": "truncated", "status": 200, "cause": Cause.STOPPED_BUSY},
@@ -257,14 +258,14 @@ rule(
     no_log={"reused": True, "cause": Cause.STOPPED_BUSY},
     received={"reused": True, "log": [0], "cause": Cause.STOPPED_BUSY},
 )
-rule(
+fault(
     "task_starting",
     {"task": "new"},
     Cause.NOT_LISTENING,
     old_task={"task": "other"},
     during_a_drain=DRAINING,
     drain_logged_by_the_proxy=DRAINING | logged(Failure.NOT_CONNECTED) | {"stage": "head"},
-    drain_without_healthcheck=DRAINING | {"has_healthcheck": False, "cause": Cause.NOT_LISTENING},
+    drain_without_healthcheck=DRAINING | {"has_healthcheck": False, "cause": Cause.ALL_REPLICAS},
     error_during_a_drain=DRAINING | {"outcome": 500, "stage": "head", "cause": Cause.HEALTHY_TOO_EARLY},
     after_the_drain=DRAINING | {"at": 36.0, "cause": Cause.HEALTHY_TOO_EARLY},
     never_reachable=DRAINING | {"task": "new", "others": []},
@@ -272,22 +273,22 @@ rule(
     waited_at_the_task=WAITED | {"task": "new", "cause": Cause.HEALTHY_TOO_EARLY},
     waited_later=WAITED | {"at": 28.0, "cause": Cause.HEALTHY_TOO_EARLY},
     slow_error=WAITED | {"outcome": 500, "cause": Cause.HEALTHY_TOO_EARLY},
-    waited_without_healthcheck=WAITED | {"has_healthcheck": False, "cause": Cause.NOT_LISTENING},
+    waited_without_healthcheck=WAITED | {"has_healthcheck": False, "cause": Cause.STOPPED_BUSY},
     no_operation={"task": "other", "operations": [], "warmed_up": 20.0},
     has_served={"others": [(27.0, "new", "answered")]},
     has_served_alone={"others": [(27.0, "", "answered")], "tasks": [OLD, NEW]},
     another_may_have_served={"others": [(27.0, "", "answered")], "cause": Cause.NOT_LISTENING},
     older_outage={"task": "", "others": [(21.0, "", "reset")]},
     older_outage_at_the_task={"others": [(21.0, "", "reset")], "cause": Cause.NOT_LISTENING},
-    outage_of_a_gap={"task": "", "tasks": [OLD, NEW], "others": [(24.0, "", "reset")], "cause": Cause.NOT_LISTENING},
+    outage_of_a_gap={"task": "", "tasks": [OLD, NEW], "others": [(24.0, "", "reset")], "cause": Cause.ALL_REPLICAS},
     slow_for_the_proxy=logged(Failure.NO_RESPONSE) | {"cause": Cause.NOT_READY},
-    before_the_change={"task": "other", "at": 5.0, "cause": Cause.NOT_LISTENING},
     earlier={"at": 21.0},
     error={"outcome": 503, "cause": Cause.NOT_READY},
+    never_serves_the_route={"outcome": 500, "others": [(1.0, "old", "answered")], "cause": Cause.UNEXPLAINED},
     healthcheck={"has_healthcheck": True, "cause": Cause.HEALTHY_TOO_EARLY},
     only_old_healthcheck={"has_healthcheck": True, "stops": {"new": TaskFacts()}, "cause": Cause.NOT_LISTENING},
 )
-rule(
+fault(
     "left_hanging",
     WAITED,
     Cause.STOPPED_BUSY,

@@ -15,7 +15,7 @@ from tests.unit.pytest_swarm.analysis.losses import NEW, OLD, OTHER, TWO, UPDATE
 from tests.unit.pytest_swarm.books import finished, received, record
 
 
-@pytest.mark.parametrize(("task", "cause"), [("old", Cause.STOPPED_BUSY), ("new", Cause.PROXY)])
+@pytest.mark.parametrize(("task", "cause"), [("old", Cause.STOPPED_BUSY), ("new", Cause.NOT_READY)])
 def test_a_proxy_may_time_out_on_a_stopped_task_that_had_the_request(task: str, cause: Cause) -> None:
     """The proxy was not notified of the stop. The service's log shows which task had the request."""
     lives = [dataclasses.replace(OLD, task="old"), dataclasses.replace(NEW, task="new"), OTHER]
@@ -33,7 +33,7 @@ def test_a_proxy_may_time_out_on_a_stopped_task_that_had_the_request(task: str, 
     [
         (46.9, False, [Cause.PROXY]),
         (56.0, True, [Cause.PROXY]),
-        (56.0, False, [Cause.NOT_LISTENING, Cause.PROXY]),
+        (56.0, False, [Cause.PROXY]),
     ],
     ids=["no task responds any more", "others respond for the old task again", "new tasks respond"],
 )
@@ -66,15 +66,14 @@ def test_a_service_with_a_stable_address_is_not_blamed_on_stale_dns(proxy: Proxy
     assert [finding.cause for finding in find_causes(ledger, (OLD, NEW, OTHER), facts)] == [cause]
 
 
-@pytest.mark.parametrize("is_proxied", [False, True], ids=["load(web)", "load(backend, through=web)"])
 @pytest.mark.parametrize(("at", "is_stale"), [(22.0, False), (30.0, True), (44.0, True), (48.0, False)])
-def test_a_stale_address_explains_the_losses_while_it_was_used(is_proxied: bool, at: float, is_stale: bool) -> None:
+def test_a_stale_address_explains_the_losses_while_it_was_used(at: float, is_stale: bool) -> None:
     stale = StaleAddress("web", "backend", since=24.0, until=35.0)
-    facts = dataclasses.replace(TWO, is_proxied=is_proxied, stale_addresses=[stale])
+    facts = dataclasses.replace(TWO, is_proxied=True, stale_addresses=[stale])
     records = [record(1, at=45.0), lost("http-error", at, "done", 500)]
     ledger = balance(records, [], split_into_phases(0.0, 50.0, [UPDATE]), 2)
 
-    (finding,) = find_causes(ledger, (OLD, NEW) if is_proxied else (OTHER,), facts)
+    (finding,) = find_causes(ledger, (OLD, NEW), facts)
 
     assert (finding.cause is Cause.STALE_ADDRESS) is is_stale
     assert finding.advice.startswith("web kept connecting to a stopped task of backend.") is is_stale

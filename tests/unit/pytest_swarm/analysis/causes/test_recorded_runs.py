@@ -16,18 +16,15 @@ TRUTHS = {
     "helpdesk-09-session-store": {"web: incompatible-sessions"},
     "helpdesk-12-rare-route-500": {"web: new-version-failed"},
     "helpdesk-13-logging-restarts-data": {"db: only-replica-stopped", "redis: only-replica-stopped"},
-    "helpdesk-14-port-changed": {"web: incompatible-versions"},
+    "helpdesk-14-port-changed": {"web: port-changed"},
     "helpdesk-15-process-healthcheck": {"web: healthy-too-early"},
 }
-MISSED = {"helpdesk-14-port-changed": "the diagnosis does not compare the proxy's port with those of the tasks"}
 
 
 @pytest.mark.parametrize("file", sorted(RECORDINGS.iterdir()), ids=lambda file: file.name)
-def test_a_recorded_run_gets_its_true_causes_and_no_other(file, request):
+def test_a_recorded_run_gets_its_true_causes_and_no_other(file):
     name = file.name.removesuffix(".json.gz")
     causes = read_recording(file).causes()
-    if name in MISSED:
-        request.applymarker(pytest.mark.xfail(reason=MISSED[name], strict=True))
 
     found = [cause for first in causes for cause in (first, *first.hidden)]
     assert {f"{cause.service or 'web'}: {cause.code}" for cause in found} == TRUTHS[name]

@@ -28,7 +28,7 @@ def diagnosis(run: Recording) -> list[tuple]:
 
 
 def test_every_scene_has_the_same_causes_in_its_recording():
-    for name, (_, scene, _) in (service_scenes.CASES | proxy_scenes.CASES).items():
+    for name, (scene, _, _) in (service_scenes.CASES | proxy_scenes.CASES).items():
         original = recording_of(scene)
         assert diagnosis(stored(original)) == diagnosis(original), name
 

@@ -1,0 +1,52 @@
+"""A fault that a service may have had, and the test of whether it fits a lost request. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+import enum
+import math
+from collections.abc import Callable, Sequence
+
+from pytest_swarm.analysis.causes.advice import Cause
+from pytest_swarm.analysis.causes.circumstances import Loss
+from pytest_swarm.analysis.causes.symptoms import Symptom
+from pytest_swarm.analysis.task_lifetimes import TaskLifetime
+
+Condition = Callable[[Loss], bool]
+
+
+class Basis(enum.IntEnum):
+    """What shows a fault. Of the candidates that fit a loss, only those with the strongest basis compete for it."""
+
+    TIMING = enum.auto()
+    PATTERN = enum.auto()
+    """Which versions failed, and when."""
+    OBSERVATION = enum.auto()
+    """The kernel or the orchestrator showed a state in which requests must fail."""
+    EXPERIMENT = enum.auto()
+
+
+@dataclasses.dataclass(frozen=True)
+class Candidate:
+    cause: Cause
+    symptoms: Symptom
+    since: float = -math.inf
+    until: float = math.inf
+    task: TaskLifetime | None = None
+    """If it is set, a request that is known to have gone to another task does not fit."""
+    basis: Basis = Basis.TIMING
+    refuted_by: Sequence[Condition] = ()
+    doubted_by: Sequence[Condition] = ()
+    """Among explanations with equally many faults, the one with the fewest doubts wins."""
+    unproven_by: Sequence[Condition] = ()
+    """Such a loss can belong to the fault, but is no reason to report it."""
+
+    def overlaps(self, loss: Loss) -> bool:
+        return self.since <= loss.ended and loss.began <= self.until
+
+    def fits(self, loss: Loss, symptoms: Symptom) -> bool:
+        if not (self.overlaps(loss) and symptoms & self.symptoms):
+            return False
+        if self.task and loss.known_tasks and self.task not in loss.known_tasks:
+            return False
+        return not any(refutes(loss) for refutes in self.refuted_by)

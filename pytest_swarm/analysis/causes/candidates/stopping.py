@@ -1,0 +1,78 @@
+"""The faults of a stop: a task drops or fails the requests that it still has. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+import math
+from collections.abc import Iterator
+from functools import partial
+
+from pytest_swarm.analysis.causes.advice import Cause
+from pytest_swarm.analysis.causes.candidates.candidate import Candidate
+from pytest_swarm.analysis.causes.circumstances import Circumstances, Loss
+from pytest_swarm.analysis.causes.symptoms import Symptom, symptoms_of
+from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS, SIGNAL_SECONDS, TaskLifetime
+
+
+def stops(run: Circumstances) -> Iterator[Candidate]:
+    for task in run.tasks:
+        since = task.left_service - task.near
+        stop = Candidate(Cause.STOPPED_BUSY, Symptom.CUT, since, task.finished + NEAR_SECONDS, task)
+        is_no_cut = partial(_is_no_cut, task)
+        yield dataclasses.replace(
+            stop,
+            refuted_by=[is_no_cut, _was_idle],
+            doubted_by=[partial(_was_routed_late, task)],
+            unproven_by=[_is_in_a_series],
+        )
+        yield dataclasses.replace(
+            stop, cause=Cause.CLOSED_IDLE, refuted_by=[is_no_cut, lambda loss: not _was_idle(loss)]
+        )
+        # A task's network may go before its connections are closed.
+        yield dataclasses.replace(stop, symptoms=Symptom.TIMEOUT, refuted_by=[partial(_was_not_left_hanging, task)])
+        yield dataclasses.replace(
+            stop,
+            cause=Cause.ERRORS_WHILE_STOPPING,
+            symptoms=Symptom.ERROR,
+            refuted_by=[partial(_is_error_in_service, task)],
+            unproven_by=[lambda loss: Symptom.CUT in symptoms_of(loss)],
+        )
+
+
+def _is_no_cut(task: TaskLifetime, loss: Loss) -> bool:
+    """Unless the client or a log shows a cut or its task, the request must have ended with the task."""
+    if loss.skew_cause is not None:
+        return True
+    if loss.known_tasks or symptoms_of(loss) == Symptom.CUT:
+        return False
+    was_never_received = loss.is_from_proxy and loss.is_logged and not loss.was_received
+    return was_never_received or abs(loss.ended - task.finished) > task.near
+
+
+def _is_in_a_series(loss: Loss) -> bool:
+    """An exit cuts only what is in flight, so a longer series of gateway errors may have another reason."""
+    if loss.was_cut or symptoms_of(loss) == Symptom.CUT or loss.ended_with_task or loss.entry.task_ids:
+        return False
+    return loss.outage.until - loss.outage.since > loss.record.seconds + NEAR_SECONDS
+
+
+def _was_idle(loss: Loss) -> bool:
+    return bool(loss.record.reused) and loss.is_logged and not (loss.was_received or loss.is_from_proxy)
+
+
+def _was_routed_late(task: TaskLifetime, loss: Loss) -> bool:
+    return loss.run.may_keep_addresses and loss.was_sent_after_withdrawal(task)
+
+
+def _was_not_left_hanging(task: TaskLifetime, loss: Loss) -> bool:
+    """Only the requests from before its signal time out then."""
+    if loss.known_tasks:
+        return False
+    return task not in loss.exits_in_flight or abs(loss.outage.until - task.left_service) > SIGNAL_SECONDS
+
+
+def _is_error_in_service(task: TaskLifetime, loss: Loss) -> bool:
+    """The task served the route again, or such errors did not end with it."""
+    if loss.skew_cause is not None or loss.ended < loss.run.served_until.get((task, loss.route), -math.inf):
+        return True
+    return not loss.known_tasks and abs(loss.outage.last_failure - task.finished) > task.near
