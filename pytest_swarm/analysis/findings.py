@@ -118,8 +118,8 @@ class Code(FindingKind):
     )
     STALLED_DURING_MIGRATION = (
         _CAVEAT,
-        "{route} took {seconds:.1f} s instead of the usual {usual} while {event}{others}: check whether it "
-        "locks a table (the budget key `slowest` fails such a run)",
+        "{route} took {seconds:.1f} s instead of the usual {usual} while {event}{others}: {advice} (the budget key "
+        "`slowest` fails such a run)",
     )
 
     ALL_FAILED = _NOTE, "no request succeeded: {reason}"

@@ -224,7 +224,10 @@ class Ledger:
 
     def change_lines(self) -> list[str]:
         """Format how successful responses differ from those before the change, one line each."""
-        return [f"changed for clients: {change}" for change in self.told_changes]
+        operations = operations_in(self.phases)
+        is_restart = any(each.replacements for each in operations) and not any(each.images for each in operations)
+        remark = " (the image is the same)" if is_restart else ""
+        return [f"changed for clients: {change}{remark}" for change in self.told_changes]
 
     @property
     def told_changes(self) -> list[str]:

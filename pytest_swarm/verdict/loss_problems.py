@@ -164,9 +164,14 @@ def _add_exceptions(drafts: Sequence[Draft], run: Measured, versions: Versions) 
             if exception.requests != group.what:
                 continue
             age = versions.age(exception.version)
-            own = list(dict.fromkeys(owners[id(entry)] for entry in entries))
+            # A release builds its images under generated tags.
+            source = age or ("" if run.audits.release else exception.version)
+            counts = Counter(owners[id(entry)] for entry in entries)
+            # The line is about one dependency, if several were down.
+            main = max(counts, key=counts.__getitem__)
+            own = [draft for draft in counts if draft.service in (main.service, "")]
             for draft in [draft for draft in own if draft.age in (age, "")] or own[:1]:
-                draft.logged.append(LoggedLine(age or exception.version, exception.line))
+                draft.logged.append(LoggedLine(source, exception.line))
 
 
 def describe_losses(draft: Draft, run: Measured) -> None:

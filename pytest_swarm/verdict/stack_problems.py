@@ -21,6 +21,10 @@ _CRASH_FIXES = {
     "new": "Correct the new version or its configuration: the saved log has the whole error.",
     "": "Read the service's saved log: the release may overload it, or send it what it cannot handle.",
 }
+_STARVATION_FIX = (
+    "This shows no fault of the release, unless that causes the load. Repeat the test with more cores, fewer nodes or"
+    " fewer users."
+)
 _AFTER_A_FAILED_STEP = {
     cause.code
     for cause in (
@@ -52,6 +56,10 @@ def crash_drafts(run: Measured, versions: Versions) -> Iterator[Draft]:
         what = f"The {age} version of {failure.service}" if age else f"The service {failure.service}"
         draft = Draft(Rank.RELEASE, "service-failed", f"{what} {VERBS[failure.how]}", _CRASH_FIXES[age], age=age)
         draft.add("service", _describe(failure, age))
+        if failure.starvation:
+            draft.title = f"The machine was short of CPU, and the healthcheck of {failure.service} timed out"
+            draft.fix = _STARVATION_FIX
+            draft.add("machine", failure.starvation)
         if failure.line:
             draft.logged.append(LoggedLine(f"{age} {failure.service}".strip(), failure.line))
         draft.steps = {Step.ROLLBACK if failure.when.endswith(ROLLBACK) and age != "new" else Step.ROLLOUT}

@@ -132,11 +132,17 @@ def find_causes(
     services += [Circumstances(ledger, *other, {}) for other in others]
     findings = list(_findings(services, replayed or {}, try_fixes))
     if steady:
-        examples = tuple(entry.record.request_id for entry in steady[:_EXAMPLES])
-        findings.append(
-            LossCause(Cause.FAILS_ANYWAY, len(steady), examples, str(Cause.FAILS_ANYWAY.advice), losses=steady)
-        )
+        findings.append(_of_steady_failures(steady, services))
     return tuple(findings)
+
+
+def _of_steady_failures(losses: Sequence[Entry], services: Sequence[Circumstances]) -> LossCause:
+    advice = str(Cause.FAILS_ANYWAY.advice)
+    for run in services:
+        if any(task.has_failed and run.ledger.began < task.finished < run.change_started for task in run.tasks):
+            advice = f"The update is not the cause. A task of {run.facts.name} failed before it: read its saved log."
+    examples = tuple(entry.record.request_id for entry in losses[:_EXAMPLES])
+    return LossCause(Cause.FAILS_ANYWAY, len(losses), examples, advice, losses=losses)
 
 
 def _with_sweeps(inferred: Mapping[str, Cause], ledger: Ledger, swept: Replayed) -> dict[str, Cause]:
@@ -203,17 +209,6 @@ def _finding(blame: Blame, facts: ServiceFacts, services: Sequence[Circumstances
     # The copies of a check start after the migration, so the time of their first clash would point to it.
     if cause in QUOTING_CAUSES and not (replayed and cause is Cause.VERSIONS_CLASH):
         first = describe_first_failure(entries, list(version_changes(run.ledger, run.tasks)))
-    rows = list(evidence.account_of_caller(blame.losses))
-    if facts.was_tried_in_old_version and any(fix.key in ("healthcheck", "entrypoint") for fix in settings):
-        rows.append(("tried", "only in the old version, which ran at the end: the new image needs the same programs"))
-    if facts.is_for_compose_up and any(fix.key.startswith("deploy.") for fix in settings):
-        rows.append(("applies", _ONLY_IN_A_SWARM))
-    if blame.hidden:
-        rows.append(("also", f"some of these may belong to {' or '.join(blame.hidden)}, which failed at the same time"))
-    if blame.rivals:
-        rows.append(evidence.what_would_decide(blame.losses[0], [rival.loss for rival in blame.rivals.values()]))
-    if cause is Cause.UNEXPLAINED:
-        rows += evidence.state_at(blame.losses[0], path_to(entries[0].record.target, services))
     # A virtual IP does not help a caller that opens no new connection.
     reconnects = cause is Cause.PROXY or (cause is Cause.STALE_ADDRESS and bool(facts.stale_addresses))
     is_stale_name = reconnects and not (facts.routing.finds_tasks or facts.is_removed)
@@ -229,9 +224,26 @@ def _finding(blame: Blame, facts: ServiceFacts, services: Sequence[Circumstances
         difference=_difference(cause, run),
         service=service,
         full_name=facts.full_name,
-        evidence=tuple(rows),
+        evidence=_evidence(blame, facts, settings, services),
         needs_ipvs=is_stale_name and facts.lacks_virtual_ip,
     )
+
+
+def _evidence(
+    blame: Blame, facts: ServiceFacts, settings: Sequence[Fix], services: Sequence[Circumstances]
+) -> tuple[evidence.Row, ...]:
+    rows = list(evidence.account_of_caller(blame.losses))
+    if facts.was_tried_in_old_version and any(fix.key in ("healthcheck", "entrypoint") for fix in settings):
+        rows.append(("tried", "only in the old version, which ran at the end: the new image needs the same programs"))
+    if facts.is_for_compose_up and any(fix.key.startswith("deploy.") for fix in settings):
+        rows.append(("applies", _ONLY_IN_A_SWARM))
+    if blame.hidden:
+        rows.append(("also", f"some of these may belong to {' or '.join(blame.hidden)}, which failed at the same time"))
+    if blame.rivals:
+        rows.append(evidence.what_would_decide(blame.losses[0], [rival.loss for rival in blame.rivals.values()]))
+    if blame.cause is Cause.UNEXPLAINED:
+        rows += evidence.state_at(blame.losses[0], path_to(blame.losses[0].record.target, services))
+    return tuple(rows)
 
 
 def _context(blame: Blame, facts: ServiceFacts) -> AdviceContext:

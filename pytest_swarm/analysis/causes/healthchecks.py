@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 from swarm_loadgen.ids import path_without_ids
 
@@ -15,13 +16,29 @@ PROGRAMS = ("curl", "wget", "busybox", "python3", "node", "php")
 """Programs that can send an HTTP request, shortest command first."""
 START_PERIOD_MINUTES = 2
 """A long start period costs nothing: the first success ends it."""
-_MAX_PATHS = 4
+_MAX_PATHS = 8
+_CHEAP_SECONDS = 1.0
+_CHEAP_BYTES = 200_000
 _HOST = "127.0.0.1"
 _NEEDS_NO_QUOTING = re.compile(r"[\w/.~-]+", re.ASCII)
 _HOST_HEADER = re.compile(r"[\w.:-]*", re.ASCII)
 _URL = re.compile(r"(?:https?://[^/\s'\"]+|GET (?=/))([\w/.~-]*)")
 
 Command = Sequence[str]
+
+
+class AnonymousResponse(NamedTuple):
+    """The status is 0 if there was no response in plain HTTP."""
+
+    path: str
+    status: int
+    size: int
+    seconds: float
+
+    @property
+    def rules_out_a_check(self) -> bool:
+        """A check runs every second. A redirect, as to a login, would pass without running the route."""
+        return self.status in range(300, 400) or self.size > _CHEAP_BYTES or self.seconds > _CHEAP_SECONDS
 
 
 def default_check(port: int, path: str = "/", *, speaks_http: bool) -> Command:

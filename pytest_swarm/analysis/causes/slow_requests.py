@@ -11,10 +11,14 @@ from typing import NamedTuple
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.analysis.single_instances import harm_of_second_task
 
 _MOST = 0.8
 """The share of the slow requests that a cause must explain."""
 _LAST_REQUESTS = 5
+_MORE_TASKS = "Keep more tasks serving, with the order start-first or more replicas, and warm new tasks up."
+_ONE_TASK = "A store must not run twice: update it in a maintenance window, or allow for its restart in the limit."
+_SAME_IMAGE = "The image is the same: check the changed settings, the data that the load added, and the machine's load."
 
 
 class SlowCause(NamedTuple):
@@ -38,9 +42,12 @@ def cause_of_slow_requests(ledger: Ledger, operations: Sequence[Operation], limi
             f"{slow_before} of {len(before)} requests were already that slow without any change",
             "Raise the limit, lower the rate, or request a faster route.",
         )
+    images = [image for operation in operations for image in operation.images]
+    is_store = any(harm_of_second_task(image, (), ()) for image in images)
     most = _MOST * len(slow)
     if sum(entry.record.seconds - (entry.record.held_seconds or 0.0) <= limit for entry in slow) >= most:
-        return SlowCause("the slow requests waited for a task", "Use the order start-first, or add replicas.")
+        fix = _ONE_TASK if is_store else "Use the order start-first, or add replicas."
+        return SlowCause("the slow requests waited for a task", fix)
     if sum(any(operation.is_fault for operation in entry.phase.operations) for entry in slow) >= most:
         return SlowCause("the slow requests met an injected fault", "Allow for the fault in the limit.")
     cold = _cold_requests(served, operations, limit)
@@ -52,11 +59,11 @@ def cause_of_slow_requests(ledger: Ledger, operations: Sequence[Operation], limi
     if _ends_slowly(served, limit):
         return SlowCause(
             "requests became slow with the change, and were still slow at the end of the load",
-            "Compare the versions at this rate: the new one is slower, or has too few replicas.",
+            "Compare the versions at this rate: the new one is slower." if images else _SAME_IMAGE,
         )
     return SlowCause(
         "requests were slow only for a while after the change began, and no single task is known to be the cause",
-        "Keep more tasks serving, with the order start-first or more replicas, and warm new tasks up.",
+        _ONE_TASK if is_store else _MORE_TASKS,
     )
 
 

@@ -18,6 +18,7 @@ from swarm_loadgen.record import ANSWERED, ClientRecord
 _SLOWDOWN = 5.0
 _STALL_SECONDS = 2.0
 """A busy machine causes shorter delays as it starts the migration's container."""
+_NO_LOCK = "no lock was seen in the database, so the machine may have been busy"
 
 
 def migration_stalls(
@@ -48,6 +49,7 @@ def migration_stalls(
         yield Code.STALLED_DURING_MIGRATION(
             route=name,
             event=event,
+            advice=_NO_LOCK if (audited or {}).get(LOCK_KEY) == 0 else "check whether it locks a table",
             seconds=seconds,
             usual=f"{typical:.1f} s" if typical >= 1 else f"{max(1000 * typical, 1):.0f} ms",
             others=f", and {counted(more, 'more route')} stalled" if more else "",

@@ -95,8 +95,8 @@ def for_errors_at_start(context: AdviceContext) -> Advice:
     """The task was already listening, so a check that only connects would pass too early."""
     if context.facts.check and not requested_paths(context.facts.check):
         return (
-            "Add a healthcheck of a route that fails until the task is ready. No program in the image got a success"
-            " from a failed route without a login, so add such a route, or install curl."
+            "Add a healthcheck of a route that fails until the task is ready. No program in the image got a quick"
+            " success from a failed route without a login, so add such a route, or install curl."
         ), []
     return for_missing_healthcheck(context)
 

@@ -19,11 +19,11 @@ class Failure(enum.Enum):
     NO_UPSTREAM = r"no live upstreams|no upstreams available|/<NOSRV> \S+ 503 |FetchError.*(?:unhealthy|No backend)"
     NO_NAME = (
         r"could not be resolved|dial tcp: lookup |ENOTFOUND|EAI_AGAIN|Name or service not known"
-        r"|failure in name resolution"
+        r"|failure in name resolution|Name does not resolve"
     )
     NOT_CONNECTED = (
         r"(?:failed|timed out) \(.{0,60}\) while connecting to upstream|dial tcp | [Ss]C[-A-Z]{2} \d+/"
-        r"|FetchError.*: fail|Connection refused|No route to host|ECONNREFUSED|EHOSTUNREACH"
+        r"|FetchError.*: fail|Connection refused|No route to host|Host is unreachable|ECONNREFUSED|EHOSTUNREACH"
     )
     NO_RESPONSE = r"upstream timed out|timeout awaiting response| sH[-A-Z]{2} \d+/|first byte timeout"
     CUT = (

@@ -14,6 +14,7 @@ from pytest_swarm.cluster.inspection_errors import inspection_errors
 from pytest_swarm.cluster.services.conditions import ApiObject
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.launcher import has_local_network
+from pytest_swarm.measure.observers.anonymous_requests import request_anonymously
 from pytest_swarm.measure.observers.service_inspection import container_of
 from pytest_swarm.runtime.host.engine_client import engine_errors
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
@@ -37,6 +38,10 @@ def with_trials(
         if facts.listens:
             # A proxy's check must not depend on the services behind it.
             requested = paths if facts.speaks_http and not facts.is_proxy else ()
+            if requested:
+                responses = request_anonymously(swarm, tasks[0], facts.target_port, hosts[0], requested)
+                unfit = {response.path for response in responses if response.rules_out_a_check}
+                requested = [path for path in requested if path not in unfit]
             check = _first_passing(api, container, list(candidate_checks(facts.target_port, requested, hosts)))
             facts = dataclasses.replace(facts, check=check)
     return facts

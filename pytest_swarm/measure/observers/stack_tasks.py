@@ -6,20 +6,24 @@ miss how a crash loop began.
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import math
 import threading
 from collections import Counter
 from collections.abc import Collection, Sequence
+from typing import cast
 
 from pytest_swarm.analysis.audits.release.services import How, ServicesAudit
-from pytest_swarm.analysis.audits.release.task_failures import FailedTask, judge_failures
+from pytest_swarm.analysis.audits.release.task_failures import FailedTask, describe_starvation, judge_failures
 from pytest_swarm.analysis.log_errors import MAX_LENGTH, SEARCHED_LINES, last_message, relevant_line
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.image_names import tag_or_digest
+from pytest_swarm.cluster.inspection_errors import inspection_errors
 from pytest_swarm.cluster.logs.swarm_logs import source_of
 from pytest_swarm.cluster.logs.task_logs import healthcheck_output, read_task_log
+from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services.conditions import ApiObject, is_running, may_exit, state_of
 from pytest_swarm.cluster.services.service_copy import COPY_LABEL
 from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
@@ -33,6 +37,7 @@ _POLL_SECONDS = 2.0  # a poll costs the managers ten milliseconds, which must no
 _STABLE_SECONDS = 30.0
 _FINISH_SECONDS = 10.0
 _MAX_LOGS = 10  # per service and version
+_LOAD = "echo $(nproc --all) $(cat /proc/loadavg)"
 _HOW: dict[str, How] = {"failed": "crashed", "rejected": "rejected", "complete": "exited"}
 
 
@@ -163,9 +168,21 @@ class StackTasks:
             key = failed.service, failed.version
             if self._logs_read[key] < _MAX_LOGS and not self._is_one_shot(service):
                 self._logs_read[key] += 1
-                self._failed[task["ID"]] = dataclasses.replace(failed, line=self._explain(task, how, redact))
+                starvation = self._starvation(task) if how == "unhealthy" else ""
+                line = self._explain(task, how, redact)
+                self._failed[task["ID"]] = dataclasses.replace(failed, line=line, starvation=starvation)
                 if how != "rejected":
                     self._swarm.log_archive.read(self._swarm.api, [source_of(task, service["Spec"])], is_final=True)
+
+    def _starvation(self, task: ApiObject) -> str:
+        """A node shows the load of the engine's machine, which may not be this one."""
+        output = healthcheck_output(self._swarm.nodes, task["ServiceID"])
+        if output and self._swarm.network is not None:
+            with contextlib.suppress(*inspection_errors()):
+                node = cast(Node, self._swarm.node_of(task))
+                cores, load_average, *_ = node.read_command(["sh", "-c", _LOAD]).split()
+                return describe_starvation(output, float(load_average), int(cores))
+        return ""
 
     def _explain(self, task: ApiObject, how: How, redact: OutputFilter) -> str:
         """Return the task's exception, else the output of its failed healthcheck, else its last message."""

@@ -185,6 +185,7 @@ class Schemas:
         return SchemaAudit(
             compared=tuple(sorted(after)),
             changes=tuple(changes),
+            unchanged=tuple(name for name, (_, schema) in sorted(after.items()) if schema == self._before[name]),
             not_compared=self._problems | problems,
             vanished_rows=tuple(self._vanished),
             rewritten_tables=tuple(dict.fromkeys(self._rewritten)),

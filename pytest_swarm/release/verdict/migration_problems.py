@@ -6,11 +6,22 @@ from collections.abc import Sequence
 
 from pytest_swarm.analysis.budget import LOCK_KEY, LOCK_SECONDS
 from pytest_swarm.analysis.causes.advice import Cause
+from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.verdict.drafts import Draft, Rank
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
+from pytest_swarm.verdict.wording import sentence
 
 _OF_LOST_DATA = ("migration", "data-lost")
+_ABOUT_THE_SCHEMA = {
+    *(cause.advice for cause in (Cause.OLD_VERSION_BROKEN, Cause.OLD_VERSION_MIGRATED, Cause.BOTH_VERSIONS_BROKEN)),
+    Cause.DURING_MIGRATION.advice,
+    sentence(SkewCause.RESTART.fix),
+}
+_SAME_SCHEMA_FIX = (
+    "The schema did not change. Read the saved log, and look for stored values, cached data or a setting that the "
+    "release changes."
+)
 _QUEUE_FIX = (
     "Set a short lock_timeout (MySQL: lock_wait_timeout) in the migration and retry, so that requests do not queue "
     "behind it."
@@ -46,3 +57,10 @@ def explain_by_rows(draft: Draft, run: Measured) -> None:
     """The conclusion omits a warning that a problem has as its evidence."""
     if draft.code in _OF_LOST_DATA and run.audits.schema:
         draft.add("rows", *map(str, run.audits.schema.row_findings()))
+
+
+def rule_out_the_schema(draft: Draft, run: Measured) -> None:
+    if draft.fix in _ABOUT_THE_SCHEMA and run.audits.schema and run.audits.schema.shows_no_change:
+        draft.fix = _SAME_SCHEMA_FIX
+        if draft.code == Cause.BOTH_VERSIONS_BROKEN.code:
+            draft.title = "Both versions fail once the release has begun"

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from pytest_swarm.analysis.audits.release.schema import UPSERT_ERROR, Kind, SchemaChange
 from pytest_swarm.analysis.causes.advice import Cause
-from pytest_swarm.release.verdict.migration_problems import explain_by_rows, with_lock
+from pytest_swarm.release.verdict.migration_problems import explain_by_rows, rule_out_the_schema, with_lock
 from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict.drafts import Draft
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer
@@ -73,6 +73,7 @@ class SchemaExplainer(Explainer):
         for draft in drafts:
             explain_by_schema(draft, run.audits.schema_changes(), has_migration=has_migration)
             explain_by_rows(draft, run)
+            rule_out_the_schema(draft, run)
         return drafts
 
     def warnings(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:

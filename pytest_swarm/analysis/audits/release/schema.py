@@ -175,6 +175,7 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
     not_compared: Annotated[dict[str, str], Meta(description="Why a service's schema could not be read.")] = field(
         default_factory=dict
     )
+    unchanged: Annotated[tuple[str, ...], Meta(description="The services whose schemas are as before.")] = ()
     vanished_rows: tuple[VanishedRows, ...] = ()
     rewritten_tables: tuple[RewrittenTable, ...] = ()
     locks: Annotated[tuple[LockWait, ...] | None, Meta(description="Null if no migration was watched.")] = None
@@ -182,6 +183,12 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
     not_watched: Annotated[dict[str, str], Meta(description="Why a service's rows or locks are unknown.")] = field(
         default_factory=dict
     )
+
+    @property
+    def shows_no_change(self) -> bool:
+        """Whether every database was read, and has its schema and its rows. Values within rows are not compared."""
+        has_other_trace = self.not_compared or self.vanished_rows or self.rewritten_tables or self.locks
+        return bool(self.compared) and self.unchanged == self.compared and not has_other_trace
 
     def metrics(self) -> Mapping[str, float]:
         metrics: dict[str, float] = {"schema_changes": len(self.changes)} if self.compared else {}

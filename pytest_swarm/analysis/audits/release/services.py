@@ -36,9 +36,12 @@ class ServiceFailure(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     tasks: Annotated[int, Meta(description="How many tasks failed.")]
     status: Annotated[str, Meta(description="The orchestrator's error, such as the exit code.")]
     line: Annotated[str, Meta(description="The line of the log or healthcheck that explains it; may be empty.")]
+    starvation: Annotated[str, Meta(description="The machine's load, if that may have timed the healthcheck out.")] = ""
 
     @property
     def error(self) -> str:
+        if self.starvation:
+            return f"its healthcheck timed out on a machine that was short of CPU ({self.starvation})"
         return self.line or self.status
 
 

@@ -9,9 +9,12 @@ from collections.abc import Collection, Iterable, Sequence
 
 from pytest_swarm.analysis.audits.release.services import How, ServiceFailure
 from pytest_swarm.analysis.phases import Operation, describe_moment
+from pytest_swarm.runtime.messages import counted
 from swarm_loadgen.ids import without_ids
 
 _EXIT_CODE = re.compile(r"exit\D{1,12}(\d+)")
+_TIMEOUT = re.compile(r"exceeded timeout|timed out", re.IGNORECASE)
+_STARVING_LOAD = 4.0  # per core: a process then waits three times as long as it runs
 _AFTER_FAULT_SECONDS = 15.0  # healthchecks and reconnecting clients give up some time after a fault
 _MIN_REJECTIONS = 2  # an engine sometimes rejects one task for reasons of its own, such as a network that is not ready
 
@@ -27,6 +30,7 @@ class FailedTask:
     status: str
     line: str | None = None
     """None if its log was not read."""
+    starvation: str = ""
 
     def resembles(self, other: FailedTask) -> bool:
         """Whether this failure repeats the `other`, earlier one. Across versions, only a logged line can show that."""
@@ -36,6 +40,13 @@ class FailedTask:
             return False
         lines = {without_ids(failure.line) for failure in (self, other) if failure.line is not None}
         return without_ids(self.status) == without_ids(other.status) and len(lines) <= 1
+
+
+def describe_starvation(healthcheck_output: str, load_average: float, cores: int) -> str:
+    """Return the machine's load if it explains a failed healthcheck, or else ""."""
+    if _TIMEOUT.search(healthcheck_output) and load_average >= _STARVING_LOAD * cores:
+        return f"load average {load_average:.0f} on {counted(cores, 'core')}"
+    return ""
 
 
 def judge_failures(
@@ -85,4 +96,5 @@ def _failure(tasks: Sequence[FailedTask], when: str) -> ServiceFailure:
         tasks=len(tasks),
         status=first.status,
         line=first.line or "",
+        starvation=tasks[0].starvation,
     )

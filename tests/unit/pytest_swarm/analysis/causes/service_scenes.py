@@ -242,7 +242,7 @@ fault(
     },
     error_of_ingress={"outcome": 502, "cause": Cause.STOPPED_BUSY},
     error_of_proxy=PROXIED | BY_NAME | {"outcome": 503, "cause": Cause.STOPPED_BUSY},
-    maybe_stale_proxy=PROXIED,
+    maybe_stale_proxy=PROXIED | {"cause": Cause.PROXY},
     never_connected=logged(Failure.NOT_CONNECTED, at=24.8) | BY_NAME,
     timeout={"outcome": "timed-out"},
     timeout_at_the_task={"outcome": "timed-out", "task": "old", "cause": Cause.STOPPED_BUSY},

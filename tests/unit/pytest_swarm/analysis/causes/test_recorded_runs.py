@@ -18,6 +18,8 @@ TRUTHS = {
     "helpdesk-13-logging-restarts-data": {"db: only-replica-stopped", "redis: only-replica-stopped"},
     "helpdesk-14-port-changed": {"web: port-changed"},
     "helpdesk-15-process-healthcheck": {"web: healthy-too-early"},
+    # On a starved machine, one lookup of the database failed in an old task. No cause stands for that.
+    "helpdesk-17-stray-error": {"web: unknown"},
 }
 
 

@@ -24,7 +24,7 @@ def cause(slow: range, *, held: float | None = None, operation: Operation = UPDA
         led_to[request.request_id] = TaskPlace("web.1.old" if second < 25 else "web.1.new", "n1", "", frozenset(), 0.0)
     ledger = balance(records, [], split_into_phases(0.0, 50.0, [operation]), len(records), led_to)
     found = cause_of_slow_requests(ledger, [operation], 2.0)
-    return found.text if found else ""
+    return " ".join(found) if found else ""
 
 
 @pytest.mark.parametrize(
@@ -32,6 +32,9 @@ def cause(slow: range, *, held: float | None = None, operation: Operation = UPDA
     [
         (range(25, 30), {}, "a cold start: the first requests of new tasks took up to 3.0 s"),
         (range(25, 45), {}, "still slow at the end"),
+        (range(25, 45), {}, "The image is the same"),
+        (range(25, 45), {"operation": replace(UPDATE, images=("shop:1", "shop:2"))}, "the new one is slower"),
+        (range(20, 25), {"operation": replace(UPDATE, images=("minio:1", "minio:2"))}, "must not run twice"),
         (range(0, 45, 5), {}, "already that slow"),
         (range(20, 25), {}, "only for a while"),
         (range(30, 35), {}, "only for a while"),

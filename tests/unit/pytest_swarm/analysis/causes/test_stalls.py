@@ -6,6 +6,7 @@ import dataclasses
 
 import pytest
 
+from pytest_swarm.analysis.budget import LOCK_KEY
 from pytest_swarm.analysis.causes.stalls import migration_stalls
 from pytest_swarm.analysis.guards import verdict
 from pytest_swarm.analysis.ledger import Ledger, balance
@@ -62,3 +63,10 @@ def test_the_longest_stall_is_named_and_other_routes_are_counted() -> None:
 )
 def test_other_slow_requests_are_no_stall(ledger: Ledger) -> None:
     assert list(migration_stalls(ledger)) == []
+
+
+def test_a_stall_is_not_blamed_on_a_lock_that_the_database_did_not_show() -> None:
+    (found,) = migration_stalls(ledger_of(("GET /", 1, 0.01), ("GET /", 12, 3.0)), {LOCK_KEY: 0})
+
+    assert "no lock was seen" in str(found)
+    assert "locks a table" not in str(found)

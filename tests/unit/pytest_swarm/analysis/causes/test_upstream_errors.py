@@ -42,6 +42,8 @@ def haproxy(server: str, status: int, state: str) -> str:
         (caddy(f"dial tcp {TASK}:8080: i/o timeout"), "NOT_CONNECTED", TASK),
         (caddy("dial tcp: lookup web on 127.0.0.11:53: no such host"), "NO_NAME", "web"),
         (caddy(rf"read tcp 10.0.1.9:4-\u003e{TASK}:8080: read: connection reset by peer"), "CUT", TASK),
+        ("OSError: [Errno 113] Host is unreachable", "NOT_CONNECTED", ""),
+        ("socket.gaierror: [Errno -2] Name does not resolve", "NO_NAME", ""),
         (caddy("EOF"), "CUT", ""),
         (caddy("no upstreams available"), "NO_UPSTREAM", ""),
         (traefik(504), "UNSTATED", TASK),

@@ -69,6 +69,8 @@ def swarm_of(
     """A cluster and its service, whose task has these processes."""
 
     def read(command: list[str]) -> str:
+        if "python3" in command:
+            return '[["/private", 302, 0, 0.01], ["/export", 200, 900000, 0.1], ["/report", 200, 10, 1.5]]'
         if command[-1].endswith("children"):
             return "8 "
         return sockets if "net/tcp" in " ".join(command) else processes[int(command[-1].split("/")[2])]
@@ -108,6 +110,14 @@ def test_a_healthcheck_is_tried_before_it_is_advised(
     assert facts.target_port == 8080
     assert facts.check is not None
     assert (facts.check[0], passing in " ".join(facts.check)) == (check, True) if check else not facts.check
+
+
+def test_a_healthcheck_is_cheap_and_needs_no_login() -> None:
+    cluster, _ = swarm_of(Container(("curl",), "", {}), {})
+
+    facts = with_trials(FACTS, cluster, [TASK], ["/private", "/export", "/report", "/login"], ["localhost"])
+
+    assert facts.check == ("curl", "-f", "http://127.0.0.1:80/login")
 
 
 def test_no_healthcheck_is_tried_without_a_listening_port() -> None:

@@ -1,0 +1,38 @@
+"""Advice blames neither a schema that is as before, nor a release on a machine that was short of CPU."""
+
+import pytest
+
+from pytest_swarm.analysis.audits.release.schema import SchemaAudit
+from pytest_swarm.analysis.audits.release.services import ServicesAudit
+from pytest_swarm.analysis.audits.release.task_failures import FailedTask, describe_starvation, judge_failures
+from pytest_swarm.verdict.problems import problems_of
+from tests.unit.pytest_swarm.verdict.test_edge_cases import UPDATE, run_of
+
+TIMEOUT = "Health check exceeded timeout (3s)"
+
+
+def problem_of_unhealthy_task(starvation="", **audits):
+    task = FailedTask("web", "shop:1", 6.0, "unhealthy", "unhealthy container", starvation=starvation)
+    failures, _ = judge_failures([task], 5.0, [UPDATE])
+    (problem,) = problems_of(run_of(UPDATE, services=ServicesAudit(watched=("web",), failures=failures), **audits))
+    return problem
+
+
+@pytest.mark.parametrize(
+    ("output", "load", "is_starved"), [(TIMEOUT, 24.0, True), (TIMEOUT, 3.0, False), ("HTTP Error 500", 24.0, False)]
+)
+def test_only_a_timeout_under_a_high_load_is_blamed_on_the_machine(output, load, is_starved):
+    problem = problem_of_unhealthy_task(describe_starvation(output, load, cores=2))
+
+    assert problem.title.startswith("The machine was short of CPU") == is_starved
+    assert ("schema" in problem.fix) != is_starved
+
+
+@pytest.mark.parametrize(
+    ("known", "is_ruled_out"),
+    [({"unchanged": ("db",)}, True), ({}, False), ({"unchanged": ("db",), "not_compared": {"db2": "timeout"}}, False)],
+)
+def test_an_unchanged_schema_is_ruled_out(known, is_ruled_out):
+    problem = problem_of_unhealthy_task(schema=SchemaAudit(compared=("db",), **known))
+
+    assert problem.fix.startswith("The schema did not change") == is_ruled_out
