@@ -28,7 +28,8 @@ from pytest_swarm.measure.service_target import ServiceTarget
 from pytest_swarm.options import Options
 from pytest_swarm.release.database.schemas import StackSchemas
 from pytest_swarm.release.stack.entrance_choice import choose_entrance, published_ports, web_ports
-from pytest_swarm.release.stack.first_deploy import FirstDeploy, InitialCommands
+from pytest_swarm.release.stack.first_deploy import FirstDeploy
+from pytest_swarm.release.stack.initial_data import InitialCommands
 from pytest_swarm.release.stack.port_discovery import discover_port
 from pytest_swarm.release.stack.preparation import prepare
 from pytest_swarm.release.stack.project import observed_roles

@@ -7,21 +7,27 @@ import dataclasses
 from collections.abc import Callable, Collection, Sequence
 from typing import cast
 
+from pytest_swarm.analysis.log_errors import SEARCHED_LINES
 from pytest_swarm.cluster.compose.plan import StackPlan
 from pytest_swarm.cluster.compose.provisioning import StackCluster, provide, run_stack_deploy
-from pytest_swarm.cluster.services.conditions import LIVE_STATES, OperationFailed, describe_tasks, state_of
+from pytest_swarm.cluster.services.conditions import LIVE_STATES, UPDATED, OperationFailed, describe_tasks, state_of
+from pytest_swarm.cluster.services.convergence import Convergence
 from pytest_swarm.cluster.services.one_shot import TaskExit, run_once, with_command
-from pytest_swarm.cluster.services.service import CONVERGE_SECONDS, Service
+from pytest_swarm.cluster.services.service import CONVERGE_SECONDS, Service, with_diagnostics
 from pytest_swarm.cluster.services.service_spec import Spec
-from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.services.task_ports import wait_until_listening
+from pytest_swarm.cluster.services.update_limits import longest_start
 from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.release.database.container_access import Container
 from pytest_swarm.release.database.schemas import StackSchemas, stack_containers
-from pytest_swarm.release.stack.migrations import has_application_tables, is_schema_change, is_setup
+from pytest_swarm.release.stack.hidden_crash import HiddenCrashWatch
+from pytest_swarm.release.stack.initial_data import InitialCommands, create_initial_data
+from pytest_swarm.release.stack.migrations import has_application_tables, is_setup
 from pytest_swarm.release.stack.preparation import drafted_specs, node_of
 from pytest_swarm.release.stack.release import MIGRATION_SECONDS
 from pytest_swarm.release.stack.release_plan import dependencies_of
 from pytest_swarm.release.stack.roles import Roles
+from pytest_swarm.release.stack.start_failures import explain
 from pytest_swarm.release.stack.start_order import StartWait, is_optional, start_order
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.nested import lookup
@@ -35,18 +41,9 @@ _HEALTHY_SECONDS = 35.0
 """By default, the first healthcheck runs after 30 s."""
 
 
-@dataclasses.dataclass(frozen=True)
-class InitialCommands:
-    """What gives the old version its schema and its data. The commands run in `service`."""
-
-    service: str = ""
-    migrate: tuple[str, ...] = dataclasses.field(default=(), repr=False)
-    seeds: tuple[tuple[str, ...], ...] = dataclasses.field(default=(), repr=False)
-
-
 @dataclasses.dataclass
 class FirstDeploy:
-    """The nodes must have the images. `timeout` limits the start of each service."""
+    """The `OldVersion` in a swarm. The nodes must have the images. `timeout` limits the start of each service."""
 
     swarm: Swarm
     plan: StackPlan
@@ -71,14 +68,11 @@ class FirstDeploy:
             self._start(self.roles.stores)
             for name in sorted(self.roles.stores):
                 wait_until_listening(self.swarm, self._services[name], self.timeout or _SETUP_SECONDS)
-            if self.commands.migrate and not is_schema_change(self.commands.migrate):
-                self._migrate()
-            if self.commands.seeds:
-                self._seed()
+            create_initial_data(self, self.commands, self.swarm.progress, self.swarm.progress.note)
             self._start(self.roles.members)
             self._wait_until_ready(self._services)
 
-    def _migrate(self) -> None:
+    def start_for_migration(self) -> None:
         """As in the release that once deployed the old version, the migration precedes the application."""
         name = self.commands.service
         members = self.roles.members
@@ -86,21 +80,21 @@ class FirstDeploy:
         needed = dependencies_of([name], members) - application
         self._start([other for other in needed if application.isdisjoint(dependencies_of([other], members))])
         self._wait_until_ready(self._services)
-        if has_application_tables(self._tables(), [name, *members[name].depends_on]):
-            self.swarm.progress.note("the old version has tables, so only the new one runs the migration command")
-            return
-        self.swarm.progress("migrating the old version")
-        spec = drafted_specs(self.swarm, self.plan, [name], {})[name]
-        ended = self._run(spec, self.commands.migrate, "")
-        if not ended.failure:
-            return
-        message = ended.explain(f"the migration command failed in the old version of {name}")
-        if has_application_tables(self._tables(), [name, *members[name].depends_on]):
-            raise OperationFailed(message)
-        # The release may be the one that introduces the command.
-        self.warn(f"the old version starts without a migration, because {message}")
 
-    def _seed(self) -> None:
+    def has_tables(self) -> bool:
+        name = self.commands.service
+        schemas = StackSchemas(self.swarm, self.plan.name)
+        schemas.read_before()
+        return has_application_tables(schemas.table_names(), [name, *self.roles.members[name].depends_on])
+
+    def migrate(self, command: Sequence[str]) -> TaskExit:
+        name = self.commands.service
+        return self._explained(self._run(drafted_specs(self.swarm, self.plan, [name], {})[name], command, ""))
+
+    def skip_migration(self, reason: str) -> None:
+        self.warn(reason)
+
+    def start_for_seeds(self) -> None:
         """The application may create its tables as it starts, but may not be healthy without its data."""
         name = self.commands.service
         declared = self.plan.all_services
@@ -112,32 +106,26 @@ class FirstDeploy:
         # A seed may call the application, which its name reaches only once it is healthy.
         with contextlib.suppress(DeadlineExceeded, OperationFailed):
             service.wait_converged(timeout=_HEALTHY_SECONDS)
-        for number, command in enumerate(self.commands.seeds, 1):
-            self.swarm.progress("seeding the old version")
-            ended = self._run(service.inspect()["Spec"], command, node_of(service))
-            if not ended.failure:
-                continue
-            if not self._succeeds_beside_server(command):
-                raise OperationFailed(ended.explain(f"seed command {number} failed in the old version of {name}"))
-            self.swarm.progress.note(f"seed command {number} failed in a copy of {name}, and succeeded in its task")
 
-    def _succeeds_beside_server(self, command: Sequence[str]) -> bool:
-        """Run a command as `docker compose exec` does, because it may call the application at localhost."""
-        containers = {container.service: container for container in stack_containers(self.swarm, self.plan.name)}
-        container = containers.get(self.commands.service)
-        if container is None:
-            return False
+    def seed(self, command: Sequence[str]) -> TaskExit:
+        service = self._services[self.commands.service]
+        return self._explained(self._run(service.inspect()["Spec"], command, node_of(service)))
 
-        def has_exited() -> Done[bool] | NotYet:
-            code = container.api.exec_inspect(process)["ExitCode"]
-            return NotYet("it runs") if code is None else Done(code == 0)
+    def server(self) -> Container | None:
+        containers = stack_containers(self.swarm, self.plan.name)
+        return next((container for container in containers if container.service == self.commands.service), None)
 
-        try:
-            process = container.api.exec_create(container.id, list(command), stdout=False, stderr=False)["Id"]
-            container.api.exec_start(process, detach=True)
-            return wait_until(has_exited, what="the seed command to exit", timeout=MIGRATION_SECONDS, interval=0.3)
-        except api_errors():  # the caller reports the first failure
-            return False
+    def _explained(self, ended: TaskExit) -> TaskExit:
+        if not ended.failure:
+            return ended
+        return dataclasses.replace(ended, failure=self._with_reasons(ended.failure, self.commands.service, ended.log))
+
+    def _with_reasons(self, message: str, name: str, log: Sequence[str]) -> str:
+        """Add to the first line of a message why the service may fail only here."""
+        command = " ".join(self.plan.configuration["services"][name].get("command") or ())
+        reasons = explain(name, self.plan.all_services.get(name, {}), "\n".join([command, *log]))
+        first, newline, rest = message.partition("\n")
+        return "; ".join([first, *reasons]) + newline + rest
 
     def _run(self, spec: Spec, command: Sequence[str], node: str) -> TaskExit:
         """An entrypoint may be the server itself, and ignore or reject a command."""
@@ -157,11 +145,6 @@ class FirstDeploy:
         container = spec["TaskTemplate"]["ContainerSpec"]
         image = self.swarm.api.inspect_image(container["Image"]).get("Config") or {}
         return not container.get("Args") and bool(container.get("Command") or not image.get("Cmd"))
-
-    def _tables(self) -> dict[str, list[str]]:
-        schemas = StackSchemas(self.swarm, self.plan.name)
-        schemas.read_before()
-        return schemas.table_names()
 
     def _start(self, names: Collection[str]) -> None:
         """Start the services after their dependencies, and do not wait for the services themselves."""
@@ -196,7 +179,8 @@ class FirstDeploy:
                     service.wait_converged(to_complete=True, timeout=self.timeout or _SETUP_SECONDS)
         except (OperationFailed, DeadlineExceeded) as error:
             if not is_optional(wait.service, self.plan.depends_on):
-                raise
+                log = service.last_words(SEARCHED_LINES)
+                raise type(error)(self._with_reasons(str(error), wait.service, log)) from None
             self.warn(f"the optional dependency {wait.service} did not start: {one_line(error)}")
 
 
@@ -206,7 +190,23 @@ def _wait_for(service: Service, wait: StartWait, timeout: float | None) -> None:
         return NotYet(describe_tasks(tasks)) if {*map(state_of, tasks)} <= _NOT_STARTED else Done(None)
 
     if wait.until_ready:
-        # A one-shot service counts as converged while it still runs, but its work must be done.
-        service.wait_converged(to_complete=service.is_declared_one_shot, timeout=timeout)
+        _wait_until_converged(service, timeout)
     elif lookup(service.inspect(), "Spec.Mode.Replicated.Replicas") != 0:
         wait_until(has_started, what=f"service {service.name} to start", timeout=timeout or CONVERGE_SECONDS)
+
+
+def _wait_until_converged(service: Service, timeout: float | None) -> None:
+    """As `Service.wait_converged`, but it also ends at a crash that a reloader hides."""
+    # A one-shot service counts as converged while it still runs, but its work must be done.
+    convergence = Convergence(service, None, (), ends=UPDATED, to_complete=service.is_declared_one_shot)
+    crashes = HiddenCrashWatch(cast(Swarm, service.cluster), service)
+
+    def has_converged() -> Done[None] | NotYet:
+        crashes.check()
+        return convergence()
+
+    timeout = timeout or longest_start(service.inspect()["Spec"])
+    try:
+        wait_until(has_converged, what=f"service {service.name} to converge", timeout=timeout, interval=0.2)
+    except (DeadlineExceeded, OperationFailed) as error:
+        raise type(error)(with_diagnostics(service, str(error))) from None

@@ -20,7 +20,8 @@ from pytest_swarm.cluster.services.conditions import OperationFailed, may_exit, 
 from pytest_swarm.cluster.services.service import QUOTED_LINES, Service, removal_steps
 from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.swarm import Swarm
-from pytest_swarm.release.stack.first_deploy import FirstDeploy, InitialCommands
+from pytest_swarm.release.stack.first_deploy import FirstDeploy
+from pytest_swarm.release.stack.initial_data import InitialCommands
 from pytest_swarm.release.stack.preparation import prepare, with_new_images
 from pytest_swarm.release.stack.project import Project, load_stack_images, plan_next, read_project
 from pytest_swarm.release.stack.project import ProjectOptions as ProjectOptions

@@ -301,7 +301,9 @@ class ComposeBackend:
         for name in sorted(stack.dispensable.intersection(stack.live) - serving):
             task = stack.live[name]
             if is_installing(task) or task.is_failing():
-                reasons = explanations(stack.project, task) or [task.explain_exit(self.confidential)]
+                reasons = explanations(stack.project, task)
+                if task.failures():
+                    reasons.insert(0, task.explain_exit(self.confidential))
                 stack.failing[name] = "; ".join(reasons)
 
     def _migrate_by_starting(self, mask: Callable[[str], str]) -> None:

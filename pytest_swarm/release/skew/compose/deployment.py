@@ -16,7 +16,7 @@ from pytest_swarm.release.skew.compose.backend import ComposeBackend
 from pytest_swarm.release.skew.compose.containers import POLL_SECONDS
 from pytest_swarm.release.skew.compose.engine import ComposeEngine, owning
 from pytest_swarm.release.skew.compose.entrance import Entrance, entrances_of, main_of, reachable_ports
-from pytest_swarm.release.skew.compose.initial_data import InitialData, NotForOldVersion
+from pytest_swarm.release.skew.compose.first_start import FirstStart, NotForOldVersion
 from pytest_swarm.release.skew.compose.project import Project, create_project
 from pytest_swarm.release.skew.compose.release import command_service, prepare_release
 from pytest_swarm.release.skew.compose.stack import ComposeStack
@@ -111,11 +111,11 @@ def _deployed(
         stack.dispensable = _helpers(project) - front.services
         if config.may_not_serve:
             stack.dispensable |= {*front.services, config.run_in}
-        data = InitialData(stack, command_service(project, request, main, config.run_in), front.services, progress)
+        first = FirstStart(stack, command_service(project, request, main, config.run_in), front.services, progress)
         progress("starting the old version")
         try:
             with progress.durations.of("starting the old version"), starting():
-                data.up(migrate, config.seeds)
+                first.up(migrate, config.seeds)
                 entrance = front.wait_for_entrance(stack, notes)
                 if entrance is None:
                     wait_until_all_started(stack, [main, *project.new])

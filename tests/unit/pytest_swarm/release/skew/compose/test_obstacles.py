@@ -19,10 +19,10 @@ from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.release.skew.compose.chosen_stack import chosen_stack
 from pytest_swarm.release.skew.compose.deployment import ComposeConfig
 from pytest_swarm.release.skew.compose.entrance import entrances_of, main_of
-from pytest_swarm.release.skew.compose.start_failures import explain
 from pytest_swarm.release.stack.dormant import with_dormant_migration
 from pytest_swarm.release.stack.members import declared_members
 from pytest_swarm.release.stack.release_plan import ReleaseRequest
+from pytest_swarm.release.stack.start_failures import explain
 from pytest_swarm.runtime.progress import Progress
 
 RELEASE = ReleaseRequest(("app:2",))
@@ -146,4 +146,6 @@ def test_missing_packages_are_explained_only_with_evidence(tmp_path: Path) -> No
     assert "volumes: [/app/vendor]" in next(explain("web", body, log))
     assert "no route out" in next(explain("web", body, "getaddrinfo EAI_AGAIN registry.npmjs.org"))
     Path("vendor/composer").mkdir(parents=True)
-    assert not list(explain("web", body, f"{log}\ngetaddrinfo EAI_AGAIN db"))
+    assert not list(explain("web", body, log))
+    assert "if that is outside the stack" in next(explain("web", body, "uv run app\ngetaddrinfo EAI_AGAIN db"))
+    assert "installs packages" in next(explain("web", body, "Failed to download `ruff==0.8.0`\ndns error"))

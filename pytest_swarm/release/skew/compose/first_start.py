@@ -1,7 +1,6 @@
-"""Starts the old version with its schema and data, if the team creates them by command.
+"""Starts the old version on a plain engine, in the steps that its migration and its seeds need.
 
-The release's migration command may be the schema change itself, or unknown to the old version. So the old version
-runs it only if it has created no table by itself, and the result stands only if the command turns out to be needed.
+The application starts first, because it may create its own tables. A migration stands only if it was needed.
 """
 
 from __future__ import annotations
@@ -12,24 +11,27 @@ from concurrent.futures import ThreadPoolExecutor
 
 from pytest_swarm.cluster.compose.translation import STARTED
 from pytest_swarm.cluster.services.conditions import OperationFailed
+from pytest_swarm.cluster.services.one_shot import TaskExit
+from pytest_swarm.release.database.container_access import Container
 from pytest_swarm.release.database.schemas import Schemas
 from pytest_swarm.release.skew.compose.containers import Task
 from pytest_swarm.release.skew.compose.stack import ComposeStack
 from pytest_swarm.release.skew.compose.startup import runs_store, wait_until_all_started
-from pytest_swarm.release.stack.migrations import has_application_tables, is_schema_change
+from pytest_swarm.release.stack.initial_data import InitialCommands, create_initial_data
+from pytest_swarm.release.stack.migrations import has_application_tables
 from pytest_swarm.release.stack.release import MIGRATION_SECONDS
 from pytest_swarm.release.stack.release_plan import are_related, dependencies_of
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 
-_WITHOUT_IT = "which starts without it: pass what that needs with --seed"
+_USE_SEED = "pass what the old version needs with --seed"
 
 
 class NotForOldVersion(Exception):
     """The migration command did not create the old schema. It may have left traces, so the stack must start afresh."""
 
 
-class InitialData:
-    """The commands run in `service`. `front` has the main service and the entrance."""
+class FirstStart:
+    """The `OldVersion` of `skew`. The commands run in `service`. `front` has the main service and the entrance."""
 
     def __init__(
         self, stack: ComposeStack, service: str, front: Collection[str], progress: Callable[[str], None]
@@ -38,6 +40,7 @@ class InitialData:
         self._service = service
         self._progress = progress
         self._failed: set[Task] = set()
+        self._has_begun = False
         members = stack.project.members
         self._application = {
             name
@@ -49,11 +52,26 @@ class InitialData:
     def up(self, migrate: Sequence[str], seeds: Sequence[Sequence[str]]) -> None:
         """Raises NotForOldVersion, and as `ComposeStack.up` does."""
         stack = self._stack
-        project = self._stack.project
-        migrate = () if is_schema_change(migrate) else migrate
-        if not (migrate or seeds):
-            stack.up()
-            return
+        commands = InitialCommands(self._service, tuple(migrate), seeds)
+        create_initial_data(self, commands, self._progress, stack.notes.append)
+        if self._has_begun:
+            stack.stop(self._with_dependants(self._failing()), gracefully=False)
+        stack.up()
+
+    def start_for_migration(self) -> None:
+        self._begin()
+        if not self.has_tables():  # a server may respond while it still migrates
+            names = {*self._application, *self._stack.project.new} - self._failing()
+            wait_until_all_started(self._stack, names, until_quiet=True)
+
+    def start_for_seeds(self) -> None:
+        if not self._has_begun:
+            self._begin()
+
+    def _begin(self) -> None:
+        stack = self._stack
+        project = stack.project
+        self._has_begun = True
         # Without its data, the application may never be ready for what waits for it.
         self._application -= dependencies_of([self._service], project.members) - project.new.keys()
         waiting = {
@@ -66,35 +84,35 @@ class InitialData:
         wait_until_all_started(stack, dependencies_of([self._service], project.members) - self._application)
         wait_until_all_started(stack, self._application)
         self._application -= {name for name, task in stack.live.items() if runs_store(stack, task)}
-        if migrate and self._stays_empty():
-            self._migrate(migrate)
-        elif migrate:
-            stack.notes.append("the old version has tables, so only the new one runs --migrate; --seed runs in the old")
-        for command in seeds:
-            self._progress("seeding the old version")
-            if failure := self._run(command):
-                raise OperationFailed(f"--seed failed in {self._service}: {failure}")
-        stack.stop(self._with_dependants(self._failing()), gracefully=False)
-        stack.up()
 
-    def _migrate(self, command: Sequence[str]) -> None:
+    def migrate(self, command: Sequence[str]) -> TaskExit:
         stack = self._stack
         failing = self._failing()
-        self._progress("migrating the old version")
         # A process may have given up without exiting, and a proxy may have resolved its upstreams only once.
         restarted = self._with_dependants(self._application | failing)
         absent = stack.project.old.keys() - stack.live
         stack.stop(failing - {self._service}, gracefully=False)
         if failure := self._run(command):
-            if self._has_tables():
-                raise OperationFailed(f"--migrate failed in the old version of {self._service}: {failure}")
-            raise NotForOldVersion(f"--migrate failed in the old version ({failure}), {_WITHOUT_IT}")
+            return TaskExit(failure)
         stack.stop(restarted, gracefully=False)
         stack.up(without=absent, unawaited=restarted)
         wait_until_all_started(stack, self._application)
-        if not (self._has_tables() or (failing & self._application) - self._failing()):
-            raise NotForOldVersion(f"--migrate created no table in the old version, {_WITHOUT_IT}")
+        if not (self.has_tables() or (failing & self._application) - self._failing()):
+            raise NotForOldVersion(
+                f"--migrate created no table in the old version, which starts without it: {_USE_SEED}"
+            )
         stack.notes.append("the database was empty, so the old version ran --migrate too")
+        return TaskExit()
+
+    def skip_migration(self, reason: str) -> None:
+        raise NotForOldVersion(f"{reason}; {_USE_SEED}")
+
+    def seed(self, command: Sequence[str]) -> TaskExit:
+        return TaskExit(self._run(command))
+
+    def server(self) -> Container | None:
+        task = self._stack.live.get(self._service)
+        return task.container if task else None
 
     def _run(self, command: Sequence[str]) -> str:
         """Return why it failed, or ""."""
@@ -108,15 +126,7 @@ class InitialData:
             self._stack.failed_commands.append(task)
         return task.explain_exit(self._stack.project.confidential) if code else ""
 
-    def _stays_empty(self) -> bool:
-        if self._has_tables():
-            return False
-        # A server may respond while it still migrates.
-        names = {*self._application, *self._stack.project.new} - self._failing()
-        wait_until_all_started(self._stack, names, until_quiet=True)
-        return not self._has_tables()
-
-    def _has_tables(self) -> bool:
+    def has_tables(self) -> bool:
         running = [task.container for task in self._stack.live.values() if task.exit_code() is None]
         schemas = Schemas(lambda: running, self._stack.project.confidential)
         schemas.read_before()
