@@ -119,7 +119,7 @@ Seconds are medians, one for each command, and routes are min/median/max: a run 
 
 {results}## Caveats
 
-- Only the second group was unseen, and only in its first run, which had the same results.
+- Only the second group estimates the accuracy on an unseen application.
 - "Found" flatters it. In django-helpdesk 2.6.0, it merely warned of the required column, and blamed stored data for an
   old form that the new version rejects. In I Hate Money 7.0.1, **both commands call the rollout safe**, although the
   old version cannot verify the new password hashes: the explorer never logs in with a password that it created.
