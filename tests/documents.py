@@ -16,7 +16,12 @@ from tests.archives import extract
 from tests.earlier_code import source_at
 
 CHECKOUT = Path(__file__).parents[1]
-DOCUMENTS = (CHECKOUT / "README.md", CHECKOUT / "CONTRIBUTING.md", *sorted((CHECKOUT / "docs").glob("*.md")))
+DOCUMENTS = (
+    CHECKOUT / "README.md",
+    CHECKOUT / "CONTRIBUTING.md",
+    CHECKOUT / "SECURITY.md",
+    *sorted((CHECKOUT / "docs").glob("*.md")),
+)
 
 
 @dataclasses.dataclass(frozen=True)

@@ -72,6 +72,20 @@ jobs:
       - if: always()
         run: make clean
 
+  site:
+    if: github.event_name != 'schedule'
+    runs-on: ubuntu-latest
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v6
+      - run: make site
+        env:
+          REPOSITORY_URL: ${{ github.server_url }}/${{ github.repository }}
+      - uses: actions/upload-artifact@v6
+        with:
+          name: site
+          path: build/site
+
   all-clusters:
     if: github.event_name == 'schedule'
     runs-on: ubuntu-latest
@@ -143,6 +157,20 @@ jobs:
         timeout-minutes: 15
       - if: always()
         run: git diff pytest_swarm/cluster/images/locked_versions.txt
+
+  # The load generator patches private names of Locust. Unlike the job above, this one shows that Locust is the cause.
+  newest-locust:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v6
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.13"
+      - run: make lock-locust && git diff pytest_swarm/cluster/images/locked_versions.txt
+      - run: make parts-load
+      - run: .venv/bin/pytest --swarm-nodes=1 tests/cluster/test_own_locustfile.py
 
   # Docker 28 with the containerd image store on the host, and Docker 28 in the nodes.
   current-docker:

@@ -30,7 +30,8 @@ from tests.tutorials import TUTORIALS, missing_passages, steps_of
 
 PYTHON = examples("python")
 COMMANDS = commands()
-TARGETS = set(re.findall(r"^([\w-]+):", (CHECKOUT / "Makefile").read_text(), re.M))
+MAKEFILES = (CHECKOUT / "Makefile", *(CHECKOUT / ".ci/make").glob("*.mk"))
+TARGETS = {target for path in MAKEFILES for target in re.findall(r"^([\w-]+):", path.read_text(), re.M)}
 CHECKED_LANGUAGES = {"python", "console", "diff", "yaml", "ini", "toml", ""}
 
 
@@ -316,3 +317,9 @@ def test_the_workflows_call_only_make_targets_that_exist() -> None:
     called = {word for call in calls for word in call.split() if re.fullmatch(r"[a-z][a-z-]*", word)}
 
     assert {"test", "weekly"} <= called <= TARGETS
+
+
+def test_the_navigation_of_the_site_has_every_page() -> None:
+    pages = [str(path.relative_to(CHECKOUT / "docs")) for path in (CHECKOUT / "docs").rglob("*.md")]
+
+    assert sorted(re.findall(r"- (\S+\.md)", (CHECKOUT / "mkdocs.yml").read_text())) == sorted(pages)

@@ -1,0 +1,95 @@
+# The tests outside the gate.
+
+ALL_CLUSTERS := clusters-core clusters-orchestrator clusters-release
+CURRENT_DOCKER := 28
+SOAK := soak-parts soak-updates soak-changes soak-faults soak-clusters soak-kernel soak-lasting
+CHANGES := $(addprefix tests/cluster/orchestrator/test_, $(addsuffix .py, planned_changes failing_versions single_replica \
+  slow_requests healthcheck source_ports traffic_shapes edge http_ingress)) \
+  $(addprefix tests/cluster/, test_scale_and_drain.py proxies/test_updates.py proxies/test_advice.py)
+FAULTS ?= 20
+
+## Run the gate's cluster tests with Docker 28, under both orchestrators. Needs root.
+# The host engine is a temporary one, beside the machine's, with the containerd image store. CI runs it once a week.
+# Without IPVS, Docker's swarm mode needs a node for each replica, so three nodes are too few.
+clusters-current: environment
+	@SWARM_DOCKER_VERSION=$(CURRENT_DOCKER) SWARM_ENGINE=swarmd,docker .ci/with-private-engine $(CURRENT_DOCKER) \
+	  make --no-print-directory --keep-going $(CLUSTERS) NODES=4
+
+## Run `pytest --swarm-nodes=4`: updates, scaling, DNS, leader failover and loss budgets.
+article: images
+	$(CLUSTER)
+
+## Run every cluster test except the soaks and benchmarks. Takes over two hours on two cores.
+clusters-all:
+	@$(MAKE) --no-print-directory --keep-going $(ALL_CLUSTERS)
+
+## Run the plugin's part of clusters-all.
+clusters-core: WITHIN_REPORT := /core
+clusters-core: images
+	$(CLUSTER) -ra --durations=20 tests/cluster --ignore=tests/cluster/orchestrator --ignore=tests/cluster/release
+
+## Run swarmd's part of clusters-all.
+clusters-orchestrator: WITHIN_REPORT := /orchestrator
+clusters-orchestrator: images
+	$(CLUSTER) -ra --durations=20 tests/cluster/orchestrator tests/article
+
+## Run the release checks' part of clusters-all.
+clusters-release: WITHIN_REPORT := /release
+clusters-release: images
+	$(CLUSTER) -ra --durations=20 tests/cluster/release
+
+## Run the data plane's tests, which clusters-all skips without root. Needs ip, nft and iptables.
+clusters-network: environment
+	$(ON_CLUSTERS) -ra tests/cluster/orchestrator/network
+
+## Run the demo and an overlay network on nodes whose nft refuses what the kernels of WSL and LinuxKit lack.
+clusters-limited: WITHIN_REPORT := /limited
+clusters-limited: images
+	$(CLUSTER) -p tests.limited_kernel.plugin $(DEMO) tests/cluster/orchestrator/test_limited_kernel.py
+
+## Run ten times the gate's simulation and fuzz cases, and all tests marked `weekly`.
+weekly: images
+	SIMULATION_TIMES=10 FUZZ_TIMES=10 $(PYTEST) -p schemathesis tests/simulation tests/fuzz
+	$(PYTEST) -m weekly tests/unit tests/architecture tests/plugin
+	$(CLUSTER) -m weekly $(call MARKED,weekly,tests/cluster tests/article)
+	@$(MAKE) --no-print-directory clusters-limited
+
+## Run the long and the repeated tests. Takes hours.
+# Each part can also run by itself, for example `make soak-faults`.
+soak:
+	@$(MAKE) --no-print-directory --keep-going $(SOAK)
+
+soak-parts: images browser
+	SIMULATION_TIMES=500 FUZZ_TIMES=250 .venv/bin/pytest -m "soak or not soak" tests/unit tests/fuzz tests/simulation tests/plugin
+
+# The article's update, ten times in each update order.
+soak-updates: images
+	$(CLUSTER) --swarm-repeat=$(TIMES) -m soak tests/cluster/test_rolling_update.py
+
+# All other planned changes, ten times each.
+soak-changes: images
+	$(CLUSTER) --swarm-repeat=$(TIMES) $(CHANGES)
+
+# Each fault under load, FAULTS times; twenty killed leaders; healthy nodes on an overloaded machine; and twenty minutes
+# of clients whose results must stay linearizable while managers fail.
+soak-faults: images
+	@rm -f $(REPORT)/rows.jsonl
+	FAULT_SECONDS=30 $(CLUSTER) --swarm-repeat=$(FAULTS) -m benchmark tests/benchmarks/test_faults.py
+	$(CLUSTER) -m benchmark tests/benchmarks/test_failover.py tests/benchmarks/test_false_alarms.py \
+	  tests/benchmarks/test_consistency.py
+
+soak-clusters: images
+	CHURN_ROUNDS=50 $(CLUSTER) -m "soak or not soak" tests/cluster tests/article tests/recorded
+
+# The gate's cluster tests again, on the guest kernel. The guest has no network, so they first run on the host to
+# download what they need.
+soak-kernel: clusters
+	@$(GUEST) $(REPORT)/kernel env UV_OFFLINE=1 \
+	  make --no-print-directory --keep-going $(CLUSTERS) REPORT=$(REPORT)/kernel
+
+# An hour of updates; no node's resource usage may grow after the first ten minutes. LASTING_SECONDS=600 shortens it.
+soak-lasting: images
+	$(CLUSTER) -m soak tests/benchmarks/test_lasting.py
+
+.PHONY: clusters-current article clusters-all clusters-core clusters-orchestrator clusters-release clusters-network \
+  clusters-limited weekly soak soak-parts soak-updates soak-changes soak-faults soak-clusters soak-kernel soak-lasting
