@@ -5,6 +5,7 @@ from __future__ import annotations
 import atexit
 import dataclasses
 import functools
+import importlib.metadata
 import json
 import os
 import select
@@ -16,6 +17,9 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+import pytest
+from packaging.version import Version
+
 import swarm_loadgen
 from pytest_swarm.analysis.load_settings.settings import LoadSettings, parse_settings
 from pytest_swarm.load.generator_config import build_config, builtin_workload, user_workload
@@ -26,6 +30,9 @@ ROOT = Path(swarm_loadgen.__file__).parents[1]
 LONGEST_SECONDS = 120
 READ_TIMEOUT = 10.0
 """Generous, because the machine may be busy."""
+needs_final_statistics = pytest.mark.skipif(
+    Version(importlib.metadata.version("locust")) < Version("2.48"), reason="Locust's CSV files lack the last second"
+)
 
 
 def run_closed(directory: Path, targets: str, **settings: Any) -> list[ClientRecord]:

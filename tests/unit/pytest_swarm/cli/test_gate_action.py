@@ -176,7 +176,7 @@ def test_the_rules_of_another_repository_drop_no_source_of_a_copy(tmp_path: Path
 @pytest.mark.parametrize(
     ("requirements", "replaced"),
     [
-        ("six\nrequests==2.32.5\ncertifi==2026.1.4", []),
+        ("six\nurllib3==2.5.0\ncertifi==2026.1.4", []),
         ("six==1.16.0 --hash=sha256:8abb2f1d86890a2dfb989f9a77cfcfd3e47c2a354b01111771326f8aa26e0254", []),
         ("six\npytest==7.4.4", ["pytest==7.4.4"]),
     ],

@@ -16,7 +16,7 @@ from pytest_swarm.analysis.ledger import ClientRecord, balance
 from pytest_swarm.analysis.load_settings.settings import parse_settings
 from pytest_swarm.analysis.phases import split_into_phases
 from pytest_swarm.load.locust_output import user_errors
-from tests.unit.pytest_swarm.locust_runs import records_in, run_user_file
+from tests.unit.pytest_swarm.locust_runs import needs_final_statistics, records_in, run_user_file
 from tests.unit.pytest_swarm.scripted_server import refusing_port
 
 EVENTS = """
@@ -144,6 +144,7 @@ def test_each_event_that_locust_accepts_is_recorded(tmp_path: Path) -> None:
     assert max(record.scheduled for record in records) - min(record.scheduled for record in records) < 5.0
 
 
+@needs_final_statistics
 def test_no_report_contains_the_secrets_of_urls(tmp_path: Path) -> None:
     _, output, records = run(tmp_path, "visitors.py", PRIVATE)
 

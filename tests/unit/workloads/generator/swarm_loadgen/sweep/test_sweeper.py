@@ -19,7 +19,7 @@ from pytest_swarm.load.generator_config import STOP_FILE, build_config, user_wor
 from pytest_swarm.load.sweep_channel import SweepChannel, SweepFailed
 from swarm_loadgen.config import PublishedPorts
 from swarm_loadgen.sweep.messages import Order, Result, Step
-from tests.unit.pytest_swarm.locust_runs import records_in, start_locust
+from tests.unit.pytest_swarm.locust_runs import needs_final_statistics, records_in, start_locust
 from tests.until import TIMEOUT_S, wait_until
 
 HEAD = """\
@@ -284,6 +284,7 @@ def test_a_user_for_whom_no_account_is_left_is_marked(shop) -> None:
     assert marked == [("b", "Scarce.inbox")]
 
 
+@needs_final_statistics
 def test_only_the_load_reaches_the_records_the_statistics_and_the_listeners(shop) -> None:
     of_load = [path for path, cookie in shop.server.seen if cookie == "session=account-0"]
     expected = ["/login", *of_load]
