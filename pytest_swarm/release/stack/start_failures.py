@@ -26,10 +26,12 @@ _REGISTRY = re.compile(
     r"|api\.nuget|crates\.io|deb\.debian|alpinelinux"
 )
 _OFFLINE = re.compile(
-    r"EAI_AGAIN|ENOTFOUND|ENETUNREACH|name resolution|name or service not known|network is unreachable|dns error"
-    r"|could(?: not|n't) (?:resolve|reach|fetch)|failure resolving|no such host|server misbehaving",
+    r"EAI_AGAIN|\bENOTFOUND|ENETUNREACH|name resolution|name or service not known|network is unreachable|dns error"
+    r"|could(?: not|n't) resolve host|failure resolving|no such host|server misbehaving",
     re.IGNORECASE,
 )
+_NOT_FETCHED = re.compile(r"could(?: not|n't) (?:resolve|reach|fetch)", re.IGNORECASE)
+"""Only an installer means the network by this."""
 _PACKAGES = (
     ("package.json", "node_modules", r"node_modules|Cannot find (?:module|package)|: (?:command )?not found"),
     ("composer.json", "vendor", r"vendor/"),
@@ -51,7 +53,7 @@ def shows_hidden_crash(log: str) -> bool:
 def explain(service: str, body: Body, log: str, *, still_installs: bool = False) -> Iterator[str]:
     """`body` is in Compose's format, and `log` begins with the service's command."""
     installs = _INSTALLER.search(log) or _INSTALLING_RUNNER.search(log) or _REGISTRY.search(log)
-    if still_installs or (installs and _OFFLINE.search(log)):
+    if still_installs or (installs and (_OFFLINE.search(log) or _NOT_FETCHED.search(log))):
         yield (
             f"{service} installs packages as it starts, but the stack has no route out: install them in the "
             "Dockerfile, and remove that step in a second Compose file"

@@ -146,6 +146,6 @@ def test_missing_packages_are_explained_only_with_evidence(tmp_path: Path) -> No
     assert "volumes: [/app/vendor]" in next(explain("web", body, log))
     assert "no route out" in next(explain("web", body, "getaddrinfo EAI_AGAIN registry.npmjs.org"))
     Path("vendor/composer").mkdir(parents=True)
-    assert not list(explain("web", body, log))
+    assert not list(explain("web", body, f"{log}\nModuleNotFoundError\nCould not resolve placeholder"))
     assert "if that is outside the stack" in next(explain("web", body, "uv run app\ngetaddrinfo EAI_AGAIN db"))
     assert "installs packages" in next(explain("web", body, "Failed to download `ruff==0.8.0`\ndns error"))
