@@ -136,6 +136,7 @@ class Code(FindingKind):
     ERRORS_ACCEPTED = _NOTE, "the locustfile counts {count} {noun} with a 5xx status as successful"
     NO_REQUEST_LOG = _NOTE, "the service does not log request ids: duplicates cannot be detected"
     NO_VERSION_HEADER = _NOTE, "no response names a version: the run does not show that both versions responded"
+    CONSTANT_VERSION = _NOTE, "X-Version was always {version}: the run does not show that both versions responded"
     BROKEN_ASSETS = _NOTE, "{assets}"
     NOT_CHECKED = _NOTE, "{limit}"
 

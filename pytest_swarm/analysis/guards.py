@@ -99,7 +99,7 @@ def violations(ledger: Ledger, expected: Expectations) -> Iterator[RunFinding]:
         yield Code.TOO_FEW_REQUESTS(sent=ledger.sent, minimum=expected.minimum_sent)
     if ledger.rate < expected.minimum_rate:
         yield Code.RATE_TOO_LOW(rate=ledger.rate, minimum=expected.minimum_rate)
-    if ledger.names_versions and len(ledger.versions) < expected.versions and not _all_lost_afterwards(ledger):
+    if _misses_a_version(ledger, expected.versions) and not _all_lost_afterwards(ledger):
         yield Code.VERSION_MISSING(expected=expected.versions, seen=", ".join(sorted(ledger.versions)))
     if output.exit_code:
         yield Code.LOCUSTFILE_EXIT_CODE(code=output.exit_code)
@@ -133,6 +133,8 @@ def blind_spots(ledger: Ledger, expected: Expectations) -> Iterator[RunFinding]:
         yield Code.NO_REQUEST_LOG()
     if ledger.answered and not ledger.names_versions and len(ledger.versions) < expected.versions:
         yield Code.NO_VERSION_HEADER()
+    if _has_only_a_constant_version(ledger) and expected.versions > 1:
+        yield Code.CONSTANT_VERSION(version=min(ledger.versions))
 
 
 def not_judged(ledger: Ledger) -> Iterator[RunFinding]:
@@ -171,6 +173,17 @@ def verdict(ledger: Ledger, findings: Sequence[RunFinding] = ()) -> Message:
         reasons = Message.join("; ", unproven)
         return Message("unproven: {reasons} ({ledger.lost} of {ledger.sent} lost)", reasons=reasons, ledger=ledger)
     return Message.join("; ", [ledger.verdict(), *caveats])
+
+
+def _misses_a_version(ledger: Ledger, expected: int) -> bool:
+    """Two images may send the same `X-Version`, such as that of their API. The tasks that responded then decide."""
+    if not ledger.names_versions or _has_only_a_constant_version(ledger):
+        return False
+    return max(len(ledger.versions), len(ledger.traced_images)) < expected
+
+
+def _has_only_a_constant_version(ledger: Ledger) -> bool:
+    return len(ledger.versions) == 1 and not ledger.traced_images
 
 
 def _all_lost_afterwards(ledger: Ledger) -> bool:

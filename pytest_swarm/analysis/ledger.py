@@ -158,6 +158,11 @@ class Ledger:
         """The versions that responded: from the `X-Version` header, or else the images of the tasks."""
         if self.names_versions:
             return set(self._named_versions)
+        return self.traced_images
+
+    @property
+    def traced_images(self) -> set[str]:
+        """The images of the tasks that successful requests were traced to. Behind a proxy, there are none."""
         return {entry.led_to.image for entry in self._successes if entry.led_to is not None}
 
     @property

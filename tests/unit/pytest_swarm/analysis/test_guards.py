@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 import pytest
 
+from pytest_swarm.analysis.connection_tracking import TaskPlace
 from pytest_swarm.analysis.findings import Code
 from pytest_swarm.analysis.guards import Control, Expectations, LoadOutput, blind_spots, verdict, violations
 from pytest_swarm.analysis.ledger import ClientRecord, Ledger, ServerEvent, balance
@@ -83,15 +84,24 @@ def test_too_few_requests() -> None:
     assert _violations(GOOD, minimum=500) == ["only 3 requests were sent, at least 500 are needed"]
 
 
-def test_one_version_only() -> None:
-    assert _violations([record(1, at=0.0), record(2, at=3.0), record(3, at=9.0)]) == [
-        "expected responses from 2 versions, saw: 1"
-    ]
+@pytest.mark.parametrize(
+    ("images", "reasons"), [("aaa", ["expected responses from 2 versions, saw: 1"]), ("aab", []), ("", [])]
+)
+def test_the_tasks_that_responded_decide_if_the_version_is_constant(images: str, reasons: list[str]) -> None:
+    records = [record(1, at=0.0), record(2, at=3.0), record(3, at=9.0)]
+    places = (TaskPlace("web.1", "n1", image, frozenset(), 0.0) for image in images)
+    ledger = balance(records, [], PHASES, 3, dict(zip((each.request_id for each in records), places, strict=False)))
+    expected = expectations(3, 2, 0, CLEAN)
+
+    assert violated(ledger, expected) == reasons
+    assert any("X-Version was always 1" in note for note in noted(ledger, expected)) is (not images)
 
 
 def test_a_version_whose_requests_were_all_lost_is_a_loss_not_a_gap() -> None:
     """For example, behind a proxy that keeps routing to the old tasks."""
-    assert _violations([record(1, at=0.0), record(2, at=3.0), record(3, "timed-out", at=9.0)]) == []
+    records = [record(1, at=0.0), record(2, at=3.0, version="2"), record(3, "timed-out", at=9.0)]
+
+    assert _violations(records, versions=3) == []
 
 
 def test_one_of_three_versions_that_never_responded() -> None:
@@ -282,7 +292,8 @@ def release(migration_seconds: float, *, lost: range = range(0), gap: range = ra
     records = [
         record(n, "http-error" if n in lost else "answered", at=n, seconds=0.1) for n in range(18) if n not in gap
     ]
-    return balance(records, [], split_into_phases(0.0, 18.0, operations), len(records))
+    led_to = {records[0].request_id: TaskPlace("web.1", "n1", "1", frozenset(), 0.0)}
+    return balance(records, [], split_into_phases(0.0, 18.0, operations), len(records), led_to)
 
 
 def test_only_a_long_migration_must_contain_a_request() -> None:
