@@ -8,7 +8,7 @@ import shlex
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any
 
-from swarm_loadgen.masking import Mask, is_secret_name, redact_text, request_values, secret_forms
+from swarm_loadgen.masking import Mask, is_secret_name, request_values, secret_forms
 
 _URL_PASSWORD = re.compile(r"://[^\s/@:]*:([^\s/@]+)@")
 _ORDINARY_VALUE = re.compile(r"[A-Z]?[a-z]{1,12}|[A-Z]{1,12}|\d{1,5}|127\.0\.0\.1|0\.0\.0\.0|(?i:utf-?8)")
@@ -89,10 +89,9 @@ class OutputFilter:
     def __init__(self, spec: Mapping[str, Any], supplied: Collection[str]) -> None:
         # The verdict names the service and its image anyway.
         public = f"{spec.get('Name', '')} {_container_of(spec).get('Image', '')}"
-        self.mask_known = Mask.of(
-            secret for secret in (*secrets_in_spec(spec), *supplied) if secret not in public
-        ).clean
+        self._mask = Mask.of(secret for secret in (*secrets_in_spec(spec), *supplied) if secret not in public)
+        self.mask_known = self._mask.clean
 
     def __call__(self, text: str) -> str:
         """Remove known values and anything that looks like a secret: an existing swarm's secrets are unknown."""
-        return redact_text(self.mask_known(text))
+        return self._mask.redact(text)

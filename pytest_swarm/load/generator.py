@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import itertools
 import json
 import math
-import os
 import shutil
 import signal
 import time
@@ -20,7 +20,7 @@ from pytest_swarm.analysis.load_settings.settings import AFTER_SECONDS as AFTER_
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.load.first_responses import diagnose, has_success, warm_up_timeout
 from pytest_swarm.load.generator_config import END_FILE, STOP_FILE, build_config, builtin_workload
-from pytest_swarm.load.launcher import CONFIG_FILE, Launcher
+from pytest_swarm.load.launcher import CONFIG_FILE, Launcher, output_mask
 from pytest_swarm.load.locust_output import exit_reason
 from pytest_swarm.load.node_targets import NodeTargets, stale_targets_reason
 from pytest_swarm.load.overload import DECISION_SECONDS, Capacity, Overload, assess
@@ -29,7 +29,7 @@ from pytest_swarm.runtime.errors import ExpectedError, SwarmError
 from pytest_swarm.runtime.messages import Message
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from swarm_loadgen.config import CONTROL_FILE, REQUESTS_FILE, SUMMARY_FILE, Config, UrlClients
-from swarm_loadgen.masking import Mask, environment_values
+from swarm_loadgen.masking import Mask
 from swarm_loadgen.record import ClientRecord, Instant
 from swarm_loadgen.write_record import TRIAL_FILE, WRITES_FILE, Trial, final_read_seconds
 
@@ -331,13 +331,13 @@ class LoadGenerator:
         reason = self._full_disk()
         if not reason and self._launcher.exit_code() in _KILLED_EXIT_CODES:
             reason = "it was killed (SIGKILL), which the kernel does when memory runs out"
-        reason = reason or self._shown(exit_reason(self._launcher.output(), self._launcher.user))
+        launcher = self._launcher
+        reason = reason or launcher.with_remedy(exit_reason(launcher.output(), launcher.user, self._mask))
         return LoadFailed(f"Locust ended early: {reason}")
 
-    def _shown(self, error: str) -> str:
-        """Return an error from Locust's output with its remedy, and without the secrets of its environment."""
-        mask = Mask.of(environment_values({**os.environ, **self._settings.env}))
-        return mask(self._launcher.with_remedy(error))
+    @functools.cached_property
+    def _mask(self) -> Mask:
+        return output_mask(self._launcher, self._settings.env)
 
     def _lost_workers(self) -> str:
         """Return what happened to the workers that died, once the load has ended."""

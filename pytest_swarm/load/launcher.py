@@ -7,6 +7,7 @@ swarm gets a process, which reaches it from outside, as its users do.
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import os
 import secrets
 import shutil
@@ -15,12 +16,13 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeGuard
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.cluster.compose.env_files import values_in_env_files
 from pytest_swarm.cluster.confidential import secret_values
 from pytest_swarm.cluster.images.locust import GENERATOR, GENERATOR_MOUNT, LOCUST_MOUNT, generator_files
 from pytest_swarm.cluster.images.shared_programs import program_mounts
@@ -39,6 +41,7 @@ from pytest_swarm.runtime.program import terminate_all
 from pytest_swarm.runtime.signals import defer_interrupts
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from swarm_loadgen.config import Config
+from swarm_loadgen.masking import Mask, environment_values
 
 if TYPE_CHECKING:
     from pytest_swarm.cluster.local import Cluster
@@ -88,6 +91,10 @@ class ContainerLauncher:
         self._locust_start: Future[None] | None = None
         self._has_stopped = False
 
+    @property
+    def confidential(self) -> Collection[str]:
+        return self._cluster.confidential
+
     def prepare(self, *, has_locustfile: bool = False) -> None:
         """Start the containers in the background, so that Locust is imported while the caller deploys services."""
         _create_empty(self._files)
@@ -106,7 +113,7 @@ class ContainerLauncher:
         link = self._cluster._link
         link.check()
         self._earlier_interruptions = len(link.interruptions)
-        _write_config(self._files, config)
+        _write_config(self._files, config, self.confidential)
         self._mirror = Mirror(link.connect(("load", self._folder)), self._files, self._results)
         if self._locust_start is None:
             self._run_project(environment)
@@ -215,7 +222,8 @@ class ContainerLauncher:
 class ProcessLauncher:
     """Runs local processes, with the Locust that is installed with the plugin. It has ContainerLauncher's interface."""
 
-    def __init__(self, files: Path, results: Path, project: Project | None) -> None:
+    def __init__(self, files: Path, results: Path, project: Project | None, confidential: Collection[str] = ()) -> None:
+        self.confidential = confidential
         self.files = str(files)
         self.results = str(results)
         self.user = str(project.folder if project else files)
@@ -240,7 +248,7 @@ class ProcessLauncher:
             return f"{_LOOPBACK}:{bound.getsockname()[1]}"
 
     def start(self, config: Config, environment: Mapping[str, str]) -> None:
-        _write_config(Path(self.files), config)
+        _write_config(Path(self.files), config, self.confidential)
         if self._project is not None:
             search_path = [str(folder) for folder in self._project.search_path]
             self._run_locust(_project_command(self.files, search_path), environment)
@@ -302,10 +310,15 @@ def launcher_for(cluster: Swarm, name: str, files: Path, results: Path, settings
     project = None
     if settings.locustfile is not None:
         project = scan_project(settings.locustfile, settings.options, settings.env)
-        cluster.confidential.update(secret_values(project.variables.items()))
+        cluster.confidential.update(secret_values(project.variables.items()), values_in_env_files(project.named_paths))
     if has_local_network(cluster):
         return ContainerLauncher(cluster, name, files, results, project)
-    return ProcessLauncher(files, results, project)
+    return ProcessLauncher(files, results, project, cluster.confidential)
+
+
+def output_mask(launcher: Launcher, environment: Mapping[str, str]) -> Mask:
+    """Return the mask for what Locust prints. `environment` has the load's own variables."""
+    return Mask.of([*environment_values({**os.environ, **environment}), *launcher.confidential])
 
 
 class ControlTarget:
@@ -357,7 +370,8 @@ def _joined(error: str, remedy: str) -> str:
     return f"{error.rstrip(':. ')}; {remedy}" if remedy else error
 
 
-def _write_config(files: Path, config: Config) -> None:
+def _write_config(files: Path, config: Config, confidential: Collection[str]) -> None:
+    config = dataclasses.replace(config, confidential=sorted(confidential))
     # Written atomically, because the generator reads the file as soon as it exists.
     write_atomically(files / CONFIG_FILE, config.to_json())
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import dataclasses
 import filecmp
-import os
 import shutil
 from collections.abc import Callable
 from pathlib import Path
@@ -13,13 +12,12 @@ from pytest_swarm.analysis.load_settings.settings import MAX_LOAD_SECONDS, LoadS
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.load.generator_config import build_config, user_workload
-from pytest_swarm.load.launcher import ContainerLauncher, files_of
+from pytest_swarm.load.launcher import ContainerLauncher, files_of, output_mask
 from pytest_swarm.load.locust_output import exit_reason
 from pytest_swarm.load.node_targets import NodeTargets, other_targets
 from pytest_swarm.load.project.scan import Project, scan_project
 from pytest_swarm.load.sweep_channel import SweepChannel
 from swarm_loadgen.config import PublishedPorts
-from swarm_loadgen.masking import Mask, environment_values
 from swarm_loadgen.sweep.messages import Order
 
 OldTree = Callable[[Path], Path]
@@ -92,5 +90,5 @@ class OldFile:
     def _exit_reason(self) -> str:
         if self._launcher.is_running():
             return ""
-        mask = Mask.of(environment_values({**os.environ, **self._settings.env}))
-        return self._launcher.interruption() or mask(exit_reason(self._launcher.output(), self._launcher.user))
+        mask = output_mask(self._launcher, self._settings.env)
+        return self._launcher.interruption() or exit_reason(self._launcher.output(), self._launcher.user, mask)

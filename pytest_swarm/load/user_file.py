@@ -147,12 +147,11 @@ class UserFileGenerator(LoadGenerator):
         return dataclasses.replace(super().finish(max(after - waited, 0.0)), ended_early=ended_early)
 
     def output(self) -> LoadOutput:
-        lines = self._read(TASK_ERRORS_FILE).splitlines()
         return dataclasses.replace(
             super().output(),
             exit_code=self._launcher.exit_code(),
             errors=tuple(self._user_errors()[:_MAX_ERRORS]),
-            task_errors=tuple(TaskError(**json.loads(line)) for line in lines),
+            task_errors=self._task_errors(),
             reads=tuple(Read(**fields) for fields in json.loads(self._read(READS_FILE) or "[]")),
             users=self._users,
             users_started=self._users_started,
@@ -207,7 +206,12 @@ class UserFileGenerator(LoadGenerator):
         return UserCounts(**json.loads(self._read(USERS_FILE) or "{}"))
 
     def _user_errors(self) -> list[str]:
-        return list(map(self._shown, user_errors(self._launcher.output(), self._launcher.user)))
+        errors = user_errors(self._launcher.output(), self._launcher.user, self._mask, self._task_errors())
+        return list(map(self._launcher.with_remedy, errors))
+
+    def _task_errors(self) -> tuple[TaskError, ...]:
+        *lines, _unfinished = self._read(TASK_ERRORS_FILE).split("\n")
+        return tuple(TaskError(**json.loads(line)) for line in lines)
 
     def _read(self, name: str) -> str:
         file = self._results / name

@@ -165,6 +165,9 @@ def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome
         verdicts = tuple(limit for limit in verdicts if limit.key != ABANDONED_KEY)
     denials = list(not_judged(ledger))
     findings = audits.findings(_findings_of_load(observed, denials))
+    if ledger.lost and not all(limit.is_kept for limit in verdicts):
+        # The file's own failure threshold has then met the same losses, which were counted correctly.
+        findings = [finding for finding in findings if finding.kind is not Code.LOCUSTFILE_EXIT_CODE]
     minor = [finding for finding in findings if finding.severity not in (Severity.INVALID, Severity.UNPROVEN)]
     if change.cut_short:
         # Other reasons, such as a phase without requests, are only consequences of the early end.

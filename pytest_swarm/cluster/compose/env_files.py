@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from pytest_swarm.cluster.compose.translation import Body
@@ -17,10 +17,15 @@ _MAX_BYTES = 1_000_000
 def readable_values(model: Body) -> Iterator[str]:
     """Yield the values of the env files that are mounted, or are at the top of a mounted folder or a build context."""
     for source, target in dict.fromkeys(_sources(model)):
-        for file in source.glob("*.env*"):
-            yield from values_of(file) if _NAME.fullmatch(file.name) else ()
+        yield from values_in_env_files(source.glob("*.env*"))
         if any(_NAME.fullmatch(path.name) for path in (source, Path(target))):
             yield from values_of(source)
+
+
+def values_in_env_files(paths: Iterable[Path]) -> Iterator[str]:
+    """Yield the values of those paths that are named like an env file."""
+    for path in paths:
+        yield from values_of(path) if _NAME.fullmatch(path.name) else ()
 
 
 def values_of(file: Path) -> Iterator[str]:

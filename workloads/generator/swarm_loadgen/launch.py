@@ -43,6 +43,8 @@ def main() -> None:
         _preload()
     from locust import main as locust
 
+    from swarm_loadgen import patches
+
     gc.freeze()
     gc.set_threshold(_OBJECTS_PER_COLLECTION)
     gc.enable()
@@ -55,6 +57,7 @@ def main() -> None:
     config = Config.from_json(path.read_text(encoding="utf-8"))
     locustfiles.CONFIG = config
     locustfiles.USER_FILE = config.workload.path if isinstance(config.workload, UserLocustfile) else ""
+    patches.require_names(has_user_file=bool(locustfiles.USER_FILE))
     if isinstance(config.workload, UserLocustfile) and config.workload.ports.is_isolated:
         _open_local_ports(config.workload, config.targets_file)
     sys.argv = ["locust", *_take_role(config)]

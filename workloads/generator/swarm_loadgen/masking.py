@@ -1,6 +1,7 @@
 """The one masker: makes text from a server safe to report, and keeps it readable. Pure.
 
 A `Mask` removes the values that the user is known to have supplied; `redact_text` removes what looks like a secret.
+`Mask.redact` does both, and is the way for any program's message into a report.
 """
 
 from __future__ import annotations
@@ -59,15 +60,19 @@ _TIMESTAMP = re.compile(
 _MAX_TIMESTAMP_LENGTH = 40
 _ASSIGNMENT = re.compile(r"""(?<![\w-])([\w-]+)(["'\]]{0,2}\s*(?:=>?|:(?!:)))\s*(?i:bearer\s+|basic\s+)?""")
 _ASSIGNED_VALUE = re.compile(r""""[^"]*"|'[^']*'|[^\s"',;&)}\]]+""")
-_ADDRESS = re.compile(r"(?<![^\s<>\"'@,;:/=)])[^\s<>\"'@,;:/=]+@(?!v?\d+\.\d+\.\d+/)[^\s<>\"'@,;)]+")
-"""An email address, or password@host, but not package@version in a path."""
+_ADDRESS = re.compile(
+    r"(?<![^\s<>\"'@,;:/=)])[^\s<>\"'@,;:/=]+@(?!v?\d+\.\d+\.\d+/|(?:docker|swarm|file)\")[^\s<>\"'@,;)]+"
+)
+"""An email address, or password@host, but not package@version in a path, nor a quoted router of Traefik."""
 _UNIX_TIME = r"""\b1\d{9}\.\d+\b
     | (?: \b(?:t|ts) | [Tt]ime(?:stamp)? | _at ) ["']? \ ? [:=] \ ? ["']? 1\d{9} (?:\d{3})? (?:\.\d+)? \b(?![\ -]\d)"""
 """Without a fraction, only its name tells a Unix time from a phone number."""
 _HAPROXY_FIELDS = r"(?<=\d/) \d{1,6} \ [1-5]\d\d \ \d{1,8} \ -\ -\ [-A-Za-z]{4} \ \d{1,5}/"
 """In its access log: the duration, the status, the size, two cookies, the termination state and the connections."""
+_ACCESS_LOG_FIELDS = r"""\bHTTP/\d(?:\.\d)? \\?"? \ [1-5]\d\d (?:\ (?:\d{1,10}\b|-)){1,3}"""
+"""After the request line of an access log: the status, the size, and in some formats the duration."""
 _LONG_NUMBER = re.compile(
-    rf"( {_TIMESTAMP.pattern} | {_UNIX_TIME} | {_HAPROXY_FIELDS} | \b\d{{4}}-\d\d-\d\d\b(?!-) )"
+    rf"( {_TIMESTAMP.pattern} | {_UNIX_TIME} | {_HAPROXY_FIELDS} | {_ACCESS_LOG_FIELDS} | \b\d{{4}}-\d\d-\d\d\b(?!-) )"
     r" | \b\d[\d -]{7,}\d\b(?!:\d\d:)",
     re.VERBOSE,
 )
@@ -117,6 +122,8 @@ class Mask:
     marker_prefix: str = ""
     """Markers are masked too: they are no secret, but would make every response look different."""
     replacement: str = "*"
+    settings: tuple[str, ...] = dataclasses.field(default=(), repr=False)
+    """The values of the project's settings. Only messages lose them: a host or a path must stay usable in a URL."""
 
     @classmethod
     def of(cls, values: Iterable[str], *, limit: int = _MAX_VALUES, marker_prefix: str = "") -> Mask:
@@ -146,6 +153,17 @@ class Mask:
         # Removing an escape sequence may join the parts of a value.
         return shown if shown == text else self(shown)
 
+    def redact(self, text: str) -> str:
+        """Return a message without any known value, and without anything else that looks like a secret."""
+        return redact_text(self.for_messages.clean(text))
+
+    def with_settings(self, settings: Mask) -> Mask:
+        return dataclasses.replace(self, settings=settings.values)
+
+    @functools.cached_property
+    def for_messages(self) -> Mask:
+        return dataclasses.replace(self, values=self.values + self.settings, settings=())
+
     def __hash__(self) -> int:
         # A mask is part of a cache key for every response.
         return hash((len(self.values), self.values[:1]))
@@ -153,7 +171,7 @@ class Mask:
     @functools.cached_property
     def spanning(self) -> Mask:
         """The mask of the values that may span tags or lines."""
-        return Mask(tuple(value for value in self.values if "<" in value or "\n" in value))
+        return Mask(tuple(value for value in self.for_messages.values if "<" in value or "\n" in value))
 
     def _candidates(self, text: str) -> Iterable[str]:
         """Return the values that may occur in the text."""

@@ -6,7 +6,7 @@ import re
 
 from swarm_loadgen.ids import path_without_ids
 
-_USERINFO = re.compile(r"(?<=://)[^\s/@?#]*@")
+_USERINFO = re.compile(r"(?<=://)[^\s/?#]*@")
 # Users also type spaces and quotes in a query.
 _QUERY_TAIL = r"""
     (?: .{0,4000} &[^\s&=]+= )?  # up to the last parameter in the line

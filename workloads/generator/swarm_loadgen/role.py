@@ -6,9 +6,9 @@ from collections.abc import Callable
 from pathlib import Path
 
 import gevent
-from locust import stats
 from locust.runners import Runner
 
+from swarm_loadgen import patches
 from swarm_loadgen.http_client import Moment
 from swarm_loadgen.record_files import RecordFile, RecordSink, RequestBudget, write_summary
 from swarm_loadgen.share import WHOLE
@@ -67,4 +67,4 @@ class Role:
 
 def write_csv_often() -> None:
     """By default, Locust writes its CSV once a second, and not at the end. This is its documented setting."""
-    stats.CSV_STATS_INTERVAL_SEC = CSV_SECONDS  # type: ignore[assignment] # it is only passed to sleep()
+    patches.CSV_INTERVAL.replace(lambda _: CSV_SECONDS)

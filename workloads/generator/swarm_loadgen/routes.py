@@ -28,7 +28,7 @@ class Routes:
         self.prefix = marker_prefix(config.run_id) if config.routes or config.read_back else ""
         in_read = request_values({}, None, config.read_back.path if config.read_back else "")
         values = itertools.chain(in_read, config.masked, secret_values([config.route, *config.routes]))
-        self.mask = Mask.of(values, marker_prefix=self.prefix)
+        self.mask = Mask.of(values, marker_prefix=self.prefix).with_settings(Mask.of(config.confidential))
 
     def next(self, number: int) -> tuple[Route, bool]:
         """Return the request with this number, and whether it is a write to read back."""

@@ -32,13 +32,14 @@ def keyed_hash(content: bytes) -> str:
 
 def safe_text(text: str, mask: Mask, *, is_html: bool = False) -> str:
     """Return a title or an error message as one short line."""
+    mask = mask.for_messages
     text = _sanitize(html.unescape(_sanitize(text, mask)) if is_html else text, mask)
     return shorten(_one_line(redact_text(text[:_MAX_SCAN_LENGTH])), _MAX_TEXT_LENGTH)
 
 
 def safe_detail(text: str, mask: Mask) -> str:
     """Return the text of an exception, which may quote a server, as one short line."""
-    text = mask.clean(text)
+    text = mask.for_messages.clean(text)
     if len(text) > _MAX_SCAN_LENGTH:
         # Cut between words: the filters would not recognise half of a secret.
         text = f"{text[:_MAX_SCAN_LENGTH].rpartition(' ')[0]}..."

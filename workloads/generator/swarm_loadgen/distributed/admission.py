@@ -83,7 +83,8 @@ class Admission:
         welcome: dict[str, Any] = {"index": index, "count": self._workers.count}
         if process is None:
             name += f" on {printable(client_id.rpartition('_')[0])[:_MAX_HOST_LENGTH]}"
-            welcome |= {"config": self._config.to_json(), "hash_key": bytes(HASH_KEY)}
+            config = dataclasses.replace(self._config, confidential=())  # the connection is not encrypted
+            welcome |= {"config": config.to_json(), "hash_key": bytes(HASH_KEY)}
         self.members[client_id] = Member(client_id, index, name, process)
         self._runner.send_message(protocol.WELCOME, welcome, client_id)
 

@@ -12,13 +12,14 @@ from pathlib import Path
 
 from locust import main as locust
 
-from swarm_loadgen import locustfiles
+from swarm_loadgen import locustfiles, patches
 from swarm_loadgen.distributed.worker import RemoteWorker
 from swarm_loadgen.locust_command import remote_worker_arguments
 
 
 def main() -> None:
     host, port, folder, user_file = sys.argv[1:]
+    patches.require_names(has_user_file=bool(user_file))
     locustfiles.USER_FILE = user_file
     locustfiles.ROLE = RemoteWorker(Path(folder), user_file)
     sys.argv = ["locust", *remote_worker_arguments(host, int(port), user_file)]

@@ -16,6 +16,7 @@ from gevent.event import Event
 from locust import runners
 from locust.rpc import Message
 
+from swarm_loadgen import patches
 from swarm_loadgen.config import CONTROL_FILE, REQUESTS_FILE, Config, UserLocustfile, Workers
 from swarm_loadgen.distributed import protocol
 from swarm_loadgen.distributed.admission import Admission, Member, describe_exit
@@ -57,7 +58,7 @@ class Master(Role):
         _require_address(workers)
         write_csv_often()
         # Locust gives the users of a worker that stalls for three seconds to the others. This is a documented setting.
-        runners.HEARTBEAT_LIVENESS = 10**9
+        patches.HEARTBEATS.replace(lambda _: 10**9)
 
     def attach(self, runner: runners.Runner) -> None:
         self._runner = cast(runners.MasterRunner, runner)
@@ -65,8 +66,8 @@ class Master(Role):
         self._members = self._admission.members
         self._locust_handle_message = self._runner.handle_message
         self._locust_quit = self._runner.quit
-        self._runner.handle_message = self._handle_message  # type: ignore[method-assign]
-        self._runner.quit = self._quit  # type: ignore[method-assign]
+        patches.MASTER_MESSAGES.replace(lambda _: self._handle_message, on=runner)
+        patches.MASTER_QUIT.replace(lambda _: self._quit, on=runner)
         runner.environment.events.quit.add_listener(self._wait_for_exits)  # type: ignore[no-untyped-call]
         self._admission.wait()
         self._send_changed_files()

@@ -10,26 +10,24 @@ from pathlib import Path
 from typing import Any, cast
 
 import gevent
-from locust import clients, events
+from locust import events
 from locust import exception as errors
 from locust.contrib import fasthttp
 from locust.env import Environment
 from locust.runners import Runner
-from locust.stats import StatsError
 
-from swarm_loadgen import locustfiles
+from swarm_loadgen import locustfiles, patches
 from swarm_loadgen.config import REQUESTS_FILE, UserLocustfile
 from swarm_loadgen.control import ControlProbe
 from swarm_loadgen.http_client import Settings
-from swarm_loadgen.masking import printable
-from swarm_loadgen.placeholders import redact_url, redact_urls
 from swarm_loadgen.record_files import FLUSH_SECONDS
 from swarm_loadgen.sweep.context import current_sweep
 from swarm_loadgen.sweep.sweeper import Sweeper
 from swarm_loadgen.user_file.accepted import with_acceptance
 from swarm_loadgen.user_file.connections import UserConnections
-from swarm_loadgen.user_file.events import mask_of, record_of_event
+from swarm_loadgen.user_file.events import record_of_event
 from swarm_loadgen.user_file.hosts import HTTP_USERS, assign_hosts
+from swarm_loadgen.user_file.locust_reports import LocustReports
 from swarm_loadgen.user_file.nodes import Nodes
 from swarm_loadgen.user_file.options import control_options, hold_last_stage
 from swarm_loadgen.user_file.reads import Reads
@@ -159,32 +157,6 @@ def _recording_exit(original: Callable[..., bool], on_request: Callable[..., Non
     return exit_and_record
 
 
-def _mask_reports(environment: Environment) -> None:
-    """Remove the secrets of URLs and the requests' values from the names, errors and exceptions in Locust's reports."""
-    # Listeners run in order, and Locust's own listener does not receive the response.
-    current: dict[str, Any] = {}
-    environment.events.request._handlers.insert(0, lambda **event: current.update(response=event.get("response")))
-    stats = environment.stats
-    runner = cast(Runner, environment.runner)
-    log_request = stats.log_request
-    log_error = stats.log_error
-    log_exception = runner.log_exception
-
-    def masked_request(method: str, name: str, response_time: int, content_length: int) -> None:
-        log_request(method, redact_url(str(name)), response_time, content_length)
-
-    def masked_error(method: str, name: str, error: Exception | str | None) -> None:
-        text = redact_urls(StatsError.parse_error(error), str(name))
-        log_error(method, redact_url(str(name)), printable(mask_of(current.get("response"))(text)))
-
-    def masked_exception(node_id: str, msg: str, formatted_tb: str) -> None:
-        log_exception(node_id, redact_urls(mask_of(None)(msg)), redact_urls(formatted_tb))
-
-    stats.log_request = masked_request  # type: ignore[method-assign]
-    stats.log_error = masked_error  # type: ignore[method-assign]
-    runner.log_exception = masked_exception  # type: ignore[method-assign]
-
-
 @functools.cache
 def _connect_to_cluster(environment: Environment) -> tuple[UserConnections, Site]:
     nodes = Nodes(_load(), locustfiles.CONFIG.targets_file)
@@ -208,18 +180,17 @@ def prepare(environment: Environment, runner: Runner, **_: Any) -> None:
 
 
 def start(environment: Environment, **_: Any) -> None:
-    _mask_reports(environment)
+    LocustReports(_load().accepted).filter(environment)
     recorder = Recorder(environment, *_connect_to_cluster(environment))
     recorder.users.observe()
     environment.events.user_error.add_listener(recorder.errors.on_error)  # type: ignore[no-untyped-call]
-    for manager in (clients.ResponseContextManager, fasthttp.ResponseContextManager):
-        manager.__exit__ = _recording_exit(manager.__exit__, recorder.on_request)  # type: ignore[method-assign]
+    patches.BLOCK_EXIT.replace(lambda original: _recording_exit(original, recorder.on_request))
     environment.events.request.add_listener(recorder.on_request)  # type: ignore[no-untyped-call]
     environment.events.test_stopping.add_listener(recorder.on_stopping)  # type: ignore[no-untyped-call]
     environment.events.test_stop.add_listener(recorder.on_stop)  # type: ignore[no-untyped-call]
     if locustfiles.ROLE.writes_results and not _load().only_sweeps:
         sweeper = Sweeper(environment, locustfiles.CONFIG)
-        environment.events.test_stop._handlers.insert(0, functools.partial(recorder.wait_for_sweeps, sweeper))
+        patches.listen_first(environment.events.test_stop, functools.partial(recorder.wait_for_sweeps, sweeper))
         gevent.spawn(sweeper.serve)
 
 
@@ -232,6 +203,6 @@ def sweep_without_load(environment: Environment, **_: Any) -> None:
 
 events.init_command_line_parser.add_listener(control_options)  # type: ignore[no-untyped-call]
 # These run before the file's own listeners, which may send requests.
-events.init._handlers.insert(0, prepare)
-events.test_start._handlers.insert(0, start)
+patches.listen_first(events.init, prepare)
+patches.listen_first(events.test_start, start)
 events.test_start.add_listener(sweep_without_load)  # type: ignore[no-untyped-call]

@@ -20,6 +20,7 @@ from locust.env import Environment
 from locust.exception import StopUser
 from urllib3.exceptions import InsecureRequestWarning
 
+from swarm_loadgen import patches
 from swarm_loadgen.config import Config, UserLocustfile
 from swarm_loadgen.masking import MAX_REQUEST_VALUES, request_values
 from swarm_loadgen.record import ClientRecord
@@ -167,6 +168,5 @@ def _isolate(environment: Environment) -> None:
 
         return end_or_stop_user
 
-    environment.events.request.fire = fire_or_divert  # type: ignore[method-assign]
-    for name in ("quit", "stop"):
-        setattr(environment.runner, name, only_for_load(getattr(environment.runner, name)))
+    patches.FIRE_EVENT.replace(lambda _: fire_or_divert, on=environment.events.request)
+    patches.END_LOAD.replace(only_for_load, on=environment.runner)

@@ -15,6 +15,7 @@ from locust import exception as errors
 from locust.env import Environment
 from locust.user.task import LOCUST_STATE_RUNNING, DefaultTaskSet
 
+from swarm_loadgen import patches
 from swarm_loadgen.record import ANSWERED, ClientRecord
 from swarm_loadgen.sweep.connections import close_connections
 from swarm_loadgen.sweep.context import SweepContext, spawn_in
@@ -225,5 +226,5 @@ def _has_failed(step: Step) -> bool:
 
 
 def _without_waits(tasks: TaskSet) -> TaskSet:
-    tasks._sleep = lambda seconds: gevent.sleep(0)  # type: ignore[method-assign]
+    patches.TASK_WAIT.replace(lambda _: lambda seconds: gevent.sleep(0), on=tasks)
     return tasks

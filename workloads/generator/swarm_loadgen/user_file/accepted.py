@@ -25,16 +25,20 @@ def has_error_status(record: ClientRecord) -> bool:
 
 
 def is_accepted(record: ClientRecord, accepted: Accepted) -> bool:
-    if not has_error_status(record):
-        return False
-    return any(record.status in statuses and _matches(route, record) for route, statuses in accepted.items())
+    return has_error_status(record) and accepts(accepted, record.method, record.path, record.status)
+
+
+def accepts(accepted: Accepted, method: str, path: str, status: int | None) -> bool:
+    return any(status in statuses and _matches(route, method, path) for route, statuses in accepted.items())
 
 
 def with_acceptance(record: ClientRecord, accepted: Accepted) -> ClientRecord:
     return record.altered(request_class=ANSWERED, error=ACCEPTED) if is_accepted(record, accepted) else record
 
 
-def _matches(route: str, record: ClientRecord) -> bool:
+def _matches(route: str, method: str, path: str) -> bool:
     # Names such as `/items/[id]` are common, and records have no query.
     pattern = route.partition("?")[0].replace("[", "[[]")
-    return any(fnmatch.fnmatchcase(name, pattern) for name in (record.path, f"{record.method} {record.path}"))
+    # Locust's own reports show the method twice if the request's name has it too.
+    names = (path, f"{method} {path}", f"{method} {method} {path}")
+    return any(fnmatch.fnmatchcase(name, pattern) for name in names)

@@ -6,6 +6,7 @@ client hides from Locust is missing from the records, too.
 
 from __future__ import annotations
 
+import functools
 import http.client
 import itertools
 import os
@@ -17,6 +18,7 @@ from typing import Any
 
 from locust.exception import CatchResponseError
 
+from swarm_loadgen import locustfiles
 from swarm_loadgen.assessment import held_seconds
 from swarm_loadgen.content import Body
 from swarm_loadgen.failures import classify, error_name
@@ -45,6 +47,8 @@ _BODY_ATTRIBUTES = ("_content", "_cached_content")
 """Where HttpUser and FastHttpUser keep the body that they have read. Their properties would read more."""
 _LOGIN_HEADER = re.compile(r"(?!.*[cx]srf).*(?:authorization|token|api-?key)", re.IGNORECASE)
 _MAX_VERSION_LENGTH = 200
+MAX_MESSAGE_LENGTH = 4000
+"""An error may quote a whole response, and masking is slow."""
 _STAGES = {REFUSED: "connect", TRUNCATED: "body", ANSWERED: "done", HTTP_ERROR: "done"}
 
 
@@ -61,7 +65,7 @@ def record_of_event(event: Mapping[str, Any], request_id: str, target: str, run_
     record.finished_monotonic = seconds
     name = str(event.get("name"))
     record.method = str(event.get("request_type"))
-    record.path = redact_url(name)
+    record.path = path_of(record.method, name)
     record.body_bytes = event.get("response_length") or 0
     response = event.get("response")
     reported = event.get("exception")
@@ -75,10 +79,15 @@ def record_of_event(event: Mapping[str, Any], request_id: str, target: str, run_
     is_good = record.request_class == ANSWERED
     mask = Mask() if is_good else mask_of(response)
     if detail := detail and redact_urls(detail, str(event.get("url")), name):
-        record.detail = " ".join(printable(mask(detail)).split())
+        record.detail = " ".join(mask.redact(detail[:MAX_MESSAGE_LENGTH]).split())
     record.stage = _STAGES.get(record.request_class, "head")
     record.shape = _shape_of(response, mask, is_good=is_good)
     return record
+
+
+def path_of(method: str, name: str) -> str:
+    """Return the path to record for a request's name, which often repeats the method."""
+    return redact_url(name.removeprefix(f"{method} "))
 
 
 def headers_of(request: object) -> dict[str, str]:
@@ -102,13 +111,19 @@ def _credentials_of(response: object) -> str | None:
 
 
 def mask_of(response: object) -> Mask:
-    """Return a mask for the request's values and the environment's secrets, which an error may repeat."""
+    """Return a mask for the request's values and the project's secrets, which an error may repeat."""
     request = getattr(response, "request", None)
     sent = headers_of(request)
     body = getattr(request, "body", None) or getattr(request, "payload", None)
     body = body.encode(errors="replace") if isinstance(body, str) else body
     values = request_values(sent, body if isinstance(body, bytes) else None, str(getattr(request, "url", "")))
-    return Mask.of(itertools.chain(environment_values(os.environ), values), limit=MAX_REQUEST_VALUES)
+    mask = Mask.of(itertools.chain(environment_values(os.environ), values), limit=MAX_REQUEST_VALUES)
+    return mask.with_settings(_project_mask())
+
+
+@functools.cache
+def _project_mask() -> Mask:
+    return Mask.of(locustfiles.CONFIG.confidential)
 
 
 def _record_head(record: ClientRecord, response: object) -> None:

@@ -6,6 +6,7 @@ import argparse
 import sys
 from typing import Any
 
+from swarm_loadgen import patches
 from swarm_loadgen.config import DEFAULT_USERS
 
 _CONTROLLED = {
@@ -35,7 +36,7 @@ def control_options(parser: Any) -> None:
             vars(options).update(csv_prefix=None, html_file=None, stats_history_enabled=False)
         return options
 
-    parser.parse_args = parse_and_override
+    patches.PARSE_OPTIONS.replace(lambda _: parse_and_override, on=parser)
 
 
 def hold_last_stage(shape: Any) -> None:
@@ -48,4 +49,4 @@ def hold_last_stage(shape: Any) -> None:
         last = next(stages, last)
         return last
 
-    shape.tick = tick
+    patches.SHAPE_TICK.replace(lambda _: tick, on=shape)

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any
 
 import requests
-from locust.contrib.fasthttp import FastHttpUser, LocustUserAgent
 
+from swarm_loadgen import patches
 from swarm_loadgen.config import Config, UserLocustfile
 from swarm_loadgen.user_file.site import Site, address_of
 
@@ -20,7 +20,6 @@ _FAST_TIMEOUT = 60.0
 def apply_request_defaults(config: Config, load: UserLocustfile, site: Site) -> None:
     prepare_request = requests.Session.prepare_request
     send = requests.Session.send
-    urlopen = LocustUserAgent.urlopen
     verify = _verify_argument(config, load)
     replaced = {name.lower() for name in load.headers}
 
@@ -45,16 +44,14 @@ def apply_request_defaults(config: Config, load: UserLocustfile, site: Site) -> 
             keywords["verify"] = verify
         return send(session, request, **keywords)
 
-    def urlopen_with_headers(agent: LocustUserAgent, url: str, *arguments: Any, **keywords: Any) -> Any:
+    def urlopen_with_headers(urlopen: Any, agent: object, url: str, *arguments: Any, **keywords: Any) -> Any:
         keywords["headers"] = headers_for(url, keywords.get("headers"))
         return urlopen(agent, url, *arguments, **keywords)
 
     requests.Session.prepare_request = prepare_with_headers  # type: ignore[method-assign, assignment]
     requests.Session.send = send_with_defaults  # type: ignore[method-assign, assignment]
-    LocustUserAgent.urlopen = urlopen_with_headers  # type: ignore[method-assign, assignment]
-    for name in ("network_timeout", "connection_timeout"):
-        if getattr(FastHttpUser, name) == _FAST_TIMEOUT:
-            setattr(FastHttpUser, name, config.read_timeout)
+    patches.FAST_HEADERS.wrap(urlopen_with_headers)
+    patches.FAST_TIMEOUTS.replace(lambda seconds: config.read_timeout if seconds == _FAST_TIMEOUT else seconds)
 
 
 def _verify_argument(config: Config, load: UserLocustfile) -> bool | str | None:

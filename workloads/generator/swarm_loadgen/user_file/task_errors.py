@@ -11,15 +11,13 @@ from typing import Any
 
 from gevent import local
 
-from swarm_loadgen.masking import redact_text
 from swarm_loadgen.placeholders import redact_urls
 from swarm_loadgen.record import ANSWERED, ClientRecord
-from swarm_loadgen.user_file.events import mask_of
+from swarm_loadgen.user_file.events import MAX_MESSAGE_LENGTH, mask_of
 from swarm_loadgen.user_file.reports import TaskError
 
 _GENERATOR = Path(__file__).parents[1]
 _MAX_LENGTH = 200
-_MAX_MASKED_LENGTH = 4000
 
 
 class TaskErrors:
@@ -44,13 +42,13 @@ class TaskErrors:
             return
         mask = mask_of(response)
         # Further lines may contain the whole response.
-        message = mask.clean(str(exception)[:_MAX_MASKED_LENGTH]).strip().partition("\n")[0]
+        message = mask.redact(str(exception)[:MAX_MESSAGE_LENGTH]).strip().partition("\n")[0]
         self._errors[key] = TaskError(
             time=time.time(),
             location=location,
-            source=redact_urls(mask.clean(source))[:_MAX_LENGTH],
+            source=redact_urls(mask.for_messages.clean(source))[:_MAX_LENGTH],
             kind=kind,
-            message=redact_text(message)[:_MAX_LENGTH],
+            message=message[:_MAX_LENGTH],
             request_id=request_id,
             follows_failure=has_failed,
         )

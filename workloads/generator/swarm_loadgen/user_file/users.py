@@ -10,11 +10,9 @@ from typing import Any
 
 import gevent
 from locust import TaskSet, User
-from locust.clients import HttpSession
-from locust.contrib.fasthttp import FastHttpSession
 from locust.runners import Runner
-from locust.user.task import DefaultTaskSet
 
+from swarm_loadgen import patches
 from swarm_loadgen.sweep.context import current_sweep
 from swarm_loadgen.user_file.hosts import HTTP_USERS
 from swarm_loadgen.user_file.reports import UserCounts
@@ -37,10 +35,8 @@ class Users:
 
     def observe(self) -> None:
         self._runner.environment.events.spawning_complete.add_listener(self._on_spawned)  # type: ignore[no-untyped-call]
-        for task_set in (TaskSet, DefaultTaskSet):
-            task_set.execute_task = self._noting_task(task_set.execute_task)  # type: ignore[method-assign]
-        for session in (HttpSession, FastHttpSession):
-            session.request = self._noting_request(session.request)  # type: ignore[method-assign]
+        patches.TASK_START.replace(self._noting_task)
+        patches.REQUEST_START.replace(self._noting_request)
 
     def counts(self) -> UserCounts:
         greenlets = self._alive()

@@ -12,6 +12,7 @@ import pytest
 
 from pytest_swarm.release.skew.replay.site_values import site_values
 from swarm_loadgen.masking import Mask, is_secret_name, printable, redact_text, request_values
+from swarm_loadgen.server_text import safe_location, safe_text
 
 BASIC = "Basic " + base64.b64encode(b"annabel:open sesame").decode()
 
@@ -186,3 +187,17 @@ def test_the_status_in_a_line_of_haproxy_is_not_taken_for_a_phone_number(fields:
     line = f"public web/web2 {fields} 7/7/6/5/0 0/0"
 
     assert redact_text(f"{line} call 49/30 200 1532") == f"{line} call 49/*"
+
+
+@pytest.mark.parametrize("fields", ['200 15320 "-" "-" 12 "web@swarm" "http://10.0.1.3:80" 3ms', "502 157 2004"])
+def test_an_access_log_keeps_its_status(fields: str) -> None:
+    line = f'"GET / HTTP/1.1" {fields}'
+
+    assert redact_text(f"{line} call 200 15320") == f"{line} call *"
+
+
+def test_settings_are_masked_in_messages_but_not_in_redirects() -> None:
+    mask = Mask().with_settings(Mask.of(["shop.example"]))
+
+    assert mask.redact("no shop.example") == safe_text("no shop.example", mask) == "no *"
+    assert safe_location("https://shop.example/", mask) == "https://shop.example/"

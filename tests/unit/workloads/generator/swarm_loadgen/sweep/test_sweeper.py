@@ -92,6 +92,16 @@ class Plain(HttpUser):
 class Fast(FastHttpUser):
     tasks = [Account]
 
+class Planner(HttpUser):
+    wait_time = constant(60)
+    @task
+    class Plan(TaskSet):
+        @task
+        def plan(self):
+            self.client.post("/plan")
+            self.wait()
+            self.schedule_task(lambda tasks: tasks.client.get("/planned"))
+
 SCARCE = ["only"]
 class Scarce(HttpUser):
     def on_start(self):
@@ -238,6 +248,10 @@ def paths_of(result: Result, user: str, cohort: str = "a") -> list[str]:
 
 def test_each_task_runs_once_whatever_its_weight_and_an_idle_one_after_the_others(shop) -> None:
     assert paths_of(shop.first, "Weighted") == ["/write", "/crash", "/quit", "/page", "/read"]
+
+
+def test_a_task_does_not_wait_and_runs_what_it_schedules(shop) -> None:
+    assert paths_of(shop.first, "Planner") == ["/plan", "/planned"]
 
 
 def test_the_tasks_leave_out_excluded_tags_and_what_cannot_send_a_request(shop) -> None:

@@ -1,6 +1,7 @@
 """Locust files as teams write them, in a real Locust process. The server's address stands for a node."""
 
 import contextlib
+import dataclasses
 import http.server
 import json
 import ssl
@@ -63,7 +64,7 @@ def serving(certificate: Path | None):
             server.shutdown()
 
 
-def run(folder: Path, source: str, certificate: Path | None = None, **keywords):
+def run(folder: Path, source: str, certificate: Path | None = None, confidential=(), **keywords):
     """Return the records, and the path and the headers of each request that the server received."""
     file = folder / "locustfile.py"
     file.write_text(HEAD + source)
@@ -72,6 +73,7 @@ def run(folder: Path, source: str, certificate: Path | None = None, **keywords):
         ports = PublishedPorts([server.server_port], is_isolated=True)
         workload = user_workload(settings, str(file), f"127.0.0.2:{server.server_port}", ports=ports)
         config = build_config(settings, workload, "load1", "", str(folder), str(folder))
+        config = dataclasses.replace(config, confidential=confidential)
         status, output = run_locust(config, {"PORT": str(server.server_port), **settings.env})
     assert status == 0, output
     return records_in(folder / "requests.jsonl"), server.seen
@@ -220,3 +222,44 @@ class Visitor(HttpUser):
     first = errors[0]
     assert (first["location"], first["kind"], first["message"]) == ("locustfile.py:24", "KeyError", "'*'")
     assert first["request_id"] in [record.request_id for record in records if record.path == "/login"]
+
+
+INDISCREET = """
+SENT, SETTING, TOKEN = "otter-sent", "otter-setting", "access_token=otter-token"
+class Visitor(HttpUser):
+    host = "http://staging:otter-host@shop.example"
+    @task
+    def visit(self):
+        with self.client.get("/", headers={"X-Tenant": SENT}, catch_response=True) as response:
+            response.failure(f"refused {SENT} {SETTING} {TOKEN}")
+        end(self)
+        raise ValueError(f"raised {SENT} {SETTING} {TOKEN}")
+"""
+
+
+@pytest.mark.parametrize("workers", [1, pytest.param(2, marks=pytest.mark.weekly)])
+def test_the_reports_of_locust_are_masked_like_the_records(tmp_path: Path, workers: int) -> None:
+    run(tmp_path, INDISCREET, confidential=["otter-setting"], workers=workers, users=workers)
+
+    reports = {path.name: path.read_text() for path in tmp_path.glob("*.*") if path.suffix != ".py"}
+    assert "refused * * access_token=*" in reports["locust.html"]
+    assert "raised * * access_token=*" in reports["locust.html"]
+    assert [name for name, text in reports.items() if "otter-" in text] == []
+
+
+THRESHOLD = """
+class Visitor(HttpUser):
+    @task
+    def book(self):
+        self.client.get("/book", name="GET /book")
+        end(self)
+@events.quitting.add_listener
+def threshold(environment, **_):
+    environment.process_exit_code = int(environment.stats.total.fail_ratio > 0.01)
+"""
+
+
+def test_a_threshold_ignores_the_accepted_status_of_a_name_that_has_its_method(tmp_path: Path) -> None:
+    (record,), _ = run(tmp_path, THRESHOLD, expect={"GET /book": 409})
+
+    assert (record.method, record.path, record.request_class) == ("GET", "/book", "answered")
