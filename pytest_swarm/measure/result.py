@@ -23,6 +23,7 @@ from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.verdict.conclusion import first_text, verdict_of
 from pytest_swarm.verdict.explainer import Explainer
 from pytest_swarm.verdict.explainers import explainers_of
+from pytest_swarm.verdict.model import Conclusion, Problem
 from pytest_swarm.verdict.outcome import SURVIVED as SURVIVED
 from pytest_swarm.verdict.outcome import ChangeOutcome as ChangeOutcome
 from pytest_swarm.verdict.outcome import ServiceInfo as ServiceInfo
@@ -143,13 +144,26 @@ class Result:
     def explain(self, dialect: Dialect = KEYWORDS) -> str:
         """Return the verdict, each problem with its evidence and fix, the counts, and the first lost requests."""
         conclusion, problems = verdict_of(self, dialect)
-        ledger = self.ledger
+        details = [conclusion.subject, self.ledger.sum_line(), *self._request_details()]
+        return self._explanation(conclusion, problems, details, dialect)
+
+    def explain_problems(self, *, has_requests: bool) -> str:
+        """Return the part of `explain` that pytest's summary does not repeat."""
+        conclusion, problems = verdict_of(self, KEYWORDS)
+        bare = Conclusion(result=conclusion.result, override=conclusion.override)
+        return self._explanation(bare, problems, self._request_details() if has_requests else [], KEYWORDS)
+
+    def _request_details(self) -> list[str]:
+        examples = [example for group in loss_groups.group_losses(self.ledger.losses) for example in group.examples]
+        return [str(self.control), *examples[:_EXAMPLES]]
+
+    def _explanation(
+        self, conclusion: Conclusion, problems: Sequence[Problem], details: Sequence[str], dialect: Dialect
+    ) -> str:
         doubts = [finding for finding in self.findings if finding.severity in (Severity.INVALID, Severity.UNPROVEN)]
         # The first line has the doubts.
         shown = [problem for problem in problems if problem.fix or problem.code not in {doubt.code for doubt in doubts}]
-        examples = [example for group in loss_groups.group_losses(ledger.losses) for example in group.examples]
-        details = [conclusion.subject, ledger.sum_line(), str(self.control), *examples[:_EXAMPLES]]
-        return explanation(verdict(ledger, doubts).render(dialect), conclusion, shown, filter(None, details))
+        return explanation(verdict(self.ledger, doubts).render(dialect), conclusion, shown, filter(None, details))
 
 
 def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome) -> Result:

@@ -64,11 +64,13 @@ class ServiceLoad:
         self.status = LiveStatus(
             lambda: self.generator.reader.counts(),
             lambda: service.transitions,
-            lambda line: swarm.progress.update(f"{config.name}: {line}"),
+            lambda line: swarm.progress.update_figures(f"{config.name}: {line}"),
         )
 
     def prepare(self, *, has_fault: bool) -> None:
         """Let the generator start up while the service becomes reachable."""
+        if self.workload.locustfile is not None:
+            self.swarm.progress(f"running {self.workload.locustfile.name} against {self.entrance.name}")
         self.generator.prepare()
         self._start_deadline = self._tasks.wait_until_reachable(has_fault=has_fault)
 
@@ -85,7 +87,6 @@ class ServiceLoad:
         if self.workload.on_overload != "continue" and self.workload.rate is not None and self.workload.is_open_ended:
             self._avoid_overload()
         if isinstance(self.generator, UserFileGenerator):
-            self.swarm.progress.update(f"{self.config.name}: starting the users, and measuring the old version")
             self.findings += self.generator.measure_baseline()
 
     def stop_in_background(self) -> None:

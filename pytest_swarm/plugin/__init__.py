@@ -56,6 +56,7 @@ def pytest_configure(config: pytest.Config) -> None:
         pytest_hook.pytest_configure(config)
     markers.register(config)
     session = Session(options.resolve(config.getoption, os.environ, config.getini), Progress.on_standard_error())
+    session.progress.is_brief = config.getoption("verbose", 0) <= 0
     config.stash[SESSION_KEY] = session
     config.pluginmanager.register(workers.FigureCollector(session), "swarm_figures")
 
@@ -157,6 +158,7 @@ def pytest_collection_finish(session: pytest.Session) -> None:
 def pytest_runtest_setup(item: pytest.Item) -> None:
     session_of(item.config).another_test_follows = False
     session_of(item.config).progress.durations.test = item.nodeid
+    session_of(item.config).progress.is_mid_line = True
     attempts.begin_attempt(item)
     # A bad marker fails the test before a cluster boots.
     markers.marked_budget(item)
@@ -182,16 +184,22 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
 def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> None:
     # An interrupted test is torn down without this hook, and one that ends the session (-x) has no next item.
     session_of(item.config).another_test_follows = nextitem is not None
+    session_of(item.config).progress.is_mid_line = True
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    session_of(item.config).progress.clear()
     errors.shorten(item, call)
     report = yield
     if report.failed and call.when == "call" and markers.LAST_REQUESTS_KEY in item.stash:
         report.sections.append(("last requests", "\n".join(item.stash[markers.LAST_REQUESTS_KEY]())))
+    if report.failed and call.excinfo is not None and markers.ended_runs(item):
+        from pytest_swarm.plugin.failure_text import show_only_problems
+
+        show_only_problems(item, call.excinfo, report)
     if report.failed:
         from pytest_swarm.plugin.failures import record_failure
 

@@ -27,13 +27,14 @@ def record_failure(session: Session, item: pytest.Item, report: pytest.TestRepor
     if len(session.failure_archives) >= failure_archive.MAX_ARCHIVES:
         session.failures_not_archived.append(f"{test}: {failure_archive.MAX_ARCHIVES} failures are archived already")
         return
-    session.progress("archiving the failure")
+    session.progress.detail("archiving the failure")
     try:
         archive = failure_archive.write_failure_archive(cluster, test, session.failures_directory)
     except Exception as error:  # noqa: BLE001 - the test's own failure is what counts
         session.failures_not_archived.append(f"{test}: {error}")
     else:
         session.failure_archives.append(archive)
-        report.sections.append((SECTION, f"{archive.path}\n{archive.digest}\n"))
+        if session.is_verbose:
+            report.sections.append((SECTION, f"{archive.path}\n{archive.digest}\n"))
     finally:
         session.progress.clear()

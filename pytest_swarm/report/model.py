@@ -388,6 +388,9 @@ class ProcessOutcome(_Part):
     summary: Summary
     drawings: list[Drawing]
     """One for each run of the summary; empty if no page is written."""
+    verdicts: list[list[str]]
+    """One for each run of the summary: lines for the terminal."""
+    progress: list[str]
     annotations: list[str]
     not_archived: list[str]
     """Why a failure has no archive: lines for the terminal."""

@@ -9,8 +9,6 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from msgspec import structs
-
 from pytest_swarm.analysis.baseline import Comparison, Row
 from pytest_swarm.analysis.budget import unit_of
 from pytest_swarm.analysis.ledger import format_sum, share_bound
@@ -19,32 +17,43 @@ from pytest_swarm.cluster.engines import docker_named, engine_named
 from pytest_swarm.options import ENGINE_NAMES
 from pytest_swarm.report.model import ClusterSummary, FailureSummary, Overview, RunSummary, Summary
 from pytest_swarm.runtime.messages import counted
-from pytest_swarm.verdict.text import WIDTH, footnotes, problem_lines
+from pytest_swarm.verdict.model import Conclusion
+from pytest_swarm.verdict.text import WIDTH, of_a_test
 from swarm_loadgen.record import CLASSES, DUPLICATE, LOST_CLASSES
 
 if TYPE_CHECKING:
     from pytest_swarm.cluster.local import Cluster
 
 REGRESSION = "REGRESSION: "
+_DOWNTIME = "downtime: the longest time without a successful response, which is above 0 even if nothing is lost"
 # The repetition number that the plugin adds to the parameters in a test id.
 _REPETITION = re.compile(r"(?<=[\[-])run\d+(-|(?=\]))")
 _NODE_ID = re.compile(r"\S*\.py::\S*")
 _NUMBER = re.compile(r"-|<?[\d.]+[s%]?|\d+ of \d+")
 
 
-def summary_lines(summary: Summary) -> Iterator[str]:
-    """Yield the boot times, the tables and the details of each run."""
-    yield from map(boot_line, summary.clusters)
-    if summary.runs:
-        yield run_table(summary)
-    if repeated := repetition_table(summary.runs):
-        yield f"\nrepeated tests (downtime and p99 of the worst run, median update time):\n{repeated}"
-    for run in summary.runs:
-        yield "\n" + _wrap(f"{run.scenario} {run.load}" + (f" ({run.policy.order})" if run.policy else ""))
-        yield from run_lines(run)
+def summary_lines(summary: Summary, verdicts: Sequence[Sequence[str]], *, is_verbose: bool = True) -> Iterator[str]:
+    """Yield the boot times, the tables and the `verdicts` of the runs. A single run needs only its verdict."""
+    is_alone = len(summary.runs) == 1 and not is_verbose
+    if not is_alone:
+        yield from _figures(summary)
+    for run, verdict in zip(summary.runs, verdicts, strict=True):
+        if not is_alone:
+            yield "\n" + _wrap(f"{run.scenario} {run.load}" + (f" ({run.policy.order})" if run.policy else ""))
+        yield from verdict
     for check in summary.shutdowns or ():
         yield "\n" + _wrap(f"{check.test} check_shutdown")
         yield check.result.explain()
+
+
+def _figures(summary: Summary) -> Iterator[str]:
+    yield from map(boot_line, summary.clusters)
+    if summary.runs:
+        yield run_table(summary)
+    if any(run.longest_gap_seconds and not run.lost for run in summary.runs):
+        yield _DOWNTIME
+    if repeated := repetition_table(summary.runs):
+        yield f"\nrepeated tests (downtime and p99 of the worst run, median update time):\n{repeated}"
 
 
 def overview_lines(overview: Overview) -> list[str]:
@@ -82,19 +91,21 @@ def repetition_table(runs: Iterable[RunSummary]) -> str:
     )
 
 
-def run_lines(run: RunSummary) -> list[str]:
-    """Return the details that have no column: the request counts, the problems and the notes."""
+def run_lines(
+    run: RunSummary, brief: tuple[Conclusion, Sequence[str]] | None = None, *, is_explained: bool = False
+) -> list[str]:
+    """Return a run's verdict: all of it, or the `brief` form from `without_routine`.
+
+    If the run `is_explained`, its test's failure shows the exceeded limits and the problems.
+    """
+    conclusion, untested = brief or (run.concluded, ())
+    limits, problems = ([], []) if is_explained else (run.broken, run.problems)
+    lines = of_a_test(conclusion, limits, problems, untested)
+    if brief:
+        return lines
     engine = f"on {engine_named(run.engine).title_on(run.docker_version or '')}, " if run.engine else ""
     counts = {name: run.classes[name] for name in CLASSES}
-    lines = [engine + format_sum(run.sent, run.requested, counts), run.concluded.totals]
-    lines = [_wrap(line) for line in [*lines, *(f"over budget: {text}" for text in run.broken)]]
-    # The failure message of the test has the evidence and the fixes.
-    has_raised = (run.broken and not run.expected) or not run.valid
-    problems = [
-        structs.replace(problem, evidence=(), fix="", config="") if has_raised else problem for problem in run.problems
-    ]
-    details = [*problem_lines(problems, is_cut=True), *footnotes(run.concluded)]
-    return [*lines, *(line.text for line in details if line.text)]
+    return [_wrap(engine + format_sum(run.sent, run.requested, counts)), *lines]
 
 
 def failure_lines(failures: Sequence[FailureSummary], missing: Sequence[str]) -> list[str]:

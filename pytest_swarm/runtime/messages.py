@@ -64,6 +64,10 @@ class Message:
         return f"Message({self.render()!r})"
 
 
+class Detail(str):
+    """A progress message that is part of a larger step, or that most runs have. A test's log shows it only with -v."""
+
+
 def counted(count: int, noun: str) -> str:
     return f"{count or 'no'} {noun}{'' if count == 1 else 's'}"
 

@@ -11,11 +11,13 @@ from typing import Any
 import msgspec
 
 from pytest_swarm.analysis.scenario_names import name_with_file, short_names
+from pytest_swarm.measure.result import Result
 from pytest_swarm.report.github import annotations_of
-from pytest_swarm.report.model import SCHEMA_VERSION, ProcessOutcome, StepSummary, Summary
+from pytest_swarm.report.model import SCHEMA_VERSION, ProcessOutcome, RunSummary, StepSummary, Summary
 from pytest_swarm.report.summary import summarize_cluster, summarize_failure, summarize_run
-from pytest_swarm.report.terminal import entry_hints
+from pytest_swarm.report.terminal import entry_hints, run_lines
 from pytest_swarm.session.session import Session
+from pytest_swarm.verdict.conclusion import without_routine
 
 
 def summarize(session: Session) -> Summary:
@@ -43,13 +45,22 @@ def outcome_of(session: Session) -> ProcessOutcome:
         from pytest_swarm.report.page import draw
 
         drawings = [draw(run) for run in session.runs]
+    summary = summarize(session)
     return ProcessOutcome(
-        summary=summarize(session),
+        summary=summary,
         drawings=drawings,
+        verdicts=[_verdict(session, *run) for run in zip(session.runs, summary.runs, strict=True)],
+        progress=[] if session.dialect.is_command else list(session.progress.history),
         annotations=annotations_of(run for run in session.runs if not session.expects(run)),
         not_archived=list(session.failures_not_archived),
         hints=[*dict.fromkeys(session.notes), *_hints(session)],
     )
+
+
+def _verdict(session: Session, run: Result, summary: RunSummary) -> list[str]:
+    is_explained = (summary.test, summary.load) in session.explained_runs
+    brief = None if session.is_verbose else without_routine(run, summary.concluded, session.dialect)
+    return run_lines(summary, brief, is_explained=is_explained)
 
 
 def _hints(session: Session) -> list[str]:

@@ -24,6 +24,8 @@ from pytest_swarm.session import baseline_store
 from pytest_swarm.session.outcome import joined, outcome_of
 from pytest_swarm.session.session import Session
 
+_PROGRESS_FILE = "progress.log"
+
 
 def write_reports(
     session: Session, *, has_figures: bool = True, has_paths: bool = True, overview: Overview | None = None
@@ -44,12 +46,9 @@ def write_reports(
     note = version_change(session.baseline_docker_version, docker_version)
     errors: list[OSError] = []
     if has_figures:
-        yield from summary_lines(summary)
-    has_results = summary.clusters or summary.runs or summary.shutdowns or summary.conclusion
-    if has_results and session.options.report_dir is not None:
-        with _collecting(errors):
-            paths = _write_files(outcome, session.options.report_dir, overview)
-            yield from (f"written: {path}" for path in paths if has_paths)
+        yield from summary_lines(summary, outcome.verdicts, is_verbose=session.is_verbose)
+    with _collecting(errors):
+        yield from (line for line in _write_folder(session, outcome, overview) if has_paths)
     yield from failure_lines(summary.failures, outcome.not_archived)
     if session.comparison is not None:
         yield from comparison_lines(session.comparison, baseline)
@@ -73,7 +72,7 @@ def write_reports(
 
 def remove_reports(directory: Path) -> None:
     """Remove an earlier run's verdict, which would pass for that of a run that ends without one."""
-    for name in ("report.html", "summary.json"):
+    for name in ("report.html", "summary.json", _PROGRESS_FILE):
         with contextlib.suppress(OSError):  # writing the new file reports the problem
             (directory / name).unlink()
 
@@ -86,10 +85,26 @@ def _collecting(errors: list[OSError]) -> Iterator[None]:
         errors.append(error)
 
 
+def _write_folder(session: Session, outcome: ProcessOutcome, overview: Overview | None) -> Iterator[str]:
+    """Write the report folder, if there is one, and yield where the report is."""
+    summary = outcome.summary
+    if session.options.report_dir is None:
+        if summary.runs and session.has_failed and not session.is_verbose:
+            yield "Report: none; --swarm-report-dir=DIR writes one, with every lost request and each service's log"
+    elif summary.clusters or summary.runs or summary.shutdowns or summary.conclusion:
+        paths = _write_files(outcome, session.options.report_dir, overview)
+        if session.is_verbose:
+            yield from (f"written: {path}" for path in paths)
+        else:
+            yield f"Report: {list(paths)[-1]}"
+
+
 def _write_files(outcome: ProcessOutcome, directory: Path, overview: Overview | None) -> Iterator[Path]:
     if not outcome.summary.runs:
         remove_reports(directory)
     yield write_summary(directory, outcome.summary)
+    if outcome.progress:
+        (directory / _PROGRESS_FILE).write_text("\n".join([*outcome.progress, ""]), "utf-8", "backslashreplace")
     if outcome.summary.runs or outcome.summary.conclusion or outcome.summary.shutdowns:
         # Jinja is imported only if there is a page to write.
         from pytest_swarm.report.page import write_page

@@ -38,6 +38,8 @@ class Session:
     tests_with_loads: set[str] = dataclasses.field(default_factory=set)
     """The node ids of all tests that had a run, valid or not."""
     passed_tests: set[str] = dataclasses.field(default_factory=set)  # the node ids, in this process
+    explained_runs: set[tuple[str, str]] = dataclasses.field(default_factory=set)
+    """The test and the name of each run whose problems pytest prints as the test's failure."""
     baseline: Mapping[str, Figures] | None = None
     baseline_format: int | None = None
     baseline_docker_version: str = ""
@@ -58,6 +60,10 @@ class Session:
     outcomes_of_workers: list[ProcessOutcome] = dataclasses.field(default_factory=list)
     start_directory: Path = dataclasses.field(default_factory=Path.cwd)
     """What the options' folders are relative to: a test may change the working directory."""
+
+    @property
+    def is_verbose(self) -> bool:
+        return not self.progress.is_brief
 
     @property
     def report_dir(self) -> Path | None:

@@ -10,7 +10,7 @@ from pytest_swarm.analysis.findings import Code, FindingKind, Severity
 from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.verdict import scope
 from pytest_swarm.verdict.explainer import ExplainedRun
-from pytest_swarm.verdict.explainers import COMMON_LIMITS
+from pytest_swarm.verdict.explainers import COMMON_LIMITS, NOT_DOCKER
 from pytest_swarm.verdict.model import Conclusion, Problem, Safety, Step, Word
 from pytest_swarm.verdict.outcome import Status
 from pytest_swarm.verdict.override import override_of
@@ -19,7 +19,6 @@ from pytest_swarm.verdict.wording import Versions, capitalized
 
 _WORDS = {Status.PASSED: Word.PASSED, Status.UNPROVEN: Word.UNPROVEN, Status.INVALID: Word.INVALID}
 _NO_NEW_VERSION = (Code.SAME_VERSION, Code.ONLY_BODIES_CHANGED, Code.ONLY_RECONNECTED)
-NOT_DOCKER = "this result does not apply to Docker's swarm mode: test that with {prefix}engine=docker"
 
 
 def verdict_of(run: ExplainedRun, dialect: Dialect, *, has_regressed: bool = False) -> tuple[Conclusion, list[Problem]]:
@@ -58,6 +57,21 @@ def conclude(run: ExplainedRun, problems: Sequence[Problem], dialect: Dialect) -
         warnings=tuple(warning for warning in distinct(_warnings(run, dialect)) if warning not in stated),
         notes=distinct([*_notes(run, dialect), versions.names.note if versions.names else ""]),
     )
+
+
+def without_routine(run: ExplainedRun, conclusion: Conclusion, dialect: Dialect) -> tuple[Conclusion, list[str]]:
+    """Return the conclusion without the lines that most runs have, and what those say was not tested."""
+    shorten = Versions.of(run).shorten
+    routine = {shorten(each.line): each for explainer in run.explainers for each in explainer.routine(run, dialect)}
+
+    def kept(lines: Iterable[str]) -> tuple[str, ...]:
+        return tuple(filter(None, (shorten(routine[line].short) if line in routine else line for line in lines)))
+
+    untested = [what for note in conclusion.notes if note in routine for what in routine[note].untested]
+    rest = structs.replace(
+        conclusion, facts=kept(conclusion.facts), warnings=kept(conclusion.warnings), notes=kept(conclusion.notes)
+    )
+    return rest, list(dict.fromkeys(untested))
 
 
 def first_text(texts: Iterable[str]) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from pytest_swarm.analysis.findings import FindingKind
 from pytest_swarm.runtime.messages import Dialect
@@ -29,6 +29,15 @@ class ExplainedRun(Measured, Protocol):
     @property
     def explainers(self) -> Sequence[Explainer]:
         """The explainers that apply to this run, by topic."""
+
+
+class Routine(NamedTuple):
+    """A line that most runs have, and what remains of it in pytest's output without -v."""
+
+    line: str
+    untested: tuple[str, ...] = ()
+    """A few words each, for the line "not tested"."""
+    short: str = ""
 
 
 class Explainer:
@@ -87,4 +96,8 @@ class Explainer:
 
     def closing_notes(self, run: ExplainedRun, dialect: Dialect) -> Iterable[str]:
         """Return the limits that most runs have, such as the size of the sample."""
+        return ()
+
+    def routine(self, run: ExplainedRun, dialect: Dialect) -> Iterable[Routine]:
+        """Return which of this check's facts, warnings and notes are routine. All others are always printed."""
         return ()

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 
 from pytest_swarm.analysis.budget import format_figure
-from pytest_swarm.analysis.findings import Code, Severity
+from pytest_swarm.analysis.findings import Code, FindingKind, Severity
 from pytest_swarm.analysis.resolution import resolution_line
-from pytest_swarm.runtime.messages import Dialect, counted
+from pytest_swarm.runtime.messages import Dialect, Message, counted
 from pytest_swarm.verdict import clients
 from pytest_swarm.verdict.drafts import Draft
-from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Topic
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Routine, Topic
 from pytest_swarm.verdict.locustfile_problems import LocustfileExplainer
 from pytest_swarm.verdict.loss_problems import loss_drafts
 from pytest_swarm.verdict.outcome import Measured, Status
@@ -23,6 +23,13 @@ from pytest_swarm.verdict.write_problems import WritesExplainer
 
 COMMON_LIMITS = (Code.NO_REQUEST_LOG, Code.NO_VERSION_HEADER)
 """Most services have these limits, so only a pass states them, and last."""
+NOT_DOCKER = "this result does not apply to Docker's swarm mode: test that with {prefix}engine=docker"
+_NO_ASSETS = Message("the page's scripts and styles were not requested: test them with {use.assets:True}")
+_UNTESTED: Mapping[FindingKind, str] = {
+    Code.NO_REQUEST_LOG: "duplicates",
+    Code.NO_REQUEST_IDS: "duplicates",
+    Code.NO_VERSION_HEADER: "which version responded",
+}
 
 
 class LossesExplainer(Explainer):
@@ -40,12 +47,19 @@ class LossesExplainer(Explainer):
         if run.service is None or run.status is not Status.PASSED or run.ledger.lost:
             return
         if has_untested_assets(run):
-            option = dialect.use("assets", "True")
-            yield f"the page's scripts and styles were not requested: test them with {option}"
+            yield _NO_ASSETS.render(dialect)
         yield resolution_line(run.ledger)
         for finding in run.findings:
             if finding.severity is Severity.NOTE and finding.kind in COMMON_LIMITS:
                 yield finding.message.render(dialect)
+
+    def routine(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Routine]:
+        yield Routine(NOT_DOCKER.format(prefix=dialect.option_prefix), ("Docker's swarm mode",))
+        yield Routine(_NO_ASSETS.render(dialect), ("assets",))
+        yield Routine(resolution_line(run.ledger))
+        for finding in run.findings:
+            if finding.kind in _UNTESTED:
+                yield Routine(finding.message.render(dialect), (_UNTESTED[finding.kind],))
 
 
 class OrchestrationExplainer(Explainer):

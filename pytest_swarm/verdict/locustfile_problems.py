@@ -16,7 +16,7 @@ from pytest_swarm.analysis.user_file.routes import families_of
 from pytest_swarm.runtime.messages import Dialect, Message, counted
 from pytest_swarm.verdict.clients import format_duration
 from pytest_swarm.verdict.drafts import Draft, Rank
-from pytest_swarm.verdict.explainer import ExplainedRun, Explainer
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Routine
 from pytest_swarm.verdict.model import Step
 from swarm_loadgen.user_file.accepted import Accepted, has_error_status, route_of
 
@@ -68,6 +68,10 @@ class LocustfileExplainer(Explainer):
         if audit.accepted:
             yield f"{counted(audit.accepted, 'response')} had an accepted error status"
         yield from map(_describe_phase, audit.phases)
+
+    def routine(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Routine]:
+        for phase in run.audits.locustfile.phases if run.audits.locustfile else ():
+            yield Routine(_describe_phase(phase))
 
 
 def _of_failing_task(task: FailingTask) -> Draft:

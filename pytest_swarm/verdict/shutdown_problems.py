@@ -7,12 +7,12 @@ from collections.abc import Iterator, Sequence
 
 from msgspec import structs
 
-from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
+from pytest_swarm.analysis.audits.shutdown import HELD_AT_DEPENDENCY, ShutdownAudit
 from pytest_swarm.analysis.budget import ABANDONED_KEY
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.verdict.drafts import Draft, Rank
-from pytest_swarm.verdict.explainer import ExplainedRun, Explainer
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Routine
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
 from pytest_swarm.verdict.problems import OVER_BUDGET
@@ -36,9 +36,7 @@ class ShutdownExplainer(Explainer):
             if audit.fault is not None and not _is_limited(run):
                 details = f"{audit.abandoned} abandoned; {audit.stops[0]}"
                 yield f"{audit.headline} ({details}); the budget abandoned=0 fails on this"
-                settings = [line for line in audit.fault.config.splitlines() if not line.startswith("#")]
-                yield f"to fix the shutdown: {audit.fault.fix} {' and '.join(settings)}"
-                yield audit.fault.cost
+                yield from _advice(audit)
 
     def facts(self, run: ExplainedRun) -> Iterator[str]:
         for audit in _audits(run):
@@ -51,6 +49,32 @@ class ShutdownExplainer(Explainer):
             if audit.not_tested and not fails_budget:
                 yield f"{audit.headline}. {audit.remedy}" if audit.remedy else audit.headline
             yield from _named(run, audit, audit.limits(dialect))
+
+    def routine(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Routine]:
+        for audit in _audits(run):
+            name = _name_in_stack(run, audit.service)
+            if audit.not_tested:
+                # With a remedy, the note is a longer one, and stays.
+                yield Routine(audit.headline, (f"{name}'s shutdown",))
+            elif audit.fault is not None:
+                yield from map(Routine, _advice(audit))  # pytest's own warning has it
+            else:
+                headline = structs.replace(audit, service=name).headline
+                yield Routine(audit.headline, short=headline.removesuffix(f": {audit.stops[-1]}"))
+                for limit in _named(run, audit, [audit.limit_of_every_pass(dialect), HELD_AT_DEPENDENCY]):
+                    yield Routine(limit, ("a stop in long requests or background work",))
+
+
+def _advice(audit: ShutdownAudit) -> Iterator[str]:
+    if audit.fault is not None:
+        settings = [line for line in audit.fault.config.splitlines() if not line.startswith("#")]
+        yield f"to fix the shutdown: {audit.fault.fix} {' and '.join(settings)}"
+        yield audit.fault.cost
+
+
+def _name_in_stack(run: Measured, service: str) -> str:
+    names = [released.name for released in run.audits.release.services] if run.audits.release else []
+    return max((name for name in names if service.endswith(f"_{name}")), key=len, default=service)
 
 
 def _audits(run: Measured) -> list[ShutdownAudit]:

@@ -7,6 +7,8 @@ import re
 import textwrap
 from collections.abc import Iterable, Iterator, Sequence
 
+from msgspec import structs
+
 from pytest_swarm.runtime.messages import counted
 from pytest_swarm.runtime.styles import Style, Styled
 from pytest_swarm.verdict.model import Conclusion, Evidence, Problem, Word
@@ -103,12 +105,29 @@ def quiet(conclusion: Conclusion) -> list[Styled]:
     return [*header(conclusion), *map(Styled, _wrap(conclusion.totals))]
 
 
+def of_a_test(
+    conclusion: Conclusion, limits: Sequence[str], problems: Sequence[Problem], untested: Sequence[str]
+) -> list[str]:
+    """Return a run's verdict for pytest's summary. `limits` are the exceeded ones."""
+    lines = [*header(conclusion), *map(Styled, _wrap(conclusion.totals))]
+    lines += [line for limit in limits for line in _paragraph(limit, "over budget: ")]
+    lines += problem_lines(problems, is_cut=True)
+    facts = list(conclusion.facts)
+    joined = []
+    while facts:
+        joined.append(_take_line(facts))
+    lines += footnotes(structs.replace(conclusion, facts=tuple(joined)))
+    if untested:
+        lines += _paragraph(f"{', '.join(untested)} (-v has details)", "not tested: ")
+    return [line.text for line in lines if line.text]
+
+
 def explanation(first_line: str, conclusion: Conclusion, problems: Sequence[Problem], details: Iterable[str]) -> str:
     """Return the whole verdict of a test's run. The first line is not wrapped: tests match it in an exception."""
     lines = [*problem_lines(problems, is_cut=False), Styled("")] if problems else []
     lines += _override(conclusion)
     lines += [*footnotes(conclusion), *(line for detail in details for line in _paragraph(detail))]
-    return "\n".join([first_line, *(line.text for line in lines)])
+    return "\n".join([first_line, *(line.text for line in lines)]).rstrip()
 
 
 def footnotes(conclusion: Conclusion) -> list[Styled]:

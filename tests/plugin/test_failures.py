@@ -74,7 +74,8 @@ def test_a_failure_is_archived_once_and_shown(project: pytest.Pytester) -> None:
         """
     )
 
-    result = project.runpytest_inprocess()
+    project.runpytest_inprocess().stdout.no_fnmatch_line("n1: leads *")
+    result = project.runpytest_inprocess("-v")
 
     result.assert_outcomes(failed=2, passed=1, errors=1)
     result.stdout.fnmatch_lines(

@@ -15,11 +15,14 @@ FAKE_CHECK = """
 
 
     class Service(Changed):
-        name, published_ports, deployment = "web", [80], SimpleNamespace(publish={80: 80})
+        name, published_ports, deployment = "web", [80], SimpleNamespace(publish={80: 80}, labels={}, image="app:2")
 
         def __init__(self, swarm, abandoned):
             self.swarm, self.abandoned, self.stops = swarm, abandoned, 0
             swarm.services.append(self)
+
+        def inspect(self):
+            return {"Spec": {"TaskTemplate": {"ContainerSpec": {}}}}
 
         def tasks(self):
             return []
@@ -103,17 +106,30 @@ def test_the_budget_key_makes_a_finding_a_failure(run, pytester: pytest.Pytester
 
     result.assert_outcomes(failed=1)
     result.stdout.fnmatch_lines(
-        ["> *with load(deploy(3)):", "E *BudgetBroken: *abandoned: allowed 0, seen 3", "E *STOPSIGNAL X"]
+        ["*with load(deploy(3)):", "E *BudgetBroken: *abandoned: allowed 0, seen 3", "E *STOPSIGNAL X"]
     )
     (load,) = summary_of(pytester)["runs"]
     assert (load["status"], [problem["code"] for problem in load["problems"]]) == ("over-budget", ["c"])
 
 
-def test_a_pass_says_what_it_did_not_test(run) -> None:
+def test_a_pass_says_what_it_did_not_test(run, pytester: pytest.Pytester) -> None:
     result = run(UPDATE.format(marker=LIMITED, abandoned=0))
 
     result.assert_outcomes(passed=1)
-    assert "background work" in " ".join(result.stdout.str().split())
+    verdict = ["*= swarm =*", "PASSED", "* Tested *", "the shutdown of app:2 abandoned no request to GET /"]
+    result.stdout.fnmatch_lines([*verdict, "not tested: *background work*"], consecutive=True)
+    result.stdout.no_fnmatch_line("note: *")
+    assert "longest_request=" in str(summary_of(pytester)["runs"][0]["conclusion"]["notes"])
+    assert "longest_request=" in run(UPDATE.format(marker=LIMITED, abandoned=0), "-v").stdout.str()
+
+
+@pytest.mark.parametrize("option", ["--tb=auto", "--tb=no", "--tb=long", "--tb=native", "-vv"])
+def test_a_problem_and_its_fix_are_printed_once(run, monkeypatch: pytest.MonkeyPatch, option: str) -> None:
+    monkeypatch.setenv("CI", "true")
+
+    output = run(UPDATE.format(marker=LIMITED, abandoned=3), option).stdout.str()
+
+    assert (output.count("1. The shutdown of"), output.count("STOPSIGNAL X")) == (1, 1)
 
 
 def test_the_option_turns_the_check_off_and_the_budget_key_then_fails(run, pytester: pytest.Pytester) -> None:

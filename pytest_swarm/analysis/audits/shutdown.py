@@ -19,6 +19,9 @@ StopOutcome = Literal["finished", "abandoned", "rejected", "allowed"]
 _KILLED = 137
 _PAUSE_SECONDS = 1.0
 _COMMANDS_SHOWN = 6
+HELD_AT_DEPENDENCY = (
+    "the request was held inside its handler, at a dependency. Slow uploads and downloads were not tested"
+)
 _WIDTH = 100
 _LABEL_WIDTH = 11
 
@@ -221,10 +224,14 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
         lines += [_labelled("note", text) for text in self.limits()]
         return "\n".join(lines)
 
+    def limit_of_every_pass(self, dialect: Dialect) -> str:
+        times = self.stops[-1].times
+        longer = dialect.use("longest_request", "'30s'")
+        return f"{times}. Longer requests (name one with {longer}), streams and background work were not tested"
+
     def _limits_of_pass(self, dialect: Dialect) -> Iterator[str]:
         stop = self.stops[-1]
-        longer = dialect.use("longest_request", "'30s'")
-        yield f"{stop.times}. Longer requests (name one with {longer}), streams and background work were not tested"
+        yield self.limit_of_every_pass(dialect)
         if {request.outcome for request in stop.requests if request.client.startswith("held ")} == {"allowed"}:
             yield (
                 f"the server finished its requests of {self.latency_seconds * 1000:.0f} ms, but cut every held one: it "
@@ -233,7 +240,7 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
         if stop.dependency_obstacle:
             yield f"no request was held at a dependency: {stop.dependency_obstacle}"
         if any(request.client == "held dependency" for request in stop.requests):
-            yield "the request was held inside its handler, at a dependency. Slow uploads and downloads were not tested"
+            yield HELD_AT_DEPENDENCY
         held = [request for request in stop.requests if request.client.startswith("held ")]
         if held and stop.listening_seconds > max(request.ended for request in held) + _PAUSE_SECONDS:
             yield "the task still listened after the last held request: if that is a pause, its end was not tested"

@@ -37,7 +37,7 @@ class Distribution:
         if missing := {name: image for name, image in images.items() if name not in tagged}:
             self.progress("loading the images into the nodes")
             with self.progress.durations.of("images: loading"):
-                load_into_all(self.nodes, save_images(missing, self.host, cache_directory(), self.progress))
+                load_into_all(self.nodes, save_images(missing, self.host, cache_directory(), self.progress.detail))
 
     def load_for_stack(
         self, images: Mapping[str, Source], unpacked_ids: Mapping[str, str], recent: RecentImages

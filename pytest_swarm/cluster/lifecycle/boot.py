@@ -206,7 +206,7 @@ def form_swarm(
     """Initialize a swarm on the first node, and join each other node as soon as its future in `started` is done."""
     first = nodes[0]
     started[0].result()
-    progress("joining the nodes to a swarm")
+    progress.detail("joining the nodes to a swarm")
     listen = f"0.0.0.0:{_MANAGEMENT_PORT}"
     first.client.api.init_swarm(advertise_addr=first.address, listen_addr=listen)
     tokens = first.client.api.inspect_swarm()["JoinTokens"]

@@ -89,7 +89,7 @@ def owned_resources(
             if kept:
                 mark_kept(directory)
             else:
-                progress("removing the cluster")
+                progress.detail("removing the cluster")
                 with defer_interrupts(), progress.durations.of("removing the cluster"):
                     remove_owned(client, owner)
 

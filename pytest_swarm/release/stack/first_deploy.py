@@ -62,6 +62,8 @@ class FirstDeploy:
 
     def run(self) -> None:
         """Wait until every service runs or has completed. Raises BadStack, OperationFailed and DeadlineExceeded."""
+        self.swarm.progress.stacks.add(self.plan.name)
+        self.swarm.progress(f"deploying the stack {self.plan.name}: {', '.join(self.roles.members)}")
         with self.swarm.progress.durations.of(f"deploying {self.plan.name}"):
             provide(self._cluster, self.plan)
             # On empty volumes, a store initialises itself first, and some applications never retry.
@@ -170,7 +172,7 @@ class FirstDeploy:
             return
         self._awaited |= {wait, StartWait(until_ready=False, service=wait.service)}
         service = self._services[wait.service]
-        self.swarm.progress(f"waiting for {service.name}")
+        self.swarm.progress.detail(f"waiting for {service.name}")
         timeout = self.timeout or (self.one_shot_timeout if service.is_declared_one_shot else None)
         try:
             _wait_for(service, wait, timeout)

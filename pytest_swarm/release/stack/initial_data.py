@@ -17,6 +17,7 @@ from pytest_swarm.release.stack.migrations import is_schema_change
 from pytest_swarm.release.stack.release import MIGRATION_SECONDS
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.host.engine_client import engine_errors
+from pytest_swarm.runtime.messages import Detail
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
 __tracebackhide__ = is_expected
@@ -62,12 +63,12 @@ def create_initial_data(
         if old.has_tables():
             note("the old version has tables, so only the new one runs the migration command")
         else:
-            progress("migrating the old version")
+            progress(Detail("migrating the old version"))
             _migrate(old, commands)
     if commands.seeds:
         old.start_for_seeds()
     for number, command in enumerate(commands.seeds, 1):
-        progress("seeding the old version")
+        progress(Detail("seeding the old version"))
         ended = old.seed(command)
         if not ended.failure:
             continue

@@ -171,6 +171,7 @@ class Release:
         # After a failed update, some old tasks may still run.
         steps = [_step(change, change.old_spec, _live_tasks(change.service) - tasks) for change, tasks in changes]
         timeout = timeout or self._longest_update()
+        self.swarm.progress(f"rolling back {', '.join([*self._old_tasks, *self._created])}")
         with recorded(self.swarm, "rollback", steps, self.services[self.main]) as operations:
             roll_out(steps, 0.0, timeout)
             while self._created:
@@ -240,6 +241,7 @@ class Release:
         self._old_tasks = {name: _live_tasks(change.service) for name, change in changes.items()} | self._old_tasks
         steps = [_step(change, change.new_spec, self._old_tasks[name]) for name, change in changes.items()]
         timeout = timeout or self._longest_update()
+        self.swarm.progress(f"updating {', '.join([*changes, *added])}")
         with recorded(self.swarm, "update", steps, self.services[self.main]) as operations:
             # The changed services may call the new ones, and the new ones may not start without the changed ones.
             self._create(added)
@@ -254,6 +256,7 @@ class Release:
         update = self._update([name for name in migration.needs if name not in added and name not in self._old_tasks])
         self._update_for_migration = update or self._update_for_migration
         self._wait_for(added, CONVERGE_SECONDS)
+        self.swarm.progress(f"running {migration}")
         started = clock.now()
         ended = run_once(self.swarm, migration.spec, timeout, stops_server=migration.direct_spec is not None)
         if ended.is_server and migration.direct_spec is not None:

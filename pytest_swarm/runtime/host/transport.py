@@ -46,10 +46,21 @@ class ClosingConnection(HTTPConnection):
 class ClosingPool(UnixHTTPConnectionPool):  # type: ignore[misc]  # docker-py has no types
     def __init__(self, open_socket: _OpenSocket, timeout: float, maxsize: int) -> None:
         super().__init__("", "", timeout, maxsize=maxsize)
+        self._returning = threading.RLock()
         self._open_socket = open_socket
 
     def _new_conn(self) -> ClosingConnection:
         return ClosingConnection(self._open_socket, self.timeout)
+
+    def _put_conn(self, conn: ClosingConnection | None) -> None:
+        """Close a surplus connection without urllib3's warning: each followed log has one, so they are normal."""
+        with self._returning:
+            pool = self.pool
+            if pool is None or not pool.full():
+                super()._put_conn(conn)
+                return
+        if conn is not None:
+            conn.close()
 
 
 class ClosingAdapter(UnixHTTPAdapter):  # type: ignore[misc]  # docker-py has no types

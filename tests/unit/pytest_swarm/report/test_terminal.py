@@ -38,6 +38,10 @@ def summary_of(*tests: str, **changes: Any) -> Summary:
     return replace(summary, runs=[replace(summary.runs[0], test=test, scenario=test, **changes) for test in tests])
 
 
+def lines_of(summary: Summary) -> list[str]:
+    return list(summary_lines(summary, [run_lines(run) for run in summary.runs]))
+
+
 def widest(lines: Any) -> int:
     return max(map(len, "\n".join(lines).splitlines()))
 
@@ -62,7 +66,7 @@ def test_the_summary_fits_the_width(name: str, count: int) -> None:
     )
     summary.clusters[0].boot_seconds = BootSeconds(*[120.0] * 5)
 
-    assert widest(summary_lines(summary)) <= WIDTH == 100
+    assert widest(lines_of(summary)) <= WIDTH == 100
 
 
 def test_the_table_has_only_the_classes_that_occurred() -> None:
@@ -73,7 +77,7 @@ def test_the_table_has_only_the_classes_that_occurred() -> None:
 
 
 def test_the_details_omit_zero_classes_and_name_the_test_once() -> None:
-    text = "\n".join(summary_lines(summary_of("test_shop.py::test_it")))
+    text = "\n".join(lines_of(summary_of("test_shop.py::test_it")))
 
     assert "sent 60 = 59 answered + 1 reset\n" in text
     assert text.count("test_shop.py::test_it") == 1
@@ -94,7 +98,7 @@ def test_paths_are_not_wrapped() -> None:
     summary = summary_of("test_shop.py::test_it", conclusion=conclusion)
     failure = FailureSummary("test_it", LONG_PATH, [], "")
 
-    assert LONG_PATH in "\n".join(summary_lines(summary))
+    assert LONG_PATH in "\n".join(lines_of(summary))
     assert all(LONG_PATH in line for line in failure_lines([failure], [f"cannot write {LONG_PATH}"]))
 
 

@@ -33,6 +33,17 @@ def test_all_urls_share_their_connections() -> None:
     assert adapter.get_connection("http+docker://localhost/a") is adapter.get_connection("http+docker://localhost/b")
 
 
+def test_surplus_connections_are_closed_without_a_warning(caplog: pytest.LogCaptureFixture) -> None:
+    pool = ClosingAdapter("http+unix:///absent.sock", max_pool_size=1).get_connection("http+docker://localhost/")
+    kept, surplus = pool._get_conn(None), pool._get_conn(None)
+    surplus.sock = socket.socket(socket.AF_UNIX)
+
+    pool._put_conn(kept)
+    pool._put_conn(surplus)
+
+    assert (pool._get_conn(None), surplus.sock, caplog.messages) == (kept, None, [])
+
+
 def test_tls_is_verified_but_not_in_strict_mode() -> None:
     context = TlsAdapter("ca.pem").poolmanager.connection_pool_kw["ssl_context"]
 
