@@ -6,7 +6,7 @@ import math
 import time
 from collections.abc import Collection, Sequence
 
-from pytest_swarm.cluster.access import ServiceAccess
+from pytest_swarm.cluster.access import ServiceAccess, SwarmAccess
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services import conditions
@@ -23,6 +23,30 @@ _TASK_POLL_SECONDS = 1.0  # during an update: listing the tasks more often would
 _RULES_POLL_SECONDS = 1.5  # a node retries rejected rules within this time
 _LONG_SECONDS = 5.0  # a shorter wait never prints its reason, so it needs no node names
 _UNPLACED_SECONDS = 3.0  # the scheduler takes a moment to use a node that has become free
+
+
+class Unschedulable(DeadlineExceeded):
+    """No node can run a task. Callers expect the error with which their wait would end anyway."""
+
+
+class PlacementWatch:
+    """Ends a wait for a service as soon as one of its tasks can never be scheduled. `subject` begins the error."""
+
+    def __init__(self, cluster: SwarmAccess, subject: str) -> None:
+        self._cluster = cluster
+        self._subject = subject
+        self._since = math.inf
+
+    def check(self, tasks: Sequence[ApiObject]) -> None:
+        """Raises Unschedulable."""
+        failure = ""
+        # An existing swarm may get further nodes at any time.
+        if any(map(is_unplaced, tasks)) and isinstance(self._cluster.nodes[0], Node):
+            api = self._cluster.api
+            failure = placement_failure(api.inspect_service(tasks[0]["ServiceID"]), api.tasks(), api.nodes())
+        self._since = min(self._since, time.monotonic()) if failure else math.inf
+        if time.monotonic() > self._since + _UNPLACED_SECONDS:
+            raise Unschedulable(f"{self._subject}: {failure}")
 
 
 class Convergence:
@@ -48,7 +72,7 @@ class Convergence:
         self._node_ids: dict[str, str] = {}
         self._failure = ""
         self._ended_earlier: set[str] | None = None
-        self._unplaced_since = math.inf
+        self._placement = PlacementWatch(service.cluster, f"service {service.name} does not converge")
         self._next_rules_poll = time.monotonic() + _RULES_POLL_SECONDS
         self._rejection = ""
 
@@ -74,7 +98,7 @@ class Convergence:
             return result
         self._refuse_rejected_rules()
         self._refuse_failing_tasks(state, tasks)
-        self._refuse_unplaced_tasks(state, tasks)
+        self._placement.check(tasks)
         if any(task["Status"].get("Err") for task in tasks):
             # A long wait prints its reason, and an error may quote the task's command.
             result = NotYet(OutputFilter(state["Spec"], cluster.confidential).mask_known(result.reason))
@@ -103,14 +127,3 @@ class Convergence:
         if failure and failure == self._failure:
             raise OperationFailed(f"service {self._service.name} does not converge: {failure}")
         self._failure = failure
-
-    def _refuse_unplaced_tasks(self, state: ApiObject, tasks: Sequence[ApiObject]) -> None:
-        cluster = self._service.cluster
-        failure = ""
-        # An existing swarm may get further nodes at any time.
-        if any(map(is_unplaced, tasks)) and isinstance(cluster.nodes[0], Node):
-            failure = placement_failure(state, cluster.api.tasks(), cluster.api.nodes())
-        self._unplaced_since = min(self._unplaced_since, time.monotonic()) if failure else math.inf
-        if time.monotonic() > self._unplaced_since + _UNPLACED_SECONDS:
-            # Callers expect the error with which this wait would end anyway.
-            raise DeadlineExceeded(f"service {self._service.name} does not converge: {failure}")

@@ -25,6 +25,7 @@ from pytest_swarm.cluster.services.conditions import (
     service_converged,
     state_of,
 )
+from pytest_swarm.cluster.services.convergence import PlacementWatch
 from pytest_swarm.cluster.services.listening_ports import listening_ports
 from pytest_swarm.cluster.services.service_spec import Spec, with_container
 from pytest_swarm.cluster.services.submission import api_errors, submit
@@ -165,11 +166,13 @@ def _create(swarm: Swarm, spec: Spec) -> str:
 
 def _wait_for_exit(swarm: Swarm, service_id: str, timeout: float, stops_server: bool) -> str:
     next_look = time.monotonic() + _SERVER_SECONDS
+    placement = PlacementWatch(swarm, "it cannot be scheduled")
 
     def poll(*, until_started: bool) -> Done[str] | NotYet:
         nonlocal next_look
         try:
             tasks = swarm.api.tasks(filters={"service": service_id})
+            placement.check(tasks)
             if until_started and any(state_of(task) not in _WAITING_STATES for task in tasks):
                 return Done("")
             if stops_server and time.monotonic() > next_look:

@@ -22,6 +22,7 @@ from pytest_swarm.cluster.services.conditions import (
     stopping_tasks,
 )
 from pytest_swarm.cluster.services.service_spec import update_policy
+from pytest_swarm.runtime.nested import lookup
 
 _FATAL_ERRORS = ("executable file not found", "no such image", "no such file or directory", "invalid mount config")
 _FATAL_ATTEMPTS = 2  # how many tasks must fail with the same fatal error
@@ -30,6 +31,9 @@ _DEPENDENCY_SECONDS = 60.0  # how long a dependency, such as a database, may tak
 _HOST_PORT = "host-mode port already in use"
 _CONSTRAINTS = "scheduling constraints not satisfied"
 _MAX_REPLICAS = "max replicas per node"
+_RESOURCES = "insufficient resources"
+_PLATFORM = "unsupported platform"
+_PLUGIN = "missing plugin"
 _EXITED_CLEANLY = "exit code 0; if it should run only once, set deploy.restart_policy.condition to on-failure"
 
 
@@ -71,12 +75,10 @@ def permanent_failure(
 
 
 def is_unplaced(task: ApiObject) -> bool:
-    """Whether the scheduler found no node for the task, for a reason that time alone does not remove."""
+    """Whether the scheduler found no node for the task, for a reason that time alone may not remove."""
     is_waiting = state_of(task) == "pending" and task["DesiredState"] in ("ready", "running")
-    error = _error_of(task)
-    # A job frees its resources when it completes.
-    is_lasting = any(reason in error for reason in (_HOST_PORT, _CONSTRAINTS, _MAX_REPLICAS))
-    return is_waiting and is_lasting and "insufficient resources" not in error
+    reasons = _HOST_PORT, _CONSTRAINTS, _MAX_REPLICAS, _RESOURCES, _PLATFORM, _PLUGIN
+    return is_waiting and any(reason in _error_of(task) for reason in reasons)
 
 
 def placement_failure(service: ApiObject, all_tasks: Sequence[ApiObject], nodes: Sequence[ApiObject]) -> str:
@@ -85,16 +87,29 @@ def placement_failure(service: ApiObject, all_tasks: Sequence[ApiObject], nodes:
     is_settled = all(node["Status"]["State"] == "ready" for node in nodes) and not any(
         task.get("NodeID") for task in stopping_tasks(all_tasks)
     )
-    if not unplaced or not is_settled or may_exit(service):
+    if not unplaced or not is_settled:
         return ""
     error = _error_of(unplaced[0])
+    if _RESOURCES in error:
+        # A job frees its resources when it completes.
+        may_free = any(is_live(task) and task.get("NodeID") and _reserves_until_exit(task) for task in all_tasks)
+        return "" if may_free else f"{error}; lower the reservations, or add nodes"
     if _HOST_PORT not in error and _MAX_REPLICAS not in error:
+        if _PLATFORM in error or _PLUGIN in error:
+            return f"{error}; leave the service out, or give it an image and drivers that run here"
         return f"{error}; change its constraints, or the nodes' labels"
+    if may_exit(service) and not is_updating(service):
+        return ""
     if is_updating(service) and update_policy(service["Spec"]).order == "start-first":
         return f"{error}; the order start-first needs a spare node: add one, run a replica fewer, or use stop-first"
     if _CONSTRAINTS in error:
         return f"{error}; run fewer replicas: constraints limit its nodes, and a volume limits them to one"
     return f"{error}; each task needs a node of its own: run fewer replicas, or more than {len(nodes)} nodes"
+
+
+def _reserves_until_exit(task: ApiObject) -> bool:
+    may_complete = "JobIteration" in task or lookup(task, "Spec.RestartPolicy.Condition") in ("none", "on-failure")
+    return may_complete and bool(lookup(task, "Spec.Resources.Reservations"))
 
 
 def _out_of_restarts(service: ApiObject, tasks: Sequence[ApiObject], failed: Sequence[ApiObject]) -> ApiObject | None:

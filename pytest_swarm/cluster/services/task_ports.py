@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import re
 from collections.abc import Callable, Sequence, Set
 from typing import cast
 
+from pytest_swarm.analysis.single_instances import STORE_PORTS
 from pytest_swarm.cluster.inspection_errors import inspection_errors
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services.conditions import ApiObject, is_live, is_running, state_of
+from pytest_swarm.cluster.services.convergence import PlacementWatch, Unschedulable
 from pytest_swarm.cluster.services.listening_ports import SOCKET_TABLES, listening_ports
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.task_failures import changed_at
@@ -77,26 +80,50 @@ def observed_port(cluster: Swarm, service: Service, exposed: Sequence[int], time
     return expected_port(exposed)
 
 
-def listens(cluster: Swarm, service: Service, states: Sequence[str] = ("running",)) -> bool:
+def listens(cluster: Swarm, service: Service) -> bool:
     """Whether a task of the service accepts connections from other containers."""
-    started = (task for task in service.tasks() if state_of(task) in states)
+    started = (task for task in service.tasks() if state_of(task) == "running")
     return any(listening_ports(socket_tables(cluster, task)) for task in started)
 
 
-def wait_until_listening(cluster: Swarm, service: Service, timeout: float) -> None:
-    """Wait until a new service listens, or one of its tasks has ended. Whatever needs it reports if it does neither."""
+def client_ports(exposed: Sequence[int], container: ApiObject) -> set[int]:
+    """Return the ports of which a ready store has opened one; none if any port counts.
+
+    RabbitMQ opens the ports of its cluster long before that of its clients. A command or a variable may move that.
+    """
+    settings = " ".join(word for key in ("Command", "Args", "Env") for word in container.get(key) or ())
+    usual = STORE_PORTS.intersection(exposed)
+    named = {int(number) for number in re.findall(r"\b\d{2,5}\b", settings)}
+    return {*usual, *named.difference(exposed)} if usual else set()
+
+
+def wait_until_listening(cluster: Swarm, service: Service, timeout: float, *, is_store: bool = False) -> None:
+    """Wait until a new service listens, or one of its tasks has ended. Whatever needs it reports if it does neither.
+
+    Raises Unschedulable.
+    """
+    placement = PlacementWatch(cluster, f"service {service.name} cannot start")
+    wanted = set[int]()
+    if is_store:
+        container = service.inspect()["Spec"]["TaskTemplate"]["ContainerSpec"]
+        wanted = client_ports(exposed_ports(cluster, container["Image"]), container)
 
     def has_started() -> Done[None] | NotYet:
-        has_ended = not all(map(is_live, service.tasks()))
-        return (
-            Done(None)
-            if has_ended or listens(cluster, service, ("starting", "running"))
-            else NotYet("it listens on no port")
-        )
+        tasks = service.tasks()
+        placement.check(tasks)
+        started = [task for task in tasks if state_of(task) in ("starting", "running")]
+        ports = (port for task in started for port in listening_ports(socket_tables(cluster, task)))
+        if not all(map(is_live, tasks)) or any(port in wanted or not wanted for port in ports):
+            return Done(None)
+        return NotYet("its port for clients is not open" if wanted else "it listens on no port")
 
-    if service.deployment.replicas:
-        with contextlib.suppress(DeadlineExceeded):
+    try:
+        if service.deployment.replicas:
             wait_until(has_started, what=f"service {service.name} to listen", timeout=timeout, interval=0.3)
+    except Unschedulable:
+        raise
+    except DeadlineExceeded:
+        return
 
 
 def socket_tables(cluster: Swarm, task: ApiObject, *, connect_to: int = 0) -> str:

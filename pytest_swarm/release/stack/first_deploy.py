@@ -11,7 +11,7 @@ from pytest_swarm.analysis.log_errors import SEARCHED_LINES
 from pytest_swarm.cluster.compose.plan import StackPlan
 from pytest_swarm.cluster.compose.provisioning import StackCluster, provide, run_stack_deploy
 from pytest_swarm.cluster.services.conditions import LIVE_STATES, UPDATED, OperationFailed, describe_tasks, state_of
-from pytest_swarm.cluster.services.convergence import Convergence
+from pytest_swarm.cluster.services.convergence import Convergence, PlacementWatch
 from pytest_swarm.cluster.services.one_shot import TaskExit, run_once, with_command
 from pytest_swarm.cluster.services.service import CONVERGE_SECONDS, Service, with_diagnostics
 from pytest_swarm.cluster.services.service_spec import Spec
@@ -69,7 +69,7 @@ class FirstDeploy:
             # On empty volumes, a store initialises itself first, and some applications never retry.
             self._start(self.roles.stores)
             for name in sorted(self.roles.stores):
-                wait_until_listening(self.swarm, self._services[name], self.timeout or _SETUP_SECONDS)
+                wait_until_listening(self.swarm, self._services[name], self.timeout or _SETUP_SECONDS, is_store=True)
             create_initial_data(self, self.commands, self.swarm.progress, self.swarm.progress.note)
             self._start(self.roles.members)
             self._wait_until_ready(self._services)
@@ -187,8 +187,11 @@ class FirstDeploy:
 
 
 def _wait_for(service: Service, wait: StartWait, timeout: float | None) -> None:
+    placement = PlacementWatch(service.cluster, f"service {service.name} cannot start")
+
     def has_started() -> Done[None] | NotYet:
         tasks = service.tasks()
+        placement.check(tasks)
         return NotYet(describe_tasks(tasks)) if {*map(state_of, tasks)} <= _NOT_STARTED else Done(None)
 
     if wait.until_ready:

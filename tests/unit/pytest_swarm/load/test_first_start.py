@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_swarm.cluster.services.listening_ports import accepting_ports
-from pytest_swarm.cluster.services.task_ports import expected_port, exposed_ports, serving_port
+from pytest_swarm.cluster.services.task_ports import client_ports, expected_port, exposed_ports, serving_port
 from pytest_swarm.load import first_responses
 from swarm_loadgen.record import ClientRecord
 from swarm_loadgen.request import Request
@@ -114,3 +114,9 @@ def test_the_lowest_exposed_port_is_expected_unless_the_default_is_exposed(expos
 )
 def test_the_port_of_a_running_task(exposed: list[int], listening: set[int], is_starting: bool, port: int) -> None:
     assert serving_port(exposed, listening, lambda candidate: candidate > 25, is_starting=is_starting) == port
+
+
+def test_a_store_is_ready_at_its_usual_port_or_at_one_that_its_settings_name() -> None:
+    assert client_ports([4369, 5672, 25672], {"Env": ["DIST_PORT=25672"]}) == {5672}
+    assert client_ports([6379], {"Args": ["--port", "6380"]}) == {6379, 6380}
+    assert client_ports([9200], {"Env": ["HEAP=512"]}) == set()

@@ -121,6 +121,8 @@ def unplaced(reason: str) -> dict[str, Any]:
         (HOST_PORT, "updating", "start-first needs a spare node"),
         (f"scheduling constraints not satisfied on 1 node; {HOST_PORT}", "", "a volume limits them to one"),
         ("scheduling constraints not satisfied on 2 nodes", "", "change its constraints"),
+        ("insufficient resources on 2 nodes", "", "lower the reservations"),
+        ("unsupported platform on 2 nodes", "", "leave the service out"),
     ],
 )
 def test_a_task_without_a_node_gets_a_remedy(reason: str, update: str, remedy: str) -> None:
@@ -135,4 +137,13 @@ def test_a_task_may_wait_for_a_node_that_can_become_free() -> None:
 
     assert placement_failure(service(), [unplaced(HOST_PORT), stopping], READY) == ""
     assert placement_failure(service(), [unplaced(HOST_PORT)], [*READY, {"Status": {"State": "down"}}]) == ""
-    assert placement_failure(service(), [unplaced(f"{HOST_PORT}; insufficient resources on 1 node")], READY) == ""
+    reserving = {"RestartPolicy": {"Condition": "none"}, "Resources": {"Reservations": {"NanoCPUs": 1}}}
+    job = {**task(1, "running", of="other"), "Spec": reserving}
+    assert placement_failure(service(), [unplaced(f"{HOST_PORT}; insufficient resources on 1 node"), job], READY) == ""
+
+
+def test_a_service_that_may_exit_frees_a_port_but_satisfies_no_constraint() -> None:
+    web = service(Condition="on-failure")
+
+    assert placement_failure(web, [unplaced(HOST_PORT)], READY) == ""
+    assert "constraints" in placement_failure(web, [unplaced("scheduling constraints not satisfied on 2 nodes")], READY)
