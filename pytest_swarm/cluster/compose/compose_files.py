@@ -24,7 +24,15 @@ from pytest_swarm.cluster.compose.env_files import readable_values, values_of
 from pytest_swarm.cluster.compose.export_view import VIEW_FILE, VIEW_KEY, ExportView
 from pytest_swarm.cluster.compose.hooks import with_one_shots
 from pytest_swarm.cluster.compose.selection import LEFT_OUT, SELECTION_FILE, Selection, override_for
-from pytest_swarm.cluster.compose.translation import BadStack, Body, Dependencies, awaited_services, note, translate
+from pytest_swarm.cluster.compose.translation import (
+    BadStack,
+    Body,
+    Dependencies,
+    awaited_services,
+    dependencies_in,
+    note,
+    translate,
+)
 from pytest_swarm.cluster.confidential import private_values, secret_values
 from swarm_loadgen.masking import Mask, printable
 
@@ -110,9 +118,7 @@ def resolve(files: Sequence[Path], progress: Callable[[str], None], *, needs_dot
     if not referenced.issuperset(unset):
         # The variable's name may be part of a password, so it is not shown.
         notes.append("a value in .env or an env_file has a $, which docker compose expands: 'quote' it to keep it")
-    unset = [name for name in unset if name in referenced]
-    verb = "is" if len(unset) == 1 else "are"
-    hint = f"{', '.join(unset)} {verb} not set" if unset else ""
+    hint = _unset_hint(referenced.intersection(unset))
     hint = "; ".join(filter(None, [hint, model.get(HINT_KEY)]))
     configuration, ignored = translate(model, {**os.environ, **values})
     # A prebuilt image may contain the project's `.env` too.
@@ -129,7 +135,7 @@ def resolve(files: Sequence[Path], progress: Callable[[str], None], *, needs_dot
         notes=tuple(filter(None, [*notes, hint, *hook_notes, *ignored])),
         hint=hint,
         confidential=confidential,
-        depends_on={name: body.get("depends_on") or {} for name, body in (model.get("services") or {}).items()},
+        depends_on=dependencies_in(model),
         awaited=awaited_services(model),
         folder=files[0].parent,
         model=model,
@@ -137,16 +143,23 @@ def resolve(files: Sequence[Path], progress: Callable[[str], None], *, needs_dot
     )
 
 
-def outline(files: Sequence[Path], progress: Callable[[str], None]) -> Merged:
+def outline(
+    files: Sequence[Path], progress: Callable[[str], None], variables: Mapping[str, str] | None = None
+) -> Merged:
     """As `resolve`, but an `env_file` may be missing, and nothing is collected for masking. Raises BadStack."""
     compose = _Compose(compose_command(progress), files)
+    compose.variables.update(variables or {})
     with _masking(compose, files):
-        model, _ = with_one_shots(compose.read("--no-env-resolution", needs_dotenv=True)[0])
+        model, warnings = compose.read("--no-env-resolution", needs_dotenv=True)
+    model, _ = with_one_shots(model)
     has_payloads = model.get("secrets") or model.get("configs")
-    configuration, _ = translate(model, {**os.environ, **(compose.dotenv_values(model, ()) if has_payloads else {})})
+    in_dotenv = compose.dotenv_values(model, ()) if has_payloads else {}
+    configuration, _ = translate(model, {**os.environ, **in_dotenv, **compose.variables})
     return Merged(
         configuration,
-        depends_on={name: body.get("depends_on") or {} for name, body in model["services"].items()},
+        project=str(model["name"]),
+        hint=_unset_hint(_referenced(files).intersection(_UNSET.findall(warnings))),
+        depends_on=dependencies_in(model),
         awaited=awaited_services(model),
         folder=files[0].parent,
         model=model,
@@ -158,6 +171,10 @@ def compose_variables(folder: Path, names: Sequence[str], progress: Callable[[st
     """Return the values that Compose sees in a folder, from the environment or else `.env`. Raises BadStack."""
     in_file = _Compose(compose_command(progress), [folder / ".env"]).dotenv_values({}, names)
     return [os.environ.get(name, in_file.get(name, "")) for name in names]
+
+
+def _unset_hint(names: Collection[str]) -> str:
+    return f"{', '.join(sorted(names))} {'is' if len(names) == 1 else 'are'} not set" if names else ""
 
 
 def _referenced(files: Sequence[Path]) -> set[str]:
@@ -214,6 +231,8 @@ class _Compose:
         self.notes: list[str] = []
         self.unselected: dict[str, Body] = {}
         """If there is a selection, all services as they were before it."""
+        self.variables: dict[str, str] = {}
+        """These are added to the environment."""
         self._override = ""
         views = (file.read_bytes().replace(b"$$", b"$") for file in files if file.name == VIEW_FILE)
         self._view = next((ExportView(*json.loads(text)[VIEW_KEY]) for text in views), None)
@@ -274,7 +293,7 @@ class _Compose:
         files = ["-" if Path(file).name == SELECTION_FILE else file for file in files]
         stdin = stdin or self._override
         command = [*self._command, *(word for file in files for word in ("--file", str(file))), *arguments]
-        variables = self._view.environment() if self._view else None
+        variables = {**(self._view.environment() if self._view else os.environ), **self.variables}
         try:
             result = subprocess.run(
                 command, input=stdin.encode(), env=variables, capture_output=True, timeout=_TIMEOUT, check=False

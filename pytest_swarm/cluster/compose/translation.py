@@ -1,6 +1,6 @@
 """Translates Docker Compose's model to the format of `docker stack deploy`. Pure.
 
-Keys that have no meaning in a swarm are dropped and listed in a note, because `docker stack deploy` would reject them.
+`keys.py` decides which keys are dropped, and which of those a note lists.
 """
 
 from __future__ import annotations
@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Any
 
+from pytest_swarm.cluster.compose.keys import KEYS, deployed_part
 from pytest_swarm.runtime.errors import ExpectedError
 
 Body = dict[str, Any]
@@ -26,25 +27,7 @@ def note(template: str, items: Collection[str], separator: str = ", ") -> list[s
     return [template.format(separator.join(items))] if items else []
 
 
-_SERVICE_KEYS = word_set(
-    "build cap_add cap_drop command configs credential_spec deploy dns dns_search entrypoint environment extra_hosts "
-    "healthcheck hostname image init isolation labels logging networks ports read_only restart secrets stdin_open "
-    "stop_grace_period stop_signal sysctls tmpfs tty ulimits user volumes working_dir"
-)
-"""The keys that `docker stack deploy` uses, plus `build` for images that are missing locally."""
-_ENTRY_KEYS = {
-    "configs": word_set("source target uid gid mode"),
-    "ports": word_set("mode target published protocol"),
-    "secrets": word_set("source target uid gid mode"),
-    "volumes": word_set("type source target read_only consistency bind volume tmpfs"),
-}
-_SECTION_KEYS = {
-    "configs": word_set("name file content external labels template_driver"),
-    "networks": word_set("name driver driver_opts ipam external internal attachable labels"),
-    "secrets": word_set("name file content external labels driver driver_opts template_driver"),
-    "volumes": word_set("name driver driver_opts external labels"),
-}
-_SILENTLY_IGNORED = word_set("attach depends_on develop expose platform ports.app_protocol ports.name pull_policy")
+_SECTIONS = ("configs", "networks", "secrets", "volumes")
 _LIMITS = (
     ("cpus", "limits", "cpus"),
     ("mem_limit", "limits", "memory"),
@@ -63,17 +46,12 @@ class _Ignored:
     def __init__(self) -> None:
         self._owners: dict[str, dict[str, dict[str, None]]] = {}
 
-    def add(self, key: str, owner: str, template: str = "") -> None:
-        if template or key not in _SILENTLY_IGNORED:
-            self._owners.setdefault(template or "a swarm ignores {}", {}).setdefault(key, {})[owner] = None
+    def add(self, key: str, owner: str, template: str = "a swarm ignores {}") -> None:
+        self._owners.setdefault(template, {}).setdefault(key, {})[owner] = None
 
-    def keep(self, body: Mapping[str, Any], keys: Collection[str], owner: str, prefix: str = "") -> Body:
-        """Return the body with only these keys, and without null values and `x-` extensions."""
-        present = {key: value for key, value in body.items() if value is not None and not key.startswith("x-")}
-        for key in present:
-            if key not in keys:
-                self.add(prefix + key, owner)
-        return {key: value for key, value in present.items() if key in keys}
+    def keep(self, body: Mapping[str, Any] | None, section: str, owner: str) -> Body:
+        """Return the deployed keys of a service or a resource."""
+        return deployed_part(body, section, lambda path: self.add(path.removeprefix(f"{section}."), owner))
 
     def notes(self) -> list[str]:
         return [
@@ -91,9 +69,9 @@ def translate(model: Mapping[str, Any], variables: Mapping[str, str]) -> tuple[B
     services = {name: _service(name, body, name in jobs, ignored) for name, body in declared.items()}
     notes = _add_aliases(declared, services)
     configuration: Body = {"services": services}
-    for section, keys in _SECTION_KEYS.items():
+    for section in _SECTIONS:
         for name, body in (model.get(section) or {}).items():
-            entry = configuration.setdefault(section, {})[name] = ignored.keep(body or {}, keys | {"environment"}, name)
+            entry = configuration.setdefault(section, {})[name] = ignored.keep(body, section, name)
             if variable := entry.pop("environment", None):
                 if variable not in variables:
                     raise BadStack(f"the {section[:-1]} {name} comes from the variable {variable}, which is not set")
@@ -101,12 +79,21 @@ def translate(model: Mapping[str, Any], variables: Mapping[str, str]) -> tuple[B
             if "file" in entry or "content" in entry:
                 # A later file may give a source for what an earlier one declares external.
                 entry.pop("external", None)
-            if "ipam" in entry:
-                entry["ipam"] = _ipam(entry["ipam"], name, ignored)
-    for section in model.keys() - {"name", "services", *_SECTION_KEYS}:
+    for section in model.keys() - word_set(KEYS[""].deployed):
         if isinstance(model[section], dict) and not section.startswith("x-"):
             ignored.add(section, ", ".join(model[section]))
     return configuration, [*notes, *ignored.notes()]
+
+
+def dependencies_in(model: Mapping[str, Any]) -> dict[str, Dependencies]:
+    """Return the `depends_on` of each service. A link implies one."""
+    services = model.get("services") or {}
+    found: dict[str, Dependencies] = {}
+    for name, body in services.items():
+        linked = [link.partition(":")[0] for link in body.get("links") or ()]
+        implied = {other: {"condition": STARTED, "required": True} for other in linked if other in services}
+        found[name] = implied | (body.get("depends_on") or {})
+    return found
 
 
 def awaited_services(model: Mapping[str, Any]) -> frozenset[str]:
@@ -134,21 +121,36 @@ def _service(name: str, declared: Body, is_job: bool, ignored: _Ignored) -> Body
     """Translate one service. `is_job` means that another service waits for it to complete."""
     if any(dependency["condition"] != STARTED for dependency in (declared.get("depends_on") or {}).values()):
         ignored.add("depends_on", name, "the first deploy follows the conditions of {}, which a swarm ignores")
-    handled = word_set("scale links container_name") | {key for key, _, _ in _LIMITS}
-    body = ignored.keep(declared, _SERVICE_KEYS | handled, name)
+    body = ignored.keep(declared, "services", name)
     _move_into_deploy(name, body, is_job, ignored)
-    for key in handled:
-        body.pop(key, None)
-    for key, keys in _ENTRY_KEYS.items():
-        if key in body:
-            body[key] = [ignored.keep(entry, keys, name, f"{key}.") for entry in body[key]]
-    if "networks" in body:
-        body["networks"] = {
-            network: ignored.keep(how or {}, ("aliases", "ipv4_address", "ipv6_address"), name, "networks.")
-            for network, how in body["networks"].items()
-        }
     _convert_values(body)
+    _convert_mounts(name, body, ignored)
+    _clear_entrypoint(name, body, ignored)
     return body
+
+
+def _convert_mounts(name: str, body: Body, ignored: _Ignored) -> None:
+    """A swarm's tmpfs has no owner and cannot run programs, so only a service that could not write at all gets one."""
+    volumes = body.get("volumes") or []
+    if any("subpath" in volume.get("volume", ()) for volume in volumes):
+        ignored.add("volumes.volume.subpath", name, "older versions of docker stack deploy ignore {}")
+    targets = {entry.partition(":")[0] for entry in body.pop("tmpfs", ())} - {volume["target"] for volume in volumes}
+    if targets and body.get("read_only"):
+        body["volumes"] = [*volumes, *({"type": "tmpfs", "target": target} for target in sorted(targets))]
+        ignored.add("tmpfs", name, "a swarm ignores {}; here it becomes a volume of `type: tmpfs`, without its options")
+    elif targets:
+        ignored.add("tmpfs", name)
+
+
+def _clear_entrypoint(name: str, body: Body, ignored: _Ignored) -> None:
+    """A swarm takes an empty list for no setting. One empty word clears the image's entrypoint, and its command too."""
+    if body.get("entrypoint") != []:
+        return
+    if body.get("command"):
+        body["entrypoint"] = [""]
+        ignored.add("entrypoint: []", name, 'a swarm ignores {}; here it becomes `entrypoint: [""]`')
+    else:
+        ignored.add("entrypoint: []", name, "a swarm ignores {}; with a `command:`, it would apply here")
 
 
 def _convert_values(body: Body) -> None:
@@ -187,14 +189,12 @@ def _move_into_deploy(name: str, body: Body, is_job: bool, ignored: _Ignored) ->
     deploy = dict(body.pop("deploy", None) or {})
     resources = deploy["resources"] = dict(deploy.get("resources") or {})
     for key, kind, setting in _LIMITS:
-        if body.get(key) not in (None, 0, -1, "0", "-1"):
-            resources.setdefault(kind, {}).setdefault(setting, body[key])
-    for kind, keys in (("limits", "cpus memory pids"), ("reservations", "cpus memory generic_resources")):
-        if kind in resources:
-            amounts = ignored.keep(resources[kind], word_set(keys), name, "deploy.resources.")
-            resources[kind] = amounts | {key: str(amounts[key]) for key in ("cpus", "memory") if key in amounts}
+        if (amount := body.pop(key, None)) not in (None, 0, -1, "0", "-1"):
+            resources.setdefault(kind, {}).setdefault(setting, amount)
+    for amounts in resources.values():
+        amounts.update({key: str(amounts[key]) for key in ("cpus", "memory") if key in amounts})
     if "scale" in body:
-        deploy.setdefault("replicas", body["scale"])
+        deploy.setdefault("replicas", body.pop("scale"))
     policy = deploy.get("restart_policy") or {}
     restart = policy.get("condition") if policy else body.get("restart")
     never_completes = is_job and restart in (None, "any", "always", "unless-stopped")
@@ -226,10 +226,3 @@ def _add_aliases(declared: Mapping[str, Body], services: Mapping[str, Body]) -> 
             network.setdefault("aliases", []).append(alias)
     aliases = [f"{alias} ({name})" for alias, name in named.items()]
     return note("docker stack deploy ignores links and container_name; here they become network aliases: {}", aliases)
-
-
-def _ipam(declared: Mapping[str, Any], network: str, ignored: _Ignored) -> Body:
-    ipam = ignored.keep(declared, ("driver", "config"), network, "ipam.")
-    if "config" in ipam:
-        ipam["config"] = [ignored.keep(pool, ("subnet",), network, "ipam.") for pool in ipam["config"]]
-    return ipam

@@ -188,7 +188,17 @@ def test_an_unset_variable_is_named_as_a_possible_cause(tmp_path: Path) -> None:
         ("restart: 'no'", {"deploy": {"restart_policy": {"condition": "on-failure"}}}, ""),
         ("restart: always, expose: [80]", {"restart": "always"}, ""),
         ("command: null, entrypoint: null", {}, ""),
-        ("privileged: true, gpus: all", {}, "a swarm ignores gpus (web), privileged (web)"),
+        (
+            "command: [serve], entrypoint: []",
+            {"command": ["serve"], "entrypoint": [""]},
+            'a swarm ignores entrypoint: [] (web); here it becomes `entrypoint: [""]`',
+        ),
+        (
+            "read_only: true, tmpfs: '/tmp:size=1m'",
+            {"read_only": True, "volumes": [{"type": "tmpfs", "target": "/tmp"}]},
+            "a swarm ignores tmpfs (web); here it becomes a volume of `type: tmpfs`, without its options",
+        ),
+        ("privileged: true, gpus: all, tmpfs: /t", {}, "a swarm ignores gpus (web), privileged (web), tmpfs (web)"),
         ("environment: {A: true, B: 1}", {"environment": {"A": "true", "B": "1"}}, ""),
         ("hostname: '{{.Task.Slot}}'", {"hostname": "{{.Task.Slot}}"}, ""),
         ("healthcheck: {test: NONE, disable: true}", {"healthcheck": {"disable": True}}, ""),
@@ -214,6 +224,7 @@ def test_names_that_only_docker_compose_gives_are_aliases(tmp_path: Path) -> Non
 
     assert body["networks"] == {"default": {"aliases": ["w", "shop"]}}
     assert found.configuration["services"]["db"]["networks"] == {"default": {"aliases": ["redash"]}}
+    assert list(found.depends_on["web"]) == ["db"]
     assert found.notes == (
         "docker stack deploy ignores links and container_name; here they become network aliases: "
         "shop (web), redash (db)",
@@ -281,11 +292,11 @@ def test_several_files_may_repeat_a_value(tmp_path: Path) -> None:
     """`docker stack` duplicates each value, and then rejects its own output."""
     files = [tmp_path / "compose.yml", tmp_path / "more.yml"]
     for file in files:
-        file.write_text("services: {web: {image: w, depends_on: [db], cap_add: [NET_RAW], tmpfs: /t, dns: 1.1.1.1}}")
+        file.write_text("services: {web: {image: w, depends_on: [db], cap_add: [NET_RAW], dns: 1.1.1.1}}")
 
     body = resolve(files, print).configuration["services"]["web"]
 
-    assert body == {"image": "w", "cap_add": ["NET_RAW"], "tmpfs": ["/t"], "dns": ["1.1.1.1"]}
+    assert body == {"image": "w", "cap_add": ["NET_RAW"], "dns": ["1.1.1.1"]}
 
 
 def test_a_folder_whose_name_docker_rejects(tmp_path: Path) -> None:
