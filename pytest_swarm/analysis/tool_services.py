@@ -6,7 +6,7 @@ import posixpath
 import re
 from collections.abc import Iterable
 
-_TOOL = re.compile(r"adminer|pgadmin4|phpmyadmin|mail(?:hog|pit|dev|catcher)|inbucket|localstack")
+_TOOL = re.compile(r"adminer|pgadmin4|phpmyadmin|mail(?:hog|pit|dev|catcher)|inbucket|localstack|visualizer")
 _TOOL_PROGRAMS = frozenset(["flower", "locust", "rq-dashboard"])
 """These often run from the application's image, and publish a port."""
 _MONITOR = re.compile(r"grafana|kibana|prometheus|alertmanager|portainer(?:-[ce]e)?|mongo-express|redis-commander")

@@ -255,6 +255,8 @@ class Cluster(Swarm, FaultMethods):
         service: str = "",
         without: Sequence[str] = (),
         profiles: Sequence[str] = (),
+        secrets: Mapping[str, str | Path] | None = None,
+        configs: Mapping[str, str | Path] | None = None,
     ) -> Stack:
         """Deploy Compose files with `docker stack deploy`, and wait until every service is running. Images come from
         the local engine, which builds or pulls missing ones. `name` defaults to the first file's folder.
@@ -262,13 +264,15 @@ class Cluster(Swarm, FaultMethods):
         `from_ref` deploys the project as it is at a git ref, and `Stack.release` then releases the working tree.
         The command `migrate` runs before each release, and now if the database has no tables. Each command line of
         `seed` runs once, now. `service` says where they run, if that is ambiguous. `without` names services to leave
-        out, and `profiles` the Compose profiles to enable.
+        out, and `profiles` the Compose profiles to enable. `secrets` and `configs` give those of the files, such as
+        external ones, a text or a Path.
 
-        Raises BadStack for a stack that cannot be tested, and the errors of `deploy`.
+        Raises BadStack with every obstacle that the files show, and the errors of `deploy`.
         """
         from pytest_swarm.release.stack.stack import ProjectOptions, deploy_project
 
-        options = ProjectOptions(files, name, from_ref, tuple(migrate), seed, service, without, profiles)
+        contents = {"secrets": secrets or {}, "configs": configs or {}}
+        options = ProjectOptions(files, name, from_ref, tuple(migrate), seed, service, without, profiles, contents)
         return deploy_project(self, options, timeout)
 
     def _check_shutdown(self, service: Service, request: Mapping[str, Any]) -> ShutdownAudit:

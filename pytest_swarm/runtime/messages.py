@@ -1,11 +1,12 @@
 """Messages that name settings, which each front end spells differently. Pure.
 
-A template has ordinary format fields for its parameters, and two for settings:
+A template has ordinary format fields for its parameters, and three for settings:
 
     field                  in a test        on the command line
     {name.path}            path             --path
     {use.path}             path=            --path
     {use.expect:{status}}  expect=404       --expect 404
+    {option.nodes}         --swarm-nodes    --nodes
 
 `{plural.count:write was|writes were}` agrees with the parameter `count`.
 Text from users and servers goes into parameters, which are never interpreted.
@@ -55,7 +56,9 @@ class Message:
         }
         names = _Field(lambda setting, _: dialect.name(setting))
         plurals = _Field(lambda count, forms: forms.split("|")[0 if params[count] == 1 else 1])
-        return self.template.format_map({**params, "plural": plurals, "name": names, "use": _Field(dialect.use)})
+        options = _Field(lambda option, _: dialect.option_prefix + option)
+        fields = {"plural": plurals, "name": names, "use": _Field(dialect.use)}
+        return self.template.format_map({"option": options, **params, **fields})
 
     def __str__(self) -> str:
         return self.render()
@@ -66,6 +69,17 @@ class Message:
 
 class Detail(str):
     """A progress message that is part of a larger step, or that most runs have. A test's log shows it only with -v."""
+
+
+class Spelled(Message):
+    """A setting whose value has one form in a test, and another on the command line."""
+
+    def __init__(self, in_test: str, in_command: str) -> None:
+        super().__init__("{text}", text=in_test)
+        self._in_command = in_command
+
+    def render(self, dialect: Dialect = KEYWORDS) -> str:
+        return self._in_command if dialect.is_command else super().render(dialect)
 
 
 def counted(count: int, noun: str) -> str:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import dataclasses
-from collections.abc import Mapping
 from pathlib import Path
 from typing import Literal
 
@@ -13,6 +12,7 @@ from pytest_swarm.analysis.load_settings.workers import NOT_ON_LOCAL_CLUSTER
 from pytest_swarm.cli.arguments import options_from
 from pytest_swarm.cli.release.replay_options import choices_from, sources_from
 from pytest_swarm.cli.request_options import request_keywords
+from pytest_swarm.cluster.compose.payloads import Given
 from pytest_swarm.cluster.compose.selection import Selection
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.measure.series import require_locustfile
@@ -37,7 +37,7 @@ class DeploymentConfig:
     scheme_is_given: bool
     through: str
     """SERVICE, SERVICE:PORT or :PORT; by default, a service that publishes a port receives the requests."""
-    external_files: Mapping[str, Path]
+    external_files: Given
     """The contents of external secrets and configs, by name."""
     hold: float
     restore: bool
@@ -158,7 +158,7 @@ def _deployment(args: argparse.Namespace) -> tuple[DeploymentConfig, Options]:
         files=files,
         scheme_is_given=args.scheme is not None,
         through=_through(args),
-        external_files=dict(args.secret + args.config),
+        external_files={"secrets": dict(args.config + args.secret), "configs": dict(args.secret + args.config)},
         hold=args.hold,
         restore=args.restore,
         stack=args.stack,

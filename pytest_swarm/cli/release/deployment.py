@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.cli.release.check_config import DeploymentConfig
-from pytest_swarm.cli.release.stack_plans import Plans, plan_versions
+from pytest_swarm.cli.release.stack_plans import Plans, plan_versions, preflight_of
 from pytest_swarm.cli.reporting import Reporter
 from pytest_swarm.cluster.compose.compose_files import find_file
 from pytest_swarm.cluster.compose.plan import StackPlan
@@ -75,7 +75,7 @@ def on_new_cluster(config: DeploymentConfig, reporter: Reporter) -> Iterator[Dep
         files = [find_file(path) for path in config.files]
         node_image = usable_node_image(host, progress, options.docker_version, options.engines[:1], notes)
         engine = engine_on(options.engines[0], host, node_image)
-        plans = plan_versions(config, engine.publish_mode(), progress)
+        plans = plan_versions(config, preflight_of(config, reporter, host, engine.publish_mode()))
         plan = plans.old
         main = plans.request.service
         entrance, port = _entrance(plans, config)

@@ -8,8 +8,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from pytest_swarm.cli.release.check_config import CheckConfig
+from pytest_swarm.cli.release.stack_plans import preflight_of
 from pytest_swarm.cli.reporting import Reporter
 from pytest_swarm.cluster.compose.compose_files import find_file
+from pytest_swarm.cluster.compose.selection import Selection
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.release.skew.replay.recording import Sources
 from pytest_swarm.release.stack.git_ref import Checkout, built_versions, releasable
@@ -38,8 +40,19 @@ def _with_ref(config: CheckConfig, reporter: Reporter) -> Iterator[CheckConfig]:
     progress = reporter.session.progress
     notes = reporter.console.notes
     with contextlib.closing(connect_host()) as host:
-        versions = built_versions(config.from_ref, config.files, config.release, host, None, progress, notes)
-        with releasable(versions) as (checkout, old, release):
+        # The deploy checks again, with the cluster's way to publish ports, and announces the caveats.
+        preflight = dataclasses.replace(preflight_of(config, reporter, host, "ingress"), announce=lambda _: None)
+        versions = built_versions(
+            config.from_ref,
+            config.files,
+            config.release,
+            host,
+            None,
+            progress,
+            notes,
+            before_builds=preflight.check_exports,
+        )
+        with preflight.completing_errors(config.files, Selection()), releasable(versions) as (checkout, old, release):
             reporter.names = release.names
             sources = config.sources and with_old_tests(config.sources, checkout)
             yield dataclasses.replace(config, files=tuple(old), release=release, sources=sources)

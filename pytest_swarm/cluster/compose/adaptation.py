@@ -9,6 +9,8 @@ import re
 from collections.abc import Collection, Mapping
 from typing import Any, NamedTuple
 
+from pytest_swarm.cluster.compose.capacity import is_global, nodes_needed, replicas_of
+from pytest_swarm.cluster.compose.traefik import on_one_engine
 from pytest_swarm.cluster.compose.translation import note
 from pytest_swarm.runtime.nested import lookup
 
@@ -16,6 +18,7 @@ VOLUME_PIN = "the-machine-with-"
 """Part of each constraint that keeps a service on the node with its volumes."""
 _LOCAL_LOG_DRIVERS = ("", "json-file", "local", "none")
 _LOCAL_VOLUME_TYPES = ("", "none", "tmpfs", "bind")
+_HOST = re.compile(r"(?:(?:host|hostname|server|addr|address)=|://(?:[^\s/@]*@)?)(?:tasks\.)?([\w.-]+)", re.IGNORECASE)
 _ENGINE_LABEL = re.compile(r"^\s*engine\.labels\.")
 _LABEL = re.compile(r"\s*node\.labels\.([\w./-]+)\s*==\s*(.+?)\s*")
 _MACHINE = re.compile(r"\s*node\.(?:hostname|id|ip)\s*==\s*(.+?)\s*")
@@ -59,6 +62,24 @@ def _remove_network(configuration: Mapping[str, Any], network: str) -> list[str]
     return detached
 
 
+def adapt_full_names(stack: str, services: Mapping[str, Any]) -> list[str]:
+    """A variable may address a service as STACK_SERVICE, with the name under which the team deploys the stack."""
+    variables = [f"{key}={value}" for body in services.values() for key, value in body.get("environment", {}).items()]
+    hosts = {host for variable in variables for host in _HOST.findall(variable)}
+    known = {name for service in services for name in (service, f"{stack}_{service}")}
+    for body in services.values():
+        known.update(alias for how in body.get("networks", {}).values() for alias in (how or {}).get("aliases", ()))
+    aliased = []
+    for host in sorted(hosts - known):
+        if service := max((name for name in services if host.endswith(f"_{name}")), key=len, default=""):
+            for network in services[service].setdefault("networks", {"default": {}}).values():
+                network.setdefault("aliases", []).append(host)
+            aliased.append(service)
+    return note(
+        f"the stack is called {stack} here, so {{}} also gets the full name that a variable uses", aliased, " and "
+    )
+
+
 def adapt_volumes(configuration: Mapping[str, Any]) -> list[str]:
     """Replace remote volumes, and those that need a plugin, with empty local ones."""
     changed = []
@@ -86,20 +107,6 @@ def adapt_tasks(services: Mapping[str, Any]) -> list[str]:
     return notes + note("nodes are containers and cannot raise ulimits, so those of {} are ignored", limited)
 
 
-def proxy_caveats(services: Mapping[str, Any]) -> list[str]:
-    """Warn about a Traefik that uses the Docker provider: only the swarm provider discovers services."""
-    notes = []
-    for service, body in services.items():
-        arguments = [argument for key in ("entrypoint", "command", "environment") for argument in body.get(key) or ()]
-        settings = " ".join(arguments).lower().replace("_", ".")
-        if "traefik" in body["image"] and "providers.docker" in settings and "swarm" not in settings:
-            notes.append(
-                f"{service} discovers containers, not swarm services: give Traefik --providers.swarm "
-                "(before version 3: --providers.docker.swarmMode), and put its labels below deploy"
-            )
-    return notes
-
-
 def colocate_services(
     configuration: Mapping[str, Any], folders: Collection[str], updated: Collection[str]
 ) -> tuple[dict[str, str], list[str]]:
@@ -115,9 +122,9 @@ def colocate_services(
     spread = []
     for members, sources in _sharing_groups(services, folders):
         names = [name for name in services if name in members]
-        if len(names) == 1 and (names[0] not in updated or _replicas(services[names[0]]) > 1):
+        if len(names) == 1 and (names[0] not in updated or replicas_of(services[names[0]]) > 1):
             continue
-        spread += [name for name in names if _needs_several_nodes(services[name])]
+        spread += [name for name in names if nodes_needed(services[name], in_update=True) > 1]
         names = [name for name in names if name not in spread]
         if len(names) > 1 or any(name in updated for name in names):
             machines |= dict.fromkeys(names, f"{VOLUME_PIN}{sources[0].strip('/')}")
@@ -133,7 +140,7 @@ def _sharing_groups(services: Mapping[str, Any], folders: Collection[str]) -> li
     users: dict[str, set[str]] = {}
     writable = set()
     for name, body in services.items():
-        if str(lookup(body, "deploy.mode")).startswith("global"):
+        if is_global(body):
             continue  # a global service sees the volumes of every node
         for volume in body.get("volumes") or ():
             source = str(volume.get("source") or "")
@@ -141,6 +148,9 @@ def _sharing_groups(services: Mapping[str, Any], folders: Collection[str]) -> li
                 users.setdefault(source, set()).add(name)
                 if not volume.get("read_only"):
                     writable.add(source)
+    if neighbours := on_one_engine(services):
+        users["docker.sock"] = neighbours
+        writable.add("docker.sock")
     groups: list[tuple[set[str], list[str]]] = []
     for source in [volume for volume in users if volume in writable]:
         members = users[source]
@@ -152,18 +162,6 @@ def _sharing_groups(services: Mapping[str, Any], folders: Collection[str]) -> li
                 sources = volumes + sources
         groups.append((members, sources))
     return groups
-
-
-def _replicas(body: Mapping[str, Any]) -> int:
-    return int((body.get("deploy") or {}).get("replicas", 1))
-
-
-def _needs_several_nodes(body: Mapping[str, Any]) -> bool:
-    """Whether the service runs two tasks at once that cannot share a node."""
-    is_exclusive = lookup(body, "deploy.placement.max_replicas_per_node") == 1
-    has_host_port = any(port.get("mode") == "host" and port.get("published") for port in body.get("ports") or ())
-    starts_first = lookup(body, "deploy.update_config.order") == "start-first"
-    return (is_exclusive or has_host_port) and (_replicas(body) > 1 or starts_first)
 
 
 class Placement(NamedTuple):

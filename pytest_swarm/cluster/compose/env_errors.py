@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import glob
 import os
 import re
 from pathlib import Path
@@ -38,9 +39,9 @@ def env_file_error(problem: str) -> str:
 def missing_env_file(file: Path) -> str:
     """Such a file is rarely committed, so a fresh clone lacks it."""
     names = [
-        name
+        pattern.replace("WORD", word)
+        for pattern in (f"{glob.escape(file.name)}[._-]WORD", "*env*WORD*", "WORD.env")
         for word in ("example", "sample", "dist", "template")
-        for name in (f"{file.name}.{word}", f"*env*{word}*", f"{word}.env")
     ]
     example = next(
         filter(None, (" or ".join(sorted(match.name for match in file.parent.glob(pattern))) for pattern in names)), ""

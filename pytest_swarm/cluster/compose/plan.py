@@ -13,7 +13,15 @@ from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-from pytest_swarm.cluster.compose import adaptation
+from pytest_swarm.cluster.compose import adaptation, traefik
+from pytest_swarm.cluster.compose.capacity import (
+    Capacity,
+    lift_constraints,
+    lift_reservations,
+    node_shortages,
+    port_conflicts,
+    scarce_resources,
+)
 from pytest_swarm.cluster.compose.compose_files import BadStack, Merged
 from pytest_swarm.cluster.compose.hooks import owner_of
 from pytest_swarm.cluster.compose.mounts import (
@@ -23,8 +31,9 @@ from pytest_swarm.cluster.compose.mounts import (
     find_mount,
     is_used_inside,
     local_folders,
-    payload_problem,
 )
+from pytest_swarm.cluster.compose.obstacles import Text, distinct
+from pytest_swarm.cluster.compose.payloads import Given, plan_payloads
 from pytest_swarm.cluster.compose.translation import Dependencies, note, word_set
 from pytest_swarm.cluster.engines import PublishMode, host_mode_note
 from pytest_swarm.cluster.images.services import Build
@@ -49,7 +58,7 @@ class StackPlan:
     """How to build an image if the local engine lacks it."""
     mounts: tuple[Path, ...]
     """Files and folders to copy to the same path on every node."""
-    payloads: tuple[Path, ...]
+    payloads: tuple[Path, ...] = ()
     """The files of secrets and configs, which the manager needs only during the deploy."""
     networks: tuple[str, ...]  # external networks to create
     node_labels: tuple[tuple[str, str], ...]
@@ -59,7 +68,7 @@ class StackPlan:
     """Alternative image names, because older tools named built images differently."""
     empty: tuple[Mount, ...] = ()
     """Files and folders to create on the nodes that lack them."""
-    missing: tuple[str, ...] = ()
+    missing: tuple[Text, ...] = ()
     """Unavailable prerequisites other than images. `image_sources` reports them, with the `hint`."""
     hint: str = ""
     machines: tuple[str, ...] = ()
@@ -78,6 +87,16 @@ class StackPlan:
     """For each writable mount that this version changes, the folder of the previous version."""
     labels: Mapping[str, str] = dataclasses.field(default_factory=dict)
     """Further labels for what the deploy creates."""
+    given: Given = dataclasses.field(default_factory=dict, repr=False)
+    digests: Mapping[tuple[str, str], str] = dataclasses.field(default_factory=dict, repr=False)
+    """Of the secrets and configs, by kind and name."""
+    stand_ins: Text = ""
+    """Names the secrets with random values, which may explain a failed start."""
+    caveats: tuple[Text, ...] = ()
+    """What would make the update to this version fail, here or on a real swarm."""
+    capacity: Capacity | None = None
+    unreserved: tuple[str, ...] = ()
+    """The resources whose reservations are lifted."""
 
     @property
     def has_swarm_settings(self) -> bool:
@@ -88,16 +107,20 @@ def plan_stack(
     name: str,
     merged: Merged,
     publish_mode: PublishMode,
-    given: Mapping[str, Path] | None = None,
+    given: Given | None = None,
     updated: Collection[str] = (),
     previous: StackPlan | None = None,
+    capacity: Capacity | None = None,
 ) -> StackPlan:
-    """Plan a stack. `given` maps the names of external secrets and configs to files.
+    """Plan a stack for a cluster of this `capacity`. A `previous` plan provides that, and the `given` contents.
 
     The `updated` services are placed so that their new versions find the data of the old ones. The images of a
     `previous` version keep their names in the nodes. Raises BadStack if there are no services, or one has no image;
     unavailable prerequisites are listed in `missing` instead.
     """
+    if previous:
+        given = previous.given
+        capacity = previous.capacity
     configuration = copy.deepcopy(dict(merged.configuration))
     services: dict[str, Any] = configuration.get("services") or {}
     if not services:
@@ -125,27 +148,28 @@ def plan_stack(
     earlier_copies, kept = _keep_mounts(configuration, merged.folder, previous) if previous else ({}, [])
     left_out = _unused_folders(configuration)
     mounts, notes, missing = _mounts(configuration, left_out)
-    notes = [*merged.notes, *kept, *notes, *adaptation.adapt_tasks(services), *adaptation.proxy_caveats(services)]
-    notes += _publish_on_hosts(services) if publish_mode == "host" else []
+    notes = [*merged.notes, *kept, *notes, *adaptation.adapt_tasks(services)]
+    notes += adaptation.adapt_full_names(name, services)
+    conflicts = list(port_conflicts(services))
+    notes += traefik.adapt_labels(name, configuration, merged.all_services, has_virtual_ips=publish_mode != "host")
+    notes += _publish(services, publish_mode, capacity, previous)
     networks, network_notes = adaptation.adapt_networks(configuration)
     folders = {str(mount.path) for mount in mounts if mount.is_data or _is_database(mount)}
     machine_of, volume_notes = adaptation.colocate_services(configuration, folders, updated)
     placement = adaptation.adapt_placement(services, machine_of)
-    payloads, missing_payloads = _payloads(configuration, given or {})
     one_shots = [service for service, body in services.items() if is_one_shot(body, service in merged.awaited)]
-    return StackPlan(
+    plan = StackPlan(
         name=name,
         configuration=configuration,
         images=images,
         builds=builds,
         mounts=tuple(mount.path for mount in mounts if mount.origin is Origin.COPY),
-        payloads=payloads,
         networks=networks,
         node_labels=placement.node_labels,
         notes=(*notes, *network_notes, *volume_notes, *placement.notes),
         other_names=other_names,
         empty=tuple(mount for mount in mounts if mount.origin in _CREATED_ON_NODES),
-        missing=tuple(dict.fromkeys([*missing, *missing_payloads])),
+        missing=tuple(distinct([*missing, *conflicts])),
         hint=merged.hint,
         machines=placement.machines,
         confidential=merged.confidential,
@@ -156,6 +180,37 @@ def plan_stack(
         all_services=merged.all_services,
         left_out=left_out,
         earlier_copies=earlier_copies,
+    )
+    return _fitted(_with_payloads(plan, given or {}, previous), capacity, previous)
+
+
+def _with_payloads(plan: StackPlan, given: Given, previous: StackPlan | None) -> StackPlan:
+    payloads = plan_payloads(plan.name, dict(plan.configuration), given, previous.digests if previous else {})
+    return dataclasses.replace(
+        plan,
+        given=given,
+        payloads=tuple(dict.fromkeys(payloads.files)),
+        digests=payloads.digests,
+        stand_ins=payloads.stand_ins,
+        missing=(*plan.missing, *payloads.missing),
+        caveats=tuple(payloads.caveats),
+    )
+
+
+def _fitted(plan: StackPlan, capacity: Capacity | None, previous: StackPlan | None) -> StackPlan:
+    if capacity is None:
+        return plan
+    services = plan.configuration["services"]
+    # Another decision than for the previous version would change every service.
+    unreserved = previous.unreserved if previous else scarce_resources(services, capacity)
+    notes = lift_constraints(services, plan.node_labels, capacity) + lift_reservations(services, unreserved)
+    return dataclasses.replace(
+        plan,
+        capacity=capacity,
+        unreserved=unreserved,
+        notes=(*plan.notes, *notes),
+        missing=(*plan.missing, *node_shortages(services, capacity, in_update=False)),
+        caveats=(*plan.caveats, *node_shortages(services, capacity, in_update=True)),
     )
 
 
@@ -205,6 +260,15 @@ def build_of(settings: Mapping[str, Any]) -> Build | None:
     )
 
 
+def _publish(
+    services: Mapping[str, Any], mode: PublishMode, capacity: Capacity | None, previous: StackPlan | None
+) -> list[str]:
+    notes = []
+    if capacity and not capacity.has_entrance:
+        notes += traefik.publish_routed_ports(services, previous.configuration["services"] if previous else {})
+    return notes + (_publish_on_hosts(services) if mode == "host" else [])
+
+
 def _publish_on_hosts(services: Mapping[str, Any]) -> list[str]:
     """Use host-mode ports instead of Docker's routing mesh, and DNS round robin instead of virtual IPs."""
     for body in services.values():
@@ -212,36 +276,6 @@ def _publish_on_hosts(services: Mapping[str, Any]) -> list[str]:
             port["mode"] = "host"
         body.setdefault("deploy", {})["endpoint_mode"] = "dnsrr"
     return [host_mode_note([service for service, body in services.items() if body.get("ports")])]
-
-
-def _payloads(configuration: Mapping[str, Any], given: Mapping[str, Path]) -> tuple[tuple[Path, ...], list[str]]:
-    """Return the files of secrets and configs, and a message for each unavailable one."""
-    files = []
-    missing = []
-    for kind in ("secrets", "configs"):
-        external = []
-        for key, value in (configuration.get(kind) or {}).items():
-            what = f"the {kind[:-1]} {key}"
-            name = value.get("name") or key
-            if value.get("external") and (file := given.get(name, given.get(key))):
-                value.pop("external")
-                value["file"] = str(file.absolute())
-            if value.get("external"):
-                external.append(key)
-            elif value.get("driver"):
-                missing.append(f"{what} needs the driver {value['driver']}, which a fresh cluster lacks")
-            elif "file" in value:
-                if problem := payload_problem(Path(value["file"])):
-                    missing.append(f"{what}: {problem}")
-                files.append(Path(value["file"]))
-        if external:
-            example = ", ".join(f"{key}: {{file: ./{key}}}" for key in external)
-            missing.append(
-                f"external {kind}, which a fresh cluster lacks: {', '.join(external)} "
-                f"(for the test, give them files: --{kind[:-1]} {external[0]}=FILE, or in a second compose file "
-                f"{kind}: {{{example}}})"
-            )
-    return tuple(dict.fromkeys(files)), missing
 
 
 def _keep_mounts(

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from pytest_swarm.cluster.access import ClusterAccess
 from pytest_swarm.cluster.compose import written_files
+from pytest_swarm.cluster.compose.capacity import labels_of_node
 from pytest_swarm.cluster.compose.compose_program import is_pulled, pull
 from pytest_swarm.cluster.compose.mounts import differing_files
 from pytest_swarm.cluster.compose.plan import StackPlan
@@ -27,6 +28,7 @@ from pytest_swarm.cluster.lifecycle.leftovers import STACK_LABELS, record_paths,
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.host.engine_address import engine_environment
+from pytest_swarm.runtime.messages import Message
 from swarm_loadgen.masking import Mask, printable
 
 if TYPE_CHECKING:
@@ -108,9 +110,8 @@ def image_sources(host: docker.DockerClient, plan: StackPlan, progress: Callable
         )
         reason = next(iter(unpulled.values()))
         problems.insert(0, f"{subject} not in the local engine, and cannot be pulled ({reason}): {_IMAGE_REMEDY}")
-    problems += plan.missing
-    if problems:
-        raise BadStack("; ".join([*problems, plan.hint] if plan.hint else problems))
+    if problems or plan.missing:
+        raise BadStack(Message.join("; ", filter(None, [*problems, *plan.missing, plan.hint])))
     return sources
 
 
@@ -260,18 +261,15 @@ def _archive(files: Sequence[Path], left_out: Collection[Path]) -> bytes:
 
 
 def _label_nodes(cluster: StackCluster, plan: StackPlan, homes: Mapping[str, str]) -> None:
-    """Add the labels that constraints require. Several values of one label are spread over the nodes."""
-    values: dict[str, list[str]] = {}
-    for name, value in plan.node_labels:
-        values.setdefault(name, []).append(value)
-    nodes = cluster.api.nodes() if values or plan.machines else []
+    """Add the labels that constraints require."""
+    nodes = cluster.api.nodes() if plan.node_labels or plan.machines else []
     # Only managers stand in for machines, because a service that is pinned to one may need a manager.
     nodes.sort(key=lambda node: node["Spec"]["Role"] != "manager")
     managers = sum(node["Spec"]["Role"] == "manager" for node in nodes)
     previous = {}
     specs = []
     for index, node in enumerate(nodes):
-        added = {name: choices[index % len(choices)] for name, choices in values.items()}
+        added = labels_of_node(index, plan.node_labels)
         if index < managers:
             added |= {name: "true" for name in plan.machines[index::managers] if name not in homes}
         added |= {name: "true" for name in plan.machines if homes.get(name) == node["ID"]}

@@ -7,11 +7,9 @@ The keywords become a Compose file with one service. Compose reads it, the stack
 from __future__ import annotations
 
 import dataclasses
-import hmac
 import json
 import os
 import re
-import secrets
 import threading
 from collections.abc import Mapping
 from pathlib import Path
@@ -20,6 +18,7 @@ from typing import Any, cast
 from pytest_swarm.cluster.compose.compose_files import Merged
 from pytest_swarm.cluster.compose.compose_program import normalize
 from pytest_swarm.cluster.compose.drafts import draft_body
+from pytest_swarm.cluster.compose.payloads import KINDS, digest_of
 from pytest_swarm.cluster.compose.plan import StackPlan, plan_stack
 from pytest_swarm.cluster.compose.provisioning import StackCluster, provide, run_stack_deploy
 from pytest_swarm.cluster.compose.translation import BadStack, Body, translate
@@ -33,11 +32,9 @@ from pytest_swarm.runtime.values import BadArgument, invalid, unexpected
 
 __tracebackhide__ = is_expected
 _NAMESPACE = "swarm-rollout"
-_FILE_KINDS = ("secrets", "configs")
 _MAX_FILE_BYTES = 500 * 1024 - 1  # the limit of a swarm
 _MAX_ENTRIES = 100
 _MAX_MODEL_LENGTH = 100_000
-_DIGEST_KEY = secrets.token_bytes(16)  # so that a secret's name reveals nothing about its content
 _ONE_DRAFT = threading.Lock()
 
 
@@ -71,8 +68,8 @@ def _plan(swarm: Swarm, spec: Spec, given: Mapping[str, Any], labels: Mapping[st
     for keyword, value in given.items():
         if isinstance(value, tuple | dict) and len(value) > _MAX_ENTRIES:
             raise invalid(keyword, f"is too long: expected at most {_MAX_ENTRIES} items")
-    files = {kind: _files(kind, given.get(kind) or {}, labels) for kind in _FILE_KINDS}
-    body = _read_by_compose(swarm, name, {key: value for key, value in given.items() if key not in _FILE_KINDS})
+    files = {kind: _files(kind, given.get(kind) or {}, labels) for kind in KINDS}
+    body = _read_by_compose(swarm, name, {key: value for key, value in given.items() if key not in KINDS})
     for mount in body.get("volumes") or ():
         if not str(mount.get("target")).startswith("/"):
             raise unexpected("volumes", mount.get("target"), "an absolute path in the container, as in 'data:/data'")
@@ -88,7 +85,7 @@ def _plan(swarm: Swarm, spec: Spec, given: Mapping[str, Any], labels: Mapping[st
     pinnable = [] if has_constraints else [name]
     plan = plan_stack(_NAMESPACE, Merged(configuration, notes=tuple(notes)), "ingress", updated=pinnable)
     if plan.missing:
-        raise BadStack("; ".join(problem.partition(" (a second compose file")[0] for problem in plan.missing))
+        raise BadStack("; ".join(str(problem).partition(" (a second compose file")[0] for problem in plan.missing))
     return plan
 
 
@@ -133,7 +130,7 @@ def _files(kind: str, sources: Mapping[str, str | Path | None], labels: Mapping[
         content = _content_of(kind, source)
         if not target or not 0 < len(content) <= _MAX_FILE_BYTES:
             raise invalid(kind, "has an empty name, or an empty or large file: expected 1 byte to 500 kB")
-        digest = hmac.new(_DIGEST_KEY, content, "sha256").hexdigest()
+        digest = digest_of(content)
         origin = {"content": source} if isinstance(source, str) else {"file": os.path.abspath(source)}
         files[target] = {"name": f"{_NAMESPACE}-{digest[:16]}", "labels": dict(labels), **origin}
     return files

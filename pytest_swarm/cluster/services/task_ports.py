@@ -80,9 +80,9 @@ def observed_port(cluster: Swarm, service: Service, exposed: Sequence[int], time
     return expected_port(exposed)
 
 
-def listens(cluster: Swarm, service: Service) -> bool:
+def listens(cluster: Swarm, service: Service, states: Sequence[str] = ("running",)) -> bool:
     """Whether a task of the service accepts connections from other containers."""
-    started = (task for task in service.tasks() if state_of(task) == "running")
+    started = (task for task in service.tasks() if state_of(task) in states)
     return any(listening_ports(socket_tables(cluster, task)) for task in started)
 
 

@@ -6,8 +6,11 @@ import dataclasses
 import time
 from collections.abc import Mapping
 from typing import NamedTuple
+from urllib.parse import urlsplit
 
+from pytest_swarm.analysis.load_settings.keywords import Scheme
 from pytest_swarm.analysis.load_settings.settings import BadLoad, LoadSettings
+from pytest_swarm.cluster.compose.traefik import is_routed, site_of
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.task_ports import wait_until_listening
 from pytest_swarm.cluster.swarm import Swarm
@@ -41,7 +44,35 @@ def route_of(stack: Stack, settings: LoadSettings, through: Service | None) -> R
     if project is None:
         return _route(swarm, stack, running_roles(stack), settings, through=through, preferred="")
     _wait_for_servers(swarm, stack, project)
-    return _route(swarm, stack, project.roles, settings, through=through, preferred=project.request.service)
+    preferred = project.request.service
+    if routed := _behind_traefik(project, settings):
+        preferred = preferred or routed
+        settings = _with_site(swarm, settings, site_of(project.plan.configuration["services"][routed]))
+    return _route(swarm, stack, project.roles, settings, through=through, preferred=preferred)
+
+
+def _behind_traefik(project: Project, settings: LoadSettings) -> str:
+    """Return the application whose labels get the requests, if only a proxy leads to the applications."""
+    roles = project.roles
+    bodies = project.plan.configuration["services"]
+    routed = [name for name in roles.applications if is_routed(bodies[name])]
+    if not routed or any(roles.members[name].publishes for name in roles.applications):
+        return ""
+    hosts = [urlsplit(settings.url).hostname] if settings.url else [host for host, _ in _addresses(settings)]
+    named = [name for name in routed if urlsplit(site_of(bodies[name])).hostname in hosts]
+    chosen = [name for name in routed if name == project.request.service]
+    return roles.likeliest(named or chosen or routed)
+
+
+def _with_site(swarm: Swarm, settings: LoadSettings, site: str) -> LoadSettings:
+    """Traefik returns 404 for any other host. It gets no certificate without a route out."""
+    if not site or _addresses(settings) or "host" in map(str.lower, settings.headers):
+        return settings
+    scheme: Scheme = "https" if site.startswith("https:") else settings.scheme
+    origin = f"{scheme}://{urlsplit(site).netloc}"
+    swarm.progress.note(f"the cluster gets the requests as {origin}, from Traefik's labels: url= names another site")
+    url = origin if settings.locustfile else origin + settings.path
+    return dataclasses.replace(settings, url=url, scheme=scheme, insecure=True)
 
 
 def _wait_for_servers(swarm: Swarm, services: Mapping[str, Service], project: Project) -> None:

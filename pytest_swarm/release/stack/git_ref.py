@@ -189,13 +189,14 @@ def built_versions(
     notes: Callable[[str], None],
     vet: Callable[[Sequence[Path]], None] = lambda _: None,
     are_default: bool = False,
+    before_builds: Callable[[Merged, Merged], None] = lambda *_: None,
 ) -> Iterator[Versions]:
-    """Export and build both versions. Raises BadStack. `vet` sees the ref's files before any build.
+    """Export and build both versions. Raises BadStack. `vet` sees the ref's files, and `before_builds` both versions.
 
     If the `paths` `are_default`, the user has named none, so each version has those that Compose finds in it.
     """
 
-    def built(checkout: Checkout) -> tuple[list[Path], BuiltVersion]:
+    def read(checkout: Checkout) -> tuple[list[Path], Merged]:
         own = checkout.compose_files(files, are_default=are_default)
         folder = checkout.root.parents[1]
         own.append(checkout.view())
@@ -208,6 +209,10 @@ def built_versions(
         if any(model.values()):
             own.append(_write_override(folder / f"{checkout.root.parent.name}-paths.yml", model))
             merged = resolve(own, progress)
+        return own, merged
+
+    def built(checkout: Checkout, own: list[Path], merged: Merged) -> tuple[list[Path], BuiltVersion]:
+        folder = checkout.root.parents[1]
         images = built_images(merged, merged.configuration["services"], client, environment, progress)
         # The steps of pre_start are no services of the file, and inherit the image.
         changes = {name: {"image": images[name], "build": None} for name in images if owner_of(name) == name}
@@ -226,8 +231,11 @@ def built_versions(
         for file in borrowed:
             notes(f"{old.base.name} has no {file.name}, so that of the working tree applies to both versions")
         vet(of_ref)
-        old_files, before = built(old)
-        new_files, after = built(new)
+        old_files, old_merged = read(old)
+        new_files, new_merged = read(new)
+        before_builds(old_merged, new_merged)
+        old_files, before = built(old, old_files, old_merged)
+        new_files, after = built(new, new_files, new_merged)
         changed = changed_services(before, after)
         names = _names(old.base, before, after, request)
         release = dataclasses.replace(request, to=tuple(new_files), names=names, old_tree=old.counterpart)

@@ -11,6 +11,7 @@ from typing import Any, cast
 
 from pytest_swarm.analysis.audits.release.release import SameCode, SkippedMigration
 from pytest_swarm.cluster.compose.drafts import draft_body, from_draft
+from pytest_swarm.cluster.compose.obstacles import distinct
 from pytest_swarm.cluster.compose.plan import StackPlan, name_in_nodes
 from pytest_swarm.cluster.compose.provisioning import StackCluster, provide, run_stack_deploy, share_written_files
 from pytest_swarm.cluster.compose.translation import BadStack
@@ -42,6 +43,7 @@ from pytest_swarm.release.stack.release_plan import (
 from pytest_swarm.release.stack.same_code import ServiceVersion, same_code
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.errors import is_expected
+from pytest_swarm.runtime.messages import Message
 from pytest_swarm.runtime.nested import lookup
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 
@@ -80,7 +82,8 @@ def prepare(
     if is_restart:
         new = {name: _restarted(services[name], old[name]) for name in sorted(request.restart)}
     if not new and not request.migrate:
-        raise BadStack("the release changes no service: the new compose file describes what is already running")
+        problem = "the release changes no service: the new compose file describes what is already running"
+        raise BadStack(Message(problem + "; name a new image with {use.image}"))
     main = main_service(request, {name: members[name] for name in running}, new, through)
     images = {name: pinned_image_of(spec) for name, spec in new.items()}
     steps = plan_release(running, members, images, request.migrate, request.command_service or main)
@@ -256,7 +259,7 @@ def needs_of(old: StackPlan, new: StackPlan | None) -> StackPlan:
         images={**old.images, **new.images},
         builds={**old.builds, **new.builds},
         other_names={**new.other_names, **old.other_names},
-        missing=tuple(dict.fromkeys([*old.missing, *new.missing])),
+        missing=tuple(distinct([*old.missing, *new.missing])),
         hint=old.hint or new.hint,
     )
 

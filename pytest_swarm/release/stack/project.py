@@ -4,28 +4,33 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import posixpath
 from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from typing import cast
 
 from pytest_swarm.analysis.audits.release.release import VersionNames
 from pytest_swarm.cluster.compose.compose_files import Merged, find_file, resolve
+from pytest_swarm.cluster.compose.payloads import Given
 from pytest_swarm.cluster.compose.plan import StackPlan, plan_stack, stack_name
 from pytest_swarm.cluster.compose.provisioning import StackCluster, image_sources
 from pytest_swarm.cluster.compose.selection import Selection
 from pytest_swarm.cluster.compose.translation import BadStack, Body
 from pytest_swarm.cluster.images.services import has_image
 from pytest_swarm.cluster.swarm import Swarm
-from pytest_swarm.release.stack.changes import BuiltVersion
+from pytest_swarm.release.stack.changes import BuiltVersion, changed_files
 from pytest_swarm.release.stack.discovery import unread_override
-from pytest_swarm.release.stack.git_ref import built_versions
+from pytest_swarm.release.stack.file_kinds import may_be_released
+from pytest_swarm.release.stack.git_ref import Versions, built_versions
 from pytest_swarm.release.stack.members import planned_members
 from pytest_swarm.release.stack.migrations import is_setup
+from pytest_swarm.release.stack.preflight import Preflight, capacity_of
 from pytest_swarm.release.stack.preparation import needs_of
-from pytest_swarm.release.stack.release_plan import ReleaseRequest
+from pytest_swarm.release.stack.release_plan import ReleaseRequest, repository_of
 from pytest_swarm.release.stack.roles import Roles, roles_of
 from pytest_swarm.release.stack.selected import selecting
 from pytest_swarm.runtime.errors import is_expected
+from pytest_swarm.runtime.nested import lookup
 
 __tracebackhide__ = is_expected
 
@@ -42,6 +47,8 @@ class ProjectOptions:
     service: str
     without: Sequence[str]
     profiles: Sequence[str]
+    contents: Given = dataclasses.field(repr=False)
+    """Those of `secrets` and `configs`."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -55,6 +62,20 @@ class Project:
     selection_files: Sequence[Path] = ()
     doubt: Callable[[], str] = str
     """If the working tree changes no service, this returns why a change may have been missed, or ""."""
+
+    def restarted_with(self, main: str) -> frozenset[str]:
+        """Return the services whose tasks a release without a new version replaces. `main` is under load, if known.
+
+        If the project builds none, those are the applications whose images have the same publisher as that of `main`.
+        """
+        roles = self.roles
+        if roles.own or not roles.applications:
+            return roles.own
+        if main not in roles.members:
+            main = roles.likeliest(roles.applications)
+        publishers = {name: posixpath.dirname(repository_of(member.image)) for name, member in roles.members.items()}
+        related = [name for name in roles.applications if publishers[name] == publishers[main]]
+        return frozenset([main, *related]) - roles.stores
 
     def with_defaults(self, given: ReleaseRequest) -> ReleaseRequest:
         default = self.request
@@ -82,19 +103,31 @@ def read_project(
         progress.note(f"{override.name} is not read, as with `docker compose -f`: name it too if the stack needs it")
     request = ReleaseRequest(migrate=options.migrate, service=options.service)
     versions = None
-    with progress.durations.of("preparing the versions"):
+    preflight = _preflight(swarm, name, options, request)
+    with progress.durations.of("preparing the versions"), preflight.completing_errors(tuple(files), selection):
         added = resources.enter_context(selecting(selection, files, progress.note))
         files += added
         if options.from_ref:
-            building = built_versions(options.from_ref, files, request, cluster.host, None, progress, progress.note)
+            building = built_versions(
+                options.from_ref,
+                files,
+                request,
+                cluster.host,
+                None,
+                progress,
+                progress.note,
+                before_builds=preflight.check_exports,
+            )
             versions = resources.enter_context(building)
             files = versions.old_files
             request = versions.request
         merged = read_stack(files, progress)
+        if versions is None:
+            preflight.check(merged)
         # A command or a new version must find a service's volumes. Otherwise tasks stay free to move, as in a drain.
         is_pinned = options.from_ref or options.migrate or options.seed
         pinned = list(merged.configuration["services"]) if is_pinned else []
-        plan = plan_stack(name, merged, swarm.engine.publish_mode(), updated=pinned)
+        plan = plan_stack(name, merged, preflight.publish_mode, options.contents, pinned, capacity=preflight.capacity)
         plan = dataclasses.replace(plan, labels=cluster._new_labels())
         next_plan = plan_next(swarm, plan, request.to) if request.to else None
     load_stack_images(cluster, needs_of(plan, next_plan))
@@ -104,7 +137,33 @@ def read_project(
     project = Project(plan, roles, request, next_plan, added)
     if versions is None:
         return project
-    return dataclasses.replace(project, doubt=lambda: str(versions.nothing_to_release().doubt))
+    return dataclasses.replace(project, doubt=lambda: _doubt(versions, merged, roles))
+
+
+def _preflight(swarm: Swarm, name: str, options: ProjectOptions, request: ReleaseRequest) -> Preflight:
+    cluster = cast(StackCluster, swarm)
+    roles = [node["Spec"]["Role"] for node in swarm.api.nodes()]
+    others = [service for service in swarm.api.services() if not service["Spec"]["Name"].startswith(f"{name}_")]
+    has_entrance = any(lookup(service, "Spec.EndpointSpec.Ports") for service in others)
+    return Preflight(
+        host=cluster.host,
+        progress=swarm.progress,
+        announce=lambda text: swarm.progress.note(str(text)),
+        name=name,
+        publish_mode=swarm.engine.publish_mode(),
+        capacity=capacity_of(cluster.host, len(roles), roles.count("manager"), has_entrance=has_entrance),
+        given=options.contents,
+        provided=cluster.given_images,
+        request=request,
+        has_commands=bool(options.migrate or options.seed),
+    )
+
+
+def _doubt(versions: Versions, merged: Merged, roles: Roles) -> str:
+    """A stack of ready-made images has missed nothing if no code differs."""
+    exports = (BuiltVersion(checkout.root, merged, {}) for checkout in versions.checkouts)
+    may_have_missed = roles.own or versions.has_changed or any(map(may_be_released, changed_files(*exports)))
+    return str(versions.nothing_to_release().doubt) if may_have_missed else ""
 
 
 def read_stack(files: Sequence[Path], progress: Callable[[str], None]) -> Merged:

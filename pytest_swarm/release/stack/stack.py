@@ -26,7 +26,7 @@ from pytest_swarm.release.stack.preparation import prepare, with_new_images
 from pytest_swarm.release.stack.project import Project, load_stack_images, plan_next, read_project
 from pytest_swarm.release.stack.project import ProjectOptions as ProjectOptions
 from pytest_swarm.release.stack.release import Release, take_steps
-from pytest_swarm.release.stack.release_plan import ReleaseRequest, main_service, parse_command
+from pytest_swarm.release.stack.release_plan import ReleaseRequest, main_service, parse_command, repository_of
 from pytest_swarm.release.stack.selected import names_in
 from pytest_swarm.release.stack.under_load import loads_on
 from pytest_swarm.runtime.arguments import reads_arguments
@@ -87,7 +87,8 @@ class Stack(Mapping[str, Service]):
         """Return a release without applying it, and load its images into the nodes. Raises BadStack.
 
         Without arguments, it is the working tree over the `from_ref` of `deploy_stack`. If there is no ref or no
-        change, it replaces every task of the services that the project builds, except for its databases.
+        change, it replaces every task of the services that the project builds, except for its databases; if it
+        builds none, those of its application.
 
         Each `image` is for all services that run its repository, and `update` maps single services to images. `to`
         names the compose files of the new version. `migrate` is a command to run in the new version of `service`,
@@ -111,17 +112,25 @@ class Stack(Mapping[str, Service]):
         plan = project.plan
         request = project.with_defaults(given)
         if not has_arguments:
-            if not (project.roles.own or request.to or request.migrate):
-                raise BadStack(f"no service builds or mounts the project's code, so {_NEEDS_ARGUMENTS}")
             main = given.service or self._measured() or request.service
-            request = dataclasses.replace(request, restart=project.roles.own, service=main)
+            request = dataclasses.replace(request, restart=project.restarted_with(main), service=main)
+            if not (request.restart or request.to or request.migrate):
+                raise BadStack(f"the stack has no application to restart, so {_NEEDS_ARGUMENTS}")
         next_plan = project.next_plan
         unloaded = dataclasses.replace(plan, images={})
         if given.to:
             next_plan = unloaded = plan_next(swarm, plan, [*given.to, *project.selection_files])
+            for caveat in next_plan.caveats:
+                swarm.progress.note(str(caveat))
         needed, request = with_new_images(unloaded, request, plan)
         load_stack_images(cast(StackCluster, swarm), needed, is_release=True)
         release = prepare(swarm, self._services, request, plan, next_plan)
+        if release.is_restart and not project.roles.own:
+            image = f"{repository_of(project.roles.members[release.main].image)}:TAG"
+            swarm.progress.note(
+                f"nothing is built and nothing differs, so the release only replaces the tasks of "
+                f'{", ".join(release.changes)}: name a new image with release(image="{image}")'
+            )
         has_new_version = (release.changes or release.added) and not release.is_restart
         has_one_shot = not release.is_restart and any(not step.is_command for step in release.migrations)
         if not (has_arguments or has_new_version or has_one_shot or self._has_prepared):
@@ -217,7 +226,12 @@ def deploy_project(swarm: Swarm, options: ProjectOptions, timeout: float | None)
     first = FirstDeploy(
         swarm, plan, project.roles, InitialCommands(service, options.migrate, seeds), warnings.warn, timeout
     )
-    first.run()
+    try:
+        first.run()
+    except (OperationFailed, DeadlineExceeded) as error:
+        for reason in filter(None, [plan.hint, plan.stand_ins]):
+            error.add_note(str(reason))
+        raise
     request = dataclasses.replace(request, command_service=service, replaces_entrypoint=first.replaces_entrypoint)
     stack = find_stack(swarm, plan.name, dataclasses.replace(project, request=request))
     for caveat in caveats_of(stack):

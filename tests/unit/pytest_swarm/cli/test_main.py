@@ -138,7 +138,7 @@ def test_files_stand_in_for_external_secrets_and_configs(capsys: pytest.CaptureF
 
     config, _ = check_config(main._parser().parse_args(words))
 
-    assert config.external_files == {"key": Path("test.key"), "nginx": Path("/etc/n.conf")}
+    assert config.external_files["secrets"] == {"key": Path("test.key"), "nginx": Path("/etc/n.conf")}
     with pytest.raises(SystemExit):
         main.main([*words, "--secret", "key"])
     assert "'key' is not NAME=FILE, such as db_password=./test-password" in capsys.readouterr().err

@@ -47,6 +47,12 @@ def test_the_new_version_finds_the_data_of_the_old_one() -> None:
     assert not machines("web", web=mounting("cache", deploy={"replicas": 3}))
 
 
+def test_traefik_s_docker_provider_runs_beside_the_containers_that_it_routes_to() -> None:
+    edge = {"image": "traefik:3", "command": ["--providers.docker"]}
+
+    assert set(machines(edge=edge, web={"labels": {"traefik.enable": "true"}}, worker={})) == {"edge", "web"}
+
+
 def test_a_global_service_is_not_pinned() -> None:
     assert not machines(web=mounting("logs"), shipper=mounting("logs", deploy={"mode": "global"}))
 

@@ -15,7 +15,7 @@ from pytest_swarm.cluster.images.services import Build
 
 
 def plan(configuration: dict[str, Any], mode: Any = "ingress", given: dict[str, Path] | None = None) -> StackPlan:
-    return plan_stack("shop", Merged(configuration, project="shop"), mode, given)
+    return plan_stack("shop", Merged(configuration, project="shop"), mode, {"secrets": given or {}})
 
 
 def mounting(source: str, target: str = "/data") -> StackPlan:
@@ -61,7 +61,7 @@ def test_images_and_builds() -> None:
 
 def test_local_files_of_the_compose_file_are_provided(tmp_path: Path) -> None:
     (tmp_path / "nginx.conf").write_text("")
-    (tmp_path / "key").write_text("")
+    (tmp_path / "key").write_text("k")
     volumes = [
         {"type": "bind", "source": str(tmp_path / "nginx.conf"), "target": "/etc/nginx.conf"},
         {"type": "bind", "source": "/var/run/docker.sock", "target": "/docker.sock"},
@@ -105,13 +105,13 @@ def test_all_that_is_missing_is_named(tmp_path: Path) -> None:
         }
     )
 
-    assert found.missing == (
+    assert tuple(map(str, found.missing)) == (
         "a volume of service web: /no/such/nginx.conf is not on this machine "
         "(a second compose file can mount another one for the test)",
-        "the secret cert: /no/cert is not on this machine",
-        "external secrets, which a fresh cluster lacks: key, token (for the test, give them files: "
-        "--secret key=FILE, or in a second compose file secrets: {key: {file: ./key}, token: {file: ./token}})",
-        f"the config site: {tmp_path}/site is not on this machine",
+        "there is no content for the secrets key (external), cert (/no/cert is not on this machine): "
+        'pass secrets={"key": ..., "cert": ...}, each with a text or a Path',
+        f"there is no content for the config site ({tmp_path}/site is not on this machine): "
+        'pass configs={"site": ...}, each with a text or a Path',
     )
 
 
@@ -171,7 +171,7 @@ def test_a_folder_that_is_too_large_is_named_before_the_boot(tmp_path: Path) -> 
     with (tmp_path / "film").open("wb") as file:
         file.truncate(MAX_COPY_BYTES + 1)
 
-    (problem,) = mounting(str(tmp_path)).missing
+    (problem,) = map(str, mounting(str(tmp_path)).missing)
 
     assert f"{tmp_path} has more than 200 MB, too much to copy into each node" in problem
 
@@ -184,7 +184,7 @@ def test_a_folder_that_cannot_be_read_is_named_before_the_boot(tmp_path: Path, m
 
     monkeypatch.setattr("os.scandir", refuse)
 
-    (problem,) = mounting(str(tmp_path)).missing
+    (problem,) = map(str, mounting(str(tmp_path)).missing)
 
     assert f"a volume of service web: {tmp_path} cannot be read: Permission denied" in problem
 

@@ -112,7 +112,8 @@ def test_everything_that_is_missing_is_one_line(tmp_path: Path) -> None:
         "the images w:, db:1 are not in the local engine, and cannot be pulled (denied): run `docker login` or "
         "`docker compose build`, or leave the service out",
         f"there is no {tmp_path}/Dockerfile, which the image shop-job is built from",
-        "the secret key: /no/key is not on this machine",
+        "there is no content for the secret key (/no/key is not on this machine): "
+        'pass secrets={"key": ...}, each with a text or a Path',
         "TAG is not set",
     ]
 
