@@ -40,8 +40,10 @@ def _with_ref(config: CheckConfig, reporter: Reporter) -> Iterator[CheckConfig]:
     progress = reporter.session.progress
     notes = reporter.console.notes
     with contextlib.closing(connect_host()) as host:
-        # The deploy checks again, with the cluster's way to publish ports, and announces the caveats.
-        preflight = dataclasses.replace(preflight_of(config, reporter, host, "ingress"), announce=lambda _: None)
+        # If there is anything to release, the deploy checks again, with the cluster's way to publish ports.
+        preflight = dataclasses.replace(
+            preflight_of(config, reporter, host, "ingress"), announce=lambda _: None, pulls=False
+        )
         versions = built_versions(
             config.from_ref,
             config.files,

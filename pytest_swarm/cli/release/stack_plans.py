@@ -87,6 +87,7 @@ def plan_versions(config: DeploymentConfig, preflight: Preflight) -> Plans:
     needs, request = with_new_images(needs_of(old, new), dataclasses.replace(request, service=main), old)
     removed = [name for name in before if name not in after]
     notes = note("the new file lacks {}, which docker stack deploy leaves running", removed)
+    notes += final.refusals
     late = [name for name in sorted(final.one_shots) if name in changed and main in final.depends_on[name]]
     notes += note(f"{{}} depends on {main}, but one-shot services run before its update", late, " and ")
     return Plans(

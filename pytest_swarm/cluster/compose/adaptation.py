@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 from pytest_swarm.cluster.compose.capacity import is_global, nodes_needed, replicas_of
 from pytest_swarm.cluster.compose.traefik import on_one_engine
 from pytest_swarm.cluster.compose.translation import note
+from pytest_swarm.runtime.messages import Detail
 from pytest_swarm.runtime.nested import lookup
 
 VOLUME_PIN = "the-machine-with-"
@@ -132,7 +133,8 @@ def colocate_services(
             listed = f"{', '.join(others)} and {last}" if others else last
             pinned.append(f"{listed} ({', '.join(sources)})")
     notes = note("each swarm node has its own volumes, so these are pinned to one node: {}", pinned, "; ")
-    return machines, notes + note("{} cannot stay on one node, and may miss data on another node", spread, " and ")
+    risks = note("{} cannot stay on one node, and may miss data on another node", spread, " and ")
+    return machines, [*map(Detail, notes), *risks]
 
 
 def _sharing_groups(services: Mapping[str, Any], folders: Collection[str]) -> list[tuple[set[str], list[str]]]:

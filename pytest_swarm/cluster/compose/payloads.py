@@ -32,7 +32,7 @@ class Payloads:
     digests: dict[tuple[str, str], str] = dataclasses.field(default_factory=dict)
     """Of each content, by its kind and its name in the swarm."""
     missing: list[Message] = dataclasses.field(default_factory=list)
-    caveats: list[Message | str] = dataclasses.field(default_factory=list)
+    refusals: list[str] = dataclasses.field(default_factory=list)
     stand_ins: Message | str = ""
     """Names the secrets with random values, if there are any."""
 
@@ -71,7 +71,7 @@ def plan_payloads(stack: str, configuration: Body, given: Given, deployed: Mappi
     if random:
         template = "these external secrets have random values: {names}; if one needs a real value, pass {keyword}"
         found.stand_ins = Message(template, names=", ".join(random), keyword=Spelled("secrets=", "--secret"))
-    found.caveats += note(
+    found.refusals += note(
         "the release changes {}, which docker stack deploy refuses: on a swarm, give each version its own `name:`, "
         "as this test does",
         renamed,

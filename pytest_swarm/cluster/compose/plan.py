@@ -37,6 +37,7 @@ from pytest_swarm.cluster.compose.payloads import Given, plan_payloads
 from pytest_swarm.cluster.compose.translation import Dependencies, note, word_set
 from pytest_swarm.cluster.engines import PublishMode, host_mode_note
 from pytest_swarm.cluster.images.services import Build
+from pytest_swarm.runtime.messages import Detail
 from pytest_swarm.runtime.nested import lookup
 
 _CREATED_ON_NODES = (Origin.NODE, Origin.EMPTY_FOLDER, Origin.EMPTY_FILE)
@@ -93,7 +94,9 @@ class StackPlan:
     stand_ins: Text = ""
     """Names the secrets with random values, which may explain a failed start."""
     caveats: tuple[Text, ...] = ()
-    """What would make the update to this version fail, here or on a real swarm."""
+    """What would make the update to this version fail here."""
+    refusals: tuple[str, ...] = ()
+    """What a real swarm would refuse about that update."""
     capacity: Capacity | None = None
     unreserved: tuple[str, ...] = ()
     """The resources whose reservations are lifted."""
@@ -193,7 +196,7 @@ def _with_payloads(plan: StackPlan, given: Given, previous: StackPlan | None) ->
         digests=payloads.digests,
         stand_ins=payloads.stand_ins,
         missing=(*plan.missing, *payloads.missing),
-        caveats=tuple(payloads.caveats),
+        refusals=tuple(payloads.refusals),
     )
 
 
@@ -210,7 +213,7 @@ def _fitted(plan: StackPlan, capacity: Capacity | None, previous: StackPlan | No
         unreserved=unreserved,
         notes=(*plan.notes, *notes),
         missing=(*plan.missing, *node_shortages(services, capacity, in_update=False)),
-        caveats=(*plan.caveats, *node_shortages(services, capacity, in_update=True)),
+        caveats=tuple(node_shortages(services, capacity, in_update=True)),
     )
 
 
@@ -299,9 +302,9 @@ def _keep_mounts(
             (kept if is_kept else changed).add(relative)
             if not is_kept and new.is_dir() and not entry.get("read_only"):
                 earlier_copies[new] = old
-    notes = note("unchanged or empty in the new version's folder, so both versions share: {}", sorted(kept))
-    notes += note("changed in the new version's folder, so it mounts its own copy of: {}", sorted(changed))
-    return earlier_copies, notes
+    shared = note("unchanged or empty in the new version's folder, so both versions share: {}", sorted(kept))
+    copied = note("changed in the new version's folder, so it mounts its own copy of: {}", sorted(changed))
+    return earlier_copies, [*map(Detail, shared), *copied]
 
 
 def _unused_folders(configuration: Mapping[str, Any]) -> frozenset[Path]:

@@ -119,7 +119,8 @@ def _attempt(swarm: Swarm, spec: Spec, timeout: float, stops_server: bool) -> Ta
             service_id = _create(swarm, temporary)
         except api_errors(DeadlineExceeded) as error:
             return TaskExit(redact(f"the swarm did not accept it: {one_line(error)}"))
-        failure = _wait_for_exit(swarm, service_id, timeout, stops_server and swarm.network is not None)
+        subject = f"the copy of {spec['Name']}"
+        failure = _wait_for_exit(swarm, service_id, subject, timeout, stops_server and swarm.network is not None)
         keep_log(swarm, LoggedService(service_id, spec, "migration"))
         if not failure:
             return TaskExit()
@@ -164,7 +165,7 @@ def _create(swarm: Swarm, spec: Spec) -> str:
         raise
 
 
-def _wait_for_exit(swarm: Swarm, service_id: str, timeout: float, stops_server: bool) -> str:
+def _wait_for_exit(swarm: Swarm, service_id: str, subject: str, timeout: float, stops_server: bool) -> str:
     next_look = time.monotonic() + _SERVER_SECONDS
     placement = PlacementWatch(swarm, "it cannot be scheduled")
 
@@ -185,8 +186,12 @@ def _wait_for_exit(swarm: Swarm, service_id: str, timeout: float, stops_server: 
 
     try:
         to_start = min(timeout, _START_SECONDS)
-        wait_until(lambda: poll(until_started=True), what="it to start", timeout=to_start, interval=_POLL_SECONDS)
-        return wait_until(lambda: poll(until_started=False), what="it to exit", timeout=timeout, interval=_POLL_SECONDS)
+        wait_until(
+            lambda: poll(until_started=True), what=f"{subject} to start", timeout=to_start, interval=_POLL_SECONDS
+        )
+        return wait_until(
+            lambda: poll(until_started=False), what=f"{subject} to exit", timeout=timeout, interval=_POLL_SECONDS
+        )
     except DeadlineExceeded as error:
         return str(error)
 

@@ -50,4 +50,4 @@ def entrance_caveats(plan: StackPlan, roles: Roles, preferred: str) -> Iterator[
     try:
         choose_entrance(roles, ports, (), preferred if preferred in bodies else "")
     except BadStack as error:
-        yield Message("for a load that names no port, {problem}", problem=error.args[0])
+        yield Message("for a load that names no entrance, {problem}", problem=error.args[0])

@@ -54,6 +54,7 @@ class Preflight:
     """The images that the nodes already have."""
     request: ReleaseRequest = dataclasses.field(default_factory=ReleaseRequest)
     has_commands: bool = False
+    pulls: bool = True
 
     @contextlib.contextmanager
     def completing_errors(self, files: Sequence[Path], selection: Selection) -> Iterator[None]:
@@ -91,24 +92,35 @@ class Preflight:
         missing = [Relative(text, own.folder) for own in (final, plan) for text in own.missing]
         obstacles: list[Text] = [*known, *missing, *self._unknown_service(plan)]
         obstacles += _missing_dockerfiles(new or old, final, built if rebuilds else absent)
+        if known:  # a path with a missing variable may well exist
+            obstacles = [text for text in obstacles if PLACEHOLDER not in str(text)]
         unpulled = [image.replace(PLACEHOLDER, "...") if known else image for image in to_pull.values()]
         obstacles += _invalid_images(unpulled)
         doubts: list[Text] = []
         if obstacles:  # a pull may take minutes
             template = "the local engine lacks {}: build what it cannot pull, or run `docker login`"
             doubts += note(template, unpulled)
-        else:
+        elif self.pulls:
             obstacles += self._pull(needs, to_pull)
+        caveats = self._unused_contents(old, new or old)
+        self._conclude(final, _built_services(new or old, final), obstacles, [*doubts, needs.hint], [*caveats])
+
+    def _conclude(
+        self, final: StackPlan, built: Collection[str], obstacles: list[Text], doubts: list[Text], caveats: list[Text]
+    ) -> None:
+        """Add what the roles of the services show. The `doubts` are shown only together with an obstacle."""
         images = self._image_settings(final)
         bodies = final.configuration["services"]
-        roles = roles_of(planned_members(final), bodies, images, _built_services(new or old, final))
-        caveats = [*final.caveats, *downtime_caveats(final, roles, images), *self._unused_contents(old, new or old)]
+        roles = roles_of(planned_members(final), bodies, images, built)
+        caveats += [final.stand_ins, *final.caveats, *downtime_caveats(final, roles, images)]
+        # An image that is not built yet may turn out to be a store, and a mount may have the application's code.
+        are_roles_known = images.keys() == bodies.keys() and not built and not final.mounts
+        (obstacles if are_roles_known else doubts).extend(self._ambiguous_service(roles))
+        is_closed = not self.capacity.has_entrance and not any(body.get("ports") for body in bodies.values())
+        (caveats if is_closed else doubts).extend(entrance_caveats(final, roles, self.request.service))
         if obstacles:
-            doubts += [*self._ambiguous_service(roles), *entrance_caveats(final, roles, self.request.service)]
-            doubts += [needs.hint, final.stand_ins]
-            certain = [text for text in obstacles if not (known and PLACEHOLDER in str(text))]
-            raise Obstacles.of(certain, [*doubts, *caveats]) from None
-        for caveat in distinct([final.stand_ins, *caveats]):
+            raise Obstacles.of(obstacles, [*doubts, *caveats]) from None
+        for caveat in distinct(caveats):
             self.announce(caveat)
 
     def _absent_images(self, plan: StackPlan) -> dict[str, str]:
@@ -137,7 +149,6 @@ class Preflight:
             yield error.args[0]
 
     def _ambiguous_service(self, roles: Roles) -> Iterator[Text]:
-        """This is only a doubt, because an image that is not built yet may turn out to be a store or a proxy."""
         try:
             if self.has_commands and not self.request.service:
                 roles.command_service()

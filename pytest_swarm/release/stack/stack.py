@@ -31,6 +31,7 @@ from pytest_swarm.release.stack.selected import names_in
 from pytest_swarm.release.stack.under_load import loads_on
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import ExpectedError, is_expected
+from pytest_swarm.runtime.messages import Detail
 from pytest_swarm.runtime.values import Duration
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 
@@ -122,6 +123,10 @@ class Stack(Mapping[str, Service]):
             next_plan = unloaded = plan_next(swarm, plan, [*given.to, *project.selection_files])
             for caveat in next_plan.caveats:
                 swarm.progress.note(str(caveat))
+        # A team that deploys with Compose is not affected.
+        tell = warnings.warn if plan.has_swarm_settings else swarm.progress.note
+        for refusal in next_plan.refusals if next_plan else ():
+            tell(refusal)
         needed, request = with_new_images(unloaded, request, plan)
         load_stack_images(cast(StackCluster, swarm), needed, is_release=True)
         release = prepare(swarm, self._services, request, plan, next_plan)
@@ -217,7 +222,8 @@ def deploy_project(swarm: Swarm, options: ProjectOptions, timeout: float | None)
     elif options.migrate or seeds:
         service = project.roles.command_service()
     for note in dict.fromkeys([*plan.notes, *(project.next_plan or plan).notes]):
-        swarm.progress(f"stack {plan.name}: {note}")
+        show = swarm.progress.detail if isinstance(note, Detail) else swarm.progress.note
+        show(f"stack {plan.name}: {note}")
     if request.names:
         swarm.log_archive.named = request.names.apply
     swarm.old_trees.pop(plan.name, None)  # of an earlier test

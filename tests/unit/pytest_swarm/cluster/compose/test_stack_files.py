@@ -104,7 +104,7 @@ def test_a_config_gets_a_new_name_only_with_new_content(tmp_path: Path) -> None:
 
     assert new.configuration["configs"]["site"]["name"].startswith("shop_site-")
     assert new.configuration["configs"]["same"] == configs["same"]
-    assert "the config site, which docker stack deploy refuses" in new.caveats[0]
+    assert "the config site, which docker stack deploy refuses" in new.refusals[0]
 
 
 @pytest.mark.parametrize(("labels", "port"), [(RULE, "80"), ({**RULE, PORT: "81"}, "81"), ({"other": "1"}, None)])

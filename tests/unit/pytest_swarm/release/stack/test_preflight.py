@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import dataclasses
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -109,7 +111,20 @@ def test_a_single_server_that_stops_first_is_announced_without_harmful_advice(se
 
     preflight(said).check(Merged({"services": {"web": WEB}}), Merged({"services": {"web": WEB | settings}}))
 
-    assert ["start-first" in line for line in said] == advised
+    assert ["start-first" in line for line in map(str, said) if "only replica" in line] == advised
+
+
+def test_an_ambiguous_service_is_an_obstacle_once_all_images_are_known() -> None:
+    merged = Merged({"services": {"api": {"image": "api:1"}, "web": {"image": "web:1"}}})
+    host: Any = SimpleNamespace(images=SimpleNamespace(get=lambda _: SimpleNamespace(attrs={})))
+    said: list[object] = []
+    checks = preflight(said, has_commands=True)
+
+    checks.check(merged)
+
+    assert ["publishes no web port" in str(line) for line in said] == [True]
+    with pytest.raises(BadStack, match="could run in api or web: choose one with service="):
+        dataclasses.replace(checks, host=host).check(merged)
 
 
 def test_the_ref_gets_a_secret_that_is_not_committed(tmp_path: Path) -> None:
