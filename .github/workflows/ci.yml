@@ -170,6 +170,7 @@ jobs:
           python-version: "3.13"
       - run: make lock-locust && git diff pytest_swarm/cluster/images/locked_versions.txt
       - run: make parts-load
+      - run: .venv/bin/pytest -m "weekly or soak" tests/unit/workloads
       - run: .venv/bin/pytest --swarm-nodes=1 tests/cluster/test_own_locustfile.py
 
   # Docker 28 with the containerd image store on the host, and Docker 28 in the nodes.
