@@ -10,6 +10,7 @@ from collections.abc import Iterator, Sequence
 from tabulate import tabulate
 
 from pytest_swarm.analysis.findings import Severity
+from pytest_swarm.analysis.single_instances import harm_of_second_task
 from pytest_swarm.cli.release.check_config import AdviseConfig
 from pytest_swarm.cli.release.deployment import DeployedStack, Deploying
 from pytest_swarm.cli.reporting import FAILED, PASSED, UNPROVEN, Reporter
@@ -55,6 +56,8 @@ def advise(deploying: Deploying, config: AdviseConfig, reporter: Reporter) -> in
             raise BadStack("--update names a one-shot service, which has no update policy: name a long-running one")
         images = itertools.cycle(map(pinned_image_of, [change.new_spec, change.old_spec]))
         trials = list(_allowed(deployment, config, reporter))
+        if not trials:
+            raise BadStack(f"{deployment.release.main} can be updated only with downtime: --allow-downtime measures it")
         for trial in trials:
             _try(trial, next(images), deployment, reporter.session)
         best = None
@@ -75,15 +78,28 @@ def advise(deploying: Deploying, config: AdviseConfig, reporter: Reporter) -> in
 
 def _allowed(deployment: DeployedStack, config: AdviseConfig, reporter: Reporter) -> Iterator[PolicyTrial]:
     """Yield the policies to try. One that takes the service down needs the user's consent."""
+    harm = _harm_of_overlap(deployment)
     for trial in candidates(deployment.service.deployment.replicas):
         is_risky = trial.order == "stop-first" and not config.allow_downtime
-        if is_risky and trial.parallelism >= sum(map(is_running, deployment.service.tasks())):
+        if harm and trial.order == "start-first":
+            reporter.console.notes(f"start-first is not tried, because {deployment.release.main} {harm}")
+        elif is_risky and trial.parallelism >= sum(map(is_running, deployment.service.tasks())):
             reporter.console.notes(
                 f"stop-first with parallelism {trial.parallelism} is not tried, because it stops all tasks of "
                 f"{deployment.release.main}: --allow-downtime tries it"
             )
         else:
             yield trial
+
+
+def _harm_of_overlap(deployment: DeployedStack) -> str:
+    """A service with several replicas already runs a second task."""
+    settings = deployment.service.deployment
+    if settings.replicas > 1:
+        return ""
+    container = deployment.release.changes[deployment.release.main].old_spec["TaskTemplate"]["ContainerSpec"]
+    command = [*(container.get("Command") or ()), *(container.get("Args") or ())]
+    return harm_of_second_task(settings.image, settings.publish.values(), command)
 
 
 def _try(trial: PolicyTrial, image: str, deployment: DeployedStack, session: Session) -> None:

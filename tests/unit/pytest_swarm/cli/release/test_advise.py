@@ -16,6 +16,7 @@ from pytest_swarm.cli.release.advise import PolicyTrial, advise, candidates
 from pytest_swarm.cli.release.check_config import advise_config
 from pytest_swarm.cli.reporting import FAILED, UNPROVEN, Reporter
 from pytest_swarm.cluster.engines import DockerSwarm
+from pytest_swarm.cluster.services.service_spec import Deployment
 from pytest_swarm.measure.result import Result
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.progress import Progress
@@ -31,7 +32,7 @@ def result_of(policy: Policy, lost: bool, *findings: Any) -> Result:
     return load_run(ledger, [update], findings=findings)
 
 
-def run(outcome: Callable[[Policy, int], Result]) -> tuple[int, list[str]]:
+def run(outcome: Callable[[Policy, int], Result], image: str = "shop:1", replicas: int = 4) -> tuple[int, list[str]]:
     """Return the exit status and the image of each update. `outcome` gets a policy and its number of runs."""
     policies: list[Policy] = []
     images: list[str] = []
@@ -45,7 +46,7 @@ def run(outcome: Callable[[Policy, int], Result]) -> tuple[int, list[str]]:
         return outcome(policies[-1], policies.count(policies[-1]))
 
     cluster = SimpleNamespace(engine=DockerSwarm(), docker_version="26.1.5+dfsg1")
-    service = SimpleNamespace(deployment=SimpleNamespace(replicas=4), cluster=cluster, reconfigure=reconfigure)
+    service = SimpleNamespace(deployment=Deployment(image, "web", replicas), cluster=cluster, reconfigure=reconfigure)
     old, new = ({"TaskTemplate": {"ContainerSpec": {"Image": image}}} for image in ("shop:1", "shop:2"))
     release = SimpleNamespace(main="web", changes={"web": SimpleNamespace(old_spec=old, new_spec=new)})
     deployed: Any = SimpleNamespace(service=service, release=release, measure=measure, is_restored=True)
@@ -84,3 +85,11 @@ def test_if_every_policy_loses_requests_the_causes_are_printed_once(capsys: pyte
 def test_if_no_update_proves_anything_there_is_no_advice(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(lambda policy, _: result_of(policy, False, Code.NO_TASK_REPLACED()))[0] == UNPROVEN
     assert capsys.readouterr().out.endswith("unproven: no update showed what web loses\n")
+
+
+def test_a_single_store_never_gets_a_second_task(capsys: pytest.CaptureFixture[str]) -> None:
+    run(lambda policy, _: result_of(policy, False), image="minio/minio:1", replicas=1)
+
+    printed = capsys.readouterr()
+    assert "start-first is not tried, because web is a database" in printed.err
+    assert "start-first" not in printed.out
