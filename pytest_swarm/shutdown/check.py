@@ -44,7 +44,7 @@ class ShutdownCheck:
         progress = self._swarm.progress
         try:
             with progress.durations.of(f"shutdown of {service}"):
-                progress.update(f"testing the shutdown of {self._image}")
+                progress(f"testing the shutdown of {service}")
                 return self._audit()
         except ShutdownNotTested as error:
             return self._untested(error.reason, error.remedy)

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.cli.release.check_config import DeploymentConfig
-from pytest_swarm.cli.release.stack_plans import Plans, plan_versions, preflight_of
+from pytest_swarm.cli.release.stack_plans import Plans, plan_check, preflight_of
 from pytest_swarm.cli.reporting import Reporter
 from pytest_swarm.cluster.compose.compose_files import find_file
 from pytest_swarm.cluster.compose.plan import StackPlan
@@ -75,8 +75,8 @@ def on_new_cluster(config: DeploymentConfig, reporter: Reporter) -> Iterator[Dep
         files = [find_file(path) for path in config.files]
         node_image = usable_node_image(host, progress, options.docker_version, options.engines[:1], notes)
         engine = engine_on(options.engines[0], host, node_image)
-        plans = plan_versions(config, preflight_of(config, reporter, host, engine.publish_mode()))
-        plan = plans.old
+        plans = plan_check(config, preflight_of(config, reporter, host, engine.publish_mode()))
+        plan = plans.versions.old
         main = plans.request.service
         entrance, port = _entrance(plans, config)
         # Everything that may be missing is reported before a cluster boots.
@@ -86,24 +86,19 @@ def on_new_cluster(config: DeploymentConfig, reporter: Reporter) -> Iterator[Dep
         resources.enter_context(noting_kept_clusters(session))
         booting = session_cluster(session, engine.name, host, node_image, images, reuse=options.reuse)
         cluster = resources.enter_context(booting)
-        if config.release.names:
-            cluster.log_archive.named = config.release.names.apply
-        if config.release.old_tree:
-            cluster.old_trees[plan.name] = config.release.old_tree
         configure = functools.partial(reporter.configure, f"{files[0].name}::{main}")
         series = Series(cluster, configure, notes, schemas=StackSchemas, sweeps=LoadSweeps)
         resources.callback(series.close)
         if config.workload.locustfile is None:
             series.prepare()
         _require_free_names(cluster, plan)
-        progress(f"deploying the stack {plan.name}")
         # Otherwise the command may be meant for the new version alone.
         is_of_both = bool(config.release.names or config.seeds)
         commands = InitialCommands(main, config.release.migrate, config.seeds) if is_of_both else InitialCommands()
         roles = observed_roles(cluster, plan)
         first = FirstDeploy(cluster, plan, roles, commands, notes, config.start_timeout, MIGRATION_SECONDS)
         with starting():
-            first.run()
+            request = first.run(plans.request)
         stack = find_stack(cluster, plan.name)
         if has_run_once(stack[main].inspect(), stack[main].tasks()) and not config.release.service:
             main = entrance  # the file did not declare it as one-shot
@@ -119,11 +114,9 @@ def on_new_cluster(config: DeploymentConfig, reporter: Reporter) -> Iterator[Dep
         )
         notes(note)
         hint = _reuse_hint(options, plan.name, cluster.boot_times.total)
-        request = dataclasses.replace(
-            plans.request, service=main, command_service=commands.service, replaces_entrypoint=first.replaces_entrypoint
-        )
+        request = dataclasses.replace(request, service=main)
         with starting():  # this waits for one-shot services that the file does not declare
-            release = prepare(cluster, dict(stack), request, plan, plans.new)
+            release = prepare(cluster, dict(stack), request, plan, plans.versions.new)
         notes(*caveats_of(stack))
         yield DeployedStack(series, release, service, through=through, workload=workload, hint=hint)
 
@@ -131,7 +124,7 @@ def on_new_cluster(config: DeploymentConfig, reporter: Reporter) -> Iterator[Dep
 def _entrance(plans: Plans, config: DeploymentConfig) -> tuple[str, int | None]:
     roles = plans.roles
     main = plans.request.service
-    ports = {name: published_ports(body) for name, body in plans.old.configuration["services"].items()}
+    ports = {name: published_ports(body) for name, body in plans.versions.old.configuration["services"].items()}
     destination = config.workload.destination
     addresses = [("", destination.port)] if destination else []
     # A store may speak HTTP, and be what the check is about.

@@ -25,7 +25,7 @@ from pytest_swarm.release.stack.initial_data import InitialCommands, create_init
 from pytest_swarm.release.stack.migrations import has_application_tables, is_setup
 from pytest_swarm.release.stack.preparation import drafted_specs, node_of
 from pytest_swarm.release.stack.release import MIGRATION_SECONDS
-from pytest_swarm.release.stack.release_plan import dependencies_of
+from pytest_swarm.release.stack.release_plan import ReleaseRequest, dependencies_of
 from pytest_swarm.release.stack.roles import Roles
 from pytest_swarm.release.stack.start_failures import explain
 from pytest_swarm.release.stack.start_order import StartWait, is_optional, start_order
@@ -54,14 +54,22 @@ class FirstDeploy:
     one_shot_timeout: float | None = None
 
     def __post_init__(self) -> None:
-        self.replaces_entrypoint = False
+        self._replaces_entrypoint = False
         """Whether the commands turned out to run only in place of the service's entrypoint."""
         self._cluster = cast(StackCluster, self.swarm)
         self._services: dict[str, Service] = {}
         self._awaited: set[StartWait] = set()
 
-    def run(self) -> None:
-        """Wait until every service runs or has completed. Raises BadStack, OperationFailed and DeadlineExceeded."""
+    def run(self, request: ReleaseRequest) -> ReleaseRequest:
+        """Wait until every service runs or has completed. Return the request with the way in which the commands ran.
+
+        Raises BadStack, OperationFailed and DeadlineExceeded.
+        """
+        if request.names:
+            self.swarm.log_archive.named = request.names.apply
+        self.swarm.old_trees.pop(self.plan.name, None)  # of an earlier test
+        if request.old_tree:
+            self.swarm.old_trees[self.plan.name] = request.old_tree
         self.swarm.progress.stacks.add(self.plan.name)
         self.swarm.progress(f"deploying the stack {self.plan.name}: {', '.join(self.roles.members)}")
         with self.swarm.progress.durations.of(f"deploying {self.plan.name}"):
@@ -73,6 +81,8 @@ class FirstDeploy:
             create_initial_data(self, self.commands, self.swarm.progress, self.swarm.progress.note)
             self._start(self.roles.members)
             self._wait_until_ready(self._services)
+        service = self.commands.service
+        return dataclasses.replace(request, command_service=service, replaces_entrypoint=self._replaces_entrypoint)
 
     def start_for_migration(self) -> None:
         """As in the release that once deployed the old version, the migration precedes the application."""
@@ -136,12 +146,12 @@ class FirstDeploy:
             once = with_command(spec, command, node, replaces_entrypoint=replaces_entrypoint)
             return run_once(self.swarm, once, MIGRATION_SECONDS, stops_server=True)
 
-        ended = attempt(replaces_entrypoint=self.replaces_entrypoint)
-        if not ended.failure or self.replaces_entrypoint or not (ended.is_server or self._has_only_entrypoint(spec)):
+        ended = attempt(replaces_entrypoint=self._replaces_entrypoint)
+        if not ended.failure or self._replaces_entrypoint or not (ended.is_server or self._has_only_entrypoint(spec)):
             return ended
         direct = attempt(replaces_entrypoint=True)
-        self.replaces_entrypoint = ended.is_server or not direct.failure
-        return direct if self.replaces_entrypoint else ended
+        self._replaces_entrypoint = ended.is_server or not direct.failure
+        return direct if self._replaces_entrypoint else ended
 
     def _has_only_entrypoint(self, spec: Spec) -> bool:
         container = spec["TaskTemplate"]["ContainerSpec"]

@@ -14,20 +14,20 @@ from pytest_swarm.cluster.compose.capacity import Capacity
 from pytest_swarm.cluster.compose.compose_files import Merged
 from pytest_swarm.cluster.compose.incomplete import PLACEHOLDER, read_incomplete
 from pytest_swarm.cluster.compose.obstacles import Obstacles, Relative, Text, distinct
-from pytest_swarm.cluster.compose.payloads import KINDS, Given
-from pytest_swarm.cluster.compose.plan import StackPlan, plan_stack
+from pytest_swarm.cluster.compose.payloads import KINDS
+from pytest_swarm.cluster.compose.plan import StackPlan
 from pytest_swarm.cluster.compose.provisioning import image_sources
 from pytest_swarm.cluster.compose.selection import Selection
 from pytest_swarm.cluster.compose.translation import BadStack, Body, note
-from pytest_swarm.cluster.engines import PublishMode
 from pytest_swarm.cluster.images.services import has_image
 from pytest_swarm.release.stack.changes import binds_of
 from pytest_swarm.release.stack.forecast import downtime_caveats, entrance_caveats
 from pytest_swarm.release.stack.members import planned_members
-from pytest_swarm.release.stack.preparation import needs_of, with_new_images
+from pytest_swarm.release.stack.preparation import with_new_images
 from pytest_swarm.release.stack.release_plan import ReleaseRequest, main_service
 from pytest_swarm.release.stack.roles import Roles, roles_of
 from pytest_swarm.release.stack.selected import selection_files
+from pytest_swarm.release.stack.version_plans import Planner
 from pytest_swarm.runtime.host.folders import scratch_folder
 
 if TYPE_CHECKING:
@@ -40,16 +40,12 @@ def capacity_of(host: docker.DockerClient, nodes: int, managers: int, *, has_ent
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
-class Preflight:
+class Preflight(Planner):
     """What is known about a deploy besides its files. It needs no running cluster."""
 
     host: docker.DockerClient
     progress: Callable[[str], None]
     announce: Callable[[Text], None]
-    name: str
-    publish_mode: PublishMode
-    capacity: Capacity
-    given: Given = dataclasses.field(default_factory=dict, repr=False)
     provided: Collection[str] = ()
     """The images that the nodes already have."""
     request: ReleaseRequest = dataclasses.field(default_factory=ReleaseRequest)
@@ -82,9 +78,10 @@ class Preflight:
         self, old: Merged, new: Merged | None = None, *, known: Sequence[str] = (), rebuilds: bool = False
     ) -> None:
         """Raise Obstacles, or else pull the missing images and announce the caveats."""
-        plan = plan_stack(self.name, old, self.publish_mode, self.given, capacity=self.capacity)
-        final = plan_stack(self.name, new, self.publish_mode, previous=plan) if new else plan
-        needs, _ = with_new_images(needs_of(plan, final), self.request, plan)
+        plans = self.plan(old, new)
+        plan = plans.old
+        final = plans.final
+        needs, _ = with_new_images(plans.needs, self.request, plan)
         absent = self._absent_images(needs)
         versions = [(old, plan), (new or old, final)]
         built = {_image_of(own, name) for merged, own in versions for name in _built_services(merged, own)}

@@ -11,7 +11,6 @@ from typing import Any, cast
 
 from pytest_swarm.analysis.audits.release.release import SameCode, SkippedMigration
 from pytest_swarm.cluster.compose.drafts import draft_body, from_draft
-from pytest_swarm.cluster.compose.obstacles import distinct
 from pytest_swarm.cluster.compose.plan import StackPlan, name_in_nodes
 from pytest_swarm.cluster.compose.provisioning import StackCluster, provide, run_stack_deploy, share_written_files
 from pytest_swarm.cluster.compose.translation import BadStack
@@ -248,20 +247,6 @@ def _homes(swarm: Swarm, services: Mapping[str, Service], plan: StackPlan) -> di
 def node_of(service: Service) -> str:
     """Return the ID of a node that runs the service, or "" if none does."""
     return next((str(task["NodeID"]) for task in service.tasks() if is_running(task)), "")
-
-
-def needs_of(old: StackPlan, new: StackPlan | None) -> StackPlan:
-    """Return a plan that lists the images of both versions, and what is missing."""
-    if new is None:
-        return old
-    return dataclasses.replace(
-        old,
-        images={**old.images, **new.images},
-        builds={**old.builds, **new.builds},
-        other_names={**new.other_names, **old.other_names},
-        missing=tuple(distinct([*old.missing, *new.missing])),
-        hint=old.hint or new.hint,
-    )
 
 
 def with_new_images(plan: StackPlan, request: ReleaseRequest, old: StackPlan) -> tuple[StackPlan, ReleaseRequest]:

@@ -12,7 +12,7 @@ from typing import cast
 from pytest_swarm.analysis.audits.release.release import VersionNames
 from pytest_swarm.cluster.compose.compose_files import Merged, find_file, resolve
 from pytest_swarm.cluster.compose.payloads import Given
-from pytest_swarm.cluster.compose.plan import StackPlan, plan_stack, stack_name
+from pytest_swarm.cluster.compose.plan import StackPlan, stack_name
 from pytest_swarm.cluster.compose.provisioning import StackCluster, image_sources
 from pytest_swarm.cluster.compose.selection import Selection
 from pytest_swarm.cluster.compose.translation import BadStack, Body
@@ -25,10 +25,10 @@ from pytest_swarm.release.stack.git_ref import Versions, built_versions
 from pytest_swarm.release.stack.members import planned_members
 from pytest_swarm.release.stack.migrations import is_setup
 from pytest_swarm.release.stack.preflight import Preflight, capacity_of
-from pytest_swarm.release.stack.preparation import needs_of
 from pytest_swarm.release.stack.release_plan import ReleaseRequest, repository_of
 from pytest_swarm.release.stack.roles import Roles, roles_of
 from pytest_swarm.release.stack.selected import selecting
+from pytest_swarm.release.stack.version_plans import VersionPlans
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.nested import lookup
 
@@ -53,15 +53,18 @@ class ProjectOptions:
 
 @dataclasses.dataclass(frozen=True)
 class Project:
-    plan: StackPlan
+    plans: VersionPlans
+    """The new version is the working tree, if the deployed one is a git ref."""
     roles: Roles
     request: ReleaseRequest = dataclasses.field(default_factory=ReleaseRequest)
     """What a release does unless its arguments say otherwise."""
-    next_plan: StackPlan | None = None
-    """The working tree, if the deployed version is a git ref."""
     selection_files: Sequence[Path] = ()
     doubt: Callable[[], str] = str
     """If the working tree changes no service, this returns why a change may have been missed, or ""."""
+
+    @property
+    def plan(self) -> StackPlan:
+        return self.plans.old
 
     def restarted_with(self, main: str) -> frozenset[str]:
         """Return the services whose tasks a release without a new version replaces. `main` is under load, if known.
@@ -127,14 +130,12 @@ def read_project(
         # A command or a new version must find a service's volumes. Otherwise tasks stay free to move, as in a drain.
         is_pinned = options.from_ref or options.migrate or options.seed
         pinned = list(merged.configuration["services"]) if is_pinned else []
-        plan = plan_stack(name, merged, preflight.publish_mode, options.contents, pinned, capacity=preflight.capacity)
-        plan = dataclasses.replace(plan, labels=cluster._new_labels())
-        next_plan = plan_next(swarm, plan, request.to) if request.to else None
-    load_stack_images(cluster, needs_of(plan, next_plan))
-    roles = observed_roles(swarm, plan, _built_services(merged, request.names))
+        plans = preflight.plan(merged, read_stack(request.to, progress) if request.to else None, pinned)
+    load_stack_images(cluster, plans.needs)
+    roles = observed_roles(swarm, plans.old, _built_services(merged, request.names))
     mounting = BuiltVersion(merged.folder, merged, {}).with_own_code() - roles.stores - roles.proxies - roles.tools
     roles = dataclasses.replace(roles, own=roles.own | mounting)
-    project = Project(plan, roles, request, next_plan, added)
+    project = Project(plans, roles, request, added)
     if versions is None:
         return project
     return dataclasses.replace(project, doubt=lambda: _doubt(versions, merged, roles))
@@ -153,6 +154,7 @@ def _preflight(swarm: Swarm, name: str, options: ProjectOptions, request: Releas
         publish_mode=swarm.engine.publish_mode(),
         capacity=capacity_of(cluster.host, len(roles), roles.count("manager"), has_entrance=has_entrance),
         given=options.contents,
+        labels=cluster._new_labels(),
         provided=cluster.given_images,
         request=request,
         has_commands=bool(options.migrate or options.seed),
@@ -177,12 +179,6 @@ def read_stack(files: Sequence[Path], progress: Callable[[str], None]) -> Merged
             notes.append(f"{name} runs once here, but a swarm would restart it: give it a deploy.restart_policy")
     configuration = {**merged.configuration, "services": services}
     return dataclasses.replace(merged, configuration=configuration, notes=(*merged.notes, *notes))
-
-
-def plan_next(swarm: Swarm, plan: StackPlan, files: Sequence[Path]) -> StackPlan:
-    merged = read_stack(files, swarm.progress)
-    next_plan = plan_stack(plan.name, merged, swarm.engine.publish_mode(), None, plan.updated, plan)
-    return dataclasses.replace(next_plan, labels=plan.labels)
 
 
 def observed_roles(swarm: Swarm, plan: StackPlan, own: Collection[str] = ()) -> Roles:

@@ -23,12 +23,13 @@ from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.release.stack.first_deploy import FirstDeploy
 from pytest_swarm.release.stack.initial_data import InitialCommands
 from pytest_swarm.release.stack.preparation import prepare, with_new_images
-from pytest_swarm.release.stack.project import Project, load_stack_images, plan_next, read_project
+from pytest_swarm.release.stack.project import Project, load_stack_images, read_project, read_stack
 from pytest_swarm.release.stack.project import ProjectOptions as ProjectOptions
 from pytest_swarm.release.stack.release import Release, take_steps
 from pytest_swarm.release.stack.release_plan import ReleaseRequest, main_service, parse_command, repository_of
 from pytest_swarm.release.stack.selected import names_in
 from pytest_swarm.release.stack.under_load import loads_on
+from pytest_swarm.release.stack.version_plans import plan_after
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import ExpectedError, is_expected
 from pytest_swarm.runtime.messages import Detail
@@ -117,10 +118,11 @@ class Stack(Mapping[str, Service]):
             request = dataclasses.replace(request, restart=project.restarted_with(main), service=main)
             if not (request.restart or request.to or request.migrate):
                 raise BadStack(f"the stack has no application to restart, so {_NEEDS_ARGUMENTS}")
-        next_plan = project.next_plan
+        next_plan = project.plans.new
         unloaded = dataclasses.replace(plan, images={})
         if given.to:
-            next_plan = unloaded = plan_next(swarm, plan, [*given.to, *project.selection_files])
+            merged = read_stack([*given.to, *project.selection_files], swarm.progress)
+            next_plan = unloaded = plan_after(plan, merged, swarm.engine.publish_mode())
             for caveat in next_plan.caveats:
                 swarm.progress.note(str(caveat))
         # A team that deploys with Compose is not affected.
@@ -221,24 +223,18 @@ def deploy_project(swarm: Swarm, options: ProjectOptions, timeout: float | None)
         service = main_service(request, project.roles.members, (), "")
     elif options.migrate or seeds:
         service = project.roles.command_service()
-    for note in dict.fromkeys([*plan.notes, *(project.next_plan or plan).notes]):
+    for note in project.plans.notes:
         show = swarm.progress.detail if isinstance(note, Detail) else swarm.progress.note
         show(f"stack {plan.name}: {note}")
-    if request.names:
-        swarm.log_archive.named = request.names.apply
-    swarm.old_trees.pop(plan.name, None)  # of an earlier test
-    if request.old_tree:
-        swarm.old_trees[plan.name] = request.old_tree
     first = FirstDeploy(
         swarm, plan, project.roles, InitialCommands(service, options.migrate, seeds), warnings.warn, timeout
     )
     try:
-        first.run()
+        request = first.run(request)
     except (OperationFailed, DeadlineExceeded) as error:
         for reason in filter(None, [plan.hint, plan.stand_ins]):
             error.add_note(str(reason))
         raise
-    request = dataclasses.replace(request, command_service=service, replaces_entrypoint=first.replaces_entrypoint)
     stack = find_stack(swarm, plan.name, dataclasses.replace(project, request=request))
     for caveat in caveats_of(stack):
         swarm.progress.note(caveat)

@@ -19,6 +19,7 @@ from pytest_swarm.release.stack.preflight import Preflight
 from pytest_swarm.release.stack.project import Project
 from pytest_swarm.release.stack.release_plan import ReleaseRequest
 from pytest_swarm.release.stack.roles import roles_of
+from pytest_swarm.release.stack.version_plans import VersionPlans
 from tests.unit.pytest_swarm.release.stack.test_stack import engine
 
 STACK = """
@@ -147,6 +148,6 @@ def test_without_a_build_the_applications_of_one_publisher_are_restarted() -> No
     services = {name: {"image": image} for name, image in images.items()}
     plan = plan_stack("shop", Merged({"services": services}), "ingress")
 
-    project = Project(plan, roles_of(planned_members(plan), services, {}, ()))
+    project = Project(VersionPlans(plan, None), roles_of(planned_members(plan), services, {}, ()))
 
     assert project.restarted_with("web") == {"web", "job"}
