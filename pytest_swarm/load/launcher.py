@@ -22,8 +22,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeGuard
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
-from pytest_swarm.cluster.compose.env_files import values_in_env_files
-from pytest_swarm.cluster.confidential import secret_values
 from pytest_swarm.cluster.images.locust import GENERATOR, GENERATOR_MOUNT, LOCUST_MOUNT, generator_files
 from pytest_swarm.cluster.images.shared_programs import program_mounts
 from pytest_swarm.cluster.lifecycle.link import BROKEN, LOADS_MOUNT, LinkStall, loads_mount
@@ -32,12 +30,14 @@ from pytest_swarm.load.project.container_copy import ContainerCopy
 from pytest_swarm.load.project.remedies import Gaps, remedy_for
 from pytest_swarm.load.project.scan import Project, scan_project
 from pytest_swarm.load.project.search_path import python_path
+from pytest_swarm.runtime.env_values import values_in_env_files
 from pytest_swarm.runtime.host.engine_client import API_TIMEOUT_SECONDS, engine_errors
 from pytest_swarm.runtime.host.relay.mirror import Mirror
 from pytest_swarm.runtime.host.relay.program import FILES, RESULTS
 from pytest_swarm.runtime.host.writable import write_atomically
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.program import terminate_all
+from pytest_swarm.runtime.secret_values import secret_values
 from pytest_swarm.runtime.signals import defer_interrupts
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from swarm_loadgen.config import Config

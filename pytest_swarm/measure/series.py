@@ -9,7 +9,6 @@ from pytest_swarm.analysis.load_settings.routes import distinct_routes
 from pytest_swarm.analysis.load_settings.settings import BadLoad, LoadSettings
 from pytest_swarm.analysis.load_settings.validation import read_body
 from pytest_swarm.analysis.load_settings.workers import NOT_ON_LOCAL_CLUSTER
-from pytest_swarm.cluster.confidential import secret_values
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.launcher import ContainerLauncher, files_of, has_local_network
@@ -19,6 +18,7 @@ from pytest_swarm.measure.result import MeasureConfig
 from pytest_swarm.measure.saved_logs import notes_on_logs, save_logs
 from pytest_swarm.measure.service_target import ServiceTarget, SweepSource
 from pytest_swarm.measure.stack_watch import SchemaSource
+from pytest_swarm.runtime.secret_values import secret_values
 from swarm_loadgen import routes
 from swarm_loadgen.masking import request_values
 

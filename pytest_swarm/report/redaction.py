@@ -12,8 +12,8 @@ import re
 from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any
 
-from pytest_swarm.cluster.confidential import secret_values
 from pytest_swarm.runtime.host.ownership import LABEL
+from pytest_swarm.runtime.secret_values import secret_values
 from swarm_loadgen.masking import Mask
 
 REDACTED = "***"

@@ -80,7 +80,7 @@ def on_new_cluster(config: DeploymentConfig, reporter: Reporter) -> Iterator[Dep
         main = plans.request.service
         entrance, port = _entrance(plans, config)
         # Everything that may be missing is reported before a cluster boots.
-        images = find_images(image_sources(host, plans.needs, progress), host, progress)
+        images = find_images(image_sources(host, plans.needs, progress, progress.note), host, progress)
         notes(*plans.notes, host_route_warning(host.version()["ApiVersion"]))
 
         resources.enter_context(noting_kept_clusters(session))

@@ -20,7 +20,7 @@ import msgspec
 
 from pytest_swarm.cluster.compose.compose_program import compose_command
 from pytest_swarm.cluster.compose.env_errors import env_file_error, missing_env_file
-from pytest_swarm.cluster.compose.env_files import readable_values, values_of
+from pytest_swarm.cluster.compose.env_files import readable_values
 from pytest_swarm.cluster.compose.export_view import VIEW_FILE, VIEW_KEY, ExportView
 from pytest_swarm.cluster.compose.hooks import with_one_shots
 from pytest_swarm.cluster.compose.selection import LEFT_OUT, SELECTION_FILE, Selection, override_for
@@ -33,7 +33,8 @@ from pytest_swarm.cluster.compose.translation import (
     note,
     translate,
 )
-from pytest_swarm.cluster.confidential import private_values, secret_values
+from pytest_swarm.runtime.env_values import values_of
+from pytest_swarm.runtime.secret_values import private_values, secret_values
 from swarm_loadgen.masking import Mask, printable
 
 __all__ = ["BadStack", "Merged", "find_file", "resolve"]
@@ -48,6 +49,10 @@ _VARIABLE = re.compile(r"\$\{?([A-Za-z_]\w*)")
 _NAME = re.compile(r"[A-Za-z_]\w*", re.ASCII)
 _UNSET = re.compile(r'The \\"(\w+)\\" variable is not set')
 _NEEDS_VARIABLES = re.compile(r"required variable|variable is not set")
+_NAMED_SSH_KEY = (
+    "`docker compose config` cannot print a build's `ssh` key that has a path: "
+    "add the key to your SSH agent, and write `ssh: [default]`"
+)
 _WARNING = re.compile(r"^time=\S+ level=(?:warning|info)")
 _ERROR_LINE = re.compile(r"(?:\bL(?=\d+\.C\d)|yaml: line )(\d+)")  # in newer and in older versions of Compose
 
@@ -212,6 +217,10 @@ def _services_and_jobs(model: Body) -> dict[str, Body]:
     return {**(model.get("jobs") or {}), **(model.get("services") or {})}
 
 
+def _is_incomplete(build: Body) -> bool:
+    return "context" not in build or None in (build.get("args") or {}).values()
+
+
 def _confidential_environment(model: Body, declared: Body) -> Iterator[str]:
     """Yield the values that look secret, and those from an `env_file`, which are the ones that `declared` lacks."""
     for name, body in (model.get("services") or {}).items():
@@ -240,19 +249,19 @@ class _Compose:
     def read(self, *options: str, needs_dotenv: bool) -> tuple[Body, str]:
         """Return the merged model and Compose's warnings."""
         try:
-            return self._run(self._files, *self._select(), *_CONFIG, *options)
+            return self._config(*self._select(), *_CONFIG, *options)
         except BadStack as error:
             if needs_dotenv or "COMPOSE_ENV_FILES" in os.environ or self.dotenv_file not in str(error):
                 raise
             # The `.env` may belong to another tool. If it is a service's env_file, the retry fails too.
             self._command += ["--env-file", os.devnull]
             self.notes.append(f"ignored: {error}")
-            return self._run(self._files, *self._select(), *_CONFIG, *options)
+            return self._config(*self._select(), *_CONFIG, *options)
 
     def read_all_profiles(self) -> Body:
         """Return the model with all profiles and without `env_file` values; empty if it is invalid."""
         try:
-            return self._run(self._files, "--profile=*", *_CONFIG, "--no-env-resolution")[0]
+            return self._config("--profile=*", *_CONFIG, "--no-env-resolution")[0]
         except BadStack:  # an inactive service may be incomplete
             return {}
 
@@ -267,6 +276,18 @@ class _Compose:
         model, _ = self._run(["-"], "config", "--format=json", stdin=json.dumps({"services": {}, "x-values": query}))
         found: dict[str, str] = model["x-values"]
         return {name: value for name, value in found.items() if value and (name in needed or (name, value) in pairs)}
+
+    def _config(self, *arguments: str) -> tuple[Body, str]:
+        """Compose adds a build's default context, and its arguments from `.env`, only while it normalizes a model."""
+        model, warnings = self._run(self._files, *arguments)
+        builds = {name: body["build"] for name, body in _services_and_jobs(model).items() if "build" in body}
+        if incomplete := [name for name, build in builds.items() if _is_incomplete(build)]:
+            normalized, _ = self._run(self._files, *(word for word in arguments if word != "--no-normalize"))
+            for name in incomplete:
+                complete = _services_and_jobs(normalized)[name]["build"]
+                builds[name].pop("args", None)
+                builds[name].update({key: complete[key] for key in ("args", "context") if key in complete})
+        return model, warnings
 
     def _select(self) -> list[str]:
         """Prepare the Compose file that stands for a selection among the files, and return the options for it."""
@@ -308,6 +329,8 @@ class _Compose:
         if "project name must not be empty" in problem and "--project-name" not in self._command:
             self._command += ["--project-name", "stack"]
             return self._run(files, *arguments, stdin=stdin)
+        if "MarshalJSON for type types.SSHKey" in problem:
+            problem = _NAMED_SSH_KEY
         message = env_file_error(problem) or _character_error(self._files, problem)
         if _NEEDS_VARIABLES.search(stderr) and not os.path.exists(self.dotenv_file):
             problem += f"; unless you export the variables, {missing_env_file(Path(self.dotenv_file))}"

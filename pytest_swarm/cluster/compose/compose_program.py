@@ -19,6 +19,7 @@ from pytest_swarm.cluster.images.building import BUILD_SECONDS
 from pytest_swarm.cluster.images.packages import DownloadError, cached_package
 from pytest_swarm.runtime.one_line import failure_line
 from pytest_swarm.runtime.program import run_program
+from swarm_loadgen.placeholders import redact_urls
 
 OLDEST = (2, 38, 1)  # the oldest tested version; 2.33 lacks `config --no-env-resolution`
 RELEASE = "5.6.1"
@@ -58,15 +59,11 @@ def compose_command(progress: Callable[[str], None]) -> list[str]:
     return [str(program)]
 
 
-def run_on_model(
-    model: Body, arguments: Sequence[str], environment: Mapping[str, str], progress: Callable[[str], None]
-) -> str:
-    """Let Compose pull or build the images of a resolved model. Return why it failed, or ""."""
+def has_buildx(environment: Mapping[str, str]) -> bool:
     try:
-        result = _run(json.dumps(model, ensure_ascii=False), arguments, environment, progress)
-    except subprocess.TimeoutExpired:
-        return f"docker compose {arguments[0]} did not end within {BUILD_SECONDS} s"
-    return failure_line(result.stderr) if result.returncode else ""
+        return run_program(["docker", "buildx", "version"], _VERSION_SECONDS, environment).returncode == 0
+    except (OSError, subprocess.TimeoutExpired):
+        return False
 
 
 def is_pulled(body: Body) -> bool:
@@ -78,14 +75,18 @@ def pull(body: Body, environment: Mapping[str, str], progress: Callable[[str], N
     """Pull a service's image with the user's credentials. Return why that failed, or ""."""
     progress(f"pulling {body['image']}")
     service = {key: body[key] for key in ("image", "platform") if body.get(key)}
-    return run_on_model({"services": {"image": service}}, ["pull"], environment, progress)
+    try:
+        result = run_compose(json.dumps({"services": {"image": service}}), ["pull"], environment, progress)
+    except subprocess.TimeoutExpired:
+        return f"docker compose pull did not end within {BUILD_SECONDS} s"
+    return redact_urls(failure_line(result.stderr)) if result.returncode else ""
 
 
 def normalize(text: str, progress: Callable[[str], None]) -> Body:
     """Return a model in Compose's long syntax. Relative paths start in the current folder. Raises BadStack."""
     arguments = ["config", "--format=json", "--no-normalize", "--no-consistency"]
     try:
-        result = _run(text, arguments, os.environ, progress)
+        result = run_compose(text, arguments, os.environ, progress)
     except subprocess.TimeoutExpired:
         raise BadStack(f"docker compose config did not end within {BUILD_SECONDS} s") from None
     if result.returncode:
@@ -93,13 +94,12 @@ def normalize(text: str, progress: Callable[[str], None]) -> Body:
     return dict(json.loads(result.stdout.decode().replace("$$", "$")))
 
 
-def _run(
+def run_compose(
     text: str, arguments: Sequence[str], environment: Mapping[str, str], progress: Callable[[str], None]
 ) -> subprocess.CompletedProcess[bytes]:
-    """Run Compose on the text of a model, in which it substitutes no variables."""
+    """Run Compose on the text of a model, in which it substitutes no variables. Raises TimeoutExpired."""
     options = ["--env-file", os.devnull, "--project-name", "swarm-rollout", "--file", "-", "--progress", "plain"]
-    # Any builder but the engine's default would not see local images.
-    kept = {name: value for name, value in environment.items() if not name.startswith(("COMPOSE_", "BUILDX_BUILDER"))}
+    kept = {name: value for name, value in environment.items() if not name.startswith("COMPOSE_")}
     command = [*compose_command(progress), *options, *arguments]
     escaped = text.replace("$", "$$").encode(errors="replace")
     return subprocess.run(command, input=escaped, env=kept, capture_output=True, timeout=BUILD_SECONDS, check=False)

@@ -34,15 +34,13 @@ from pytest_swarm.cluster.compose.mounts import (
 )
 from pytest_swarm.cluster.compose.obstacles import Text, distinct
 from pytest_swarm.cluster.compose.payloads import Given, plan_payloads
+from pytest_swarm.cluster.compose.service_build import ServiceBuild, build_of
 from pytest_swarm.cluster.compose.translation import Dependencies, note, word_set
 from pytest_swarm.cluster.engines import PublishMode, host_mode_note
-from pytest_swarm.cluster.images.services import Build
 from pytest_swarm.runtime.messages import Detail
 from pytest_swarm.runtime.nested import lookup
 
 _CREATED_ON_NODES = (Origin.NODE, Origin.EMPTY_FOLDER, Origin.EMPTY_FILE)
-_BUILD_KEYS = word_set("args cache_from cache_to context dockerfile labels no_cache platforms pull tags target")
-"""The keys of `build` that the local engine's builder supports or can ignore."""
 _ONLY_OF_A_SWARM = word_set("endpoint_mode labels placement rollback_config update_config")
 """The keys of `deploy` that `docker compose up` ignores."""
 
@@ -55,7 +53,7 @@ class StackPlan:
     configuration: Mapping[str, Any]
     images: Mapping[str, str]
     """Each image's name in the compose file."""
-    builds: Mapping[str, Build]
+    builds: Mapping[str, ServiceBuild]
     """How to build an image if the local engine lacks it."""
     mounts: tuple[Path, ...]
     """Files and folders to copy to the same path on every node."""
@@ -139,7 +137,7 @@ def plan_stack(
         names = [f"{project}{mark}{owner_of(service)}" for project in projects for mark in "-_"]
         image = body.get("image") or names[0]
         tag = name_in_nodes(image, {**(previous.images if previous else {}), **images})
-        known = None if build is None else build_of(build)
+        known = None if build is None else build_of(merged, service)
         if previous and known and previous.builds.get(tag, known) != known:
             tag = image = f"{tag}-new"  # one name, built from other sources
         body["image"] = tag
@@ -245,22 +243,6 @@ def name_in_nodes(image: str, taken: Mapping[str, str]) -> str:
     if taken.get(name, image).partition("@")[2] == digest:
         return name
     return f"{name}-{digest.rpartition(':')[2][:12] or 'unpinned'}"
-
-
-def build_of(settings: Mapping[str, Any]) -> Build | None:
-    """Return None for a build that needs more than a plain engine; the user must build that image first."""
-    context = str(settings["context"])
-    if set(settings) - _BUILD_KEYS or "://" in context or context.startswith("git@"):
-        return None
-    arguments = {
-        key: os.environ.get(key) if value is None else value for key, value in (settings.get("args") or {}).items()
-    }
-    return Build(
-        Path(context),
-        str(settings.get("dockerfile") or "Dockerfile"),
-        {key: value for key, value in arguments.items() if value is not None},
-        str(settings.get("target") or ""),
-    )
 
 
 def _publish(

@@ -18,17 +18,18 @@ from typing import TYPE_CHECKING, Any, Protocol
 from pytest_swarm.cluster.access import ClusterAccess
 from pytest_swarm.cluster.compose import written_files
 from pytest_swarm.cluster.compose.capacity import labels_of_node
+from pytest_swarm.cluster.compose.compose_build import build_services
 from pytest_swarm.cluster.compose.compose_program import is_pulled, pull
 from pytest_swarm.cluster.compose.mounts import differing_files
 from pytest_swarm.cluster.compose.plan import StackPlan
 from pytest_swarm.cluster.compose.translation import BadStack
-from pytest_swarm.cluster.confidential import values_in_file
 from pytest_swarm.cluster.images.services import Source, has_image
 from pytest_swarm.cluster.lifecycle.leftovers import STACK_LABELS, record_paths, record_stack, with_stack_labels
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.host.engine_address import engine_environment
 from pytest_swarm.runtime.messages import Message
+from pytest_swarm.runtime.secret_values import values_in_file
 from swarm_loadgen.masking import Mask, printable
 
 if TYPE_CHECKING:
@@ -37,6 +38,7 @@ if TYPE_CHECKING:
 __tracebackhide__ = is_expected
 _FOLDER = "var/lib/swarm-stack"
 _CHANGED_FILES = "var/lib/swarm-stack-changed.json"
+_LOCAL_FIRST = ("missing", "if_not_present")
 _IMAGE_REMEDY = "run `docker login` or `docker compose build`, or leave the service out"
 # Creates the missing folders and, after `--`, files, writable by any service.
 _CREATE_PATHS = """
@@ -81,29 +83,32 @@ class StackCluster(ClusterAccess, Protocol):
     def _new_labels(self) -> dict[str, str]: ...
 
 
-def image_sources(host: docker.DockerClient, plan: StackPlan, progress: Callable[[str], None]) -> dict[str, Source]:
-    """Return each image's source: the host's engine, which pulls it if necessary, or a build.
+def image_sources(
+    host: docker.DockerClient,
+    plan: StackPlan,
+    progress: Callable[[str], None],
+    notes: Callable[[str], None] | None = None,
+) -> dict[str, Source]:
+    """Return each image's name in the host's engine, having pulled or built it if necessary.
 
-    Raises BadStack listing everything that is missing.
+    Raises BadStack, which lists everything that is missing before any build.
     """
     sources: dict[str, Source] = {}
+    builds = {}
     unpulled = {}
-    problems = []
     for tag, image in plan.images.items():
-        if found := next((name for name in (image, *plan.other_names.get(tag, ())) if has_image(host, name)), None):
+        found, reason = _find_or_pull(host, plan, tag, progress, notes or progress)
+        if found:
             sources[tag] = found
-            if tag in plan.builds:
-                progress(
-                    f"using the local image {found}, as `docker compose up` does: `docker compose build` renews it"
-                )
-        elif tag not in plan.builds:
-            sources[tag] = image
-            if reason := _pull(plan, tag, progress):
-                unpulled[image] = reason
-        elif not os.path.isfile(plan.builds[tag].file):
-            problems.append(f"there is no {plan.builds[tag].file}, which the image {image} is built from")
+        elif tag in plan.builds:
+            builds[tag] = plan.builds[tag]
         else:
-            sources[tag] = plan.builds[tag]
+            unpulled[image] = reason
+    problems = [
+        f"there is no {build.local.file}, which the image {plan.images[tag]} is built from"
+        for tag, build in builds.items()
+        if build.local and not os.path.isfile(build.local.file)
+    ]
     if unpulled:
         subject = (
             f"the image {', '.join(unpulled)} is" if len(unpulled) == 1 else f"the images {', '.join(unpulled)} are"
@@ -112,18 +117,33 @@ def image_sources(host: docker.DockerClient, plan: StackPlan, progress: Callable
         problems.insert(0, f"{subject} not in the local engine, and cannot be pulled ({reason}): {_IMAGE_REMEDY}")
     if problems or plan.missing:
         raise BadStack(Message.join("; ", filter(None, [*problems, *plan.missing, plan.hint])))
-    return sources
+    return {**sources, **build_services(builds, host, engine_environment(), progress)}
 
 
-def _pull(plan: StackPlan, tag: str, progress: Callable[[str], None]) -> str:
-    """Return why the host's engine still lacks the image, or ""."""
+def _find_or_pull(
+    host: docker.DockerClient, plan: StackPlan, tag: str, progress: Callable[[str], None], notes: Callable[[str], None]
+) -> tuple[str, str]:
+    """Follow the image's `pull_policy`. Return its name in the host's engine, or "" and why it was not pulled."""
     image = plan.images[tag]
-    if tag in plan.other_names:  # the name is generated, so a registry's image of that name is a stranger's
-        return "it needs `docker compose build`"
-    body = next((body for body in plan.all_services.values() if body.get("image") == image), {"image": image})
-    if not is_pulled(body):
-        return f"its pull_policy is {body['pull_policy']}"
-    return pull(body, engine_environment(), progress)
+    build = plan.builds.get(tag)
+    naming = (body for body in plan.all_services.values() if body.get("image") == image)
+    body = build.declared if build else next(naming, {"image": image})
+    policy = body.get("pull_policy") or "missing"
+    if build and policy == "build":
+        return "", "its pull_policy is build"
+    local = next((name for name in (image, *plan.other_names.get(tag, ())) if has_image(host, name)), "")
+    # A registry's image with a generated name is a stranger's.
+    is_generated = tag in plan.other_names or body.get("image") != image
+    # A build that is not plain may need secrets or keys that this machine lacks.
+    is_wanted = policy not in _LOCAL_FIRST or not (local or (build and build.plain))
+    if is_generated or not is_wanted or not is_pulled(body):
+        if local and build:
+            progress(f"using the local image {local}, as `docker compose up` does: `docker compose build` renews it")
+        return local, "it needs `docker compose build`" if is_generated else f"its pull_policy is {policy}"
+    reason = pull(body, engine_environment(), progress)
+    if reason and local:
+        notes(f"the local {image} may be stale: its pull_policy is {policy}, but it cannot be pulled ({reason})")
+    return local if reason else image, reason
 
 
 def provide(cluster: StackCluster, plan: StackPlan, homes: Mapping[str, str] | None = None) -> None:

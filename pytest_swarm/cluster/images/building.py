@@ -9,18 +9,20 @@ import dataclasses
 import os
 import re
 import subprocess
-import tempfile
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from pytest_swarm.cluster.images.build_context import packed
+from pytest_swarm.cluster.images.built_tags import draft_tag, keep_as, tag_for
 from pytest_swarm.cluster.images.legacy_builder import first_difference
+from pytest_swarm.runtime.env_values import values_in_env_files
 from pytest_swarm.runtime.host.engine_address import engine_environment
 from pytest_swarm.runtime.host.ownership import LABEL
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.program import run_program
-from swarm_loadgen.masking import Mask, is_secret_name, printable
+from pytest_swarm.runtime.secret_values import secret_values
+from swarm_loadgen.masking import Mask, printable
 
 if TYPE_CHECKING:
     import docker
@@ -31,11 +33,13 @@ _KIND = "service-image"
 IMAGE_LABELS = {LABEL: _KIND}
 _UNAVAILABLE = (
     (r"buildx component is missing", "Docker's buildx plugin is missing: install it (docker-buildx)"),
+    (r"requires buildx \S+ or later", "Docker Compose needs a newer buildx plugin: upgrade it (docker-buildx)"),
     (r"buildkit not supported by daemon", "the Docker Engine does not support it: upgrade the engine"),
     (r"client version \S+ is too (new|old)", "buildx and the Docker Engine have no common API version: upgrade both"),
 )
-"""What `docker build` prints when BuildKit is unavailable, and the cause and fix to report."""
-_COLOR = re.compile(r"\x1b\[[0-9;]*m")
+"""What a build prints when BuildKit is unavailable, and the cause and fix to report."""
+_REASON = re.compile(r"^ERROR|failed to solve|returned a non-zero code")
+_MAX_MASKED_LENGTH = 4000
 _QUOTED_LINES = 10
 _MAX_LINE_LENGTH = 300
 _ONLY_IN_BUILDKIT = re.compile(r"BuildKit|unknown flag", re.IGNORECASE)
@@ -66,60 +70,80 @@ class BuildFailed(Exception):
     """The image could not be built. The message is one line, followed by the end of the failed step's output."""
 
 
-class _NoBuildKit(Exception):
+class NoBuildKit(Exception):
     """BuildKit is unavailable. The message gives the cause and the fix."""
 
 
-def build_image(
-    name: str,
-    build: Build,
-    host: docker.DockerClient,
-    progress: Callable[[str], None],
-    environment: Mapping[str, str] | None = None,
-) -> Image:
-    """Build an untagged image, which `docker image prune` may remove later. Raises BuildFailed.
-
-    `environment` points the Docker CLI to `host`, if that is not the engine of the clusters.
-    """
-    if not build.file.is_file():
-        raise BuildFailed(f"there is no {build.dockerfile} in {build.folder.absolute()}")
-    progress(f"building {name} from {build.file}")
-    try:
-        return host.images.get(_with_buildkit(build, environment or engine_environment()))
-    except _NoBuildKit as missing:
-        progress(f"building {name} with the legacy builder instead of BuildKit, because {missing}")
-        return _with_legacy_builder(build, host, str(missing))
+def build_image(name: str, build: Build, host: docker.DockerClient, progress: Callable[[str], None]) -> Image:
+    """Build an image under a tag of the plugin's. Raises BuildFailed."""
+    mask = Mask.of([*secret_values(build.args.items()), *values_in_env_files(build.folder.glob("*.env*"))])
+    with draft_tag(host) as draft:
+        Builder(host, engine_environment(), progress, mask).build(name, build, draft)
+        image = host.images.get(draft)
+        keep_as(tag_for(name, str(image.id)), draft, host)
+    return image
 
 
-def _with_buildkit(build: Build, variables: Mapping[str, str]) -> str:
-    """Return the image ID. Uses the Docker CLI, because docker-py has no BuildKit client."""
-    # With the containerd store, an attestation gives an unchanged image a new ID, which would miss every cache.
-    environment = {**variables, "DOCKER_BUILDKIT": "1", "BUILDX_NO_DEFAULT_ATTESTATIONS": "1"}
-    # Any builder but the engine's default would neither see local images nor store the result in the engine.
-    environment.pop("BUILDX_BUILDER", None)
-    with tempfile.TemporaryDirectory() as directory:
-        id_file = Path(directory) / "image"
-        options = ["--label", f"{LABEL}={_KIND}", "--iidfile", str(id_file), "--file", str(build.file.absolute())]
-        options += [word for key, value in build.args.items() for word in ("--build-arg", f"{key}={value}")]
-        options += ["--target", build.target] if build.target else []
-        options += ["--platform", build.platform] if build.platform else []
-        command = ["docker", "build", "--progress=plain", *options, str(build.folder.absolute())]
+@dataclasses.dataclass(frozen=True)
+class Builder:
+    """`environment` points the Docker CLI to `host`. `mask` applies to the output of a failed build."""
+
+    host: docker.DockerClient
+    environment: Mapping[str, str] = dataclasses.field(repr=False)
+    progress: Callable[[str], None]
+    mask: Mask
+
+    def build(self, name: str, build: Build, tag: str) -> None:
+        """Raises BuildFailed."""
+        if not build.file.is_file():
+            raise BuildFailed(f"there is no {build.dockerfile} in {build.folder.absolute()}")
+        self.progress(f"building {name} from {build.file}")
         try:
-            result = run_program(command, BUILD_SECONDS, environment)
-        except FileNotFoundError:
-            raise _NoBuildKit("there is no docker command: install it with its buildx plugin") from None
-        except subprocess.TimeoutExpired:
-            raise BuildFailed(f"building {build.file} timed out after {BUILD_SECONDS} s") from None
-        if result.returncode == 0:
-            return id_file.read_text().strip()
-    output = result.stderr.decode(errors="replace")
+            _with_buildkit(build, tag, self)
+        except NoBuildKit as missing:
+            self.progress(f"building {name} with the legacy builder instead of BuildKit, because {missing}")
+            _with_legacy_builder(build, tag, self, str(missing))
+
+    @property
+    def variables(self) -> dict[str, str]:
+        return {
+            **self.environment,
+            # With the containerd store, an attestation gives an unchanged image a new ID, which would miss every cache.
+            "BUILDX_NO_DEFAULT_ATTESTATIONS": "1",
+            # Any builder but the engine's own would neither see local images nor store the result in the engine.
+            "BUILDX_BUILDER": self.environment.get("DOCKER_CONTEXT") or "default",
+        }
+
+
+def _with_buildkit(build: Build, tag: str, builder: Builder) -> None:
+    """Uses the Docker CLI, because docker-py has no BuildKit client."""
+    options = ["--label", f"{LABEL}={_KIND}", "--tag", tag, "--file", str(build.file.absolute())]
+    options += [word for key, value in build.args.items() for word in ("--build-arg", f"{key}={value}")]
+    options += ["--target", build.target] if build.target else []
+    options += ["--platform", build.platform] if build.platform else []
+    command = ["docker", "build", "--progress=plain", *options, str(build.folder.absolute())]
+    try:
+        result = run_program(command, BUILD_SECONDS, builder.variables | {"DOCKER_BUILDKIT": "1"})
+    except FileNotFoundError:
+        raise NoBuildKit("there is no docker command: install it with its buildx plugin") from None
+    except subprocess.TimeoutExpired:
+        raise BuildFailed(f"building {build.file} timed out after {BUILD_SECONDS} s") from None
+    require_success(build.file, result, builder.mask)
+
+
+def require_success(subject: object, result: subprocess.CompletedProcess[bytes], mask: Mask) -> None:
+    """Explain a failure of `docker build` or `docker compose build`. Raises NoBuildKit and BuildFailed."""
+    if result.returncode == 0:
+        return
+    output = (result.stdout + b"\n" + result.stderr).decode(errors="replace")
     # Skip the output of the build steps, which starts with "#<step number>".
     lines = [line for line in output.splitlines() if line.strip() and not line.startswith("#")]
-    reason = next((line for line in reversed(lines) if line.startswith("ERROR")), "".join(lines[-1:]))
+    reason = next(filter(_REASON.search, reversed(lines)), "".join(lines[-1:]))
     for pattern, cause in _UNAVAILABLE:
         if re.search(pattern, reason):
-            raise _NoBuildKit(cause)
-    raise _failure(build, one_line(reason) or f"exit status {result.returncode}", _failed_step(output))
+            raise NoBuildKit(cause)
+    step = _failed_step(output) or _last_legacy_step(result.stdout.decode(errors="replace"))
+    raise _failure(subject, reason or f"exit status {result.returncode}", step, mask)
 
 
 def _failed_step(output: str) -> list[str]:
@@ -128,26 +152,21 @@ def _failed_step(output: str) -> list[str]:
     return re.findall(rf"^#{failed[1]} \d+\.\d+ (.*)", output, re.MULTILINE) if failed else []
 
 
-def _last_legacy_step(log: Iterable[Mapping[str, Any]]) -> list[str]:
-    lines: list[str] = []
-    for line in "".join(message.get("stream", "") for message in log).splitlines():
-        if re.match(r"Step \d+/\d+ : ", line):
-            lines = []
-        elif not re.match(r" ---> |Removing intermediate container", line):
-            lines.append(line)
-    return lines
+def _last_legacy_step(output: str) -> list[str]:
+    _, *steps = re.split(r"(?m)^Step \d+/\d+ : .*", output)
+    lines = steps[-1].splitlines() if steps else []
+    return [line for line in lines if not re.match(r" ---> |Removing intermediate container", line)]
 
 
-def _failure(build: Build, reason: str, output: Sequence[str]) -> BuildFailed:
-    """Build arguments are masked, because one may be a token."""
-    mask = Mask.of(value for name, value in build.args.items() if is_secret_name(name))
-    texts = (printable(mask(_COLOR.sub("", line))).strip()[:_MAX_LINE_LENGTH] for line in output)
-    lines = [text for text in texts if text][-_QUOTED_LINES:]
-    message = f"building {build.file} failed: {reason}"
+def _failure(subject: object, reason: str, output: Sequence[str], mask: Mask) -> BuildFailed:
+    """The reason is masked too, because it quotes the step's command."""
+    last = [line for line in output if printable(line).strip()][-_QUOTED_LINES:]
+    lines = [mask.redact(line[:_MAX_MASKED_LENGTH]).strip()[:_MAX_LINE_LENGTH] for line in last]
+    message = f"building {subject} failed: {one_line(mask.redact(reason))}"
     return BuildFailed("\n    ".join([f"{message}\nThe step's output ends:", *lines]) if lines else message)
 
 
-def _with_legacy_builder(build: Build, host: docker.DockerClient, cause: str) -> Image:
+def _with_legacy_builder(build: Build, tag: str, builder: Builder, cause: str) -> None:
     from docker.errors import APIError, BuildError
 
     def needs_buildkit(feature: str) -> BuildFailed:
@@ -160,7 +179,8 @@ def _with_legacy_builder(build: Build, host: docker.DockerClient, cause: str) ->
         raise needs_buildkit(feature)
     try:
         with packed(build.folder, build.file_name) as (context, dockerfile):
-            image, _ = host.images.build(
+            builder.host.images.build(
+                tag=tag,
                 fileobj=context,
                 custom_context=True,
                 dockerfile=dockerfile,
@@ -174,6 +194,6 @@ def _with_legacy_builder(build: Build, host: docker.DockerClient, cause: str) ->
             )
     except (APIError, BuildError) as error:
         if _ONLY_IN_BUILDKIT.search(reason := one_line(error)):
-            raise needs_buildkit(reason.partition(". ")[0]) from None
-        raise _failure(build, reason, _last_legacy_step(getattr(error, "build_log", ()))) from error
-    return image
+            raise needs_buildkit(builder.mask.redact(reason).partition(". ")[0]) from None
+        output = "".join(message.get("stream", "") for message in getattr(error, "build_log", ()))
+        raise _failure(build.file, reason, _last_legacy_step(output), builder.mask) from None

@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, TypeAlias
 
 from pytest_swarm.cluster.images.building import Build as Build
 from pytest_swarm.cluster.images.building import BuildFailed, build_image
+from pytest_swarm.cluster.images.platforms import saved_image
 from pytest_swarm.runtime.arguments import read
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.host.folders import staging_folder
@@ -100,7 +101,8 @@ def save_images(
         _save(stream_images(host, missing), [archives[image_id].path for image_id in missing], cache)
     else:
         for image_id in missing:
-            _save(host.api.get_image(image_id), [archives[image_id].path], cache)
+            name = next(name for name, image in images.items() if image is in_engine[image_id])
+            _save(_stream_one(name, image_id, host), [archives[image_id].path], cache)
     with _locked(cache):
         for archive in archives.values():
             _reserve(archive.path)
@@ -290,6 +292,16 @@ def stream_images(host: docker.DockerClient, image_ids: Sequence[str]) -> Iterat
     with api.get(url, params={"names": image_ids}, stream=True, timeout=api.timeout) as response:
         response.raise_for_status()
         yield from response.iter_content(_CHUNK_BYTES)
+
+
+def _stream_one(name: str, image_id: str, host: docker.DockerClient) -> Iterator[bytes]:
+    from docker.errors import NotFound
+
+    try:
+        yield from saved_image(host, image_id)
+    except NotFound as error:
+        remedy = "pull it for this machine's CPU, or upgrade to Docker 28"
+        raise BadImage(name, f"the engine cannot save the image ({one_line(error)}): {remedy}") from None
 
 
 def _save(chunks: Iterable[bytes], targets: Sequence[Path], cache: Path) -> None:

@@ -1,29 +1,18 @@
-"""Reads what an image contains. Its name says nothing about that, and its ID may change with every cached build."""
+"""Reads what an image contains."""
 
 from __future__ import annotations
 
 import contextlib
-import hashlib
-import json
 import tarfile
 import tempfile
 from collections.abc import Iterator, Mapping
 from pathlib import PurePosixPath
-from typing import IO, TYPE_CHECKING, Any
+from typing import IO, TYPE_CHECKING
 
 from pytest_swarm.runtime.signals import defer_interrupts
 
 if TYPE_CHECKING:
     import docker
-
-_SETTINGS = ("Cmd", "Entrypoint", "Env", "ExposedPorts", "Healthcheck", "StopSignal", "User", "Volumes", "WorkingDir")
-
-
-def fingerprint(image: Mapping[str, Any]) -> str:
-    """Return a digest of an inspected image's layers, and of the settings that affect its containers."""
-    settings = [(image.get("Config") or {}).get(name) or None for name in _SETTINGS]
-    content = [image["RootFS"].get("Layers"), image.get("Architecture"), settings]
-    return hashlib.sha256(json.dumps(content, sort_keys=True).encode()).hexdigest()
 
 
 @contextlib.contextmanager

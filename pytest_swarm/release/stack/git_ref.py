@@ -10,14 +10,13 @@ import dataclasses
 import functools
 import json
 import os
-import shlex
-import shutil
-import stat
+import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pytest_swarm.analysis.audits.release.release import VersionNames
+from pytest_swarm.cluster.compose.compose_build import NotBuilt
 from pytest_swarm.cluster.compose.compose_files import HINT_KEY, Merged, find_file, resolve
 from pytest_swarm.cluster.compose.export_view import VIEW_FILE, VIEW_KEY
 from pytest_swarm.cluster.compose.hooks import owner_of
@@ -33,16 +32,28 @@ from pytest_swarm.release.stack.changes import (
     with_changed_files,
 )
 from pytest_swarm.release.stack.discovery import files_in
-from pytest_swarm.release.stack.file_kinds import may_be_migration, may_be_released
-from pytest_swarm.release.stack.git import BaseCommit, base_of, commit_of, git
+from pytest_swarm.release.stack.file_kinds import may_be_migration
+from pytest_swarm.release.stack.git import BaseCommit, base_of, git
+from pytest_swarm.release.stack.git_export import (
+    copy_working_tree,
+    export_commit,
+    lfs_pointers,
+    listed_files,
+    with_history,
+)
 from pytest_swarm.release.stack.ignored_files import first_of
 from pytest_swarm.release.stack.migrations import is_schema_change
 from pytest_swarm.release.stack.release_plan import NoChange, ReleaseRequest
+from pytest_swarm.release.stack.untested_files import untested_files
 from pytest_swarm.runtime.host.folders import scratch_folder
 from pytest_swarm.runtime.messages import Message
 
 if TYPE_CHECKING:
     import docker
+
+_BUILT = {"build": None, "pull_policy": None}
+"""The keys to remove from a service whose image has been built."""
+_NEEDS_HISTORY = re.compile(r"(?<!\w)\.git\b|git (?:repository|describe|rev-parse)|setuptools.scm", re.IGNORECASE)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -55,6 +66,7 @@ class Checkout:
     ignored: Sequence[str]
     left_out: Sequence[str] = ()
     """The ignored paths that it lacks because they contain code."""
+    commit: str = "HEAD"
 
     def path_of(self, path: Path) -> Path:
         """Return the counterpart of a path. One outside the repository is its own."""
@@ -124,18 +136,18 @@ def checked_out(ref: str, folder: Path) -> Iterator[tuple[Checkout, Checkout]]:
     """Yield the ref and the working tree. `folder` is in the repository. Raises BadStack."""
     top = Path(os.path.realpath(git(folder, "rev-parse", "--show-toplevel").strip()))
     base = base_of(ref, top)
-    ignored = ignored_files.outermost(_files(top, "--others", "--ignored", "--directory"))
+    ignored = ignored_files.outermost(listed_files(top, "--others", "--ignored", "--directory"))
     with scratch_folder() as parent:
         # Compose names the project after the folder.
         old, new = (parent / version / (top.name or "project") for version in ("old", "new"))
         for root in (old, new):
             root.mkdir(parents=True)
-        _export(top, base.commit, old, parent / "index")
-        _copy_working_tree(top, new)
+        export_commit(top, base.commit, old, parent / "index")
+        copy_working_tree(top, new)
         # A sparse checkout omits files, which the release does not delete.
-        skipped = (entry[2:] for entry in _files(top, "-t") if entry.startswith("S "))
+        skipped = (entry[2:] for entry in listed_files(top, "-t") if entry.startswith("S "))
         if omitted := [name for name in skipped if not os.path.lexists(top / name)]:
-            _export(top, "HEAD", parent / "head", parent / "index")
+            export_commit(top, "HEAD", parent / "head", parent / "index")
             for name in omitted:
                 os.renames(parent / "head" / name, new / name)
         left_out = ignored_files.copy_settings(top, ignored, old, new)
@@ -143,7 +155,7 @@ def checked_out(ref: str, folder: Path) -> Iterator[tuple[Checkout, Checkout]]:
             with contextlib.suppress(OSError):  # for paths such as ../shared
                 for sibling in (sibling for sibling in top.parent.iterdir() if sibling != top):
                     (root.parent / sibling.name).symlink_to(sibling)
-        yield Checkout(old, top, base, ignored, left_out), Checkout(new, top, base, ignored, left_out)
+        yield Checkout(old, top, base, ignored, left_out, base.commit), Checkout(new, top, base, ignored, left_out)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -213,9 +225,10 @@ def built_versions(
 
     def built(checkout: Checkout, own: list[Path], merged: Merged) -> tuple[list[Path], BuiltVersion]:
         folder = checkout.root.parents[1]
-        images = built_images(merged, merged.configuration["services"], client, environment, progress)
+        build = functools.partial(built_images, merged, merged.configuration["services"], client, environment, progress)
+        images = _build_in(checkout, build, merged.hint)
         # The steps of pre_start are no services of the file, and inherit the image.
-        changes = {name: {"image": images[name], "build": None} for name in images if owner_of(name) == name}
+        changes = {name: {"image": images[name], **_BUILT} for name in images if owner_of(name) == name}
         own.append(_write_override(folder / f"{checkout.root.parent.name}-images.yml", {"services": changes}))
         return own, BuiltVersion(checkout.root, merged, images)
 
@@ -230,6 +243,8 @@ def built_versions(
             notes(old.base.note)
         for file in borrowed:
             notes(f"{old.base.name} has no {file.name}, so that of the working tree applies to both versions")
+        if pointers := lfs_pointers(new.working_tree):
+            notes(f"both versions have only LFS pointers for {first_of(pointers)}: run `git lfs pull` if they are used")
         vet(of_ref)
         old_files, old_merged = read(old)
         new_files, new_merged = read(new)
@@ -241,6 +256,22 @@ def built_versions(
         release = dataclasses.replace(request, to=tuple(new_files), names=names, old_tree=old.counterpart)
         explain = functools.partial(_nothing_to_release, names, new, before, after, changed)
         yield Versions((old, new), old_files, release, bool(changed), explain)
+
+
+def _build_in(checkout: Checkout, build: Callable[[], dict[str, str]], hint: str) -> dict[str, str]:
+    """Only a build that fails without `.git` gets one: with `COPY .`, it would make all images differ."""
+    try:
+        return build()
+    except NotBuilt as error:
+        failure = error.failure
+    if _NEEDS_HISTORY.search(failure):
+        try:
+            with with_history(checkout.working_tree, checkout.commit, checkout.root):
+                return build()
+        except NotBuilt as error:
+            failure = error.failure
+    data = [name for name in checkout.ignored if name not in checkout.left_out and not (checkout.root / name).exists()]
+    raise NotBuilt(failure, hint, ignored_files.missed_data_hint(data, failure))
 
 
 def _names(base: BaseCommit, before: BuiltVersion, after: BuiltVersion, request: ReleaseRequest) -> VersionNames:
@@ -256,7 +287,7 @@ def _nothing_to_release(
     own = built.with_own_code()
     doubt: Message | str = ""
     files = changed_files(before, built)
-    untested = [path for path in files if may_be_released(path) and not built.is_left_out(path)]
+    untested = untested_files(files, before, built, lacks_output=bool(new.left_out))
     if absent := _absent_submodules(new.working_tree, new.base.commit):
         doubt = f"the submodule {absent[0]} has changed, but is not checked out: run `git submodule update --init`"
     elif dormant := [name for name in changed if name in built.services and name not in built.active]:
@@ -302,38 +333,7 @@ def _absent_submodules(repository: Path, commit: str) -> list[str]:
 
 def _write_override(path: Path, model: Mapping[str, object]) -> Path:
     text = json.dumps(model, ensure_ascii=False).replace("$", "$$")
-    path.write_text(text.replace('"build": null', '"build": !reset null'), encoding="utf-8")
+    for key in _BUILT:
+        text = text.replace(f'"{key}": null', f'"{key}": !reset null')
+    path.write_text(text, encoding="utf-8")
     return path
-
-
-def _export(repository: Path, commit: str, root: Path, index: Path) -> None:
-    """Write a commit's files, with those of its submodules. `git archive` would leave out some."""
-    environment = {**os.environ, "GIT_INDEX_FILE": str(index)}
-    git(repository, "read-tree", commit, environment=environment)
-    git(repository, "checkout-index", "--all", "--force", f"--prefix={root}/", environment=environment)
-    for entry in git(repository, "ls-tree", "-rz", commit).split("\0"):
-        details, _, name = entry.partition("\t")
-        if details.startswith("160000") and (repository / name / ".git").exists():
-            if not commit_of(pinned := details.split()[2], repository / name):
-                fetch = f"git -C {shlex.quote(os.path.relpath(repository / name))} fetch origin {pinned}"
-                raise BadStack(f"the submodule {name} lacks the commit of the old version: run `{fetch}`")
-            _export(repository / name, pinned, root / name, index)
-
-
-def _copy_working_tree(repository: Path, root: Path) -> None:
-    untracked = ignored_files.without_by_products(_files(repository, "--others"))
-    for name in [*_files(repository, "--cached"), *untracked]:
-        source = repository / name
-        target = root / name
-        if (source / ".git").exists():
-            _copy_working_tree(source, target)
-        elif source.is_symlink() or source.is_file():  # a tracked file may have been deleted
-            target.parent.mkdir(parents=True, exist_ok=True)
-            if not source.is_symlink():  # other permissions than git's would make an unchanged image differ
-                target.touch(0o777 if source.stat().st_mode & stat.S_IXUSR else 0o666)
-            shutil.copyfile(source, target, follow_symlinks=False)
-
-
-def _files(repository: Path, *options: str) -> list[str]:
-    names = git(repository, "ls-files", "-z", "--exclude-standard", *options).split("\0")
-    return list(dict.fromkeys(name.rstrip("/") for name in names if name))

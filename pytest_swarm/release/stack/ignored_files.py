@@ -66,6 +66,14 @@ def left_out_hint(names: Sequence[str]) -> str:
     return f"a release from a git ref leaves out the ignored code in {first_of(names)}: {remedy}" if names else ""
 
 
+def missed_data_hint(absent: Sequence[str], failure: str) -> str:
+    """Name those of the ignored paths that an export lacks which a failed build mentions."""
+    words = {word.rstrip(".") for word in re.findall(r"[\w.+@-]+", failure)}
+    missed = [name for name in absent if Path(name).name in words]
+    remedy = "if it is needed, fetch it in the Dockerfile, or build both versions yourself and name their images"
+    return f"a release from a git ref leaves out the ignored data in {first_of(missed)}: {remedy}" if missed else ""
+
+
 def first_of(names: Sequence[object]) -> str:
     more = f" and {len(names) - _MAX_NAMED} more" if len(names) > _MAX_NAMED else ""
     return ", ".join(map(str, names[:_MAX_NAMED])) + more

@@ -214,4 +214,5 @@ def load_stack_images(cluster: StackCluster, plan: StackPlan, *, is_release: boo
         return is_release and not has_image(cluster.host, name) and has_image(cluster.nodes[0].client, tag)
 
     images = {tag: name for tag, name in plan.images.items() if not is_provided(tag, name)}
-    cluster._load_stack_images(image_sources(cluster.host, dataclasses.replace(plan, images=images), cluster.progress))
+    needed = dataclasses.replace(plan, images=images)
+    cluster._load_stack_images(image_sources(cluster.host, needed, cluster.progress, cluster.progress.note))

@@ -10,7 +10,8 @@ from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pytest_swarm.analysis.audits.release.release import SameCode
-from pytest_swarm.release.stack.content import files_at, fingerprint, opened
+from pytest_swarm.cluster.images.built_tags import fingerprint
+from pytest_swarm.release.stack.content import files_at, opened
 from pytest_swarm.release.stack.file_kinds import HEAD_BYTES, changes_program, is_server_code
 
 if TYPE_CHECKING:

@@ -9,7 +9,6 @@ from pathlib import Path
 from pytest_swarm.analysis.audits.release.release import SameCode
 from pytest_swarm.cluster.compose.compose_files import Merged, find_file, resolve
 from pytest_swarm.cluster.compose.translation import Body, note
-from pytest_swarm.cluster.confidential import values_in_file
 from pytest_swarm.release.skew.compose import isolation
 from pytest_swarm.release.skew.compose.containers import Template
 from pytest_swarm.release.skew.compose.engine import ComposeEngine
@@ -21,6 +20,7 @@ from pytest_swarm.release.stack.members import declared_members
 from pytest_swarm.release.stack.release_plan import Member, NoChange, ReleaseRequest, new_images
 from pytest_swarm.release.stack.same_code import ServiceVersion, same_code
 from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.runtime.secret_values import values_in_file
 
 RELAY = "swarm-rollout-relay"
 _NEW = "--new"

@@ -6,9 +6,9 @@ import re
 from collections.abc import Iterator
 from urllib.parse import unquote_plus
 
-from pytest_swarm.cluster.confidential import secret_values
 from pytest_swarm.release.skew.replay.fields import fields_of
 from pytest_swarm.release.skew.replay.messages import Request, parse_json
+from pytest_swarm.runtime.secret_values import secret_values
 from swarm_loadgen.ids import is_token
 from swarm_loadgen.masking import is_secret_name
 

@@ -51,8 +51,9 @@ def test_images_and_builds() -> None:
     # The name that `docker compose build` gives; older versions used an underscore.
     assert found.images == {"shop-web:latest": "shop-web", "db:3": "db:3", "job:1": "job:1"}
     assert found.other_names == {"shop-web:latest": ("shop_web",)}
-    # A build that needs more than the legacy builder offers is left to its own tool.
-    assert found.builds == {
+    # A build that needs more than the legacy builder offers is left to Compose.
+    assert {tag: build.plain for tag, build in found.builds.items()} == {
+        "db:3": None,
         "shop-web:latest": Build(Path("/shop")),
         "job:1": Build(Path("/shop/job"), "Slim", {"A": "1"}, "x"),
     }

@@ -21,24 +21,28 @@ DIGEST = "0123456789abcdef" * 4
 
 
 class FakeEngine:
-    """An engine with one image, shop:latest. Counts its saves and records other calls."""
+    """An engine with one image, shop:latest, which every build yields. Counts its saves and records other calls."""
 
     def __init__(self) -> None:
         self.saved = 0
+        self.removed: list[str] = []
         self.calls: list[tuple[str, ...]] = []
         self.loaded = [self._image()]
         self.build_fails: Exception | None = None
         self.import_response = '{"status":"sha256:0123"}\r\n'
         self.images = SimpleNamespace(get=self._get, build=self._build, load=lambda file: self.loaded)
         self.api = SimpleNamespace(
-            get_image=self._save, import_image_from_file=self._import, inspect_image=self._inspect
+            get_image=self._save,
+            import_image_from_file=self._import,
+            inspect_image=self._inspect,
+            remove_image=lambda name, noprune: self.removed.append(name),
         )
 
     def _image(self, digest: str = DIGEST) -> Any:
         return SimpleNamespace(id=f"sha256:{digest}", tag=lambda name, tag: self.calls.append(("tag", name, tag)))
 
     def _get(self, reference: str) -> Any:
-        if reference != "shop:latest":
+        if reference != "shop:latest" and not reference.startswith("swarm-rollout-"):
             raise ImageNotFound("404 Client Error")
         return self._image()
 

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 from typing import Any
 
 import pytest
 from docker.errors import BuildError
 
+from pytest_swarm.cluster.images import built_tags
 from pytest_swarm.cluster.images.services import (
     BadImage,
     Build,
     as_archives,
 )
+from pytest_swarm.runtime.host.folders import cache_directory
 from tests.unit.pytest_swarm.cluster.images.fakes import FakeEngine, archives
 
 
@@ -50,6 +53,7 @@ def docker_command(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest
     """The only `docker` on the path: one without buildx, unless a test writes another script."""
     command = tmp_path_factory.mktemp("bin") / "docker"
     monkeypatch.setenv("PATH", str(command.parent))
+    monkeypatch.setenv("XDG_CACHE_HOME", str(command.parent))
     fake_docker(command, "echo 'ERROR: BuildKit is enabled but the buildx component is missing or broken.' >&2; exit 1")
     return command
 
@@ -65,10 +69,11 @@ def test_build_options_reach_the_builder(engine: Any, tmp_path: Path) -> None:
 
 def test_buildkit_builds_wherever_it_is_available(engine: Any, tmp_path: Path, docker_command: Path) -> None:
     (tmp_path / "Dockerfile").write_text("FROM scratch")
-    fake_docker(docker_command, 'while [ "$1" != --iidfile ]; do shift; done; printf shop:latest >"$2"')
+    fake_docker(docker_command, 'while [ "$1" != --tag ]; do shift; done; printf %s "$2" >"$0.tag"')
 
     assert archives(engine, tmp_path, tmp_path)["shop:1"].is_saved
     assert engine.calls == []
+    assert engine.removed == [docker_command.with_suffix(".tag").read_text()]
 
 
 def test_a_failure_of_buildkit_is_final(engine: Any, tmp_path: Path, docker_command: Path) -> None:
@@ -159,3 +164,27 @@ def test_a_build_that_fails(engine: Any, tmp_path: Path) -> None:
     engine.build_fails = BuildError("pull access denied\nfor nowhere", iter([]))
     with pytest.raises(BadImage, match=r"building .*/Dockerfile failed: pull access denied for nowhere"):
         archives(engine, tmp_path, tmp_path)
+
+
+def test_a_failed_build_shows_no_secret(engine: Any, tmp_path: Path, docker_command: Path) -> None:
+    (tmp_path / "Dockerfile").write_text("FROM scratch")
+    (tmp_path / ".env").write_text("TENANT=otter-1")
+    output = "#5 0.1 + use otter-1 token=otter\n#5 ERROR: 3\nERROR: login otter-2 failed\n"
+    fake_docker(docker_command, f"printf '{output}' >&2; exit 1")
+
+    with pytest.raises(BadImage, match=r"login \* failed\n.*\n +\+ use \* token=\*$"):
+        archives(engine, tmp_path, Build(tmp_path, args={"INDEX": "https://ci:otter-2@index.test"}))
+
+
+def test_only_tags_that_are_both_old_and_surplus_are_removed(engine: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(built_tags, "TAGS_KEPT", 2)
+    tags = [built_tags.tag_for("shop", digest) for digest in "abc"]
+    for tag in tags:
+        built_tags.keep_as(tag, "shop:latest", engine)
+    assert engine.removed == []
+    for seconds, tag in enumerate(tags):
+        os.utime(cache_directory() / "built-images" / tag, (seconds, seconds))
+
+    built_tags.keep_as(tags[0], "shop:latest", engine)
+
+    assert engine.removed == [tags[1]]

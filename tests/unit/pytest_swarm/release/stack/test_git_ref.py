@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 import tempfile
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
+from pytest_swarm.cluster.compose.compose_build import NotBuilt
 from pytest_swarm.cluster.compose.compose_files import Merged
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.release.stack.file_kinds import may_be_released
-from pytest_swarm.release.stack.git_ref import checked_out
+from pytest_swarm.release.stack.git_ref import _build_in, checked_out
 
 
 def git(folder: Path, *arguments: str) -> str:
@@ -167,3 +170,49 @@ def test_migrations_and_code_may_be_released_but_not_tests_or_documents() -> Non
     others = "docs/conf.py MIGRATING.md __tests__/a.js tests/seed.sql a_test.go .github/a.py .eslintrc.js deploy.sh"
 
     assert [name for name in f"{released} {others}".split() if may_be_released(Path(name))] == released.split()
+
+
+def test_a_sparse_partial_clone_fetches_its_files_at_once(repository: Path, tmp_path: Path, monkeypatch) -> None:
+    write(repository, {f"other/{name}": name for name in "abc"})
+    git(repository, "add", "other")
+    git(repository, "commit", "-qm", "Add another program")
+    git(repository, "config", "uploadpack.allowFilter", "true")
+    git(tmp_path, "clone", "-q", "--filter=blob:none", "--sparse", repository.as_uri(), "clone")
+    monkeypatch.setenv("GIT_TRACE", str(tmp_path / "trace"))
+
+    with checked_out("main", tmp_path / "clone") as checkouts:
+        assert [(checkout.root / "other/c").read_text() for checkout in checkouts] == ["c", "c"]
+
+    assert (tmp_path / "trace").read_text().count("built-in: git fetch") == 1
+
+
+def test_an_lfs_file_has_the_form_that_it_has_in_the_working_tree(repository: Path, monkeypatch) -> None:
+    for name in ("GIT_CONFIG_SYSTEM", "GIT_CONFIG_GLOBAL"):  # they may install the real filter
+        monkeypatch.setenv(name, os.devnull)
+    pointer = "version https://git-lfs.github.com/spec/v1"
+    write(repository, {"pulled.bin": pointer, "skipped.bin": pointer})
+    git(repository, "add", ".")
+    git(repository, "commit", "-qm", "Add models")
+    write(repository, {".git/info/attributes": "*.bin filter=lfs", "pulled.bin": "content"})
+    git(repository, "config", "filter.lfs.smudge", '[ "$GIT_LFS_SKIP_SMUDGE" ] && cat || printf content')
+
+    with checked_out("main", repository) as (old, _):
+        assert [(old.root / name).read_text() for name in ("pulled.bin", "skipped.bin")] == ["content", pointer]
+
+
+def test_a_build_that_misses_the_history_gets_it(repository: Path) -> None:
+    git(repository, "tag", "v1")
+
+    def build() -> dict[str, str]:
+        if not (old.root / ".git").exists():
+            raise NotBuilt('"/.git": not found')
+        return {"web": git(old.root, "describe", "--tags", "--dirty").strip()}
+
+    with checked_out("main", repository) as (old, _):
+        assert _build_in(old, build, "") == {"web": "v1"}
+        assert not (old.root / ".git").exists()
+
+
+def test_a_build_that_misses_ignored_data_says_why(repository: Path) -> None:
+    with checked_out("main", repository) as (old, _), pytest.raises(BadStack, match=r"the ignored data in dev\.db:"):
+        _build_in(old, Mock(side_effect=NotBuilt('"/dev.db": not found')), "")

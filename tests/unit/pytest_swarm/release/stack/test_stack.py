@@ -158,7 +158,7 @@ def test_a_missing_image_is_pulled_unless_its_name_is_generated_or_its_policy_fo
     }
     found = plan_stack("shop", Merged({"services": services}, all_services=services), "ingress")
 
-    with pytest.raises(BadStack, match=r"the images public:2, shop-web are not .*pull_policy is never"):
+    with pytest.raises(BadStack, match=r"the image public:2 is not .*pull_policy is never"):
         image_sources(engine(), found, print)
 
     assert pulled == [services["cache"]]
@@ -186,3 +186,24 @@ def test_a_copy_lacks_git_and_the_environments_that_no_container_uses(tmp_path, 
         names = {Path(member.name).name for member in archive if member.isfile()}
 
     assert names == {"app.py", "index.js", *(["pyvenv.cfg", "activate"] if has_environment else [])}
+
+
+@pytest.mark.parametrize(
+    ("body", "source", "pulls"),
+    [
+        ({"image": "public:1"}, "public:1", 0),
+        ({"image": "public:1", "pull_policy": "always"}, "public:1", 1),
+        ({"image": "private:1", "pull_policy": "always"}, "private:1", 1),
+        ({"image": "public:1", "pull_policy": "build", "build": {"context": "git@a:b"}}, "built", 0),
+        ({"pull_policy": "always", "build": {"context": "git@a:b"}}, "built", 0),
+    ],
+)
+def test_the_pull_policy_renews_a_local_image(body, source, pulls, pulled, monkeypatch) -> None:
+    monkeypatch.setattr(provisioning, "build_services", lambda builds, *_: dict.fromkeys(builds, "built"))
+    found = plan_stack("shop", Merged({"services": {"web": body}}, all_services={"web": body}), "ingress")
+    notes: list[str] = []
+
+    sources = image_sources(engine("public:1", "private:1"), found, print, notes.append)
+
+    assert (list(sources.values()), len(pulled)) == ([source], pulls)
+    assert ("may be stale" in str(notes)) is (source == "private:1")
