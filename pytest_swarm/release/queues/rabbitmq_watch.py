@@ -42,9 +42,16 @@ class RabbitWatch:
         """Nothing runs between the samples."""
 
     def _sample(self) -> Sample:
-        output = self._container.run(["timeout", str(_RUN_SECONDS), "rabbitmqctl", "eval", QUERY])
-        if (sample := sample_of(output.text)) is None:
-            lines = f"{output.errors}\n{output.text}".strip().splitlines() or ["no output"]
-            reason = next((line for line in lines if line.startswith("Error")), lines[0])
-            raise Unreadable(f"rabbitmqctl failed: {reason}")
+        if (sample := sample_of(evaluate(self._container, QUERY))) is None:
+            raise Unreadable("the output of rabbitmqctl was cut off")
         return sample
+
+
+def evaluate(broker: Container, program: str) -> str:
+    """Run Erlang expressions in the broker, and return their output. Raises what `read_errors` lists."""
+    output = broker.run(["timeout", str(_RUN_SECONDS), "rabbitmqctl", "eval", program])
+    if output.status:
+        lines = f"{output.errors}\n{output.text}".strip().splitlines() or ["no output"]
+        reason = next((line for line in lines if line.startswith("Error")), lines[0])
+        raise Unreadable(f"rabbitmqctl failed: {reason}")
+    return output.text

@@ -64,7 +64,7 @@ class Brokers:
         self._secrets: set[str] = set()
         self.problems: dict[str, str] = {}
         """Why a broker could not be read, by service. The first problem stays: that watch had a gap."""
-        self.pushing: set[str] = set()
+        self.pushing: dict[str, Container] = {}
         """The brokers that deliver jobs unasked, and so also to a paused worker."""
 
     @contextlib.contextmanager
@@ -109,7 +109,7 @@ class Brokers:
         if broker is None:
             return None
         if broker.product == RABBITMQ:
-            self.pushing.add(container.service)
+            self.pushing[container.service] = container
             return RabbitWatch(container)
         if broker.product != REDIS:
             raise Unreadable(f"it runs {broker.product}; only the queues of {REDIS} and {RABBITMQ} are read")

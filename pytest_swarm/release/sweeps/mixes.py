@@ -19,6 +19,7 @@ from pytest_swarm.cluster.services.service_spec import Spec
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.services.task_ports import socket_tables
 from pytest_swarm.load.node_targets import published_port
+from pytest_swarm.release.queues.rabbitmq_consumers import EarlierConsumers
 from pytest_swarm.release.skew.core.backend import START_SECONDS, CopyFailed
 from pytest_swarm.release.skew.replay.versions import Probe, public_origin
 from pytest_swarm.release.skew.swarm.backend import has_overlap
@@ -91,13 +92,17 @@ class Mixes:
             self._servers[mix].start()
 
     @contextlib.contextmanager
-    def running(self, mix: Mix) -> Iterator[str]:
+    def running(self, mix: Mix, consumers: Sequence[EarlierConsumers]) -> Iterator[str]:
         """Yield the address of the copied entrance, or "" for the stack's own."""
         with contextlib.ExitStack() as state:
             state.callback(self._remove, mix)
             self.start_servers(mix)
             if mix.workers:
+                for earlier in consumers:
+                    earlier.remember()
                 state.enter_context(self._replacing_workers(mix))
+                for earlier in consumers:
+                    state.enter_context(earlier.suspended())
             copy = self._servers.get(mix)
             if copy is None:
                 yield ""

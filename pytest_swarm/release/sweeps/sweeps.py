@@ -20,6 +20,7 @@ from pytest_swarm.load.sweep_channel import SweepFailed
 from pytest_swarm.load.user_file import UserFileGenerator
 from pytest_swarm.measure.service_load import ServiceLoad
 from pytest_swarm.measure.stack_watch import SchemaWatch
+from pytest_swarm.release.queues.rabbitmq_consumers import EarlierConsumers
 from pytest_swarm.release.queues.watch import Brokers
 from pytest_swarm.release.skew.core.backend import CopyFailed
 from pytest_swarm.release.stack.release import Release
@@ -189,15 +190,17 @@ class _ReleaseSweeps:
                 self._untested[State.OLD_WEB] = one_line(error)
                 return
             for mix in planned:
-                with self._attempt(mix.state), mixes.running(mix) as target:
+                consumers = list(map(EarlierConsumers, self._brokers.pushing.values()))
+                with self._attempt(mix.state), mixes.running(mix, consumers) as target:
                     self._trials.sweep(mix.state, clock.now(), Setting(target, mix.has_overlap, mixes.release_locks))
                     if mix.state is State.OLD_WEB and self._trials.refused_urls:
                         self._trials.revisit(mix.state, target)
-                    if mix.workers and self._brokers.pushing:
-                        self._limits.append(
-                            f"only some jobs ran {mix.state.description}: {min(self._brokers.pushing)} also delivers "
-                            "them to the paused workers of the other version"
-                        )
+                self._limits += [
+                    f"some jobs may not have run {mix.state.description}: {earlier.service} could not be kept from "
+                    f"delivering them to the paused workers ({earlier.problem})"
+                    for earlier in consumers
+                    if earlier.problem
+                ]
 
     def audit(self, limits: list[str]) -> SweepAudit:
         files = self._files

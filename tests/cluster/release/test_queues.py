@@ -12,6 +12,7 @@ from pytest_swarm.cluster.images.debian_base import stream_root_file_system
 from pytest_swarm.cluster.images.services import has_image, import_error
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.release.database.schemas import stack_containers
+from pytest_swarm.release.queues.rabbitmq_consumers import EarlierConsumers
 from pytest_swarm.release.queues.states import QueueName, Queues, QueueState, abandoned, is_drained, unconsumed
 from pytest_swarm.release.queues.watch import Brokers, QueueWatch
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
@@ -47,6 +48,11 @@ def service(script: str, check: str = "true", **keys: Any) -> dict[str, Any]:
 
 def redis(options: str, port: int = 6379, **keys: Any) -> dict[str, Any]:
     return service(f"exec redis-server {options}", f"redis-cli -p {port} ping", **keys)
+
+
+def rabbitmq() -> dict[str, Any]:
+    check = "grep -q ':1628 0*:0000 0A' /proc/net/tcp /proc/net/tcp6"  # port 5672
+    return service("exec rabbitmq-server", check, environment={"RABBITMQ_NODENAME": "rabbit@localhost"})
 
 
 def run(swarm: Cluster, name: str, *command: str) -> None:
@@ -129,12 +135,10 @@ def test_the_login_of_redis_is_found_or_its_absence_reported(swarm: Cluster, tmp
 
 
 def test_rabbitmq_shows_which_queues_lost_their_consumer(swarm: Cluster, tmp_path: Path) -> None:
-    variables = {"RABBITMQ_NODENAME": "rabbit@localhost"}
-    check = "grep -q ':1628 0*:0000 0A' /proc/net/tcp /proc/net/tcp6"  # port 5672
     worker = f"{CHANNEL.format('/')}; c.queue_declare('mail', durable=True); c.basic_consume('mail', print, True)"
     worker += "; c.queue_declare('reply', exclusive=True); c.queue_declare('stop', auto_delete=True)"
     worker += "; c.basic_consume('stop', lambda *_: exit(), True); c.start_consuming()"
-    deploy_services(swarm, tmp_path, {"broker": service("exec rabbitmq-server", check, environment=variables)})
+    deploy_services(swarm, tmp_path, {"broker": rabbitmq()})
     run(
         swarm,
         "broker",
@@ -161,3 +165,35 @@ def test_rabbitmq_shows_which_queues_lost_their_consumer(swarm: Cluster, tmp_pat
     assert abandoned(before, now) == [mail]
     assert unconsumed(before, now) == [QueueName("broker", "new jobs (vhost eu)")]
     assert brokers.problems == {}
+
+
+def test_rabbitmq_gives_all_jobs_to_a_copy_and_afterwards_to_the_worker_again(swarm: Cluster, tmp_path: Path) -> None:
+    deploy_services(swarm, tmp_path, {"broker": rabbitmq()})
+    worker = f"{CHANNEL.format('/')}; c.queue_declare('mail', durable=True)"
+    worker += "; c.basic_consume('mail', lambda c, m, _, job: (print(job), c.basic_ack(m.delivery_tag)))"
+    worker += "; print('ready'); c.start_consuming()"
+
+    def await_lines(name: str, word: str, count: int) -> None:
+        script = f'until [ "$(grep -c {word} /tmp/{name})" = {count} ]; do sleep 0.2; done'
+        run(swarm, "broker", "timeout", "15", "sh", "-c", script)
+
+    def start(name: str) -> None:
+        run(swarm, "broker", "sh", "-c", f'python3 -uc "$0" >/tmp/{name} 2>&1 &', worker)
+        await_lines(name, "ready", 1)
+
+    def send_four(job: str) -> None:
+        jobs = f"[c.basic_publish('', 'mail', b'{job}') for _ in range(4)]"
+        run(swarm, "broker", "python3", "-c", f"{CHANNEL.format('/')}; c.confirm_delivery(); {jobs}")
+
+    start("worker")
+    earlier = EarlierConsumers(*stack_containers(swarm, "shop"))
+    earlier.remember()
+    start("copy")
+    with earlier.suspended():
+        assert earlier.problem == ""
+        send_four("during")
+        await_lines("copy", "during", 4)
+    send_four("after")
+
+    await_lines("worker", "after", 2)
+    assert earlier.problem == ""
