@@ -127,8 +127,11 @@ def declared_stop(task: Mapping[str, Any], image: Mapping[str, Any]) -> TaskFact
     """Return how a task is stopped, according to its specification and the configuration of its image."""
     container = task["Spec"]["ContainerSpec"]
     arguments = () if container.get("Args") or container.get("Command") else image.get("Cmd") or ()
+    entrypoint = container.get("Command") or image.get("Entrypoint") or ()
+    if entrypoint == [""]:  # this clears the image's
+        entrypoint = ()
     return TaskFacts(
-        entrypoint=(*(container.get("Command") or image.get("Entrypoint") or ()), *arguments),
+        entrypoint=(*entrypoint, *arguments),
         version=hash(json.dumps(container, sort_keys=True)),
         image=tag_or_digest(container["Image"]),
         signal=signal_name(container.get("StopSignal") or image.get("StopSignal") or "SIGTERM"),

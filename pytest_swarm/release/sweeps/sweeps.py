@@ -169,7 +169,8 @@ class _ReleaseSweeps:
                 self._tables.begin()
             self._trials.sweep(state, since)
             self._trials.revisit(state)
-            if state is State.NEW:
+            # A version that served no task says nothing about its tables.
+            if state is State.NEW and self._trials.tally.passed[state]:
                 self._tables.end(state)
 
     def sweep_mixes(self) -> None:
