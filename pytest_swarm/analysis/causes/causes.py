@@ -239,6 +239,8 @@ def _evidence(
         rows.append(("applies", _ONLY_IN_A_SWARM))
     if blame.hidden:
         rows.append(("also", f"some of these may belong to {' or '.join(blame.hidden)}, which failed at the same time"))
+    if blame.cause is Cause.NEW_VERSION_BROKEN:
+        rows += evidence.changed_callees(facts, services)
     if blame.rivals:
         rows.append(evidence.what_would_decide(blame.losses[0], [rival.loss for rival in blame.rivals.values()]))
     if blame.cause is Cause.UNEXPLAINED:

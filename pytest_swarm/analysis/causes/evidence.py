@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.causes.circumstances import MAX_STARTUP_SECONDS, Circumstances, Loss
+from pytest_swarm.analysis.causes.service_facts import ServiceFacts
 from pytest_swarm.analysis.causes.upstream_errors import without_request
 from pytest_swarm.analysis.log_errors import last_message, relevant_line, shortened
 from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS, TaskLifetime
@@ -26,6 +27,12 @@ def account_of_caller(losses: Sequence[Loss]) -> Iterator[Row]:
         yield "log", f"{facts.caller}: {shortened(without_request(facts.redact(line)))}"
     elif facts.proxy and not facts.upstream_errors and any(loss.is_from_proxy for loss in losses):
         yield "seen", f"no line of {facts.proxy.title}'s log explains these; check that it has {facts.proxy.logging}"
+
+
+def changed_callees(facts: ServiceFacts, services: Sequence[Circumstances]) -> Iterator[Row]:
+    changed = [run.facts.name for run in services if run.facts.name in facts.callees and run.changes]
+    if changed:
+        yield "also", f"{facts.name} may only pass on the errors of {' or '.join(changed)}, which changed too"
 
 
 def what_would_decide(loss: Loss, rivals: Sequence[Loss]) -> Row:

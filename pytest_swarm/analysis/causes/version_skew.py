@@ -206,6 +206,8 @@ def _most_likely_cause(entries: Sequence[Entry], change: VersionChange) -> Cause
     fits: dict[Cause | None, float] = defaultdict(lambda: -math.inf)
     for hypothesis in _hypotheses(change, min(failures), max(failures), last):
         fits[hypothesis.cause] = max(fits[hypothesis.cause], _log_likelihood(samples, hypothesis))
+    if not any(_may_be_failure_of_old(sample, change) for sample in samples):
+        fits.pop(Cause.BOTH_VERSIONS_BROKEN, None)
     own_fit = fits.pop(Cause.OWN_FAILURE)
     lifecycle_fit = fits.pop(None)
     (cause, fit), (runner_up, runner_up_fit), *_ = sorted(fits.items(), key=lambda item: -item[1])
@@ -223,6 +225,13 @@ def _most_likely_cause(entries: Sequence[Entry], change: VersionChange) -> Cause
     if fit < own_fit + _MARGIN:
         return Cause.UNEXPLAINED
     return Cause.OVERLOADED if cause is Cause.VERSIONS_CLASH and _looks_overloaded(entries) else cause
+
+
+def _may_be_failure_of_old(sample: _Response, change: VersionChange) -> bool:
+    """A withdrawn task gets few requests or none, so only its own failures show that it fails."""
+    old = [task for task in sample.candidates if task in change.old]
+    is_in_service = any(not task.has_left_by(sample.moment) for task in old)
+    return sample.has_failed and (is_in_service or len(old) == len(sample.candidates))
 
 
 def _caused_by_migration(samples: Sequence[_Response], change: VersionChange) -> Cause | None:
