@@ -87,7 +87,10 @@ class LossInspection:
         return with_unobserved(causes, reasons, measured.redact)
 
     def _callees_of(self, caller: WatchedService) -> set[str]:
-        owners = (owner_of(address, math.inf, self._services) for address in self._outgoing[caller].ports)
+        """A new task that got no request has called nobody, so the stopped versions count too."""
+        current = dict.fromkeys(self._outgoing[caller].ports, math.inf)
+        destinations = [*caller.earlier_destinations.items(), *current.items()]
+        owners = (owner_of(address, moment, self._services) for address, moment in destinations)
         return {owner.name for owner in owners if owner and owner is not caller}
 
     def _own_ports(self, service: WatchedService) -> frozenset[int]:

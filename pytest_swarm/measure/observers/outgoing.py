@@ -14,7 +14,7 @@ from pytest_swarm.analysis.connection_tracking import last_attempts, parse_track
 from pytest_swarm.cluster.services.conditions import ApiObject
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.launcher import has_local_network
-from pytest_swarm.measure.observers.service_inspection import pid_of
+from pytest_swarm.measure.observers.service_inspection import tracked_connections
 from pytest_swarm.measure.observers.unobserved import Unobserved
 from pytest_swarm.measure.observers.watched_services import WatchedService
 from pytest_swarm.runtime import clock
@@ -35,8 +35,7 @@ def read_outgoing(swarm: Swarm, tasks: Sequence[ApiObject], unobserved: Unobserv
     lines = []
     for task in tasks:
         with unobserved.recording("connections"):
-            command = ["nsenter", "--net", "--target", str(pid_of(task)), "conntrack", "-L", "-p", "tcp"]
-            lines += swarm.node_of(task).read_command(command).splitlines()
+            lines += tracked_connections(swarm, task)
     ports = {track.asked: track.asked_port for track in map(parse_track, lines) if track}
     return Outgoing(ports, last_attempts("\n".join(line for line in lines if "SYN_SENT" in line), clock.now()))
 

@@ -177,6 +177,12 @@ def container_of(task: Mapping[str, Any]) -> str:
     return str(_container_status(task, "ContainerID"))
 
 
+def tracked_connections(cluster: Cluster, task: Mapping[str, Any]) -> list[str]:
+    """Return the lines of the task's own conntrack table."""
+    command = ["nsenter", "--net", "--target", str(pid_of(task)), "conntrack", "-L", "-p", "tcp"]
+    return cluster.node_of(task).read_command(command).splitlines()
+
+
 def pid_of(task: Mapping[str, Any]) -> int:
     return int(_container_status(task, "PID"))
 

@@ -13,13 +13,21 @@ import threading
 from collections.abc import Sequence
 
 from pytest_swarm.analysis.causes.service_facts import TaskFacts
+from pytest_swarm.analysis.connection_tracking import parse_track
 from pytest_swarm.cluster.inspection_errors import inspection_errors
 from pytest_swarm.cluster.services.conditions import ApiObject, is_running, state_of, task_addresses
 from pytest_swarm.cluster.services.service_spec import image_of
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.launcher import has_local_network
-from pytest_swarm.measure.observers.service_inspection import container_of, declared_stop, inspected_stop, on_live_nodes
+from pytest_swarm.measure.observers.service_inspection import (
+    container_of,
+    declared_stop,
+    inspected_stop,
+    on_live_nodes,
+    tracked_connections,
+)
 from pytest_swarm.measure.observers.unobserved import Unobserved
+from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.nested import lookup
 
 _INSPECTION_SECONDS = 2.0  # an inspection takes longer only on a node that a fault has frozen
@@ -37,6 +45,8 @@ class StoppedTasks:
         self._addresses: dict[str, frozenset[str]] = {}
         self._inspections: dict[str, threading.Thread] = {}
         self._versions: dict[str, TaskFacts] = {}
+        self.destinations: dict[str, float] = {}
+        """The addresses to which the stopped versions had connected, and when that was read."""
 
     def on_tasks(self, tasks: Sequence[ApiObject]) -> None:
         for task in tasks:
@@ -81,6 +91,8 @@ class StoppedTasks:
         for task in tasks:
             with contextlib.suppress(*inspection_errors()):  # it has exited; the next task or the specification is read
                 self._versions[version] = inspected_stop(self._swarm, task)
+                tracks = filter(None, map(parse_track, tracked_connections(self._swarm, task)))
+                self.destinations |= {track.asked: clock.now() for track in tracks}
                 return
 
     def _exit_code(self, task: ApiObject) -> int | None:

@@ -78,6 +78,10 @@ class WatchedService:
         listed = lookup(self.after, "Endpoint.VirtualIPs") or ()
         return frozenset(ip["Addr"].partition("/")[0] for ip in listed if ip.get("Addr"))
 
+    @property
+    def earlier_destinations(self) -> Mapping[str, float]:
+        return dict(self.tasks.destinations)
+
     def owned_since(self, upstream: str, moment: float) -> float | None:
         """Return when the service last got this name or address before the moment; None if it did not."""
         if upstream.removeprefix("tasks.") in self.names or upstream in self.virtual_ips:

@@ -47,6 +47,10 @@ TRUTHS = {
     "stacks-13-inner-gap-and-warm-up": {"api: only-replica-stopped", "web: not-ready"},
     "stacks-14-proxy-gap-and-broken-version": {"edge: proxy-down", "web: new-version-failed"},
     "stacks-15-gap-and-weak-healthcheck": {"web: only-replica-stopped", "web: healthy-too-early"},
+    "teams-baseline-failures": {"web: fails-without-update"},
+    "teams-hang": {"web: route-hangs"},
+    "teams-healthcheck-404": {"web: not-ready"},
+    "teams-other-service": {"api: only-replica-stopped"},
 }
 MISSED = {
     "stacks-12-inner-version-broken": "the errors of a version are attributed to the measured service",
