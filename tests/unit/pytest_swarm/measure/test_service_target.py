@@ -38,7 +38,7 @@ def test_the_files_that_a_killed_run_left_are_removed(stage: Stage) -> None:
 def test_no_two_loads_share_a_request_id(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A service of a wider scope, or one on a reused cluster, logs the requests of all its loads."""
     prefixes = set()
-    monkeypatch.setattr("pytest_swarm.load.launcher._write_config", lambda _, config: prefixes.add(config.run_id))
+    monkeypatch.setattr("pytest_swarm.load.launcher._write_config", lambda _, config, __: prefixes.add(config.run_id))
     for number in range(3):
         stage = Stage(tmp_path / str(number), monkeypatch)
         stage.results.mkdir()

@@ -32,6 +32,7 @@ SOCKETS = """  sl  local_address rem_address   st tx_queue rx_queue tr tm->when 
   sl  local_address                         remote_address                        st tx_queue rx_queue
    0: 00000000000000000000000000000000:2328 00000000000000000000000000000000:0000 0A 00000000:00000000
 """
+TRACK = "tcp 6 99 TIME_WAIT src=10.0.0.2 dst=10.0.0.9 sport=4 dport=80 src=10.0.0.9 dst=10.0.0.2 sport=80 dport=4"
 TASK = {
     "DesiredState": "running",
     "Spec": {"ContainerSpec": {"Image": "shop:1"}},
@@ -69,6 +70,8 @@ def swarm_of(
     """A cluster and its service, whose task has these processes."""
 
     def read(command: list[str]) -> str:
+        if "conntrack" in command:
+            return TRACK
         if "python3" in command:
             return '[["/private", 302, 0, 0.01], ["/export", 200, 900000, 0.1], ["/report", 200, 10, 1.5]]'
         if command[-1].endswith("children"):

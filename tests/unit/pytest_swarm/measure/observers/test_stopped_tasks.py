@@ -37,6 +37,7 @@ def test_a_version_is_inspected_while_it_stops_and_its_exit_code_is_added() -> N
     assert stopped.facts()["task1"] == TaskFacts(
         "shop:1", grace_seconds=3.0, is_behind_shell=True, exit_code=137, version=ANY, ports=frozenset({8080, 9000})
     )
+    assert list(stopped.destinations) == ["10.0.0.9"]
 
 
 def test_a_task_that_exits_between_two_polls_is_described_by_its_image_and_its_container() -> None:
