@@ -10,6 +10,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 
 from pytest_swarm.analysis.findings import Code, RunFinding
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.analysis.user_file.steady_failures import server_errors
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.swarm import Swarm
@@ -26,6 +27,7 @@ from pytest_swarm.measure.result import MeasureConfig
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.messages import Message
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
+from swarm_loadgen.masking import Mask
 
 __tracebackhide__ = is_expected
 _ROUTE_SECONDS = 1.0
@@ -88,6 +90,9 @@ class ServiceLoad:
             self._avoid_overload()
         if isinstance(self.generator, UserFileGenerator):
             self.findings += self.generator.measure_baseline()
+        if errors := server_errors(self.generator.reader.records()):
+            # The run goes on, because the change may be the fix.
+            self.swarm.progress.note(Mask.of(self.swarm.confidential).clean(errors))
 
     def stop_in_background(self) -> None:
         """Locust takes seconds to write its own reports, and the verdict needs none of them."""

@@ -50,6 +50,13 @@ def cooldown_after(operations: Sequence[Operation], task_changes: Sequence[float
     return min(max(max(task_changes, default=now) + AFTER_SECONDS - now, _MIN_COOLDOWN_SECONDS), AFTER_SECONDS)
 
 
+def cooldown_after_sweep(began: float, ended: float, now: float) -> float:
+    """Return what is left of the cooldown. The load went on during the last sweep, which changed nothing."""
+    if now - ended > _MIN_COOLDOWN_SECONDS:  # the test has done more since
+        return AFTER_SECONDS
+    return max(AFTER_SECONDS - (ended - began), _MIN_COOLDOWN_SECONDS)
+
+
 class Sweeps(Protocol):
     """Runs every task of a Locust file in every state of a release. The methods are in the order of their use."""
 
@@ -92,6 +99,7 @@ class ServiceTarget:
         self._schemas = schemas
         self._sweep_source = sweeps
         self._sweeps: Sweeps | None = None
+        self._last_sweep = (0.0, 0.0)
         self._began = self._warmed_up = 0.0
         self._operations_end: int | None = None
         self._during_change = contextlib.ExitStack()
@@ -126,7 +134,9 @@ class ServiceTarget:
     def sweep(self, release: Any, state: State) -> None:
         """Sweep the state that a release has reached, if the load has a Locust file."""
         if self._sweeps is not None:
+            began = clock.now()
             self._sweeps.sweep(release, state)
+            self._last_sweep = (began, clock.now())
 
     def watching_migration(self) -> contextlib.AbstractContextManager[None]:
         schemas = self._started.observers.stack.schemas
@@ -274,14 +284,15 @@ class ServiceTarget:
         service = self.service
         load, observers = self._started
         name = observers.facts.name if has_local_network(swarm) else service.deployment.name
+        seconds = self._cooldown_left()
         if not load.is_proxied:
             task_changes = [transition.time for transition in service.transitions]
             cooldown = cooldown_after(swarm.operations, task_changes, clock.now())
-            return load.generator.finish(cooldown), ServiceRoute(name)
+            return load.generator.finish(min(cooldown, seconds)), ServiceRoute(name)
         arrivals = ArrivalCounter(swarm, service)
         arrivals.start()
         is_stale = wait_for_stale_upstreams(swarm, service, load.generator)
-        output = load.generator.finish()
+        output = load.generator.finish(seconds)
         return output, ServiceRoute(
             name,
             self.entrance.name,
@@ -290,6 +301,12 @@ class ServiceTarget:
             has_locustfile=load.workload.locustfile is not None,
             reads_back=load.workload.read_back is not None,
         )
+
+    def _cooldown_left(self) -> float:
+        began, ended = self._last_sweep
+        if any(operation.finished > began for operation in self.operations):
+            return AFTER_SECONDS
+        return cooldown_after_sweep(began, ended, clock.now())
 
     def _unfinished_updates(self, output: LoadOutput) -> list[RunFinding]:
         """Find the updates that outlasted the load, including those that the test did not wait for."""

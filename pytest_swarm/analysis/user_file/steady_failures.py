@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import dataclasses
 from collections import Counter
+from collections.abc import Sequence
 
 from msgspec import structs
 
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.phases import operations_in
+from pytest_swarm.analysis.responses.changes import format_paths
 from pytest_swarm.analysis.responses.significance import Share, has_risen
-from swarm_loadgen.user_file.accepted import route_of
+from swarm_loadgen.record import ClientRecord
+from swarm_loadgen.user_file.accepted import has_error_status, route_of
 
 _Failure = tuple[str, str, int | None]
 """The route, the request class and the status."""
@@ -41,6 +44,16 @@ def with_steady_failures(ledger: Ledger) -> Ledger:
         return entry
 
     return dataclasses.replace(ledger, entries=tuple(map(marked, ledger.entries)))
+
+
+def server_errors(before: Sequence[ClientRecord]) -> str:
+    """Describe the server errors among the requests before the change; "" if there are none."""
+    failed = [record for record in before if has_error_status(record) and (record.status or 0) >= 500]
+    if not failed:
+        return ""
+    statuses = " or ".join(sorted({str(record.status) for record in failed}))
+    routes = format_paths(list(dict.fromkeys(map(route_of, failed))))
+    return f"the old version already returns {statuses} for {routes}: {len(failed)} of {len(before)} requests so far"
 
 
 def _failure(entry: Entry) -> _Failure:

@@ -15,7 +15,7 @@ from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.load.generator import cooldown_for
 from pytest_swarm.load.launcher import CONFIG_FILE
 from pytest_swarm.measure.service_load import ServiceLoad
-from pytest_swarm.measure.service_target import cooldown_after
+from pytest_swarm.measure.service_target import cooldown_after, cooldown_after_sweep
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 from swarm_loadgen.record import ClientRecord
 from tests.unit.pytest_swarm.measure.stage import Stage, behind_a_proxy
@@ -170,6 +170,22 @@ def test_the_seconds_after_an_update_count_from_the_last_change_of_a_task(
 def test_slow_clients_send_something_after_the_change(begun: list[float], rest: float) -> None:
     records = [ClientRecord(str(number), "n1:80", moment, moment) for number, moment in enumerate(begun)]
     assert cooldown_for(records, 1.0) == rest
+
+
+@pytest.mark.parametrize(("began", "ended", "rest"), [(97, 100, 2), (80, 100, 1), (100, 100, 5), (80, 90, 5)])
+def test_a_sweep_that_ends_the_change_counts_as_cooldown(began: float, ended: float, rest: float) -> None:
+    assert cooldown_after_sweep(began, ended, now=100.0) == rest
+
+
+def test_server_errors_of_the_old_version_are_announced_before_the_change(stage: Stage) -> None:
+    stage.end("http-error", status=500)
+    with (stage.results / "requests.jsonl").open("a") as records:
+        records.write(SUCCESS_LINE)
+
+    with pytest.raises(KeyError), stage.run:
+        raise KeyError
+
+    assert "the old version already returns 500 for GET" in stage.run.cluster.progress.history[0]
 
 
 def test_a_load_through_a_proxy_is_sent_to_the_proxy_and_counted_by_the_service(stage: Stage, tmp_path: Path) -> None:
