@@ -63,15 +63,18 @@ def parse_options() -> argparse.Namespace:
     return options
 
 
-def run_case(case: Case, options: argparse.Namespace, report: Path) -> Outcome:
+def run_case(case: Case, options: argparse.Namespace, report: Path, *, is_first_run: bool = False) -> Outcome:
     report.mkdir(parents=True)
     cluster = [f"--swarm-nodes={options.nodes}", f"--swarm-engine={options.engine}"]
     command = [options.pytest, *cluster, f"--swarm-report-dir={report}", "--color=no", "test_release.py"]
     with tempfile.TemporaryDirectory() as temporary, (report / "output.txt").open("w") as output:
         repository = Path(temporary) / f"pr-{case.stack}"
-        create_repository(case, repository, options.replicas)
+        create_repository(case, repository, options.replicas, is_unique=is_first_run)
+        environment = os.environ | ({"XDG_CACHE_HOME": f"{temporary}/cache"} if is_first_run else {})
         # In a session of its own, pytest gets only our interrupt: a second one would abort its cleanup.
-        process = subprocess.Popen(command, cwd=repository, stdout=output, stderr=output, start_new_session=True)
+        process = subprocess.Popen(
+            command, cwd=repository, env=environment, stdout=output, stderr=output, start_new_session=True
+        )
         try:
             status = process.wait(TIMEOUT_SECONDS)
         except subprocess.TimeoutExpired:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import secrets
 import shutil
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -58,9 +59,14 @@ def select(stack: str | None = None, names: Sequence[str] = ()) -> list[Case]:
     return list(dict.fromkeys(selected))
 
 
-def create_repository(case: Case, folder: Path, replicas: int = 2) -> None:
-    """Commit the stack to `main`, and the patch to a branch, which stays checked out."""
+def create_repository(case: Case, folder: Path, replicas: int = 2, *, is_unique: bool = False) -> None:
+    """Commit the stack to `main`, and the patch to a branch, which stays checked out.
+
+    If the application `is_unique`, no earlier build of it is in the engine's cache.
+    """
     shutil.copytree(case.source, folder)
+    if is_unique:
+        (folder / "app/unique.txt").write_text(secrets.token_hex())
     compose = folder / "compose.yml"
 
     def commit(message: str) -> None:
