@@ -23,7 +23,6 @@ from pytest_swarm.cluster.faults.fault import Fault
 from pytest_swarm.cluster.faults.faults import Faults
 from pytest_swarm.cluster.faults.methods import FaultMethods
 from pytest_swarm.cluster.images.distribution import Distribution
-from pytest_swarm.cluster.images.recent import RecentImages
 from pytest_swarm.cluster.images.services import Archive, Source, as_archives, load_into_all
 from pytest_swarm.cluster.lifecycle.boot import Booted, BootPlan, wait_until_ready
 from pytest_swarm.cluster.lifecycle.created import CreatedResources
@@ -41,11 +40,12 @@ from pytest_swarm.cluster.services.service_options import (
 from pytest_swarm.cluster.services.service_spec import Deployment, EndpointMode, Replicas, service_spec
 from pytest_swarm.cluster.services.submission import api_errors, create_from_spec
 from pytest_swarm.cluster.services.task_ports import DEFAULT_PORT, expected_port, exposed_ports, observed_port
+from pytest_swarm.cluster.stack_images import StackImages
 from pytest_swarm.cluster.swarm import Swarm, Task, node_named, try_all
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.arguments import Command, reads_arguments
 from pytest_swarm.runtime.errors import is_expected
-from pytest_swarm.runtime.host.folders import cache_directory, cache_path
+from pytest_swarm.runtime.host.folders import cache_directory
 from pytest_swarm.runtime.host.ownership import SERVICE_LABEL
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.values import Duration, unexpected
@@ -96,10 +96,10 @@ class Cluster(Swarm, FaultMethods):
         self._resources = CreatedResources(self.directory, lambda: self._before_test is not None)
         self.given_images: set[str] = set()
         """The images that the user supplied to the nodes."""
-        self._unpacked_ids = plan.unpacked.ids if plan.unpacked else {}
-        self._recent_images = RecentImages(cache_path(), Path.cwd())
+        self._stack_images = StackImages(plan, booted.nodes, progress)
         self._link = booted.link
         self._until_closed = contextlib.ExitStack()
+        self._until_closed.callback(self._stack_images.close)
         self._until_closed.callback(booted.close)
         self._until_closed.enter_context(guard_addresses(booted.network, booted.nodes))
 
@@ -156,7 +156,8 @@ class Cluster(Swarm, FaultMethods):
         self.given_images.update(images)
 
     def _load_stack_images(self, images: Mapping[str, Source]) -> None:
-        self._distribution().load_for_stack(images, self._unpacked_ids, self._recent_images)
+        self._stack_images.begin(images)
+        self._stack_images.wait()
 
     def _distribution(self) -> Distribution:
         return Distribution(self.host, [node.client for node in self.nodes], self.progress)

@@ -11,7 +11,7 @@ from pytest_swarm.cluster.engines import API_SOCKET, Engine
 from pytest_swarm.cluster.images.shared_programs import program_mounts
 from pytest_swarm.cluster.images.unpacked import VOLUME_MOUNT, Unpacked
 from pytest_swarm.cluster.lifecycle.link import SOCKET_NAME as SOCKET_NAME
-from pytest_swarm.cluster.lifecycle.link import Link, socket_mount
+from pytest_swarm.cluster.lifecycle.link import Link, socket_mount, volume_mount
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.runtime.host.engine_client import API_MOUNT, connect_node
 from pytest_swarm.runtime.host.ownership import Owner
@@ -21,6 +21,8 @@ if TYPE_CHECKING:
     import docker
     from docker.models.networks import Network
 
+STORAGE = "/var/lib/docker"
+FIRST_STORAGE = "/var/lib/swarm-first-node"
 _LOG_LINES = 30
 _READ_ATTEMPTS = 3
 
@@ -39,6 +41,8 @@ class BootPlan:
     labels: Mapping[str, str] = dataclasses.field(default_factory=dict)  # extra labels for the network
     is_bare: bool = False
     unpacked: Unpacked | None = None  # images to preload into the nodes' engines
+    shares_layers: bool = False
+    """Whether every node sees the first one's STORAGE at FIRST_STORAGE, to use the layers that it has unpacked."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -147,6 +151,8 @@ def start_node(plan: NodePlan) -> Node:
     options: dict[str, Any] = node_run_options(cluster.host)
     for mount in options["mounts"]:
         mount["VolumeOptions"]["Labels"] = cluster.owner.labels
+    if cluster.shares_layers:
+        options["mounts"] = _with_first_storage(options["mounts"], plan)
     options["mounts"] += [
         socket_mount(cluster.owner, plan.name, API_MOUNT),
         *program_mounts(cluster.host, cluster.image),
@@ -174,3 +180,12 @@ def start_node(plan: NodePlan) -> Node:
     container.reload()
     address = container.attrs["NetworkSettings"]["Networks"][network]["IPAddress"]
     return Node(plan.name, container, address, socket, plan.link)
+
+
+def _with_first_storage(mounts: list[Any], plan: NodePlan) -> list[Any]:
+    def storage_at(target: str) -> Any:
+        return volume_mount(plan.cluster.owner, "storage", target)
+
+    if plan.name == plan.cluster.names[0]:
+        mounts = [storage_at(STORAGE) if mount["Target"] == STORAGE else mount for mount in mounts]
+    return [*mounts, {**storage_at(FIRST_STORAGE), "ReadOnly": True}]

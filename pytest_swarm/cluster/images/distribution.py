@@ -6,12 +6,8 @@ import dataclasses
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from pytest_swarm.cluster.images.recent import RecentImages
 from pytest_swarm.cluster.images.services import (
-    Archive,
     Found,
-    Source,
-    find_images,
     load_into_all,
     save_images,
     tag_in_all,
@@ -25,26 +21,14 @@ if TYPE_CHECKING:
 
 @dataclasses.dataclass(frozen=True)
 class Distribution:
-    """Both methods raise BadImage."""
-
     host: docker.DockerClient
     nodes: Sequence[docker.DockerClient]
     progress: Progress
 
     def load(self, images: Mapping[str, Found], ids: Mapping[str, str]) -> None:
-        """An image that the nodes have under its ID needs only a tag."""
+        """An image that the nodes have under its ID needs only a tag. Raises BadImage."""
         tagged = tag_in_all(self.nodes, {name: ids.get(name, "") for name in images})
         if missing := {name: image for name, image in images.items() if name not in tagged}:
             self.progress("loading the images into the nodes")
             with self.progress.durations.of("images: loading"):
                 load_into_all(self.nodes, save_images(missing, self.host, cache_directory(), self.progress.detail))
-
-    def load_for_stack(
-        self, images: Mapping[str, Source], unpacked_ids: Mapping[str, str], recent: RecentImages
-    ) -> None:
-        """Also record the images as `recent`, so that the next cluster boots with them."""
-        found = find_images(images, self.host, self.progress)
-        host_ids = {name: str(image.id) for name, image in found.items() if not isinstance(image, Archive)}
-        if host_ids:
-            recent.add(host_ids.values())
-        self.load(found, {name: unpacked_ids.get(key, key) for name, key in host_ids.items()})

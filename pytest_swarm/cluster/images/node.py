@@ -19,6 +19,7 @@ import tempfile
 import time
 import tomllib
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import IO, NamedTuple
@@ -220,12 +221,16 @@ def _download_in_container(client: docker.DockerClient, image: str, docker_versi
 def _ensure_dependencies(client: docker.DockerClient, tags: _Tags, docker_version: str, progress: Progress) -> None:
     if has_image(client, tags.dependencies):
         return
-    _ensure_base_with(client, tags.base, docker_version, progress)
-    with staging_folder(Owner.current()) as draft:
+    with staging_folder(Owner.current()) as draft, ThreadPoolExecutor(2, "downloads") as pool:
         architecture = client.version()["Arch"]
         progress("downloading the node's Python dependencies and Locust")
-        download(node_requirements(), architecture, draft / "root" / SITE_PACKAGES)
-        download(LOAD_PACKAGES, architecture, draft / "root" / LOCUST_MOUNT[1:])
+        downloads = [
+            pool.submit(download, node_requirements(), architecture, draft / "root" / SITE_PACKAGES),
+            pool.submit(download, LOAD_PACKAGES, architecture, draft / "root" / LOCUST_MOUNT[1:]),
+        ]
+        _ensure_base_with(client, tags.base, docker_version, progress)
+        for finished in downloads:
+            finished.result()
         progress("adding the Python dependencies to the node image")
         files = {str(path.relative_to(draft / "root")): path for path in (draft / "root").rglob("*") if path.is_file()}
         _commit(client, tags.dependencies, tags.base, files, _COMPILE_DEPENDENCIES, "compiling")

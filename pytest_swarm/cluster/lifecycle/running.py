@@ -37,7 +37,8 @@ def running_cluster(
 ) -> Iterator[Cluster]:
     """Boot a cluster with the `unpacked` images. Remove it on exit unless `keep()`, and always after an error."""
     with owned_resources(host, progress, keep=keep) as (owner, directory):
-        plan = wanted.plan(host, owner, directory, unpacked=unpacked)
+        # Shared layers are never removed, so a persistent cluster has none.
+        plan = wanted.plan(host, owner, directory, unpacked=unpacked, shares_layers=wanted.nodes > 1)
         with contextlib.closing(_boot(plan, progress)) as cluster:
             yield cluster
 

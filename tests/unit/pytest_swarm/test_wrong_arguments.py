@@ -124,6 +124,7 @@ def subjects(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, objec
     owner = SimpleNamespace(run="run")
     plan = SimpleNamespace(host=host, owner=owner, directory=tmp_path, engine=Orchestrator(), image="", managers=1)
     plan.unpacked = None
+    plan.shares_layers = False
     booted = SimpleNamespace(nodes=(OfflineNode(),), network=None, times=None, docker_version="")
     booted.link, booted.close = None, None
     monkeypatch.setattr("pytest_swarm.cluster.local.guard_addresses", lambda *_: contextlib.nullcontext())
