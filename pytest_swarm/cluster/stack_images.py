@@ -7,7 +7,7 @@ import json
 from collections.abc import Collection, Mapping, Sequence
 from concurrent import futures
 from pathlib import Path
-from typing import Any
+from typing import Any, Protocol, runtime_checkable
 
 from pytest_swarm.cluster.images import live_links
 from pytest_swarm.cluster.images.recent import RecentImages
@@ -56,9 +56,7 @@ class StackImages:
         self._begin({_reference(str(image.id)): image for image in images})
 
     def begin(self, images: Mapping[str, Source]) -> None:
-        """Build the images that need it, and begin to load each under its tag. Raises BadImage."""
-        if not all(isinstance(source, str) for source in images.values()):
-            self.expect([source for source in images.values() if isinstance(source, str)])
+        """Begin to load each image under its tag. Raises BadImage."""
         found = find_images(images, self._host, self._progress)
         if host_ids := _host_ids(found):
             self._recent.add(host_ids.values())  # the next cluster boots with them
@@ -128,6 +126,13 @@ class StackImages:
         except (RuntimeError, json.JSONDecodeError) as error:
             self._progress.note(f"each node has to unpack the images itself: {str(error).splitlines()[-1][-200:]}")
             return False
+
+
+@runtime_checkable
+class HasStackImages(Protocol):
+    """A local cluster."""
+
+    _stack_images: StackImages
 
 
 def _host_ids(images: Mapping[str, Found]) -> dict[str, str]:

@@ -62,7 +62,7 @@ class ShutdownExplainer(Explainer):
                 headline = structs.replace(audit, service=name).headline
                 yield Routine(audit.headline, short=headline.removesuffix(f": {audit.stops[-1]}"))
                 for limit in _named(run, audit, [audit.limit_of_every_pass(dialect), HELD_AT_DEPENDENCY]):
-                    yield Routine(limit, ("a stop in long requests or background work",))
+                    yield Routine(limit, ("long or background work at a stop",))
 
 
 def _advice(audit: ShutdownAudit) -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""Lays a verdict out as lines of at most 100 columns. Only a path or a line of configuration may be longer. Pure."""
+"""Lays a verdict out as lines of at most 100 columns. Only paths, configuration and "not tested" are longer. Pure."""
 
 from __future__ import annotations
 
@@ -118,7 +118,7 @@ def of_a_test(
         joined.append(_take_line(facts))
     lines += footnotes(structs.replace(conclusion, facts=tuple(joined)))
     if untested:
-        lines += _paragraph(f"{', '.join(untested)} (-v has details)", "not tested: ")
+        lines.append(Styled(f"not tested: {', '.join(untested)} (see -v)"))
     return [line.text for line in lines if line.text]
 
 

@@ -17,6 +17,7 @@ from pytest_swarm.cluster.services.service import CONVERGE_SECONDS, Service, wit
 from pytest_swarm.cluster.services.service_spec import Spec
 from pytest_swarm.cluster.services.task_ports import wait_until_listening
 from pytest_swarm.cluster.services.update_limits import longest_start
+from pytest_swarm.cluster.stack_images import HasStackImages
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.release.database.container_access import Container
 from pytest_swarm.release.database.schemas import StackSchemas, stack_containers
@@ -57,6 +58,7 @@ class FirstDeploy:
         self._replaces_entrypoint = False
         """Whether the commands turned out to run only in place of the service's entrypoint."""
         self._cluster = cast(StackCluster, self.swarm)
+        self._images = cast(HasStackImages, self.swarm)._stack_images
         self._services: dict[str, Service] = {}
         self._awaited: set[StartWait] = set()
 
@@ -78,6 +80,7 @@ class FirstDeploy:
             self._start(self.roles.stores)
             for name in sorted(self.roles.stores):
                 wait_until_listening(self.swarm, self._services[name], self.timeout or _SETUP_SECONDS, is_store=True)
+            self._images.wait()
             create_initial_data(self, self.commands, self.swarm.progress, self.swarm.progress.note)
             self._start(self.roles.members)
             self._wait_until_ready(self._services)
@@ -168,6 +171,7 @@ class FirstDeploy:
             if isinstance(step, StartWait):
                 self._wait(step)
             elif new := {name: bodies[name] for name in step if name not in self._services}:
+                self._images.wait([body["image"] for body in new.values()])
                 run_stack_deploy(self._cluster.nodes[0], self.plan, new)
                 for name in new:
                     self._services[name] = self.swarm.service(f"{self.plan.name}_{name}")

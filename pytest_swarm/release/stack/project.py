@@ -17,6 +17,7 @@ from pytest_swarm.cluster.compose.provisioning import StackCluster, image_source
 from pytest_swarm.cluster.compose.selection import Selection
 from pytest_swarm.cluster.compose.translation import BadStack, Body
 from pytest_swarm.cluster.images.services import has_image
+from pytest_swarm.cluster.stack_images import HasStackImages
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.release.stack.changes import BuiltVersion, changed_files
 from pytest_swarm.release.stack.discovery import unread_override
@@ -95,7 +96,7 @@ class Project:
 def read_project(
     swarm: Swarm, options: ProjectOptions, selection: Selection, resources: contextlib.ExitStack
 ) -> Project:
-    """Load the images of both versions into the nodes. `resources` gets the checkouts. Raises BadStack."""
+    """Begin to load the images of both versions into the nodes. `resources` gets the checkouts. Raises BadStack."""
     cluster = cast(StackCluster, swarm)
     progress = swarm.progress
     files = [find_file(Path(file)) for file in options.files]
@@ -107,6 +108,11 @@ def read_project(
     request = ReleaseRequest(migrate=options.migrate, service=options.service)
     versions = None
     preflight = _preflight(swarm, name, options, request)
+
+    def before_builds(old: Merged, new: Merged) -> None:
+        preflight.check_exports(old, new)
+        _load_during_builds(cluster, old)
+
     with progress.durations.of("preparing the versions"), preflight.completing_errors(tuple(files), selection):
         added = resources.enter_context(selecting(selection, files, progress.note))
         files += added
@@ -119,7 +125,7 @@ def read_project(
                 None,
                 progress,
                 progress.note,
-                before_builds=preflight.check_exports,
+                before_builds=before_builds,
             )
             versions = resources.enter_context(building)
             files = versions.old_files
@@ -127,6 +133,7 @@ def read_project(
         merged = read_stack(files, progress)
         if versions is None:
             preflight.check(merged)
+            _load_during_builds(cluster, merged)
         # A command or a new version must find a service's volumes. Otherwise tasks stay free to move, as in a drain.
         is_pinned = options.from_ref or options.migrate or options.seed
         pinned = list(merged.configuration["services"]) if is_pinned else []
@@ -186,11 +193,15 @@ def observed_roles(swarm: Swarm, plan: StackPlan, own: Collection[str] = ()) -> 
 
 
 def image_settings(swarm: Swarm, plan: StackPlan) -> dict[str, Body]:
-    """Return the configuration of each service's image in the nodes."""
+    """Return the configuration of each service's image in the nodes, or on its way there."""
     from docker.errors import NotFound
 
     found = {}
     for name, body in plan.configuration["services"].items():
+        pending = swarm._stack_images.pending_settings(body["image"]) if isinstance(swarm, HasStackImages) else None
+        if pending is not None:
+            found[name] = pending
+            continue
         with contextlib.suppress(NotFound):  # the service's tasks report that
             found[name] = swarm.api.inspect_image(body["image"]).get("Config") or {}
     return found
@@ -204,6 +215,14 @@ def _built_services(merged: Merged, names: VersionNames | None) -> set[str]:
     return {name for name, body in bodies.items() if "build" in body or body["image"] in built}
 
 
+def _load_during_builds(cluster: StackCluster, merged: Merged) -> None:
+    """Begin to load the ready-made images. Without a build, one transfer of all images sends shared layers once."""
+    bodies: Collection[Body] = merged.configuration["services"].values()
+    if built := {body.get("image") for body in bodies if "build" in body}:
+        ready_made = {body["image"] for body in bodies if "image" in body} - built - cluster.given_images
+        cast(HasStackImages, cluster)._stack_images.expect(ready_made)
+
+
 def load_stack_images(cluster: StackCluster, plan: StackPlan, *, is_release: bool = False) -> None:
     """Load the plan's images, except those of `swarm_images`. Raises BadStack."""
 
@@ -215,4 +234,8 @@ def load_stack_images(cluster: StackCluster, plan: StackPlan, *, is_release: boo
 
     images = {tag: name for tag, name in plan.images.items() if not is_provided(tag, name)}
     needed = dataclasses.replace(plan, images=images)
-    cluster._load_stack_images(image_sources(cluster.host, needed, cluster.progress, cluster.progress.note))
+    sources = image_sources(cluster.host, needed, cluster.progress, cluster.progress.note)
+    if is_release:
+        cluster._load_stack_images(sources)
+    else:  # the first deploy waits for each image when it needs it
+        cast(HasStackImages, cluster)._stack_images.begin(sources)
