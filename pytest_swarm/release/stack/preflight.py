@@ -19,6 +19,7 @@ from pytest_swarm.cluster.compose.plan import StackPlan
 from pytest_swarm.cluster.compose.provisioning import image_sources
 from pytest_swarm.cluster.compose.selection import Selection
 from pytest_swarm.cluster.compose.translation import BadStack, Body, note
+from pytest_swarm.cluster.images.building import Build
 from pytest_swarm.cluster.images.services import has_image
 from pytest_swarm.release.stack.changes import binds_of
 from pytest_swarm.release.stack.forecast import downtime_caveats, entrance_caveats
@@ -174,7 +175,7 @@ def _missing_dockerfiles(merged: Merged, plan: StackPlan, to_build: Collection[s
     for name, body in merged.configuration["services"].items():
         build = body.get("build")
         if build is not None and "dockerfile_inline" not in build and _image_of(plan, name) in to_build:
-            file = Path(build.get("context", merged.folder), build.get("dockerfile") or "Dockerfile")
+            file = Build(Path(build.get("context", merged.folder)), build.get("dockerfile") or "Dockerfile").file
             if file.is_absolute() and not os.path.isfile(file):  # otherwise the context is a URL
                 shown = os.path.relpath(file, merged.folder)
                 yield f"there is no {shown}, which {name} is built from: correct its `build:`"

@@ -87,7 +87,7 @@ def test_all_obstacles_come_at_once_with_their_remedies(tmp_path: Path, pulled: 
 
 
 def test_only_images_that_no_service_builds_are_pulled(tmp_path: Path, pulled: list[str]) -> None:
-    (tmp_path / "Dockerfile").touch()
+    (tmp_path / "dockerfile").touch()  # Docker accepts the lower case
     web = {"image": "shop", "build": {"context": str(tmp_path)}}
 
     preflight([]).check(Merged({"services": {"web": web, "job": {"image": "shop:latest"}, "db": {"image": "db:1"}}}))
