@@ -204,7 +204,6 @@ class ContainerLauncher:
         path = [copy.place(folder) for folder in python_path() if folder in copy.project.search_path]
         self._create(command, {**copy.variables, **environment}, copy.place(copy.project.working_directory), path)
         links = copy.install_packages(self._container, self._cluster.host.version()["Arch"], self._cluster.progress)
-        self._cluster.progress.clear()
         self._fill_and_start(copy.files(), links)
 
     def _create(self, command: list[str], environment: Mapping[str, str], directory: str, path: list[str]) -> None:

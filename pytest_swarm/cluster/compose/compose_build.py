@@ -88,7 +88,7 @@ def _build(build: ServiceBuild, tag: str, builder: Builder) -> None:
 
 
 def _with_compose(build: ServiceBuild, tag: str, builder: Builder) -> None:
-    builder.progress(f"building {build.service} with Docker Compose")
+    builder.progress(f"building {build.service}")
     secrets, variables = _secrets_for_compose(build.secrets())
     with contextlib.ExitStack() as drafts:
         services = build.services()

@@ -19,6 +19,7 @@ from pytest_swarm.cluster.images.legacy_builder import first_difference
 from pytest_swarm.runtime.env_values import values_in_env_files
 from pytest_swarm.runtime.host.engine_address import engine_environment
 from pytest_swarm.runtime.host.ownership import LABEL
+from pytest_swarm.runtime.messages import Detail
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.program import run_program
 from pytest_swarm.runtime.secret_values import secret_values
@@ -97,11 +98,12 @@ class Builder:
         """Raises BuildFailed."""
         if not build.file.is_file():
             raise BuildFailed(f"there is no {build.dockerfile} in {build.folder.absolute()}")
-        self.progress(f"building {name} from {build.file}")
+        self.progress(f"building {name}")
+        self.progress(Detail(f"building {name} from {build.file}"))
         try:
             _with_buildkit(build, tag, self)
         except NoBuildKit as missing:
-            self.progress(f"building {name} with the legacy builder instead of BuildKit, because {missing}")
+            self.progress(Detail(f"building {name} with the legacy builder instead of BuildKit, because {missing}"))
             _with_legacy_builder(build, tag, self, str(missing))
 
     @property

@@ -125,7 +125,7 @@ def test_the_legacy_builder_gets_what_both_builders_build_alike(engine: Any, tmp
     as_archives({"shop:1": Build(tmp_path, args={"TARGETARCH": "amd64"})}, engine, tmp_path, messages.append)
 
     assert engine.calls == [("build", "Dockerfile")]
-    assert "with the legacy builder instead of BuildKit" in messages[1]
+    assert "with the legacy builder instead of BuildKit" in messages[2]
 
 
 def test_the_legacy_builder_would_ignore_the_ignore_file_of_a_dockerfile(engine: Any, tmp_path: Path) -> None:
