@@ -320,7 +320,7 @@ class Cause(Enum):
         "the cause is not known",
         "unknown",
         "an unidentified failure occurred",
-        "See the request details.",
+        "See the request details, which are in report.html.",
     )
 
 

@@ -265,6 +265,8 @@ class _ReleaseSweeps:
     @contextlib.contextmanager
     def _step(self, where: str) -> Iterator[None]:
         progress = self._cluster.progress
+        show = progress if where == _MIXED else progress.detail
+        show(f"sweeping the tasks {where}")
         with self._trials.timed(), progress.durations.of(f"sweeping the tasks {where}"):
             yield
 

@@ -14,7 +14,8 @@ class TableGrowth:
     def __init__(self, schemas: SchemaWatch | None) -> None:
         self._schemas = schemas
         self._counts: Mapping[str, int] = {}
-        self._growing: list[str] = []
+        self._growing: Mapping[str, int] = {}
+        """With their rows after the sweeps of the old version."""
         self.stopped: tuple[str, ...] = ()
 
     def begin(self) -> None:
@@ -24,9 +25,11 @@ class TableGrowth:
         counts = self._count()
         growth = {table: counts[table] - before for table, before in self._counts.items() if table in counts}
         if state is State.OLD:
-            self._growing = [table for table, rows in growth.items() if rows > 0]
+            self._growing = {table: counts[table] for table, rows in growth.items() if rows > 0}
         else:
-            self.stopped = tuple(table for table in self._growing if growth.get(table) == 0)
+            still = [table for table in self._growing if growth.get(table) == 0]
+            # A table that has shrunk since is a queue, whose rows come and go.
+            self.stopped = tuple(table for table in still if counts[table] >= self._growing[table])
 
     def _count(self) -> Mapping[str, int]:
         return self._schemas.row_counts() if self._schemas else {}
