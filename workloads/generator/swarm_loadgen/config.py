@@ -191,7 +191,7 @@ class Config:
     order: Sequence[int] = dataclasses.field(default=(), repr=False)
     """Indexes into `routes`, sent in a cycle."""
     masked: Sequence[str] = dataclasses.field(default=(), repr=False)  # secrets besides those of the routes
-    confidential: Sequence[str] = dataclasses.field(default=(), repr=False)
+    confidential: Sequence[str] = dataclasses.field(default_factory=list, repr=False)
     """The secrets and settings of the project, which messages must not repeat. No remote worker receives them."""
     read_back: ReadBack | None = None
     held: HeldClients = HeldClients()

@@ -38,7 +38,15 @@ class Bench(Cluster):
         nodes = [_node("n1", "active"), _node("n2", "drain"), _node("n3", "pause")]
         client = SimpleNamespace(api=SimpleNamespace(nodes=lambda: nodes))
         plan: Any = SimpleNamespace(
-            host=None, owner=None, directory=None, engine=None, image="node:1", managers=1, unpacked=None
+            shares_layers=False,
+            unpacked=None,
+            host=None,
+            owner=None,
+            directory=None,
+            engine=None,
+            image="node:1",
+            managers=1,
+            unpacked=None,
         )
         node: Any = SimpleNamespace(name="n1", client=client, is_down=False)
         network: Any = SimpleNamespace(attrs={"IPAM": {"Config": [{"Gateway": "127.0.0.1"}]}})
