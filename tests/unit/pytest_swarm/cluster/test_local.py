@@ -39,7 +39,6 @@ class Bench(Cluster):
         client = SimpleNamespace(api=SimpleNamespace(nodes=lambda: nodes))
         plan: Any = SimpleNamespace(
             shares_layers=False,
-            unpacked=None,
             host=None,
             owner=None,
             directory=None,
