@@ -182,6 +182,14 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
     limits: Annotated[tuple[str, ...], Meta(description="What else was not observed, and why.")] = ()
     seconds: Annotated[float, Meta(description="How long the sweeps took, with their copies and waits.")] = 0.0
 
+    def background_cells(self) -> dict[State, Outcome]:
+        """Return the grid's row for the logs and the queues, whose failures belong to no task."""
+        cells = dict.fromkeys(self.states, Outcome.PASSED)
+        for problems, outcome in ((self.without_overlap, Outcome.CHANGED), (self.problems, Outcome.FAILED)):
+            errors = [error for problem in problems for error in problem.errors]
+            cells |= {state: outcome for error in errors for state in error.states}
+        return cells | {queue.state: Outcome.FAILED for queue in self.stalled_queues}
+
     def metrics(self) -> Mapping[str, float]:
         if self.not_swept:
             return {}

@@ -139,3 +139,13 @@ def test_the_verdict_says_what_was_covered_and_what_was_not():
         "the tasks were not swept on the old web service beside the new version: a copy has exited",
         "the sweeps did not test Agent.idle: no request was sent",
     ]
+
+
+def test_the_grid_shows_a_state_in_which_only_a_job_failed():
+    mixed = (State.OLD_WORKERS,)
+    error = ServiceError(service="worker", version="old", line="TypeError", states=mixed)
+    problem = SweepProblem(cause="services", message="", fix="", states=mixed, errors=(error,))
+
+    audit = SweepAudit(states=(State.NEW, *mixed), problems=(problem,))
+
+    assert audit.background_cells() == {State.NEW: "passed", State.OLD_WORKERS: "failed"}
