@@ -5,6 +5,7 @@
 Each argument after the folder is a part of a test's name and the name of its picture. The picture `report` is the
 verdict and the matrix instead. Both come from `check compose.yml --image shop:2 --run 'pytest tests' --rollback`.
 The picture `single` is the README's failing test: `report docs/images test_update=single`.
+The picture `grid` is the sweeps of the README's release: `report docs/images test_release=grid`.
 """
 
 from __future__ import annotations
@@ -49,6 +50,8 @@ def main(report: str, folder: str, *pictures: str) -> None:
             figure = driver.execute_script(ONLY_REQUESTS, run)
             if is_page:
                 figure = driver.execute_script(UP_TO_MATRIX, run)
+            elif name == "grid":
+                figure = run.find_element("css selector", ".matrix")
             figure.screenshot(str(Path(folder) / f"{name}.png"))
 
 

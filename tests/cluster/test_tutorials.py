@@ -14,7 +14,7 @@ import pytest
 from pytest_swarm.cluster.images.services import has_image
 from pytest_swarm.runtime.host.folders import cache_directory
 from tests.cluster.correct_service import write_build_folder
-from tests.cluster.example_shop import SHOP, copy_shop
+from tests.cluster.example_shop import SHOP, copy_shop, edit
 from tests.cluster.new_user import Project, chown_to, install_wheel, unprivileged_user
 from tests.cluster.proxies.images import CADDY, ensure_archive
 from tests.documents import examples
@@ -74,10 +74,12 @@ def test_every_recipe_passes(shop: Project) -> None:
 
 
 @pytest.mark.parametrize("step", STEPS.values(), ids=STEPS)
-def test_a_step_prints_what_its_page_shows(project: Project, shop: Project, step: Step) -> None:
+def test_a_step_prints_what_its_page_shows(project: Project, shop: Project, step: Step, request) -> None:
     if "test_release.py" in step.arguments:
         assert step.files["test_release.py"].endswith((SHOP / "test_release.py").read_text())
         project = shop
+        edit(shop.directory / "Dockerfile", "RELEASE=1", "RELEASE=2")
+        request.addfinalizer(lambda: edit(shop.directory / "Dockerfile", "RELEASE=2", "RELEASE=1"))
     for name, source in step.files.items():
         (project.directory / name).write_text(source)
 
