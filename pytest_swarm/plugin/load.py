@@ -130,7 +130,8 @@ class Load:
         **settings: Unpack[LoadOptions],
     ) -> LoadRun:
         """Prepare a load on a stack, a service or its name, sent `through` a proxy if one is given. Under a loss
-        budget, the run is unproven if nothing changes, unless `expect_change` is false. Raises BadLoad for bad settings.
+        budget, the run is unproven if nothing changes, unless `expect_change` is false.
+        Raises BadLoad for bad settings.
 
         For a stack, the requests go to the service that publishes `port`, the port of `url`, or that of the Locust
         file's `host`. Otherwise they go to the application if it publishes a port, or else to its proxy.
