@@ -181,7 +181,11 @@ class Circumstances:
         exits = [task.finished for task in self.tasks if task.finished < math.inf]
         last_sent = max(map(_sent, self.ledger.entries))
         since = max([*exits, last_sent - _TAIL_SECONDS])
-        return not self.facts.has_stale_upstreams and self.next_success(since) < math.inf
+        last = [entry for entry in self.ledger.entries if _sent(entry) >= since]
+        # A proxy may serve other routes itself.
+        proxied = {endpoint_of(entry.record) for entry in self.ledger.losses if self.facts.is_from_proxy(entry.record)}
+        last = [entry for entry in last if endpoint_of(entry.record) in proxied] or last
+        return not self.facts.has_stale_upstreams and any(entry.request_class == ANSWERED for entry in last)
 
     @functools.cached_property
     def may_keep_addresses(self) -> bool:

@@ -11,6 +11,7 @@ from pytest_swarm.analysis.audits.release.sweeps import GrowingQueue, SweepAudit
 from pytest_swarm.analysis.budget import QUEUES_KEY
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
+from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
 from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict.drafts import Draft, LoggedLine, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Topic
@@ -23,6 +24,7 @@ from pytest_swarm.verdict.wording import capitalized, listed, sentence
 _FAILURES_SHOWN = 4
 _ERRORS_SHOWN = 4
 _OF_A_ROLLBACK = (State.ROLLED_BACK, State.OLD_WEB, State.OLD_WORKERS)
+_OF_A_ROUTE = {cause.code for cause in (Cause.PROXY, Cause.STALE_ADDRESS, Cause.PORT_CHANGED, Cause.MARKED_DOWN)}
 _QUEUE_FIX = (
     "Let a worker of the new version consume this queue. To retire a queue, stop sending to it one release before its "
     "consumer goes."
@@ -53,7 +55,13 @@ class SweepExplainer(Explainer):
         for problem in _audit_of(run).problems:
             routes = set(_routes_of(problem.failures))
             own = next((draft for draft in drafts if "routes_failed" in draft.keys and routes & draft.routes), None)
-            if own is not None:
+            if own is None:
+                continue
+            if broken_route := _broken_route_behind(own, drafts):
+                broken_route.keys |= own.keys
+                broken_route.losses += own.losses
+                drafts = [draft for draft in drafts if draft is not own]
+            else:
                 drafts = [draft for draft in drafts if draft is own or not _yields_all(draft, own)]
         _keep_codes_of_load(run, drafts)
         return drafts
@@ -74,6 +82,16 @@ class SweepExplainer(Explainer):
 def _audit_of(run: Measured) -> SweepAudit:
     assert run.audits.sweeps is not None
     return run.audits.sweeps
+
+
+def _broken_route_behind(own: Draft, drafts: Sequence[Draft]) -> Draft | None:
+    """A proxy that has lost its tasks fails in a steady state too. Only the load's diagnosis reads its log."""
+    if "errors_logged" in own.keys or any(status not in GATEWAY_STATUSES for _, _, status in own.routes):
+        return None
+    for draft in drafts:
+        if draft.code in _OF_A_ROUTE and not own.routes.isdisjoint(map(route_of_loss, draft.losses)):
+            return draft
+    return None
 
 
 def _keep_codes_of_load(run: Measured, drafts: Sequence[Draft]) -> None:

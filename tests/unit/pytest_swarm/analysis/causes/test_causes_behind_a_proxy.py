@@ -90,3 +90,13 @@ def test_a_pause_is_advised_only_if_the_proxy_catches_up(recovers: bool, text: s
     assert finding.advice.startswith("nginx kept routing to a task for 7.0 s")
     assert text in finding.advice
     assert ("only at startup" in finding.advice) != recovers
+
+
+def test_a_page_that_the_proxy_serves_itself_does_not_show_that_it_caught_up() -> None:
+    facts = dataclasses.replace(TWO, has_healthcheck=True, is_proxied=True, proxy=NGINX, is_dnsrr=True)
+    records = [dataclasses.replace(record(1, at=50.0), path="/static"), lost("http-error", 49.0, status=502)]
+    ledger = balance(records, [], split_into_phases(0.0, 61.0, [UPDATE]), 2)
+
+    (finding,) = find_causes(ledger, (OLD, NEW, OTHER), facts)
+
+    assert "still did so at the end" in finding.advice

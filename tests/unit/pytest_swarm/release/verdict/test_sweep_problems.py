@@ -1,6 +1,7 @@
 """What the sweeps contribute to a verdict and to its budget."""
 
 import pytest
+from msgspec import structs
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.replay import MissingAsset
@@ -149,3 +150,15 @@ def test_the_grid_shows_a_state_in_which_only_a_job_failed():
     audit = SweepAudit(states=(State.NEW, *mixed), problems=(problem,))
 
     assert audit.background_cells() == {State.NEW: "passed", State.OLD_WORKERS: "failed"}
+
+
+@pytest.mark.parametrize(("status", "code"), [(502, "stale-upstream"), (500, "old-data")])
+def test_gateway_errors_of_a_sweep_belong_to_the_stale_route_that_the_load_shows(status, code):
+    found = problem("old-data", State.NEW, structs.replace(GRANTS, status=status), version="new")
+    run = swept((Cause.PROXY, range(160, 170)), problems=(found,))
+    for entry in run.ledger.losses:
+        entry.record.status = status
+
+    (only,) = verdict_of(run, KEYWORDS)[1]
+
+    assert (only.code, only.lost) == (code, 10)
