@@ -34,6 +34,8 @@ def downtime_caveats(plan: StackPlan, roles: Roles, images: Mapping[str, Body]) 
 
 def _may_run_twice(body: Body, image: Body) -> bool:
     """Only a running task shows whether it is the single writer of a volume."""
+    if not (image or body.get("ports") or is_routed(body)):
+        return False  # an image that is not built yet may be a store
     has_data = any(volume.get("source") and not volume.get("read_only") for volume in body.get("volumes") or ())
     ports = [*(port["target"] for port in body.get("ports") or ()), *exposed_by(image)]
     words = [
