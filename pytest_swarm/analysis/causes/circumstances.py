@@ -143,7 +143,8 @@ class Circumstances:
             until = min((task.started for task in self.tasks if task.left_service > left), default=-math.inf)
             # One poll may see both changes. In a gradual update, they are one slot's start and the next slot's stop.
             stops_all_first = self.facts.order == "stop-first" and self.facts.is_replaced_at_once
-            if until > left or (until == left and stops_all_first):
+            is_replaced = any(task.slot == last.slot and task.started == left for task in self.tasks)
+            if until > left or (until == left and stops_all_first and is_replaced):
                 gaps.append(Gap(last, until))
         return [gap for gap in gaps if gap.until > self.ledger.began]
 

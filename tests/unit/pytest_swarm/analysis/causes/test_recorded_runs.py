@@ -1,4 +1,4 @@
-"""Real runs of rebuilt public reports, replayed without Docker. "web" stands for the measured service.
+"""Real runs of known faults, replayed without Docker. "web" stands for the measured service.
 
 The true causes are model-labelled. The files are also the stored examples of format 1, so do not record them again.
 """
@@ -32,6 +32,7 @@ TRUTHS = {
     "reports-11-varnish-resolves-once": {"web: stale-upstream", "web: only-replica-stopped"},
     "reports-13-pause-too-short": {"web: stale-upstream"},
     "reports-16-old-chunk-gone": {"web: missing-asset"},
+    "sample-one-replica-kept-in-service": {"web: not-listening"},
     "stacks-01-php-fpm-signal": {"web: stopped-in-flight"},
     "stacks-02-traefik-polls": {"web: stale-upstream"},
     "stacks-03-puma-listens-late": {"web: not-listening"},
