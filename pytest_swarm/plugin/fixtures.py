@@ -180,13 +180,14 @@ def _boot(
 
 
 @pytest.fixture
-def load(request: pytest.FixtureRequest, swarm: Swarm) -> Iterator[Load]:
+def load(request: pytest.FixtureRequest, swarm: Swarm, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Load]:
     """Measure a service during a change: `with load(service, users=10, requests=500) as run:`."""
     from pytest_swarm.measure.series import Series
     from pytest_swarm.plugin.load import Load
 
     session = session_of(request.config)
-    root = session.report_dir or swarm.directory / "results"
+    # A verdict names files in this folder, so it must outlast the cluster.
+    root = session.report_dir or tmp_path_factory.mktemp("swarm")
     configure = functools.partial(_configure, request, root, tests_shutdown=True)
     series = Series(swarm, configure, schemas=_stack_schemas, sweeps=_load_sweeps)
     with contextlib.closing(series):
