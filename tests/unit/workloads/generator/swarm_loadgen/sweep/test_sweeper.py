@@ -19,6 +19,7 @@ from pytest_swarm.load.generator_config import STOP_FILE, build_config, user_wor
 from pytest_swarm.load.sweep_channel import SweepChannel, SweepFailed
 from swarm_loadgen.config import PublishedPorts
 from swarm_loadgen.sweep.messages import Order, Result, Step
+from tests.reserved_port import reserved_port
 from tests.unit.pytest_swarm.locust_runs import needs_final_statistics, records_in, start_locust
 from tests.until import TIMEOUT_S, wait_until
 
@@ -164,8 +165,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
 class Server(http.server.ThreadingHTTPServer):
     request_queue_size = 64
 
-    def __init__(self) -> None:
-        super().__init__(("127.0.0.2", 0), Handler)
+    def __init__(self, port: int) -> None:
+        super().__init__(("127.0.0.2", port), Handler)
         self.address = f"127.0.0.2:{self.server_port}"
         self.seen: list[tuple[str, str | None]] = []
         self.open: dict[Handler, str] = {}
@@ -179,7 +180,8 @@ class Server(http.server.ThreadingHTTPServer):
 
 @contextlib.contextmanager
 def serving() -> Iterator[Server]:
-    with Server() as server:
+    # The load generator opens the same port on 127.0.0.1.
+    with reserved_port() as port, Server(port) as server:
         threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01}).start()
         try:
             yield server

@@ -15,6 +15,7 @@ from pytest_swarm.analysis.load_settings.settings import parse_settings
 from pytest_swarm.load.generator_config import build_config, user_workload
 from pytest_swarm.load.keyword_files import with_files_read
 from swarm_loadgen.config import PublishedPorts
+from tests.reserved_port import reserved_port
 from tests.unit.pytest_swarm.conftest import certificate as certificate
 from tests.unit.pytest_swarm.locust_runs import records_in, run_locust
 
@@ -51,7 +52,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 @contextlib.contextmanager
 def serving(certificate: Path | None):
-    with http.server.ThreadingHTTPServer(("127.0.0.2", 0), Handler) as server:
+    # The load generator opens the same port on 127.0.0.1.
+    with reserved_port() as port, http.server.ThreadingHTTPServer(("127.0.0.2", port), Handler) as server:
         server.seen = []
         if certificate:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
