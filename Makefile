@@ -67,8 +67,8 @@ environment:
 
 ## Regenerate the reference pages and the schema of summary.json from the code.
 reference: environment
-	@.venv/bin/python -m tests.summary_schema
-	@.venv/bin/python -m tests.reference
+	@.venv/bin/python -m tests.manual.summary_schema
+	@.venv/bin/python -m tests.manual.reference
 
 ## Build the manual as a site, in build/site. A broken link fails it.
 site: environment

@@ -66,14 +66,14 @@ if TYPE_CHECKING:
     from pytest_swarm.plugin.version_skew import VersionSwitch as VersionSwitch
     from pytest_swarm.plugin.watch import Watch as Watch
     from pytest_swarm.plugin.watch import WatchKeywords as WatchKeywords
-    from pytest_swarm.release.skew.replay.recording import NothingRecorded as NothingRecorded
-    from pytest_swarm.release.stack.release import MigrationFailed as MigrationFailed
-    from pytest_swarm.release.stack.release import Release as Release
-    from pytest_swarm.release.stack.stack import Stack as Stack
     from pytest_swarm.runtime.errors import SwarmError as SwarmError
     from pytest_swarm.runtime.host.engine_client import DockerUnavailable as DockerUnavailable
     from pytest_swarm.runtime.values import BadArgument as BadArgument
     from pytest_swarm.runtime.waiting import DeadlineExceeded as DeadlineExceeded
+    from pytest_swarm.skew.replay.recording import NothingRecorded as NothingRecorded
+    from pytest_swarm.stack.release import MigrationFailed as MigrationFailed
+    from pytest_swarm.stack.release import Release as Release
+    from pytest_swarm.stack.stack import Stack as Stack
     from pytest_swarm.verdict.outcome import Status as Status
 
     __version__: str
@@ -120,9 +120,9 @@ _EXPORTS = {
     "plugin.run": ("BudgetBroken", "Run"),
     "plugin.version_skew": ("Record", "Recording", "VersionSwitch"),
     "plugin.watch": ("Watch", "WatchKeywords"),
-    "release.skew.replay.recording": ("NothingRecorded",),
-    "release.stack.release": ("MigrationFailed", "Release"),
-    "release.stack.stack": ("Stack",),
+    "skew.replay.recording": ("NothingRecorded",),
+    "stack.release": ("MigrationFailed", "Release"),
+    "stack.stack": ("Stack",),
     "runtime.errors": ("SwarmError",),
     "runtime.host.engine_client": ("DockerUnavailable",),
     "runtime.values": ("BadArgument",),

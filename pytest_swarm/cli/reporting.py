@@ -9,8 +9,6 @@ from pytest_swarm.cluster.logs.log_archive import LOGS_FOLDER
 from pytest_swarm.measure.measurement import results_directory
 from pytest_swarm.measure.result import MeasureConfig, Result, Status
 from pytest_swarm.options import Options
-from pytest_swarm.release.stack.changes import NothingToRelease
-from pytest_swarm.release.verdict.explainers import RELEASE_EXPLAINERS
 from pytest_swarm.report.junit import figures_in, properties_of, write_junit, write_junit_error, write_junit_pass
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.errors import message_of
@@ -21,6 +19,8 @@ from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.session.comparison import has_regressed, load_baseline
 from pytest_swarm.session.reports import remove_reports, write_reports
 from pytest_swarm.session.session import Session
+from pytest_swarm.stack.changes import NothingToRelease
+from pytest_swarm.stack.verdict.explainers import RELEASE_EXPLAINERS
 from pytest_swarm.verdict.conclusion import verdict_of
 from pytest_swarm.verdict.model import Conclusion, Evidence, Problem, Word
 from pytest_swarm.verdict.text import brief, quiet, warnings

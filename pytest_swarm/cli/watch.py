@@ -19,20 +19,20 @@ from pytest_swarm.load.host_target import NoSuchHost, unused_proxy
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.process import CannotRun, display_name, require_command
 from pytest_swarm.measure.result import ChangeOutcome
-from pytest_swarm.release.skew.core.backend import UrlBackend
-from pytest_swarm.release.skew.core.check import Check
-from pytest_swarm.release.skew.core.entry import prepare_check
-from pytest_swarm.release.skew.core.plan import Choices
-from pytest_swarm.release.skew.core.stages import Stages
-from pytest_swarm.release.skew.replay.comparison import record_of
-from pytest_swarm.release.skew.replay.messages import Request
-from pytest_swarm.release.skew.replay.recording import NothingRecorded
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.errors import message_of
 from pytest_swarm.runtime.host.entry_point import UsageError
 from pytest_swarm.runtime.messages import Message
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.waiting import DeadlineExceeded
+from pytest_swarm.skew.core.backend import UrlBackend
+from pytest_swarm.skew.core.check import Check
+from pytest_swarm.skew.core.entry import prepare_check
+from pytest_swarm.skew.core.plan import Choices
+from pytest_swarm.skew.core.stages import Stages
+from pytest_swarm.skew.replay.comparison import record_of
+from pytest_swarm.skew.replay.messages import Request
+from pytest_swarm.skew.replay.recording import NothingRecorded
 from pytest_swarm.watch import preconditions, rate_selection, undo_command
 from pytest_swarm.watch.deploy_command import DeployCommand
 from pytest_swarm.watch.url_target import UrlTarget

@@ -31,7 +31,7 @@ from pytest_swarm.runtime.waiting import DeadlineExceeded
 if TYPE_CHECKING:
     import docker
 
-    from pytest_swarm.release.stack.stack import Stack
+    from pytest_swarm.stack.stack import Stack
 
 _UNROUTABLE = ("", "0.0.0.0", "127.0.0.1")  # reported by a single-machine swarm that knows no other address
 
@@ -170,7 +170,7 @@ class ExistingSwarm(Swarm):
 
     def stack(self, name: str) -> Stack:
         """Return the services that `docker stack deploy` has deployed under this name. Raises BadStack if none."""
-        from pytest_swarm.release.stack.stack import find_stack
+        from pytest_swarm.stack.stack import find_stack
 
         return find_stack(self, name)
 

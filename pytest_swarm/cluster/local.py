@@ -55,7 +55,7 @@ if TYPE_CHECKING:
     import docker
     from docker.models.networks import Network
 
-    from pytest_swarm.release.stack.stack import Stack
+    from pytest_swarm.stack.stack import Stack
 
 __tracebackhide__ = is_expected
 _NAME = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9_.-]{0,61}[A-Za-z0-9])?")
@@ -270,7 +270,7 @@ class Cluster(Swarm, FaultMethods):
 
         Raises BadStack with every obstacle that the files show, and the errors of `deploy`.
         """
-        from pytest_swarm.release.stack.stack import ProjectOptions, deploy_project
+        from pytest_swarm.stack.stack import ProjectOptions, deploy_project
 
         contents = {"secrets": secrets or {}, "configs": configs or {}}
         options = ProjectOptions(files, name, from_ref, tuple(migrate), seed, service, without, profiles, contents)

@@ -28,7 +28,7 @@ from pytest_swarm.cluster.lifecycle.link import BROKEN, LOADS_MOUNT, LinkStall, 
 from pytest_swarm.load.container_files import FILES_LINK, HOME, RESULTS_LINK, archive_of
 from pytest_swarm.load.project.container_copy import ContainerCopy
 from pytest_swarm.load.project.remedies import Gaps, remedy_for
-from pytest_swarm.load.project.scan import Project, scan_project
+from pytest_swarm.load.project.scan import LocustProject, scan_project
 from pytest_swarm.load.project.search_path import python_path
 from pytest_swarm.runtime.env_values import values_in_env_files
 from pytest_swarm.runtime.host.engine_client import API_TIMEOUT_SECONDS, engine_errors
@@ -70,7 +70,9 @@ class ContainerLauncher:
     files = FILES_LINK
     results = RESULTS_LINK
 
-    def __init__(self, cluster: Cluster, name: str, files: Path, results: Path, project: Project | None = None) -> None:
+    def __init__(
+        self, cluster: Cluster, name: str, files: Path, results: Path, project: LocustProject | None = None
+    ) -> None:
         self._copy = ContainerCopy(project) if project else None
         self.user = self._copy.place(self._copy.project.folder) if self._copy else self.files
         self.locustfile = self._copy.place(self._copy.project.file) if self._copy else ""
@@ -221,7 +223,9 @@ class ContainerLauncher:
 class ProcessLauncher:
     """Runs local processes, with the Locust that is installed with the plugin. It has ContainerLauncher's interface."""
 
-    def __init__(self, files: Path, results: Path, project: Project | None, confidential: Collection[str] = ()) -> None:
+    def __init__(
+        self, files: Path, results: Path, project: LocustProject | None, confidential: Collection[str] = ()
+    ) -> None:
         self.confidential = confidential
         self.files = str(files)
         self.results = str(results)

@@ -15,7 +15,7 @@ from pytest_swarm.load.generator_config import build_config, user_workload
 from pytest_swarm.load.launcher import ContainerLauncher, files_of, output_mask
 from pytest_swarm.load.locust_output import exit_reason
 from pytest_swarm.load.node_targets import NodeTargets, other_targets
-from pytest_swarm.load.project.scan import Project, scan_project
+from pytest_swarm.load.project.scan import LocustProject, scan_project
 from pytest_swarm.load.sweep_channel import SweepChannel
 from swarm_loadgen.config import PublishedPorts
 from swarm_loadgen.sweep.messages import Order
@@ -24,7 +24,7 @@ OldTree = Callable[[Path], Path]
 """Returns the counterpart of a path in the checkout of the old version."""
 
 
-def old_project(settings: LoadSettings, old_tree: OldTree) -> Project | None:
+def old_project(settings: LoadSettings, old_tree: OldTree) -> LocustProject | None:
     """Return the old version's file; None if that lacks it, or if the release changes nothing that it uses."""
     assert settings.locustfile is not None
     new = scan_project(settings.locustfile, settings.options, settings.env)
@@ -42,7 +42,7 @@ class OldFile:
         self,
         cluster: Cluster,
         name: str,
-        project: Project,
+        project: LocustProject,
         settings: LoadSettings,
         entrance: Service,
         proxied: list[int],

@@ -13,16 +13,16 @@ from pytest_swarm.cluster.compose.selection import Selection
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.load.keyword_files import with_files_read
 from pytest_swarm.plugin.errors import as_failure
-from pytest_swarm.release.skew.compose.chosen_stack import chosen_stack
-from pytest_swarm.release.skew.compose.deployment import ComposeConfig, deployed
-from pytest_swarm.release.skew.compose.engine import connected
-from pytest_swarm.release.skew.core.switch import Switch
-from pytest_swarm.release.stack.changes import NothingToRelease
-from pytest_swarm.release.stack.release_plan import ReleaseRequest, parse_command
 from pytest_swarm.runtime.arguments import read, reads_arguments
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.values import Duration
 from pytest_swarm.session.session import Session
+from pytest_swarm.skew.compose.chosen_stack import chosen_stack
+from pytest_swarm.skew.compose.deployment import ComposeConfig, deployed
+from pytest_swarm.skew.compose.engine import connected
+from pytest_swarm.skew.core.switch import Switch
+from pytest_swarm.stack.changes import NothingToRelease
+from pytest_swarm.stack.release_plan import ReleaseRequest, parse_command
 
 __tracebackhide__ = is_expected
 

@@ -264,7 +264,7 @@ def _swarm_version_routing(request: pytest.FixtureRequest) -> Iterator[None]:
 def _configure(request: pytest.FixtureRequest, root: Path, name: str, *, tests_shutdown: bool = False) -> MeasureConfig:
     from pytest_swarm.measure.measurement import results_directory
     from pytest_swarm.measure.result import MeasureConfig
-    from pytest_swarm.release.verdict.explainers import RELEASE_EXPLAINERS
+    from pytest_swarm.stack.verdict.explainers import RELEASE_EXPLAINERS
     from pytest_swarm.watch.verdict import DeployExplainer
 
     item = request.node
@@ -282,13 +282,13 @@ def _configure(request: pytest.FixtureRequest, root: Path, name: str, *, tests_s
 
 
 def _stack_schemas(swarm: Swarm, namespace: str) -> SchemaWatch:
-    from pytest_swarm.release.database.schemas import StackSchemas
+    from pytest_swarm.stack.database.schemas import StackSchemas
 
     return StackSchemas(swarm, namespace)
 
 
 def _load_sweeps(load: ServiceLoad, schemas: SchemaWatch | None) -> Sweeps:
-    from pytest_swarm.release.sweeps.sweeps import LoadSweeps
+    from pytest_swarm.stack.sweeps.sweeps import LoadSweeps
 
     return LoadSweeps(load, schemas)
 

@@ -34,14 +34,14 @@ from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 
 if TYPE_CHECKING:
-    from pytest_swarm.release.stack.stack import Stack
+    from pytest_swarm.stack.stack import Stack
 
 __tracebackhide__ = is_expected
 
 
 def _read_service(name: str, value: object) -> object:
     if isinstance(value, Mapping):
-        from pytest_swarm.release.stack.stack import Stack  # a test without a stack does not import it
+        from pytest_swarm.stack.stack import Stack  # a test without a stack does not import it
 
         if isinstance(value, Stack):
             return value
@@ -143,7 +143,7 @@ class Load:
             through = service.get(through, through)
         proxy = self._series.swarm.service(through) if isinstance(through, str) else through
         if isinstance(service, Mapping):
-            from pytest_swarm.release.stack.entrance import route_of
+            from pytest_swarm.stack.entrance import route_of
 
             require_locustfile(workload)
             measured, proxy, workload = route_of(service, workload, proxy)

@@ -18,19 +18,19 @@ from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.load.keyword_files import with_files_read
 from pytest_swarm.plugin.load import Load, LoadRun
 from pytest_swarm.plugin.markers import CONTROL, HAS_PASSED_KEY, LAST_REQUESTS_KEY, VERSION_SKEW
-from pytest_swarm.release.skew.core.control import Visit, recording
-from pytest_swarm.release.skew.core.entry import prepare_check
-from pytest_swarm.release.skew.core.plan import Choices
-from pytest_swarm.release.skew.core.stages import Stages
-from pytest_swarm.release.skew.core.switch import Switch
-from pytest_swarm.release.skew.replay.explorer import Scope
-from pytest_swarm.release.skew.replay.recording import Recorder
-from pytest_swarm.release.skew.swarm.backend import SwarmBackend
-from pytest_swarm.release.stack.release import Release
-from pytest_swarm.release.stack.release_change import ReleaseChange
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.values import Duration
+from pytest_swarm.skew.core.control import Visit, recording
+from pytest_swarm.skew.core.entry import prepare_check
+from pytest_swarm.skew.core.plan import Choices
+from pytest_swarm.skew.core.stages import Stages
+from pytest_swarm.skew.core.switch import Switch
+from pytest_swarm.skew.replay.explorer import Scope
+from pytest_swarm.skew.replay.recording import Recorder
+from pytest_swarm.skew.swarm.backend import SwarmBackend
+from pytest_swarm.stack.release import Release
+from pytest_swarm.stack.release_change import ReleaseChange
 
 __tracebackhide__ = is_expected
 _DEFAULT_RATE = 20.0

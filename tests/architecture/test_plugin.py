@@ -23,12 +23,12 @@ PLUGIN_LAYERS = (
     ("load",),
     ("verdict", "measure.observers"),
     ("measure",),
-    ("shutdown", "bench", "report", "watch", "release.database", "release.verdict"),
-    ("release.stack", "release.queues"),
-    ("release.skew.replay",),
-    ("release.skew.core",),
-    ("release.skew.compose", "release.skew.swarm"),
-    ("release.sweeps",),
+    ("shutdown", "bench", "report", "watch", "stack.database", "stack.verdict"),
+    ("stack", "stack.queues"),
+    ("skew.replay",),
+    ("skew.core",),
+    ("skew.compose", "skew.swarm"),
+    ("stack.sweeps",),
     ("session",),
     ("cli", "plugin"),
     ("entry", "__main__"),
@@ -36,11 +36,12 @@ PLUGIN_LAYERS = (
 """A part of the plugin imports only itself and the parts in earlier rows."""
 
 ROW_OF = {part: row for row, parts in enumerate(PLUGIN_LAYERS) for part in parts}
-MAX_FOLDERS = 15
+MAX_FOLDERS = 16
 MAX_BRANCHES = 25
 BRANCHES = (ast.If, ast.IfExp, ast.For, ast.AsyncFor, ast.While, ast.comprehension, ast.ExceptHandler, ast.match_case)
-OPTIONAL = ("pytest_swarm.release", "pytest_swarm.watch")
-EXPLAINERS = ("release.verdict", "watch.verdict", "watch.outage", "watch.url_findings", "watch.version_evidence")
+RELEASES = ("pytest_swarm.stack", "pytest_swarm.skew")
+WATCH = "pytest_swarm.watch"
+EXPLAINERS = ("stack.verdict", "watch.verdict", "watch.outage", "watch.url_findings", "watch.version_evidence")
 FRONT_ENDS = ("pytest_swarm.cli", "pytest_swarm.plugin")
 RETURNING_A_STACK = ("pytest_swarm.cluster.local", "pytest_swarm.cluster.existing")
 """`deploy_stack()` and `stack()` import the class that they return when they are called."""
@@ -56,12 +57,12 @@ def part_of(module: str) -> str:
 
 def plugin_sources() -> list[Path]:
     """All but the packages that span several layers, and the functions that only old programs call."""
-    exempt = ("pytest_swarm", "pytest_swarm.release", "pytest_swarm.release.skew", "pytest_swarm.compat.removed")
+    exempt = ("pytest_swarm", "pytest_swarm.skew", "pytest_swarm.compat.removed")
     return [path for path in sources() if within(name := module_name(path), "pytest_swarm") and name not in exempt]
 
 
 def returns_a_stack(module: str, imported: str) -> bool:
-    return module in RETURNING_A_STACK and imported == "pytest_swarm.release.stack.stack"
+    return module in RETURNING_A_STACK and imported == "pytest_swarm.stack.stack"
 
 
 def test_each_part_of_the_plugin_imports_only_lower_layers() -> None:
@@ -77,17 +78,17 @@ def test_each_part_of_the_plugin_imports_only_lower_layers() -> None:
     assert violations(plugin_sources(), is_allowed) == []
 
 
-def test_only_the_front_ends_and_the_methods_that_return_a_stack_import_the_optional_parts() -> None:
+def test_only_the_front_ends_and_the_methods_that_return_a_stack_import_stack_skew_and_watch() -> None:
     def is_allowed(module: str, imported: str) -> bool:
-        for optional in OPTIONAL:
-            if within(imported, optional):
-                return within(module, optional, *FRONT_ENDS) or returns_a_stack(module, imported)
+        for parts in (RELEASES, (WATCH,)):
+            if within(imported, *parts):
+                return within(module, *parts, *FRONT_ENDS) or returns_a_stack(module, imported)
         return True
 
     assert violations(plugin_sources(), is_allowed) == []
 
 
-def test_of_the_optional_parts_a_plain_test_loads_only_the_explainers() -> None:
+def test_of_those_parts_a_plain_test_loads_only_the_explainers() -> None:
     """The fixtures import what they need when they run."""
     fixtures = ast.parse((ROOT / "pytest_swarm/plugin/fixtures.py").read_text("utf-8"))
     functions = {node.name: node for node in fixtures.body if isinstance(node, ast.FunctionDef)}
@@ -98,8 +99,8 @@ def test_of_the_optional_parts_a_plain_test_loads_only_the_explainers() -> None:
     loaded = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True).stdout.split()
 
     assert "pytest_swarm.measure.result" in loaded
-    optional = {module for module in loaded if within(module, *OPTIONAL)} - set(OPTIONAL)
-    assert {module for module in optional if not within(module.removeprefix("pytest_swarm."), *EXPLAINERS)} == set()
+    found = {module for module in loaded if within(module, *RELEASES, WATCH)} - {*RELEASES, WATCH}
+    assert {module for module in found if not within(module.removeprefix("pytest_swarm."), *EXPLAINERS)} == set()
 
 
 def test_the_plugin_has_few_folders_and_its_architecture_page_lists_each_part() -> None:

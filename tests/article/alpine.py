@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.standalone_nodes import add_programs
+from tests.support.standalone_nodes import add_programs
 
 # Names are passed as bytes, because the sample image's Python has no IDNA codec.
 NSLOOKUP = b"""#!/usr/bin/python3 -ISB

@@ -24,7 +24,7 @@ from orchestrator.model.session import Assignments, AssignmentsDelta, Heartbeat,
 from orchestrator.model.task import Task, TaskState, TaskStatus
 from orchestrator.state.actions import Action, CreateNetwork, UpdateService
 from tests.benchmarks.result_log import print_uncaptured
-from tests.builders import Scene, make_node, make_spec
+from tests.support.builders import Scene, make_node, make_spec
 
 FEW, MANY = 100, 1000
 REPLICAS = 30

@@ -26,7 +26,7 @@ from orchestrator.state.actions import Action, CreateNetwork, RemoveService, Rep
 from pytest_swarm.plugin.stash import session_of
 from tests.benchmarks.markdown import table_of
 from tests.benchmarks.result_log import DEFAULT_DIRECTORY, print_uncaptured
-from tests.builders import Scene, make_node, make_spec
+from tests.support.builders import Scene, make_node, make_spec
 
 pytestmark = [pytest.mark.benchmark, pytest.mark.timeout(1800)]
 

@@ -20,8 +20,8 @@ from tabulate import tabulate
 
 from swarm_loadgen.record import ANSWERED
 from tests.benchmarks.fast_server import fast_server
+from tests.support.until import wait_until
 from tests.unit.pytest_swarm.locust_runs import config_for, records_in, start_locust
-from tests.until import wait_until
 
 pytestmark = pytest.mark.benchmark
 

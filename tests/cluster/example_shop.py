@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 
 from pytest_swarm.cluster.images.python_base import ensure_python_image
-from tests.documents import CHECKOUT
+from tests.manual.documents import CHECKOUT
 
 SHOP = CHECKOUT / "examples/shop"
 

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from tests.documents import CHECKOUT
+from tests.manual.documents import CHECKOUT
 
 SOCKET = Path("/var/run/docker.sock")
 INSTALL_SECONDS = 300.0

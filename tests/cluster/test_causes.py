@@ -16,7 +16,7 @@ from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.service_spec import Healthcheck
 from tests.cluster.conftest import IMAGE, NEXT_IMAGE, QUICK, command_of
-from tests.pasting import keywords_in
+from tests.support.pasting import keywords_in
 
 pytestmark = pytest.mark.cluster
 

@@ -21,7 +21,7 @@ from pytest_swarm.cli.main import main
 from pytest_swarm.plugin.stash import session_of
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.run_resources import folders, labelled, runs_of
-from tests.forked import run_forked
+from tests.support.forked import run_forked
 
 if TYPE_CHECKING:
     import docker

@@ -14,8 +14,8 @@ from pytest_swarm.cluster.local import Cluster
 from tests.cluster.conftest import IMAGE, command_of
 from tests.cluster.correct_service import write_build_folder
 from tests.cluster.example_shop import SHOP
-from tests.documents import CHECKOUT, Example, examples
-from tests.tutorials import RECIPES, TUTORIALS
+from tests.manual.documents import CHECKOUT, Example, examples
+from tests.manual.tutorials import RECIPES, TUTORIALS
 
 pytestmark = [pytest.mark.cluster, pytest.mark.shutdown_check]
 

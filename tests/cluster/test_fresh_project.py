@@ -21,8 +21,8 @@ import pytest
 
 from pytest_swarm.cluster.images.sample_service import PACKED, pack
 from pytest_swarm.runtime.host.ownership import LABEL, Owner
-from tests.archives import extract
 from tests.cluster.new_user import Project, chown_to, install_wheel, unprivileged_user
+from tests.support.archives import extract
 
 if TYPE_CHECKING:
     import docker

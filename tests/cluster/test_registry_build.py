@@ -22,7 +22,7 @@ from pytest_swarm.cluster.images import debian_base, node
 from pytest_swarm.runtime.host.engine_client import connect_host
 from pytest_swarm.runtime.host.ownership import LABEL
 from pytest_swarm.runtime.host.short_lived import short_lived_container
-from tests.until import wait_until
+from tests.support.until import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.weekly]
 

@@ -17,8 +17,8 @@ from tests.cluster.correct_service import write_build_folder
 from tests.cluster.example_shop import SHOP, copy_shop, edit
 from tests.cluster.new_user import Project, chown_to, install_wheel, unprivileged_user
 from tests.cluster.proxies.images import CADDY, ensure_archive
-from tests.documents import examples
-from tests.tutorials import RECIPES, TUTORIALS, Step, missing_passages, steps_of
+from tests.manual.documents import examples
+from tests.manual.tutorials import RECIPES, TUTORIALS, Step, missing_passages, steps_of
 
 pytestmark = [pytest.mark.cluster, pytest.mark.weekly, pytest.mark.usefixtures("caddy_image")]
 

@@ -38,9 +38,9 @@ from orchestrator.model.files import FileKind
 from orchestrator.model.service import Service
 from orchestrator.state import actions as act
 from orchestrator.state.codec import decode_state, encode_state
-from tests.builders import Scene, make_node
 from tests.fuzz.bounds import bounded
 from tests.fuzz.json_strategies import JSON, TEXTS, anything_like
+from tests.support.builders import Scene, make_node
 
 REJECTIONS = (ClusterError, RequestError)
 MANY_TASKS = 50

@@ -15,7 +15,7 @@ import pytest
 import pytest_swarm.plugin.load
 import pytest_swarm.plugin.shutdown
 import pytest_swarm.session.clusters  # noqa: F401
-from tests import forked
+from tests.support import forked
 
 # Autoloaded in this environment but needed by few inner runs or none; loading them takes two thirds of a run.
 NOT_NEEDED = ("schemathesis", "hypothesispytest", "anyio", "rerunfailures")

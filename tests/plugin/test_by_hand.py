@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.forked import run_forked
+from tests.support.forked import run_forked
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 BY_HAND = ("tests/benchmarks", "tests/cluster", "tests/article", "tests/recorded")

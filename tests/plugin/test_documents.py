@@ -23,10 +23,20 @@ from pytest_swarm.cli.release.check_config import skew_config
 from pytest_swarm.cli.release.replay_options import LOGIN_VARIABLE
 from pytest_swarm.cli.release.settings import apply_settings
 from pytest_swarm.cluster.faults.methods import FaultMethods
-from tests.commands import PROGRAMS, parse, words_of
-from tests.documents import CHECKOUT, DOCUMENTS, Example, anchors, commands, examples, first_column, inline, languages
-from tests.reference import members_of
-from tests.tutorials import TUTORIALS, missing_passages, steps_of
+from tests.manual.commands import PROGRAMS, parse, words_of
+from tests.manual.documents import (
+    CHECKOUT,
+    DOCUMENTS,
+    Example,
+    anchors,
+    commands,
+    examples,
+    first_column,
+    inline,
+    languages,
+)
+from tests.manual.reference import members_of
+from tests.manual.tutorials import TUTORIALS, missing_passages, steps_of
 
 PYTHON = examples("python")
 COMMANDS = commands()

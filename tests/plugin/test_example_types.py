@@ -8,9 +8,9 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.documents import CHECKOUT, Example, examples, examples_at
-from tests.earlier_code import MANUALS
-from tests.reference import fixture_types
+from tests.manual.documents import CHECKOUT, Example, examples, examples_at
+from tests.manual.reference import fixture_types
+from tests.support.earlier_code import MANUALS
 
 ARGUMENT_TYPES = {
     **fixture_types(),

@@ -10,7 +10,7 @@ import pytest
 from pytest_swarm.cluster.images.services import Archive, load_into_all
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.plugin.stash import session_of
-from tests.standalone_nodes import add_programs, standalone_nodes
+from tests.support.standalone_nodes import add_programs, standalone_nodes
 
 if TYPE_CHECKING:
     import docker

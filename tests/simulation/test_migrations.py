@@ -6,10 +6,10 @@ from orchestrator.model.replacing import replace
 from orchestrator.model.service import RestartCondition, RestartPolicy, Service, UpdateState
 from orchestrator.model.task import TaskState
 from orchestrator.state.actions import CreateService, UpdateService
-from tests.builders import make_spec
 from tests.fakes.simulated_cluster import SimulatedCluster
 from tests.fakes.simulated_container import ENDING_IMAGE
 from tests.simulation.seeds import seeds
+from tests.support.builders import make_spec
 
 VERSIONS = 5
 INTERVAL_S = 100.0

@@ -18,10 +18,10 @@ from orchestrator.raft.replica import Replica
 from orchestrator.state.actions import AddNode, Batch
 from orchestrator.state.codec import encode_batch
 from orchestrator.state.levels import MAX_FEATURE_LEVEL, MIN_FEATURE_LEVEL, UnsupportedFeature
-from tests import earlier_code
 from tests.fakes.simulated_raft import SimulatedManagers
 from tests.simulation.raft_safety import SafetyChecker, one_leader, quiesce
 from tests.simulation.seeds import seeds
+from tests.support import earlier_code
 
 
 @pytest.fixture(scope="module")

@@ -8,10 +8,10 @@ from orchestrator.model.replacing import replace
 from orchestrator.model.service import Service
 from orchestrator.model.task import TaskState
 from orchestrator.state.actions import AssignTask, CreateService, UpdateNodeSpec
-from tests.builders import make_spec
 from tests.fakes.invariants import InvariantBroken
 from tests.fakes.simulated_cluster import SimulatedCluster
 from tests.simulation.seeds import seeds
+from tests.support.builders import make_spec
 
 ROUNDS = 20
 SEEDS = 11

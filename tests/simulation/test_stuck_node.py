@@ -8,9 +8,9 @@ from orchestrator.model.node import NodeState
 from orchestrator.model.service import PortConfig, Service, UpdateState
 from orchestrator.model.task import Task
 from orchestrator.state.actions import CreateService, UpdateService
-from tests.builders import make_spec
 from tests.fakes.simulated_agent import SimulatedAgent
 from tests.fakes.simulated_cluster import SimulatedCluster
+from tests.support.builders import make_spec
 
 STUCK = "node4"
 PORTS = (PortConfig(80, 8080),)

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 from hypothesis import settings
 
-from tests import steady_time
+from tests.support import steady_time
 
 # How long an example takes says something about the machine's other work, and nothing about the code.
 settings.register_profile("at any speed", deadline=None)

@@ -4,7 +4,7 @@ from orchestrator.control.scheduler.node_load import loads_of
 from orchestrator.control.slots import new_task
 from orchestrator.deprecated import admitted, explain, narrow_to_branch, rank, refused_by
 from orchestrator.model.service import Placement
-from tests.builders import Scene, make_node, make_running_task, make_spec
+from tests.support.builders import Scene, make_node, make_running_task, make_spec
 
 
 def test_the_steps_of_a_placement() -> None:

@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 
 import pytest_swarm
-from tests.archives import extract
-from tests.earlier_code import REFERENCES, source_at
-from tests.reference import fixture_types, members_of
+from tests.manual.reference import fixture_types, members_of
+from tests.support.archives import extract
+from tests.support.earlier_code import REFERENCES, source_at
 
 Parameter = inspect.Parameter
 

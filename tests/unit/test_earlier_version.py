@@ -24,8 +24,8 @@ from orchestrator.raft import snapshots
 from orchestrator.state import codec
 from orchestrator.state.actions import Batch, CreateConfig, CreateService, CreateTask, UpdateService
 from orchestrator.state.levels import MIN_FEATURE_LEVEL
-from tests import earlier_code
-from tests.builders import Scene, make_node, make_running_task, make_service, make_spec
+from tests.support import earlier_code
+from tests.support.builders import Scene, make_node, make_running_task, make_service, make_spec
 
 CONTAINER = ContainerSpec(
     "db:1",

@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from tests.commands import COMMANDS, examples_in, parse, words_of
+from tests.manual.commands import COMMANDS, examples_in, parse, words_of
 
 for_each_command = pytest.mark.parametrize("command", COMMANDS.values(), ids=COMMANDS)
 

@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 
 import pytest_swarm
-from tests import command_reference, finding_reference
-from tests import reference_contents as contents
-from tests.commands import COMMANDS
-from tests.documents import DOCUMENTS, examples, inline
-from tests.reference import PAGE, fixture_types, members_of, page
+from tests.manual import command_reference, finding_reference
+from tests.manual import reference_contents as contents
+from tests.manual.commands import COMMANDS
+from tests.manual.documents import DOCUMENTS, examples, inline
+from tests.manual.reference import PAGE, fixture_types, members_of, page
 
 LISTED = {
     **contents.MEMBERS,
@@ -32,7 +32,7 @@ def test_the_codes_of_findings_are_those_of_the_code() -> None:
     text = finding_reference.PAGE.read_text("utf-8")
 
     assert text == finding_reference.page(), "run `make reference`"
-    assert re.findall(r"`(\S+)` \| [A-Z_]+ \|", text) == [], "describe these in tests/finding_reference.py"
+    assert re.findall(r"`(\S+)` \| [A-Z_]+ \|", text) == [], "describe these in tests/manual/finding_reference.py"
 
 
 def test_each_exported_name_is_on_the_page() -> None:

@@ -18,7 +18,7 @@ import pytest
 from orchestrator import __version__, command_line, daemon, preflight
 from orchestrator.config import Config
 from orchestrator.preflight import check_machine, lock_state
-from tests.until import wait_until
+from tests.support.until import wait_until
 
 CHECKOUT = Path(__file__).parents[2]
 DEADLINE_S = 30.0

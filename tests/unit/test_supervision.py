@@ -17,7 +17,7 @@ from orchestrator.supervision import (
     start_supervised,
     wait_until,
 )
-from tests import virtual_time
+from tests.support import virtual_time
 
 
 async def _value() -> str:

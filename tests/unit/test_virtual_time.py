@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from orchestrator import clock
-from tests import virtual_time
+from tests.support import virtual_time
 
 
 def test_an_hour_passes_instantly_on_every_clock() -> None:

@@ -19,10 +19,10 @@ from pytest_swarm.cluster.services.conditions import is_running
 from pytest_swarm.cluster.services.service_spec import pinned_image_of, with_policy
 from pytest_swarm.load.generator import InvalidRun, LoadFailed
 from pytest_swarm.measure.result import Status
-from pytest_swarm.release.stack.rolling_update import RollingUpdate
 from pytest_swarm.runtime.errors import message_of
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 from pytest_swarm.session.session import Session
+from pytest_swarm.stack.rolling_update import RollingUpdate
 
 
 @dataclasses.dataclass

@@ -12,15 +12,15 @@ from pytest_swarm.cli.reporting import FAILED, PASSED, Reporter, exit_status
 from pytest_swarm.load.generator import InvalidRun, LoadFailed, Overloaded
 from pytest_swarm.measure.override_file import save_override
 from pytest_swarm.measure.result import Result
-from pytest_swarm.release.skew.core.entry import prepare_check
-from pytest_swarm.release.skew.core.stages import Stages
-from pytest_swarm.release.skew.replay.recording import NothingRecorded
-from pytest_swarm.release.skew.swarm.backend import SwarmBackend
-from pytest_swarm.release.stack.release import take_steps
-from pytest_swarm.release.stack.release_change import ReleaseChange
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.errors import message_of
 from pytest_swarm.shutdown.after_loads import ShutdownAfterLoads, StopTarget
+from pytest_swarm.skew.core.entry import prepare_check
+from pytest_swarm.skew.core.stages import Stages
+from pytest_swarm.skew.replay.recording import NothingRecorded
+from pytest_swarm.skew.swarm.backend import SwarmBackend
+from pytest_swarm.stack.release import take_steps
+from pytest_swarm.stack.release_change import ReleaseChange
 
 
 def check(deploying: Deploying, config: CheckConfig, reporter: Reporter) -> int:

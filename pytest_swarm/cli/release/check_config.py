@@ -17,12 +17,12 @@ from pytest_swarm.cluster.compose.selection import Selection
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.measure.series import require_locustfile
 from pytest_swarm.options import Options
-from pytest_swarm.release.skew.compose.deployment import ComposeConfig
-from pytest_swarm.release.skew.core.plan import Choices
-from pytest_swarm.release.skew.replay.recording import Sources
-from pytest_swarm.release.stack.release_plan import ReleaseRequest, parse_command
-from pytest_swarm.release.stack.selected import names_in
 from pytest_swarm.runtime.host.entry_point import UsageError
+from pytest_swarm.skew.compose.deployment import ComposeConfig
+from pytest_swarm.skew.core.plan import Choices
+from pytest_swarm.skew.replay.recording import Sources
+from pytest_swarm.stack.release_plan import ReleaseRequest, parse_command
+from pytest_swarm.stack.selected import names_in
 
 _DEFAULT_RATE = 20.0
 

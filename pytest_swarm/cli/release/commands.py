@@ -12,10 +12,10 @@ from pytest_swarm.cli.release.existing_service import on_existing_swarm
 from pytest_swarm.cli.release.from_ref import with_versions
 from pytest_swarm.cli.release.skew import skew
 from pytest_swarm.cli.reporting import Reporter
-from pytest_swarm.release.stack.changes import NothingToRelease
-from pytest_swarm.release.stack.stack import NotStarted
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.stack.changes import NothingToRelease
+from pytest_swarm.stack.stack import NotStarted
 
 
 def run(command: str, args: argparse.Namespace, progress: Progress) -> int:

@@ -26,19 +26,19 @@ from pytest_swarm.measure.result import ChangeOutcome, Result
 from pytest_swarm.measure.series import Series
 from pytest_swarm.measure.service_target import ServiceTarget
 from pytest_swarm.options import Options
-from pytest_swarm.release.database.schemas import StackSchemas
-from pytest_swarm.release.stack.entrance_choice import choose_entrance, published_ports, web_ports
-from pytest_swarm.release.stack.first_deploy import FirstDeploy
-from pytest_swarm.release.stack.initial_data import InitialCommands
-from pytest_swarm.release.stack.port_discovery import discover_port
-from pytest_swarm.release.stack.preparation import prepare
-from pytest_swarm.release.stack.project import observed_roles
-from pytest_swarm.release.stack.release import MIGRATION_SECONDS, Release
-from pytest_swarm.release.stack.stack import caveats_of, find_stack, starting
-from pytest_swarm.release.sweeps.sweeps import LoadSweeps
 from pytest_swarm.runtime.host.engine_client import connect_host, docker_host_warning, host_route_warning
 from pytest_swarm.session.clusters import session_cluster
 from pytest_swarm.session.outcome import noting_kept_clusters
+from pytest_swarm.stack.database.schemas import StackSchemas
+from pytest_swarm.stack.entrance_choice import choose_entrance, published_ports, web_ports
+from pytest_swarm.stack.first_deploy import FirstDeploy
+from pytest_swarm.stack.initial_data import InitialCommands
+from pytest_swarm.stack.port_discovery import discover_port
+from pytest_swarm.stack.preparation import prepare
+from pytest_swarm.stack.project import observed_roles
+from pytest_swarm.stack.release import MIGRATION_SECONDS, Release
+from pytest_swarm.stack.stack import caveats_of, find_stack, starting
+from pytest_swarm.stack.sweeps.sweeps import LoadSweeps
 
 
 @dataclasses.dataclass

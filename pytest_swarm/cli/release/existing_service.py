@@ -19,16 +19,16 @@ from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL, pinned_image_of
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.measure.series import Series
-from pytest_swarm.release.database.schemas import StackSchemas
-from pytest_swarm.release.stack.members import running_member
-from pytest_swarm.release.stack.port_discovery import discover_port
-from pytest_swarm.release.stack.preparation import prepare
-from pytest_swarm.release.stack.release import Release, update_timeout
-from pytest_swarm.release.stack.release_plan import repository_of
-from pytest_swarm.release.sweeps.sweeps import LoadSweeps
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.signals import defer_interrupts
 from pytest_swarm.session.clusters import existing_swarm
+from pytest_swarm.stack.database.schemas import StackSchemas
+from pytest_swarm.stack.members import running_member
+from pytest_swarm.stack.port_discovery import discover_port
+from pytest_swarm.stack.preparation import prepare
+from pytest_swarm.stack.release import Release, update_timeout
+from pytest_swarm.stack.release_plan import repository_of
+from pytest_swarm.stack.sweeps.sweeps import LoadSweeps
 
 
 @contextlib.contextmanager

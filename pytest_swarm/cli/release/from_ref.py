@@ -13,10 +13,10 @@ from pytest_swarm.cli.reporting import Reporter
 from pytest_swarm.cluster.compose.compose_files import find_file
 from pytest_swarm.cluster.compose.selection import Selection
 from pytest_swarm.cluster.compose.translation import BadStack
-from pytest_swarm.release.skew.replay.recording import Sources
-from pytest_swarm.release.stack.git_ref import Checkout, built_versions, releasable
-from pytest_swarm.release.stack.selected import selecting
 from pytest_swarm.runtime.host.engine_client import connect_host
+from pytest_swarm.skew.replay.recording import Sources
+from pytest_swarm.stack.git_ref import Checkout, built_versions, releasable
+from pytest_swarm.stack.selected import selecting
 
 
 @contextlib.contextmanager

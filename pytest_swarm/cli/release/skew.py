@@ -19,26 +19,26 @@ from pytest_swarm.cli.release.from_ref import with_old_tests
 from pytest_swarm.cli.reporting import FAILED, Reporter, exit_status
 from pytest_swarm.cluster.services.conditions import OperationFailed
 from pytest_swarm.measure.result import ChangeOutcome, Observation, Result, evaluate
-from pytest_swarm.release.skew.compose.backend import ComposeBackend
-from pytest_swarm.release.skew.compose.chosen_stack import chosen_stack
-from pytest_swarm.release.skew.compose.deployment import ComposeConfig, another_stack, deployed
-from pytest_swarm.release.skew.compose.engine import ComposeEngine, connected
-from pytest_swarm.release.skew.compose.first_run import SuiteSql, first_run
-from pytest_swarm.release.skew.compose.migration_load import MigrationLoad, causes_of
-from pytest_swarm.release.skew.compose.sql_check import SqlCheck, is_intact
-from pytest_swarm.release.skew.core.backend import CopyFailed
-from pytest_swarm.release.skew.core.check import StartOver
-from pytest_swarm.release.skew.core.control import Resources, Visit
-from pytest_swarm.release.skew.core.entry import prepare_check
-from pytest_swarm.release.skew.core.stages import Stages
-from pytest_swarm.release.skew.replay.recording import NothingRecorded
-from pytest_swarm.release.stack.stack import NotStarted
-from pytest_swarm.release.verdict.known_problems import accept
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.errors import ExpectedError, message_of
 from pytest_swarm.runtime.host.engine_client import engine_errors
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded
+from pytest_swarm.skew.compose.backend import ComposeBackend
+from pytest_swarm.skew.compose.chosen_stack import chosen_stack
+from pytest_swarm.skew.compose.deployment import ComposeConfig, another_stack, deployed
+from pytest_swarm.skew.compose.engine import ComposeEngine, connected
+from pytest_swarm.skew.compose.first_run import SuiteSql, first_run
+from pytest_swarm.skew.compose.migration_load import MigrationLoad, causes_of
+from pytest_swarm.skew.compose.sql_check import SqlCheck, is_intact
+from pytest_swarm.skew.core.backend import CopyFailed
+from pytest_swarm.skew.core.check import StartOver
+from pytest_swarm.skew.core.control import Resources, Visit
+from pytest_swarm.skew.core.entry import prepare_check
+from pytest_swarm.skew.core.stages import Stages
+from pytest_swarm.skew.replay.recording import NothingRecorded
+from pytest_swarm.stack.stack import NotStarted
+from pytest_swarm.stack.verdict.known_problems import accept
 
 
 def skew(config: SkewConfig, reporter: Reporter) -> int:

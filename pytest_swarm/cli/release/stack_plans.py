@@ -12,14 +12,14 @@ from pytest_swarm.cluster.compose.plan import StackPlan, stack_name
 from pytest_swarm.cluster.compose.selection import Selection
 from pytest_swarm.cluster.compose.translation import note
 from pytest_swarm.cluster.engines import PublishMode
-from pytest_swarm.release.stack.members import planned_members
-from pytest_swarm.release.stack.preflight import Preflight, capacity_of
-from pytest_swarm.release.stack.preparation import with_new_images
-from pytest_swarm.release.stack.project import read_stack
-from pytest_swarm.release.stack.release_plan import NoChange, ReleaseRequest
-from pytest_swarm.release.stack.roles import Roles, roles_of
-from pytest_swarm.release.stack.version_plans import VersionPlans
 from pytest_swarm.runtime.messages import Message
+from pytest_swarm.stack.members import planned_members
+from pytest_swarm.stack.preflight import Preflight, capacity_of
+from pytest_swarm.stack.preparation import with_new_images
+from pytest_swarm.stack.project import read_stack
+from pytest_swarm.stack.release_plan import NoChange, ReleaseRequest
+from pytest_swarm.stack.roles import Roles, roles_of
+from pytest_swarm.stack.version_plans import VersionPlans
 
 if TYPE_CHECKING:
     import docker

@@ -16,7 +16,7 @@ from pytest_swarm.cluster.lifecycle.link import LOADS_MOUNT
 from pytest_swarm.load.container_files import FILES_LINK, HOME, RESULTS_LINK, archive_of
 from pytest_swarm.load.project.distributions import installed_in
 from pytest_swarm.load.project.remedies import Gaps, missing_file, remedy_for
-from pytest_swarm.load.project.scan import Project
+from pytest_swarm.load.project.scan import LocustProject
 from pytest_swarm.load.project.search_path import site_folders
 from pytest_swarm.load.project.selection import MAX_MEGABYTES, project_files
 from pytest_swarm.load.project.site_packages import SitePackages, collect_packages
@@ -37,7 +37,7 @@ _CERTIFI_LINKS = {f"{_CERTIFI}/{name}": f"{LOCUST_MOUNT}/certifi/{name}" for nam
 class ContainerCopy:
     """Files keep their absolute paths, unless the project lies in a folder that the container needs itself."""
 
-    def __init__(self, project: Project) -> None:
+    def __init__(self, project: LocustProject) -> None:
         self.project = project
         collides = any(_is_reserved(str(path)) for path in (project.working_directory, *project.modules))
         self._root = _OTHER_ROOT if collides else ""

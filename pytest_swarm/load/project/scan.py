@@ -21,7 +21,7 @@ _IMPORTED_BY_LOCUST = "locust_plugins"
 
 
 @dataclasses.dataclass
-class Project:
+class LocustProject:
     """A Locust file, and what it uses. All paths are absolute, and on this machine."""
 
     file: Path
@@ -45,13 +45,13 @@ class Project:
 
 def scan_project(
     file: Path, options: Sequence[str], env: Mapping[str, str], relocated: Callable[[Path], Path] = Path
-) -> Project:
+) -> LocustProject:
     """Scan a Locust file. Its command-line `options` and its `env` may name further files and modules.
 
     For a file in another checkout, `relocated` returns the counterpart of a folder there.
     """
     file = file.resolve()
-    project = Project(file, relocated(Path.cwd()), [file.parent, *map(relocated, source_folders())])
+    project = LocustProject(file, relocated(Path.cwd()), [file.parent, *map(relocated, source_folders())])
     arguments = {*options, *(option.partition("=")[2] for option in options), *env.values(), *_DEFAULT_FILES}
     scan = _Scan(project)
     pending = {file, *scan.follow(file, References({_IMPORTED_BY_LOCUST}, arguments))}
@@ -66,7 +66,7 @@ def scan_project(
 class _Scan:
     """Fills in a project."""
 
-    def __init__(self, project: Project) -> None:
+    def __init__(self, project: LocustProject) -> None:
         self._project = project
         self._roots = {project.working_directory, *project.search_path}
         self._imports: set[str] = set()

@@ -9,7 +9,7 @@ import stat
 from collections.abc import Iterator
 from pathlib import Path
 
-from pytest_swarm.load.project.scan import Project
+from pytest_swarm.load.project.scan import LocustProject
 
 MAX_MEGABYTES = 500
 _MAX_ENTRIES = 100_000
@@ -20,7 +20,7 @@ _SKIPPED_WITH = (("pyvenv.cfg",), ("conda-meta",), ("CACHEDIR.TAG",), ("summary.
 """These mark Python environments, caches, and the plugin's reports."""
 
 
-def project_files(project: Project) -> set[Path]:
+def project_files(project: LocustProject) -> set[Path]:
     # A string such as "shop" must not make a whole application count as data.
     named = project.named_paths - project.packages - {project.working_directory}
     paths = {project.working_directory, *project.modules}

@@ -10,7 +10,7 @@ from tests.benchmarks.shutdown import program_images
 from tests.benchmarks.shutdown.conftest import RUNS, check, verdict_of
 from tests.benchmarks.shutdown.programs import PROGRAMS, Program
 from tests.benchmarks.shutdown.slow_request import LONG_STEPS, stop_during_slow_request
-from tests.pasting import keywords_in
+from tests.support.pasting import keywords_in
 
 pytestmark = [pytest.mark.cluster, pytest.mark.benchmark]
 

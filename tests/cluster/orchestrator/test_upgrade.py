@@ -27,11 +27,11 @@ from pytest_swarm.cluster.services.service_spec import with_forced_update
 from pytest_swarm.runtime.host.engine_client import engine_errors
 from pytest_swarm.runtime.host.ownership import LABEL, Owner
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
-from tests import earlier_code
-from tests.archives import extract
 from tests.benchmarks.one_service import change
 from tests.cluster.conftest import COMMAND, IMAGE, QUICK, crashes
 from tests.cluster.orchestrator.faults.probes import process
+from tests.support import earlier_code
+from tests.support.archives import extract
 
 if TYPE_CHECKING:
     import docker

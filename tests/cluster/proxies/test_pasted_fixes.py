@@ -14,7 +14,7 @@ from pytest_swarm.cluster.services.service import Service
 from tests.cluster.conftest import IMAGE, command_of
 from tests.cluster.proxies.conftest import HOST
 from tests.cluster.proxies.fronts import CONFIGURED_PROXIES
-from tests.pasting import keywords_in
+from tests.support.pasting import keywords_in
 
 pytestmark = pytest.mark.cluster
 

@@ -12,9 +12,9 @@ from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import cast
 
-from pytest_swarm.release.database.container_access import Container, Output
-from pytest_swarm.release.database.logins import POSTGRES, DatabaseLogin
-from pytest_swarm.release.database.servers import DatabaseServer
+from pytest_swarm.stack.database.container_access import Container, Output
+from pytest_swarm.stack.database.logins import POSTGRES, DatabaseLogin
+from pytest_swarm.stack.database.servers import DatabaseServer
 
 PROGRAMS = max(Path("/usr/lib/postgresql").glob("*/bin/initdb"), default=None)
 

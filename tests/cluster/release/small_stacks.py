@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.release.stack.stack import Stack
+from pytest_swarm.stack.stack import Stack
 from tests.cluster.conftest import COMMAND, IMAGE
 
 OLD = f"{IMAGE}:1"

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from tests.documents import CHECKOUT
+from tests.manual.documents import CHECKOUT
 
 pytestmark = pytest.mark.cluster
 

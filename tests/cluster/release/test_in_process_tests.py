@@ -10,7 +10,7 @@ import pytest
 
 from tests.cluster.release.database_images import PASSWORD, POSTGRES, built
 from tests.cluster.release.test_plain_engine import skew
-from tests.unit.pytest_swarm.release.stack.test_git_ref import git
+from tests.unit.pytest_swarm.stack.test_git_ref import git
 
 pytestmark = [pytest.mark.cluster, pytest.mark.soak, pytest.mark.timeout(900)]
 

@@ -17,7 +17,7 @@ from pytest_swarm.cluster.images.services import has_image, import_error
 from pytest_swarm.cluster.lifecycle import persistent
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.plugin.load import Load
-from tests.printed import unwrapped
+from tests.support.printed import unwrapped
 
 if TYPE_CHECKING:
     import docker

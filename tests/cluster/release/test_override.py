@@ -11,7 +11,7 @@ import pytest
 
 from pytest_swarm import BudgetBroken
 from tests.cluster.example_shop import SHOP, commit, copy_shop, edit
-from tests.tutorials import RECIPES
+from tests.manual.tutorials import RECIPES
 
 pytestmark = pytest.mark.timeout(600)
 COMPOSE = """\

@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from pytest_swarm.analysis.audits.release.schema import MAX_ROWS, SchemaAudit, TableUse
-from pytest_swarm.release.database.container_access import Container
-from pytest_swarm.release.database.schemas import Schemas
 from pytest_swarm.runtime.host.ownership import Owner
+from pytest_swarm.stack.database.container_access import Container
+from pytest_swarm.stack.database.schemas import Schemas
 from tests.cluster.release.database_images import MARIADB, PASSWORD, POSTGRES, Database, built
 
 if TYPE_CHECKING:

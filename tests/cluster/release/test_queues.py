@@ -11,11 +11,11 @@ import pytest
 from pytest_swarm.cluster.images.debian_base import stream_root_file_system
 from pytest_swarm.cluster.images.services import has_image, import_error
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.release.database.schemas import stack_containers
-from pytest_swarm.release.queues.rabbitmq_consumers import EarlierConsumers
-from pytest_swarm.release.queues.states import QueueName, Queues, QueueState, abandoned, is_drained, unconsumed
-from pytest_swarm.release.queues.watch import Brokers, QueueWatch
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
+from pytest_swarm.stack.database.schemas import stack_containers
+from pytest_swarm.stack.queues.rabbitmq_consumers import EarlierConsumers
+from pytest_swarm.stack.queues.states import QueueName, Queues, QueueState, abandoned, is_drained, unconsumed
+from pytest_swarm.stack.queues.watch import Brokers, QueueWatch
 from tests.cluster.release.small_stacks import deploy_services
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ import pytest
 
 from tests.benchmarks.releases.images import prepare
 from tests.benchmarks.releases.pairs import PAIRS
-from tests.printed import unwrapped
+from tests.support.printed import unwrapped
 
 pytestmark = [pytest.mark.cluster, pytest.mark.soak]
 

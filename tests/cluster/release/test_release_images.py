@@ -12,12 +12,12 @@ import pytest
 
 from pytest_swarm.analysis.audits.release.release import SameCode
 from pytest_swarm.cluster.compose.translation import BadStack
-from pytest_swarm.release.skew.compose.engine import ComposeEngine, connected, owning
-from pytest_swarm.release.skew.compose.files import File, archive_of
-from pytest_swarm.release.skew.compose.project import Project, create_project
-from pytest_swarm.release.skew.compose.volumes import kept_volumes
-from pytest_swarm.release.stack.release_plan import ReleaseRequest
 from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.skew.compose.engine import ComposeEngine, connected, owning
+from pytest_swarm.skew.compose.files import File, archive_of
+from pytest_swarm.skew.compose.project import ComposeProject, create_project
+from pytest_swarm.skew.compose.volumes import kept_volumes
+from pytest_swarm.stack.release_plan import ReleaseRequest
 
 pytestmark = pytest.mark.cluster
 
@@ -44,7 +44,7 @@ def app() -> Iterator[str]:
             engine.client.api.remove_image(f"{name}:{tag}")
 
 
-def project_of(engine: ComposeEngine, folder: Path, services: dict, request: ReleaseRequest) -> Project:
+def project_of(engine: ComposeEngine, folder: Path, services: dict, request: ReleaseRequest) -> ComposeProject:
     (folder / "compose.yml").write_text(json.dumps({"services": services, "volumes": {"kept": {}}}))
     return create_project(engine, [folder / "compose.yml"], request, Progress(None))
 

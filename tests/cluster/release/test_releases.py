@@ -17,9 +17,9 @@ from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.node import SOCKET_NAME
 from pytest_swarm.cluster.services.conditions import is_running
 from pytest_swarm.cluster.services.service import Service
-from pytest_swarm.release.stack.release import MigrationFailed
-from pytest_swarm.release.stack.stack import Stack
-from tests.printed import unwrapped
+from pytest_swarm.stack.release import MigrationFailed
+from pytest_swarm.stack.stack import Stack
+from tests.support.printed import unwrapped
 
 pytestmark = pytest.mark.cluster
 

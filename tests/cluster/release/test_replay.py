@@ -15,8 +15,8 @@ import requests
 from pytest_swarm import Cluster, Record
 from pytest_swarm.verdict.problems import problems_of
 from tests.cluster.release.test_stacks import CHECK_SECONDS, STACKS, local_images, traefik  # noqa: F401 - fixtures
-from tests.documents import CHECKOUT, examples
-from tests.printed import unwrapped
+from tests.manual.documents import CHECKOUT, examples
+from tests.support.printed import unwrapped
 
 pytestmark = pytest.mark.cluster
 

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from pytest_swarm.release.database import migration_watch
-from pytest_swarm.release.database.probes import ServerProbe
-from pytest_swarm.release.database.servers import DatabaseServer
+from pytest_swarm.stack.database import migration_watch
+from pytest_swarm.stack.database.probes import ServerProbe
+from pytest_swarm.stack.database.servers import DatabaseServer
 from tests.cluster.release.local_postgres import PROGRAMS, local_postgres
 
 pytestmark = [pytest.mark.cluster, pytest.mark.soak, pytest.mark.skipif(PROGRAMS is None, reason="needs PostgreSQL")]

@@ -13,7 +13,7 @@ from pytest_swarm import Load
 from pytest_swarm.analysis.audits.release.schema import SchemaAudit
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.services.conditions import is_running
-from pytest_swarm.release.stack.stack import Stack
+from pytest_swarm.stack.stack import Stack
 from tests.cluster.release.database_images import MARIADB, PASSWORD, POSTGRES, Database, built
 from tests.cluster.release.small_stacks import WEB, deploy_services
 

@@ -28,7 +28,7 @@ from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.proxies.conftest import PROXIES
 from tests.cluster.proxies.images import NoBinary, ensure_archive
 from tests.cluster.release.shared_images import removed_by_last_user
-from tests.printed import unwrapped
+from tests.support.printed import unwrapped
 
 if TYPE_CHECKING:
     import docker

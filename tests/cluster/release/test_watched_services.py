@@ -13,8 +13,8 @@ from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.services.conditions import is_running
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.service_spec import with_image
-from pytest_swarm.release.stack.stack import Stack
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
+from pytest_swarm.stack.stack import Stack
 from tests.cluster.conftest import NEXT_IMAGE, command_of
 from tests.cluster.release.small_stacks import OLD, WEB, deploy_services
 

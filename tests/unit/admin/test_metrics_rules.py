@@ -10,7 +10,7 @@ from orchestrator.admin.metrics_rules import (
 )
 from orchestrator.model.task import TaskState
 from orchestrator.state.actions import ConfirmWithdrawal, ReleaseEndpoint, SetDesiredState
-from tests.builders import Scene, make_node, make_running_task, make_spec
+from tests.support.builders import Scene, make_node, make_running_task, make_spec
 
 STATISTICS = """\
 # pxname,svname,qcur,qmax,scur,smax,

@@ -6,7 +6,7 @@ from orchestrator.admission.network_admission import admit_network
 from orchestrator.model.cluster import Cluster
 from orchestrator.model.errors import Forbidden, InvalidArgument
 from orchestrator.model.network import Network
-from tests.builders import Scene, make_node
+from tests.support.builders import Scene, make_node
 
 SUBNET = "10.7.0.0/24"
 

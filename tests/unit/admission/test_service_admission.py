@@ -3,7 +3,7 @@
 from orchestrator.admission.service_admission import admit_service
 from orchestrator.model.service import PortConfig
 from orchestrator.state.actions import AllocateService, UpdateService
-from tests.builders import Scene, make_spec
+from tests.support.builders import Scene, make_spec
 
 
 def test_port_released_by_an_update_is_free_immediately() -> None:

@@ -5,7 +5,7 @@ from orchestrator.model.replacing import replace
 from orchestrator.model.service import PortConfig, ServiceSpec, UpdateConfig, UpdateState
 from orchestrator.model.task import TaskState
 from orchestrator.state.actions import CreateService, RollbackService
-from tests.builders import make_service, make_spec
+from tests.support.builders import make_service, make_spec
 from tests.unit.control.rollout import Rollout, state_of
 
 

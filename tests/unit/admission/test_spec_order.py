@@ -8,7 +8,7 @@ from orchestrator.admission.spec_order import with_existing_order
 from orchestrator.model.container import ContainerSpec, DNSConfig, FileReference, Mount, Ulimit
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import EndpointSpec, NetworkReference, Placement, PortConfig, ServiceSpec
-from tests.builders import make_spec
+from tests.support.builders import make_spec
 
 
 def with_container(**changes: Any) -> ServiceSpec:

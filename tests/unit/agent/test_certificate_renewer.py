@@ -11,8 +11,8 @@ from orchestrator.agent.certificate_renewer import CertificateRenewer
 from orchestrator.model.errors import Unavailable
 from orchestrator.model.node import NodeRole, NodeTrust
 from orchestrator.model.replacing import replace
-from tests import virtual_time
-from tests.until import until
+from tests.support import virtual_time
+from tests.support.until import until
 
 WORKER, MANAGER = NodeRole.WORKER, NodeRole.MANAGER
 

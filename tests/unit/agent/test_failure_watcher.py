@@ -8,9 +8,9 @@ import pytest
 from orchestrator.agent import failure_watcher
 from orchestrator.agent.failure_watcher import FailureWatcher
 from orchestrator.model.gossip import GossipConfiguration
-from tests import virtual_time
 from tests.fakes.fake_data_plane import FakeDataPlane
-from tests.until import until
+from tests.support import virtual_time
+from tests.support.until import until
 
 DEADLINE_S = 20.0
 

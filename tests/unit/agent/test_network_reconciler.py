@@ -11,8 +11,8 @@ from orchestrator.model.replacing import replace
 from orchestrator.model.service import TaskSpec
 from orchestrator.model.session import Heartbeat, MemoryUse
 from orchestrator.model.task import NetworkAttachment, Task
-from tests import virtual_time
 from tests.fakes.fake_data_plane import FakeConnections, FakeDataPlane, FakeMemory
+from tests.support import virtual_time
 
 DEADLINE_S = 20.0
 

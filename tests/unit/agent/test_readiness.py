@@ -8,8 +8,8 @@ from orchestrator.agent import readiness
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import PortConfig
 from orchestrator.model.task import TaskState, TaskStatus
-from tests import virtual_time
 from tests.fakes.fake_engine import Script
+from tests.support import virtual_time
 from tests.unit.agent.test_worker import ON_A_NETWORK, Node, node, task
 
 S = TaskState

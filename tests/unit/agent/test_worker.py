@@ -11,10 +11,10 @@ from orchestrator.model.container import ContainerSpec
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import NetworkReference, PortConfig, TaskSpec
 from orchestrator.model.task import EndpointState, Task, TaskState, TaskStatus
-from tests import virtual_time
 from tests.fakes.fake_data_plane import FakeConnections
 from tests.fakes.fake_engine import FakeEngine, Script
 from tests.fakes.fake_task_files import FakeTaskFiles
+from tests.support import virtual_time
 
 DEADLINE_S = 20.0
 S = TaskState

@@ -10,9 +10,9 @@ from orchestrator.model.files import FilePayload
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import TaskSpec
 from orchestrator.model.task import EndpointState, Task, TaskState, TaskStatus
-from tests import virtual_time
 from tests.fakes.fake_engine import FakeEngine
 from tests.fakes.fake_task_files import FakeTaskFiles
+from tests.support import virtual_time
 
 SPEC = TaskSpec(ContainerSpec("web:1", secrets=(FileReference("s1", "key", "key"),)))
 TASK = Task("t1", "s", "web", 1, SPEC, 1, node_id="n1", status=TaskStatus(TaskState.ASSIGNED))

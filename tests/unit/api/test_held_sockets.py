@@ -18,7 +18,7 @@ from orchestrator.api import held_sockets
 from orchestrator.api.engine_proxy import EngineProxy
 from orchestrator.api.held_sockets import inherit_or_create_sockets, make_socket, reject_queued_clients
 from orchestrator.model.errors import InvalidArgument
-from tests.until import until
+from tests.support.until import until
 
 TIMEOUT_S = 20.0
 REQUEST = b"GET /containers/json HTTP/1.1\r\nHost: docker\r\n\r\n"

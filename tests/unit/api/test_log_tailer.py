@@ -13,8 +13,8 @@ from orchestrator.model.session import LogFrame, LogRequest
 from orchestrator.model.task import Task, TaskState, TaskStatus
 from orchestrator.state import actions as act
 from orchestrator.state.cluster_state import ClusterState
-from tests import virtual_time
 from tests.fakes.cluster_backend import FakeClusterBackend, single_node_cluster
+from tests.support import virtual_time
 
 SPEC = TaskSpec(ContainerSpec("web:1"))
 

@@ -21,7 +21,7 @@ from orchestrator.state.actions import (
     ReportTaskStatus,
     SetDesiredState,
 )
-from tests.builders import Scene, make_node, make_spec
+from tests.support.builders import Scene, make_node, make_spec
 
 NET = Network("net1", "webnet", "10.0.1.0/24", 4097)
 MESH = Network("mesh", "ingress", "10.0.0.0/24", 4096, ingress=True)

@@ -19,7 +19,7 @@ from orchestrator.state.actions import (
     SetNodeState,
     UpdateService,
 )
-from tests.builders import Scene, make_node, make_spec
+from tests.support.builders import Scene, make_node, make_spec
 
 
 def a_scene() -> Scene:

@@ -8,7 +8,7 @@ from orchestrator.model.files import ConfigObject, Secret
 from orchestrator.model.replacing import replace
 from orchestrator.model.task import Task, TaskState
 from orchestrator.state.actions import AllocateTask, AssignTask, CreateConfig, CreateSecret, CreateTask, SetDesiredState
-from tests.builders import Scene, make_node, make_spec
+from tests.support.builders import Scene, make_node, make_spec
 
 
 def scene_with_task() -> Scene:

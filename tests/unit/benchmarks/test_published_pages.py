@@ -13,7 +13,7 @@ from tests.benchmarks.releases import results
 from tests.benchmarks.releases.pairs import PAIRS
 from tests.benchmarks.results import PAGE, PAGES
 from tests.cluster.proxies import page as proxies
-from tests.documents import anchors, inline
+from tests.manual.documents import anchors, inline
 
 
 def test_regenerating_a_page_changes_nothing() -> None:

@@ -19,7 +19,7 @@ from orchestrator.state.actions import (
     UpdateNodeSpec,
     UpdateService,
 )
-from tests.builders import Scene, make_node, make_spec
+from tests.support.builders import Scene, make_node, make_spec
 
 ZONES = ("a", "b", "c")
 STEPS = 25

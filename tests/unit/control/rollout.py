@@ -5,7 +5,7 @@ from orchestrator.model.replacing import replace
 from orchestrator.model.service import PortConfig, RestartPolicy, Service, ServiceMode, UpdateConfig, UpdateState
 from orchestrator.model.task import EndpointState, Task, TaskState
 from orchestrator.state.actions import UpdateService
-from tests.builders import Scene, make_node, make_spec
+from tests.support.builders import Scene, make_node, make_spec
 
 
 class Rollout:

@@ -31,7 +31,7 @@ from orchestrator.state.actions import (
     SetPendingReason,
     UpdateNodeSpec,
 )
-from tests.builders import Scene, make_node, make_running_task, make_spec
+from tests.support.builders import Scene, make_node, make_running_task, make_spec
 
 
 def a_drain(spec: ServiceSpec | None = None) -> tuple[Scene, Task]:

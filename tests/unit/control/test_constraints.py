@@ -11,7 +11,7 @@ from orchestrator.control.constraints import (
 )
 from orchestrator.model.errors import BadConstraint, InvalidArgument
 from orchestrator.model.node import NodeRole
-from tests.builders import make_node
+from tests.support.builders import make_node
 
 NODE = make_node(
     "abc",
@@ -80,7 +80,7 @@ def test_invalid_constraints_are_rejected(text: str, message: str) -> None:
 
 
 def test_a_missing_node_is_not_eligible() -> None:
-    from tests.builders import Scene, make_running_task, make_spec
+    from tests.support.builders import Scene, make_running_task, make_spec
 
     scene = Scene([make_node("n1")])
     scene.create(make_spec())

@@ -10,7 +10,7 @@ from orchestrator.model.replacing import replace
 from orchestrator.model.service import Placement, ServiceMode
 from orchestrator.model.task import TaskState
 from orchestrator.state.actions import CreateTask, SetDesiredState, SetNodeState, UpdateNodeSpec
-from tests.builders import Scene, make_node, make_spec
+from tests.support.builders import Scene, make_node, make_spec
 
 
 def a_scene(**task: Any) -> Scene:

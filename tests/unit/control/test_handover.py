@@ -6,7 +6,7 @@ from orchestrator.control.node_liveness import is_drain_complete
 from orchestrator.control.slots import new_task
 from orchestrator.model.task import TaskState
 from orchestrator.state.actions import AllocateTask, AssignTask, CreateTask, SetDesiredState, SetPendingReason
-from tests.builders import Scene, make_node, make_running_task, make_spec
+from tests.support.builders import Scene, make_node, make_running_task, make_spec
 
 
 def a_scene_with_a_successor() -> Scene:

@@ -21,7 +21,7 @@ from orchestrator.state.actions import AssignTask, Batch
 from orchestrator.state.apply import apply
 from orchestrator.state.cluster_state import ClusterState
 from orchestrator.state.codec import decode_state, encode_state
-from tests.builders import Scene
+from tests.support.builders import Scene
 from tests.unit.control.random_scenes import steps_of
 
 SEEDS = range(3)

@@ -16,7 +16,7 @@ from orchestrator.state.actions import (
     SetPendingReason,
     UpdateService,
 )
-from tests.builders import Scene, make_node, make_running_task, make_spec
+from tests.support.builders import Scene, make_node, make_running_task, make_spec
 
 
 def test_one_batch_carries_tasks_from_creation_to_their_nodes() -> None:

@@ -17,7 +17,7 @@ from orchestrator.state.actions import (
     SetNodeState,
     SetReachability,
 )
-from tests.builders import Scene, make_node, make_running_task, make_spec
+from tests.support.builders import Scene, make_node, make_running_task, make_spec
 
 PERIOD = 5.0
 

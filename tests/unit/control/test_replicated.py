@@ -5,7 +5,7 @@ from orchestrator.model.replacing import replace
 from orchestrator.model.service import Service
 from orchestrator.model.task import TaskState
 from orchestrator.state.actions import CreateTask, SetDesiredState, UpdateService
-from tests.builders import Scene, make_node, make_running_task, make_spec
+from tests.support.builders import Scene, make_node, make_running_task, make_spec
 
 
 def a_scene(replicas: int) -> Scene:

@@ -16,7 +16,7 @@ from orchestrator.state.actions import (
     UpdateNodeSpec,
     UpdateService,
 )
-from tests.builders import Scene, make_node, make_running_task, make_spec
+from tests.support.builders import Scene, make_node, make_running_task, make_spec
 
 ANY, ON_FAILURE, NONE = RestartCondition.ANY, RestartCondition.ON_FAILURE, RestartCondition.NONE
 

@@ -21,7 +21,7 @@ from orchestrator.model.service import (
 from orchestrator.model.task import EndpointState, TaskState
 from orchestrator.model.zero_loss import DEFAULT_DEREGISTRATION_DELAY_S
 from orchestrator.state.actions import AddNode, RemoveService, RollbackService, UpdateNodeSpec, UpdateService
-from tests.builders import Scene, make_node, make_spec
+from tests.support.builders import Scene, make_node, make_spec
 from tests.unit.control.rollout import Rollout, state_of
 
 

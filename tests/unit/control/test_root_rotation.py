@@ -19,7 +19,7 @@ from orchestrator.state.actions import (
     SetNodeDescription,
     SetNodeState,
 )
-from tests.builders import Scene, make_node
+from tests.support.builders import Scene, make_node
 
 ROTATION = RootRotation("new root", "new key", "cross-signed", "d" * 50, "new")
 

@@ -14,7 +14,7 @@ from orchestrator.state.actions import (
     RemoveTask,
     SetDesiredState,
 )
-from tests.builders import Scene, make_node, make_running_task, make_spec
+from tests.support.builders import Scene, make_node, make_running_task, make_spec
 
 
 def a_history(scene: Scene, length: int) -> list[str]:

@@ -15,7 +15,7 @@ from orchestrator.model.service import (
 )
 from orchestrator.model.task import EndpointState, TaskState, TaskStatus
 from orchestrator.state.actions import ReportTaskStatus, RollbackService, UpdateService
-from tests.builders import make_spec
+from tests.support.builders import make_spec
 from tests.unit.control.rollout import Rollout, state_of
 
 

@@ -14,7 +14,7 @@ from orchestrator.state.actions import (
     SetDesiredState,
     SetNodeState,
 )
-from tests.builders import Scene, make_node, make_running_task, make_spec
+from tests.support.builders import Scene, make_node, make_running_task, make_spec
 
 
 def a_scene(labels: dict[str, str] | None = None, ports: tuple[PortConfig, ...] = ()) -> tuple[Scene, Task]:

@@ -13,7 +13,7 @@ from orchestrator.model.service import NetworkReference, Placement, PortConfig
 from orchestrator.model.session import AssignmentsDelta
 from orchestrator.model.task import TaskState
 from orchestrator.state.actions import CreateNetwork, RemoveService, SetDesiredState
-from tests.builders import Scene, make_node, make_spec
+from tests.support.builders import Scene, make_node, make_spec
 
 NODES = {"n1": "10.9.0.1", "n2": "10.9.0.2"}
 

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from orchestrator import clock
 from orchestrator.manager.broadcaster import AgentUpdate, Outbox
 from orchestrator.model.session import AssignmentsDelta
-from tests import virtual_time
+from tests.support import virtual_time
 
 FIRST, SECOND = AssignmentsDelta(1, 0), AssignmentsDelta(2, 0)
 PERIOD_S = 5.0

@@ -19,8 +19,8 @@ from orchestrator.state.actions import (
     RotateGossipKeys,
     SetDesiredState,
 )
+from tests.support.until import until
 from tests.unit.manager.session_rig import CLUSTER, DEADLINE_S, Relay, Rig
-from tests.until import until
 
 FAILOVER_TIMEOUT_S = 1.5
 """Far less than the timeout for a silent manager's pong or close frame."""

@@ -19,8 +19,8 @@ from orchestrator.model.node import NodeRole
 from orchestrator.pki import authority
 from orchestrator.state import objects
 from tests.fakes.memory_store import MemoryStore
-from tests.reserved_port import reserved_port
-from tests.until import until
+from tests.support.reserved_port import reserved_port
+from tests.support.until import until
 
 CLUSTER = authority.bootstrap_cluster("c1", ClusterSpec(), clock.now())
 OWN = authority.issue(CLUSTER, "m1", NodeRole.MANAGER, clock.now())

@@ -15,7 +15,7 @@ from orchestrator.model.session import Heartbeat, HostProbe, NodeObservation
 from orchestrator.state.actions import AddNode, Batch
 from orchestrator.state.apply import apply
 from orchestrator.state.cluster_state import ClusterState
-from tests.builders import make_node
+from tests.support.builders import make_node
 
 PERIOD = 5.0
 

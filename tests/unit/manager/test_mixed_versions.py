@@ -13,8 +13,8 @@ from orchestrator.model.task import TaskState
 from orchestrator.pki import authority
 from orchestrator.state.actions import SetDesiredState
 from orchestrator.state.codec import decode_message, encode_message
+from tests.support.until import until
 from tests.unit.manager.session_rig import DEADLINE_S, OWN, Rig
-from tests.until import until
 
 
 def test_an_older_agent_is_sent_everything() -> None:

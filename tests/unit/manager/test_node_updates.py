@@ -13,8 +13,8 @@ from orchestrator.model.node import Availability, Node, NodeDescription, NodeRol
 from orchestrator.model.replacing import replace
 from orchestrator.state.actions import Action, AddNode, CreateCluster, SetNodeRole, SetNodeState, UpdateNodeSpec
 from orchestrator.state.levels import MIN_FEATURE_LEVEL
-from tests import virtual_time
 from tests.fakes.memory_store import MemoryStore
+from tests.support import virtual_time
 
 MANAGER = NodeSpec(role=NodeRole.MANAGER)
 

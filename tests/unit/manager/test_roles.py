@@ -16,9 +16,9 @@ from orchestrator.model.replacing import replace
 from orchestrator.model.service import Service, ServiceSpec, TaskSpec
 from orchestrator.model.task import Task, TaskState, TaskStatus
 from orchestrator.state import actions as act
-from tests import virtual_time
 from tests.fakes.memory_store import MemoryStore
-from tests.until import until
+from tests.support import virtual_time
+from tests.support.until import until
 
 DEADLINE_S = 20.0
 SPEC = TaskSpec(ContainerSpec("web:1"))

@@ -13,8 +13,8 @@ from orchestrator.model.session import Heartbeat, Hello
 from orchestrator.model.task import TaskState, TaskStatus
 from orchestrator.pki import authority
 from orchestrator.state.codec import encode_message
+from tests.support.until import until
 from tests.unit.manager.session_rig import DEADLINE_S, OWN, Rig
-from tests.until import until
 
 
 def test_a_message_that_is_too_long_ends_the_session() -> None:

@@ -15,8 +15,8 @@ from orchestrator.node.swarm_node import SwarmNode
 from orchestrator.pki import authority
 from orchestrator.raft.journal import DurableJournal
 from orchestrator.state.actions import CreateConfig
+from tests.support.until import until
 from tests.unit.node.swarm_of_nodes import Nodes, cluster_of, nodes, ready
-from tests.until import until
 
 YEAR_S = 365 * 86400.0
 

@@ -8,7 +8,7 @@ import pytest
 
 from orchestrator.model.errors import Unavailable
 from orchestrator.node import joining
-from tests import virtual_time
+from tests.support import virtual_time
 
 DEADLINE_S = 0.5
 MANAGERS = ("10.0.0.1:2377", "10.0.0.2:2377", "10.0.0.3:2377")

@@ -22,8 +22,8 @@ from orchestrator.node import membership_storage
 from orchestrator.node.membership_storage import MemberSettings, MembershipStorage
 from orchestrator.pki import authority
 from orchestrator.pki.autolock import AutolockKeyStore, new_unlock_key
-from tests.archives import extract
-from tests.until import until
+from tests.support.archives import extract
+from tests.support.until import until
 
 CLUSTER = authority.bootstrap_cluster("c1", ClusterSpec(), clock.now())
 IDENTITY = authority.issue(CLUSTER, "n1", NodeRole.MANAGER, clock.now())

@@ -18,9 +18,9 @@ from orchestrator.node import store_waits
 from orchestrator.node.swarm_node import SwarmNode
 from orchestrator.raft import recovery
 from orchestrator.state.actions import CreateConfig, CreateService
-from tests.builders import make_service, make_spec
+from tests.support.builders import make_service, make_spec
+from tests.support.until import until
 from tests.unit.node.swarm_of_nodes import Nodes, cluster_of, nodes, ready
-from tests.until import until
 
 
 def run(directory: Path, scenario: Callable[[Nodes], Awaitable[None]]) -> None:

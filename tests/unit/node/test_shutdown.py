@@ -12,9 +12,9 @@ from orchestrator.node.swarm_node import SwarmNode
 from orchestrator.state.actions import CreateService
 from orchestrator.state.cluster_state import ClusterState
 from orchestrator.state.levels import MAX_FEATURE_LEVEL
-from tests.builders import make_service, make_spec
+from tests.support.builders import make_service, make_spec
+from tests.support.until import until
 from tests.unit.node.swarm_of_nodes import DEADLINE_S, Nodes, cluster_of, nodes, ready
-from tests.until import until
 
 
 def state_of(node: SwarmNode) -> ClusterState:

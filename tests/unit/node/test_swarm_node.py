@@ -24,8 +24,8 @@ from orchestrator.state.cluster_state import ClusterState
 from orchestrator.supervision import CRASHED
 from tests.fakes.cluster_backend import FakeEngineClient
 from tests.fakes.fake_data_plane import FakeDataPlane
+from tests.support.until import until
 from tests.unit.node.swarm_of_nodes import DEADLINE_S, cluster_of, fake_adapters, nodes, ready
-from tests.until import until
 
 # The Raft port is fixed, so concurrent test runs need different addresses.
 _OWN = f"{os.getpid() // 250 % 250}.{os.getpid() % 250 + 1}"

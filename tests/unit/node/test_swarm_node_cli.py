@@ -12,8 +12,8 @@ from aiohttp import web
 from orchestrator.api.app import create_app
 from orchestrator.node.swarm_node import SwarmNode
 from tests.fakes.cluster_backend import FakeEngineClient
+from tests.support.until import until
 from tests.unit.node.swarm_of_nodes import Nodes, cluster_of, nodes, ready
-from tests.until import until
 
 pytestmark = pytest.mark.skipif(shutil.which("docker") is None, reason="there is no docker CLI")
 

@@ -20,8 +20,8 @@ from orchestrator.node.swarm_node import SwarmNode
 from orchestrator.pki import authority
 from orchestrator.pki.autolock import new_unlock_key
 from orchestrator.state.actions import BeginRootRotation, SetUnlockKey
+from tests.support.until import until
 from tests.unit.node.swarm_of_nodes import Nodes, cluster_of, nodes, ready
-from tests.until import until
 
 
 def run(directory: Path, scenario: Callable[[Nodes], Awaitable[None]]) -> None:

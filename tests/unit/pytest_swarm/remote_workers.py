@@ -16,8 +16,8 @@ import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from tests.support.until import wait_until
 from tests.unit.pytest_swarm.ruler import measure
-from tests.until import wait_until
 
 _WRONG_CLOCK = "import time\nreal = time.time\ntime.time = lambda: real() + 60\n"
 

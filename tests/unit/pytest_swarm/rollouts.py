@@ -18,9 +18,9 @@ from pytest_swarm.cluster.lifecycle.boot import BootTimes
 from pytest_swarm.cluster.services.service_spec import update_policy
 from pytest_swarm.measure.result import MeasureConfig, Result, ServiceInfo
 from pytest_swarm.plugin.options import resolve
-from pytest_swarm.release.verdict.explainers import RELEASE_EXPLAINERS
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.session.session import Session
+from pytest_swarm.stack.verdict.explainers import RELEASE_EXPLAINERS
 from pytest_swarm.watch.verdict import DeployExplainer
 from tests.unit.pytest_swarm.books import record
 

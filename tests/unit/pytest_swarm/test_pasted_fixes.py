@@ -21,7 +21,7 @@ from pytest_swarm.cluster.services.service_options import with_options
 from pytest_swarm.cluster.services.service_spec import service_spec
 from pytest_swarm.runtime.nested import lookup
 from pytest_swarm.shutdown.definition import ServiceDefinition
-from tests.pasting import keywords_in
+from tests.support.pasting import keywords_in
 from tests.unit.pytest_swarm.analysis.losses import TWO
 
 CONTAINER = "TaskTemplate.ContainerSpec"

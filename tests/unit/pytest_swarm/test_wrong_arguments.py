@@ -118,7 +118,7 @@ def subjects(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, objec
     monkeypatch.setattr(service_keywords, "normalize", accept)
     monkeypatch.setattr("pytest_swarm.cluster.faults.faults.Faults.begin", accept)
     for name in ("project.resolve", "project.built_versions", "selected.outline"):
-        monkeypatch.setattr(f"pytest_swarm.release.stack.{name}", accept)
+        monkeypatch.setattr(f"pytest_swarm.stack.{name}", accept)
     monkeypatch.setattr("pytest_swarm.cluster.images.services.build_image", accept)
     host = SimpleNamespace(images=Engine())
     owner = SimpleNamespace(run="run")

@@ -14,7 +14,7 @@ from orchestrator.raft.options import RaftTiming
 from orchestrator.raft.tls_socket import PeerTls
 from orchestrator.raft.voters import Voters
 from orchestrator.state.actions import CreateCluster
-from tests.reserved_port import reserved_port
+from tests.support.reserved_port import reserved_port
 
 DEFAULT_TIMING = RaftTiming()
 """The production timeouts."""
@@ -54,7 +54,7 @@ class Group:
     """Stores in one loop, closed at the end.
 
     They share the loop's thread, so a machine stall keeps every follower from responding. That causes no election,
-    because their clocks skip stalls: see `tests/steady_time.py`.
+    because their clocks skip stalls: see `tests/support/steady_time.py`.
     """
 
     def __init__(self, directory: Path, timing: RaftTiming = TIMING) -> None:

@@ -10,7 +10,7 @@ from orchestrator.model.cluster import Cluster
 from orchestrator.raft.entry_cipher import EntryCipher
 from orchestrator.raft.node import RaftStore
 from orchestrator.state.actions import CreateCluster
-from tests.reserved_port import reserved_port
+from tests.support.reserved_port import reserved_port
 from tests.unit.raft.group import TIMING, force_snapshot, peer_tls, until
 
 KEY = secret_vault.new_key()

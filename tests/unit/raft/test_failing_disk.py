@@ -16,8 +16,8 @@ from orchestrator.model.errors import (
 from orchestrator.raft.background_journal import BackgroundJournal
 from orchestrator.raft.node import RaftStore
 from orchestrator.state.actions import RotateJoinTokens
+from tests.support.until import until as eventually
 from tests.unit.raft.group import TIMING, Group, force_snapshot, token, until, wait_for_token
-from tests.until import until as eventually
 
 
 def fill_disk(monkeypatch: pytest.MonkeyPatch, *numbers: int, left: int = 0) -> Callable[[], None]:

@@ -8,7 +8,7 @@ from orchestrator.state.actions import Batch, UpdateService
 from orchestrator.state.cluster_state import ClusterState
 from orchestrator.state.codec import decode_batch
 from orchestrator.state.levels import MAX_FEATURE_LEVEL, MIN_FEATURE_LEVEL
-from tests.builders import make_spec
+from tests.support.builders import make_spec
 
 
 def test_batch_that_a_manager_does_not_support_is_rejected() -> None:

@@ -38,7 +38,7 @@ from orchestrator.state.actions import (
 )
 from orchestrator.state.codec import decode_state, encode_state
 from orchestrator.state.levels import MAX_FEATURE_LEVEL, MIN_FEATURE_LEVEL
-from tests.builders import Scene, make_node, make_running_task, make_service, make_spec
+from tests.support.builders import Scene, make_node, make_running_task, make_service, make_spec
 
 
 def a_scene() -> Scene:

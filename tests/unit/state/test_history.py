@@ -2,7 +2,7 @@
 
 from orchestrator.model.files import ConfigObject, Secret
 from orchestrator.state.actions import CreateConfig, CreateSecret, RemoveConfig, RemoveSecret
-from tests.builders import Scene
+from tests.support.builders import Scene
 
 
 def test_the_history_omits_secret_and_config_payloads() -> None:

@@ -16,7 +16,7 @@ from orchestrator.state.levels import (
     UnsupportedFeature,
     reject_unsupported,
 )
-from tests.builders import Scene, make_node, make_service, make_spec
+from tests.support.builders import Scene, make_node, make_service, make_spec
 from tests.unit.state.stored_names import stored_names
 
 FIRST_NAMES = Path(__file__).with_name("first_level.txt")

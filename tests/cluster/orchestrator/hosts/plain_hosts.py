@@ -22,7 +22,7 @@ from pytest_swarm.cluster.images.node import node_run_options
 from pytest_swarm.cluster.images.sample_service import IMPORT_CHANGES
 from pytest_swarm.runtime.host.ownership import Owner
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
-from tests.documents import CHECKOUT, tokens
+from tests.manual.documents import CHECKOUT, tokens
 
 if TYPE_CHECKING:
     from docker import DockerClient

@@ -18,7 +18,7 @@ from tests.cluster.orchestrator.hosts.plain_hosts import (
     until_ready,
     until_running,
 )
-from tests.earlier_code import unpack
+from tests.support.earlier_code import unpack
 
 if TYPE_CHECKING:
     from tests.cluster.orchestrator.hosts.conftest import LoadContext

@@ -14,7 +14,7 @@ from tests.cluster.orchestrator.network.namespaces import in_namespace, ip
 from tests.cluster.orchestrator.network.rig import Node, missing_for_rig, rig
 from tests.cluster.orchestrator.network.task_server import TARGET_PORT, TaskServer
 from tests.cluster.orchestrator.network.test_virtual_addresses import FRONT, Networks
-from tests.until import wait_until
+from tests.support.until import wait_until
 
 MISSING = missing_for_rig()
 pytestmark = pytest.mark.skipif(bool(MISSING), reason=MISSING)

@@ -13,9 +13,9 @@ from orchestrator.model.network import AttachedNetwork, NetworkConfiguration
 from orchestrator.model.replacing import replace
 from orchestrator.model.resolver_settings import ResolverSettings
 from tests.fakes.cluster_backend import FakeLifecycle, single_node_cluster
+from tests.support.until import until
 from tests.unit.api.client import Api, manager, run
 from tests.unit.api.networks_engine import LOCAL, Engine, create
-from tests.until import until
 
 LISTED = {
     "Id": "c" * 64,

@@ -15,9 +15,9 @@ from orchestrator.model.node import Availability, NodeSpec, NodeState
 from orchestrator.model.service import Service, ServiceSpec, TaskSpec
 from orchestrator.state import actions as act
 from tests.fakes.cluster_backend import START, FakeEngineClient, FakeLifecycle, add_node, single_node_cluster
+from tests.support.until import wait_until
 from tests.unit.api.client import Api, manager, run
 from tests.unit.api.served import served
-from tests.until import wait_until
 
 LOCAL = b'{"Type":"container","Action":"start"}\n'
 

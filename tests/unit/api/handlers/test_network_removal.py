@@ -11,9 +11,9 @@ from orchestrator.api.handlers import networks
 from orchestrator.model.task import NetworkAttachment, Task, TaskState, TaskStatus
 from orchestrator.state import actions as act
 from tests.fakes.cluster_backend import FakeClusterBackend, single_node_cluster
+from tests.support.until import until
 from tests.unit.api.client import IMAGE_SPEC, Api, manager, run
 from tests.unit.api.networks_engine import Engine, create
-from tests.until import until
 
 NOW = 1_795_459_831.5
 

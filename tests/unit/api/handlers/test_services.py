@@ -11,8 +11,8 @@ from orchestrator.model.node import NodeState
 from orchestrator.model.service import PortConfig, ServiceMode, UpdateState, UpdateStatus
 from orchestrator.model.task import TaskState
 from orchestrator.state import actions as act
-from tests.builders import Scene, make_node, make_running_task, make_spec
 from tests.fakes.cluster_backend import START, single_node_cluster
+from tests.support.builders import Scene, make_node, make_running_task, make_spec
 from tests.unit.api.client import IMAGE_SPEC, Api, manager, run
 from tests.unit.api.served import run_tasks
 

@@ -20,7 +20,7 @@ from orchestrator.state.actions import (
     SetDesiredState,
     UpdateService,
 )
-from tests.builders import Scene, make_node, make_spec
+from tests.support.builders import Scene, make_node, make_spec
 
 WEB = (PortConfig(80, 8080),)
 

@@ -37,7 +37,7 @@ from orchestrator.state.actions import (
     SetNodeState,
     UpdateService,
 )
-from tests.builders import Scene, make_node, make_spec
+from tests.support.builders import Scene, make_node, make_spec
 
 
 def a_network(name: str = "front", number: int = 1, **options: object) -> Network:

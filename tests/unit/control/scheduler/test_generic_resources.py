@@ -5,7 +5,7 @@ from orchestrator.model.replacing import replace
 from orchestrator.model.service import Resources
 from orchestrator.model.task import Task
 from orchestrator.state.actions import Action, AllocateTask, AssignTask, CreateTask, SetPendingReason
-from tests.builders import Scene, make_node, make_spec
+from tests.support.builders import Scene, make_node, make_spec
 
 HAS = Resources(4_000_000_000, 8 << 30, generic=(("SSD", 4),), named=(("GPU", "uuid-1"), ("GPU", "uuid-2")))
 

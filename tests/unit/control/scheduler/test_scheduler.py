@@ -31,7 +31,7 @@ from orchestrator.state.actions import (
     SetPendingReason,
     UpdateNodeSpec,
 )
-from tests.builders import Scene, make_node, make_running_task, make_spec
+from tests.support.builders import Scene, make_node, make_running_task, make_spec
 
 ONE_CPU = Resources(nano_cpus=1_000_000_000)
 NFS_VOLUME = Mount("volume", "/data", options='{"DriverConfig": {"Name": "nfs"}}')

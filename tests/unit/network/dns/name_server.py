@@ -17,7 +17,7 @@ from orchestrator.network.dns import forwarding
 from orchestrator.network.dns import server as names_server
 from orchestrator.network.dns.forwarding import Forwarder
 from orchestrator.network.dns.server import NameServer
-from tests.reserved_port import reserved_port
+from tests.support.reserved_port import reserved_port
 
 GATEWAY = "127.0.0.8"
 INNER_GATEWAY = "127.0.0.3"

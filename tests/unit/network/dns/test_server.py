@@ -18,8 +18,8 @@ from orchestrator.model.task import NetworkAttachment, Task
 from orchestrator.network.dns.forwarding import Forwarder
 from orchestrator.network.dns.messages import Malformed, parse_query
 from orchestrator.network.dns.server import NameServer
+from tests.support.until import until
 from tests.unit.network.dns.name_server import GATEWAY, MANY, Rig, addresses, configuration, run
-from tests.until import until
 
 
 def test_responds_over_udp_and_tcp() -> None:

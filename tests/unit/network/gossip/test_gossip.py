@@ -14,8 +14,8 @@ from orchestrator.network.gossip import gossip
 from orchestrator.network.gossip.gossip import GossipNode
 from orchestrator.network.gossip.message_rules import Kind, MemberState, Message, Update
 from orchestrator.network.gossip.messages import MAX_DATAGRAM_BYTES, NONCE_BYTES, Sealer
-from tests.reserved_port import reserved_port
-from tests.until import until
+from tests.support.reserved_port import reserved_port
+from tests.support.until import until
 
 DEADLINE_S = 20.0
 KEYRING = Keyring("cluster", ("first",))

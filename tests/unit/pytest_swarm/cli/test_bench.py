@@ -18,7 +18,7 @@ from pytest_swarm.cli import bench
 from pytest_swarm.cli.main import main
 from pytest_swarm.cluster import engines
 from pytest_swarm.runtime.waiting import DeadlineExceeded
-from tests.printed import unwrapped
+from tests.support.printed import unwrapped
 from tests.unit.pytest_swarm.rollouts import books, cluster_of, load_run
 
 DNS = DnsCounts(name="tasks.web", queries=800, changes=8, ttl_seconds=1, wrong=2, stale=5, incomplete=0, gaps=0)

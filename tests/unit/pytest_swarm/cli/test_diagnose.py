@@ -6,7 +6,7 @@ import pytest
 
 from pytest_swarm.cli.main import main
 from pytest_swarm.measure import recording_file
-from tests.documents import CHECKOUT
+from tests.manual.documents import CHECKOUT
 
 RECORDING = CHECKOUT / "tests/unit/pytest_swarm/analysis/causes/recordings/helpdesk-12-rare-route-500.json.gz"
 PACKED = RECORDING.read_bytes()

@@ -13,9 +13,9 @@ import yaml
 
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.plugin.options import resolve
-from pytest_swarm.release.stack.git_ref import checked_out
+from pytest_swarm.stack.git_ref import checked_out
 from tests.unit.pytest_swarm.cli.release.test_from_ref import commit
-from tests.unit.pytest_swarm.release.stack.test_git_ref import git, write
+from tests.unit.pytest_swarm.stack.test_git_ref import git, write
 
 CHECKOUT = Path(__file__).parents[4]
 FOLDER = CHECKOUT / ".github/actions/gate"
@@ -160,7 +160,7 @@ def test_a_profile_that_stays_loaded_does_not_stop_the_job(monkeypatch: pytest.M
 
 
 def test_the_rules_of_another_repository_drop_no_source_of_a_copy(tmp_path: Path) -> None:
-    sources = ["pytest_swarm/cluster/logs/a.py", "pytest_swarm/release/a.py", "pytest_swarm/report/a.min.js"]
+    sources = ["pytest_swarm/cluster/logs/a.py", "pytest_swarm/stack/a.py", "pytest_swarm/report/a.min.js"]
     copy = tmp_path / ".github/swarm-rollout"
     write(tmp_path, {".gitignore": "logs\n[Rr]elease/\nreport/\n*.min.js\n"})
     write(copy, dict.fromkeys([*sources, "pytest_swarm/__pycache__/a.pyc"], ""))

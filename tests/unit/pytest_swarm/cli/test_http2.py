@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm.cli.main import main
+from tests.support.until import wait_until
 from tests.unit.pytest_swarm.cli.http2_server import Http2Server, http2_server
 from tests.unit.pytest_swarm.cli.test_held import once_begun, the_run
-from tests.until import wait_until
 
 GRPC = ("--header", "Content-Type: application/grpc", "--data", "item")
 

@@ -13,7 +13,7 @@ import pytest
 
 import pytest_swarm.watch.url_target
 from pytest_swarm.cli.main import main
-from tests.printed import unwrapped
+from tests.support.printed import unwrapped
 from tests.unit.pytest_swarm.cli.test_held import once_begun, the_run
 from tests.unit.pytest_swarm.scripted_server import on_a_thread
 

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from pytest_swarm.cli.main import main
-from tests.printed import unwrapped
+from tests.support.printed import unwrapped
 from tests.unit.pytest_swarm.cli.visited_server import Reply, visited_server
 from tests.unit.pytest_swarm.scripted_server import scripted_server
 

@@ -21,7 +21,7 @@ import pytest_swarm.watch.url_target
 from pytest_swarm.analysis.kinds import describe_kind
 from pytest_swarm.cli.main import main
 from pytest_swarm.watch.url_target import KEEP_ALIVE_EVERY
-from tests.printed import unwrapped
+from tests.support.printed import unwrapped
 from tests.unit.pytest_swarm.scripted_server import refusing_port, scripted_server
 
 PLANTED = ["reset", "short-body", "error", "close", "wrong-page"] * 4

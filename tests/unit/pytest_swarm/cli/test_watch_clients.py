@@ -14,7 +14,7 @@ import pytest
 
 from pytest_swarm.cli.main import main
 from pytest_swarm.watch.url_target import KEEP_ALIVE_EVERY
-from tests.printed import unwrapped
+from tests.support.printed import unwrapped
 from tests.unit.pytest_swarm.scripted_server import scripted_server
 
 

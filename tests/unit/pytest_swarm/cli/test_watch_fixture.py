@@ -24,7 +24,7 @@ from pytest_swarm import InvalidRun
 from pytest_swarm.load.launcher import ProcessLauncher
 from tests.unit.pytest_swarm.cli.visited_server import visited_server
 from tests.unit.pytest_swarm.scripted_server import scripted_server
-from tests.until import wait_until
+from tests.support.until import wait_until
 
 QUICK = {"rate": 80, "after": 0.5}
 

@@ -10,8 +10,8 @@ import pytest
 from pytest_swarm.analysis.load_settings.settings import parse_settings
 from pytest_swarm.cli.main import main
 from pytest_swarm.load.generator_config import build_config, builtin_workload
-from pytest_swarm.release.skew.core.check import Check
-from pytest_swarm.release.skew.replay import as_load
+from pytest_swarm.skew.core.check import Check
+from pytest_swarm.skew.replay import as_load
 from swarm_loadgen.config import Config
 from swarm_loadgen.routes import Routes
 from tests.unit.pytest_swarm.function_server import Received, Reply, function_server

@@ -39,7 +39,7 @@ from pytest_swarm.watch.url_target import UrlTarget
 from pytest_swarm.watch.url_workload import WatchOptions
 from swarm_loadgen.record import ANSWERED, HTTP_ERROR, MISSING_OLD_ASSET, REFUSED, TIMED_OUT, ClientRecord, Shape
 from swarm_loadgen.targets import BACKOFF_IN_FLIGHT, Pace
-from tests.printed import unwrapped
+from tests.support.printed import unwrapped
 from tests.unit.pytest_swarm.rollouts import EXPLAINERS
 from tests.unit.pytest_swarm.verdicts import conclusion_of, evidence
 

@@ -24,8 +24,8 @@ import pytest_swarm.analysis.load_settings.settings
 import pytest_swarm.load.generator
 from pytest_swarm.cli.main import main
 from pytest_swarm.load.launcher import ProcessLauncher
-from tests.printed import unwrapped
-from tests.until import wait_until
+from tests.support.printed import unwrapped
+from tests.support.until import wait_until
 
 PAGE = {"Content-Type": "text/html"}
 JSON = {"Content-Type": "application/json"}

@@ -12,9 +12,9 @@ import pytest
 from pytest_swarm.cli.main import main
 from pytest_swarm.measure.process import RunningCommand
 from pytest_swarm.watch import undo_command
-from tests.printed import unwrapped
+from tests.support.printed import unwrapped
+from tests.support.until import wait_until
 from tests.unit.pytest_swarm.scripted_server import scripted_server
-from tests.until import wait_until
 
 
 def fate(identity: str) -> str:

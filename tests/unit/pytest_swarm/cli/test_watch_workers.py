@@ -9,7 +9,7 @@ import pytest
 
 from pytest_swarm.cli.main import main
 from swarm_loadgen.distributed import protocol
-from tests.printed import unwrapped
+from tests.support.printed import unwrapped
 from tests.unit.pytest_swarm.cli import test_held, test_streams
 from tests.unit.pytest_swarm.cli.test_watch import the_run, watch
 from tests.unit.pytest_swarm.cli.visited_server import visited_server

@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 from pytest_swarm.cli.main import main
-from tests.printed import unwrapped
+from tests.support.printed import unwrapped
 from tests.unit.pytest_swarm.function_server import Received, Reply, function_server
 
 BEGUN = Path("begun")

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from hatchling.builders.wheel import WheelBuilder
 
-from tests.earlier_code import CHECKOUT
+from tests.support.earlier_code import CHECKOUT
 
 
 @pytest.fixture(scope="module")

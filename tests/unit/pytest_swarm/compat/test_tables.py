@@ -20,7 +20,7 @@ from orchestrator.network.firewall_rules import DNS_TABLE
 from orchestrator.network.nftables import RuleTable
 from orchestrator.network.overlay.frame_filter import FrameFilter
 from pytest_swarm.compat.tables import RENAMED
-from tests import earlier_code
+from tests.support import earlier_code
 
 PACKAGES = ("orchestrator", "pytest_swarm", "workloads")
 PUBLIC = re.compile(r"^(?:async def|def|class) ([A-Za-z]\w*)", re.MULTILINE)

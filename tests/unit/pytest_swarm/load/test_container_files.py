@@ -9,7 +9,7 @@ from pathlib import Path
 
 from pytest_swarm.cluster.images.locust import GENERATOR_MOUNT, generator_files
 from pytest_swarm.load.container_files import archive_of
-from tests.archives import extract
+from tests.support.archives import extract
 
 
 def test_links_are_followed_and_missing_files_left_out(tmp_path: Path) -> None:

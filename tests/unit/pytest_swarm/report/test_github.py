@@ -19,7 +19,7 @@ from pytest_swarm.report.github import SUMMARY_BYTES_MAX, annotations_of, append
 from pytest_swarm.report.model import Drawing, RunSummary
 from pytest_swarm.report.page import Chapter
 from pytest_swarm.report.summary import summarize_run
-from tests.printed import unwrapped
+from tests.support.printed import unwrapped
 from tests.unit.pytest_swarm.books import record
 from tests.unit.pytest_swarm.rollouts import load_run
 

@@ -16,7 +16,7 @@ from pytest_swarm.analysis.phases import split_into_phases
 from pytest_swarm.report.figure import COLOURS, HELD
 from pytest_swarm.report.page import draw, write_page
 from pytest_swarm.session.outcome import summarize
-from tests.browser import NoBrowser, chrome
+from tests.support.browser import NoBrowser, chrome
 from tests.unit.pytest_swarm.books import record
 from tests.unit.pytest_swarm.rollouts import books, load_run, session_of
 

@@ -24,7 +24,7 @@ from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.session.outcome import summarize
 from pytest_swarm.session.session import Session
 from swarm_loadgen.record import CLASSES
-from tests.summary_schema import schema
+from tests.manual.summary_schema import schema
 from tests.unit.pytest_swarm.books import received, record
 from tests.unit.pytest_swarm.rollouts import cluster_of, load_run
 

@@ -10,7 +10,7 @@ import pytest
 from pytest_swarm.shutdown import diagnosis
 from pytest_swarm.shutdown.observation import FailedRequest, HeldRequest
 from pytest_swarm.shutdown.processes import ObservedProcess
-from tests.mutations import mutants
+from tests.support.mutations import mutants
 from tests.unit.pytest_swarm.shutdown.observations import (
     NODE,
     at_dependency,

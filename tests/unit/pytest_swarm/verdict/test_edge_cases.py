@@ -31,7 +31,7 @@ from pytest_swarm.verdict.drafts import Draft, LoggedLine, Rank, merge
 from pytest_swarm.verdict.model import Conclusion, Problem, Word
 from pytest_swarm.verdict.problems import problems_of
 from pytest_swarm.verdict.text import WIDTH, brief
-from tests.printed import unwrapped
+from tests.support.printed import unwrapped
 from tests.unit.pytest_swarm.books import record
 from tests.unit.pytest_swarm.rollouts import load_run
 from tests.unit.pytest_swarm.verdicts import conclusion_of, evidence

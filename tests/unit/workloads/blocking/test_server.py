@@ -18,8 +18,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.reserved_port import reserved_port
-from tests.until import wait_until
+from tests.support.reserved_port import reserved_port
+from tests.support.until import wait_until
 from workloads.blocking import server as blocking
 
 SECONDS = 10.0  # no wait in this file is longer

@@ -22,7 +22,7 @@ from pytest_swarm.analysis.causes.healthchecks import (
     paths_to_check,
     requested_paths,
 )
-from tests.reserved_port import reserved_port
+from tests.support.reserved_port import reserved_port
 from tests.unit.manager.port import self_signed
 
 

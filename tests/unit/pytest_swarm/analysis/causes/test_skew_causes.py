@@ -8,7 +8,7 @@ from typing import get_args
 from pytest_swarm.analysis.audits.release.skew import CAUSES_BY_CODE, CauseCode
 from pytest_swarm.analysis.causes.advice import VERSION_SKEW_CAUSES, Cause
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
-from tests.documents import CHECKOUT, first_column
+from tests.manual.documents import CHECKOUT, first_column
 
 
 def test_each_fault_has_a_detector() -> None:

@@ -17,7 +17,7 @@ from pytest_swarm.analysis.phases import Operation, split_into_phases
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, Status, evaluate
 from pytest_swarm.watch.undo import BudgetMonitor
 from swarm_loadgen.record import ClientRecord, Instant
-from tests.printed import unwrapped
+from tests.support.printed import unwrapped
 from tests.unit.pytest_swarm.verdicts import conclusion_of
 from tests.unit.workloads.generator.swarm_loadgen.deploys import Reply, document, page, record_of
 

@@ -12,7 +12,7 @@ import pytest
 
 from pytest_swarm.load import overload
 from pytest_swarm.measure import service_target
-from tests.printed import unwrapped
+from tests.support.printed import unwrapped
 from tests.unit.pytest_swarm.cli.release.test_existing_service import NEW, Manager
 from tests.unit.pytest_swarm.fake_engine import engine_at
 from tests.unit.pytest_swarm.function_server import Received, Reply, function_server

@@ -10,7 +10,7 @@ from pytest_swarm.cli.release.existing_service import _restore_all, _services_in
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.cluster.services.change_log import IMAGE, POLICY
 from pytest_swarm.cluster.services.service_spec import pinned_image_of
-from pytest_swarm.release.stack.release_plan import ReleaseRequest
+from pytest_swarm.stack.release_plan import ReleaseRequest
 from tests.unit.pytest_swarm.memory_swarm import MemorySwarm
 
 

@@ -19,7 +19,7 @@ from pytest_swarm.load import probe
 from pytest_swarm.load.generator import LoadFailed
 from pytest_swarm.measure.service_target import ServiceTarget
 from pytest_swarm.runtime.progress import Progress
-from tests.printed import unwrapped
+from tests.support.printed import unwrapped
 from tests.unit.pytest_swarm.fake_engine import engine_at
 
 OLD = f"registry.test/shop:latest@sha256:{'a' * 64}"

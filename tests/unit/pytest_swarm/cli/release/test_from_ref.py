@@ -20,14 +20,14 @@ from pytest_swarm.cli.release.check_config import skew_config
 from pytest_swarm.cluster.compose.compose_files import resolve
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.plugin.compose_switch import ComposeSwitch
-from pytest_swarm.release.stack.changes import NothingToRelease
-from pytest_swarm.release.stack.discovery import files_in
-from pytest_swarm.release.stack.git import base_of
-from pytest_swarm.release.stack.git_ref import built_versions, checked_out, releasable
-from pytest_swarm.release.stack.release_plan import NoChange, ReleaseRequest
-from pytest_swarm.release.stack.stack import NotStarted
+from pytest_swarm.stack.changes import NothingToRelease
+from pytest_swarm.stack.discovery import files_in
+from pytest_swarm.stack.git import base_of
+from pytest_swarm.stack.git_ref import built_versions, checked_out, releasable
+from pytest_swarm.stack.release_plan import NoChange, ReleaseRequest
+from pytest_swarm.stack.stack import NotStarted
 from pytest_swarm.verdict.wording import Versions
-from tests.unit.pytest_swarm.release.stack.test_git_ref import git, write
+from tests.unit.pytest_swarm.stack.test_git_ref import git, write
 
 ACTION = Path(__file__).parents[5] / ".github/actions/skew/action.yml"
 COMPOSE = """services:
@@ -214,7 +214,7 @@ def test_changed_code_behind_an_inactive_profile_is_no_pass(
     ],
 )
 def test_a_change_that_reaches_no_service_is_named(shop: Path, name: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pytest_swarm.release.stack.git_ref.built_images", lambda *_: {"web": "same"})
+    monkeypatch.setattr("pytest_swarm.stack.git_ref.built_images", lambda *_: {"web": "same"})
     commit(shop, {"compose.yml": "services: {web: {build: .}, worker: {build: ., profiles: [jobs]}}"})
     write(shop, {name: "new"})
 
@@ -287,7 +287,7 @@ def test_changed_code_is_no_pass_if_the_application_is_pulled(
     shop: Path, other: str, name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(
-        "pytest_swarm.release.stack.git_ref.built_images", lambda *_: {"proxy": "a"} if "build" in other else {}
+        "pytest_swarm.stack.git_ref.built_images", lambda *_: {"proxy": "a"} if "build" in other else {}
     )
     commit(shop, {"compose.yml": f"services: {{web: {{image: shop}}, api: {{build: src, profiles: [a]}}, {other}}}"})
     write(shop, {name: "new"})

@@ -10,7 +10,7 @@ from xml.etree import ElementTree
 import pytest
 
 from pytest_swarm.cli.main import main
-from tests.printed import unwrapped
+from tests.support.printed import unwrapped
 from tests.unit.pytest_swarm.function_server import Received, Reply, function_server
 
 TESTS = """

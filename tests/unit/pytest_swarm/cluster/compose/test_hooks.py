@@ -8,8 +8,8 @@ from pytest_swarm.cluster.compose.compose_files import Merged
 from pytest_swarm.cluster.compose.hooks import with_one_shots
 from pytest_swarm.cluster.compose.plan import StackPlan, plan_stack
 from pytest_swarm.cluster.compose.translation import COMPLETED, Body, awaited_services, translate
-from pytest_swarm.release.stack.members import planned_members
-from pytest_swarm.release.stack.release_plan import ReleaseRequest, new_images
+from pytest_swarm.stack.members import planned_members
+from pytest_swarm.stack.release_plan import ReleaseRequest, new_images
 
 
 def plan(**model: Body) -> StackPlan:

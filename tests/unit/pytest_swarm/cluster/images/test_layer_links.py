@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm.cluster.images.layer_links import write_archive
-from tests.archives import extract
+from tests.support.archives import extract
 
 
 def sha256(text: str) -> str:

@@ -16,7 +16,7 @@ from pytest_swarm.load.generator_config import build_config, user_workload
 from pytest_swarm.load.launcher import launcher_for
 from pytest_swarm.load.project import selection
 from pytest_swarm.load.project.container_copy import ContainerCopy
-from pytest_swarm.load.project.scan import Project, scan_project
+from pytest_swarm.load.project.scan import LocustProject, scan_project
 
 FILE = "load/visitors.py"
 
@@ -105,7 +105,7 @@ def test_a_file_that_is_too_large_is_left_out_with_a_remedy(monkeypatch: pytest.
 
 
 def test_a_project_does_not_replace_the_container_s_locust() -> None:
-    project = Project(Path("/opt/locust/visitors.py"), Path("/opt/locust"), [])
+    project = LocustProject(Path("/opt/locust/visitors.py"), Path("/opt/locust"), [])
 
     assert ContainerCopy(project).place(project.file) == "/opt/user/opt/locust/visitors.py"
 

@@ -18,6 +18,7 @@ import pytest
 
 from pytest_swarm.analysis.load_settings.settings import parse_settings
 from swarm_loadgen.config import Config, UrlClients
+from tests.support.until import wait_until
 from tests.unit.pytest_swarm.locust_runs import (
     ForkedLocust,
     config_for,
@@ -29,7 +30,6 @@ from tests.unit.pytest_swarm.locust_runs import (
 )
 from tests.unit.pytest_swarm.remote_workers import free_address, remote_worker
 from tests.unit.pytest_swarm.scripted_server import ScriptedServer, scripted_server, take_turns
-from tests.until import wait_until
 
 USER_FILE = """
 import time

@@ -19,9 +19,9 @@ from pytest_swarm.load.generator_config import STOP_FILE, build_config, user_wor
 from pytest_swarm.load.sweep_channel import SweepChannel, SweepFailed
 from swarm_loadgen.config import PublishedPorts
 from swarm_loadgen.sweep.messages import Order, Result, Step
-from tests.reserved_port import reserved_port
+from tests.support.reserved_port import reserved_port
+from tests.support.until import TIMEOUT_S, wait_until
 from tests.unit.pytest_swarm.locust_runs import needs_final_statistics, records_in, start_locust
-from tests.until import TIMEOUT_S, wait_until
 
 HEAD = """\
 import itertools, time, gevent, requests

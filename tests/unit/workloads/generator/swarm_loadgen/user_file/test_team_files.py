@@ -15,7 +15,7 @@ from pytest_swarm.analysis.load_settings.settings import parse_settings
 from pytest_swarm.load.generator_config import build_config, user_workload
 from pytest_swarm.load.keyword_files import with_files_read
 from swarm_loadgen.config import PublishedPorts
-from tests.reserved_port import reserved_port
+from tests.support.reserved_port import reserved_port
 from tests.unit.pytest_swarm.conftest import certificate as certificate
 from tests.unit.pytest_swarm.locust_runs import records_in, run_locust
 

@@ -1,0 +1,87 @@
+"""A running version of the application: where it accepts requests, and whether it responds yet."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import ssl
+from collections.abc import Callable
+from http import HTTPStatus
+
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.load.proxy_route import DISCOVERY_SECONDS, NO_ROUTE
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
+from pytest_swarm.skew.replay.messages import Request, Response
+from pytest_swarm.skew.replay.transport import Upstream, send
+
+LOG_DELAY_SECONDS = 0.2
+"""A server may log a failure just after its response."""
+_PROBES = 3
+_POLL_SECONDS = 0.1
+
+
+@dataclasses.dataclass(frozen=True)
+class ServiceLine:
+    time: float
+    text: str
+    redact: Callable[[str], str] = dataclasses.field(repr=False)
+    service: str = ""
+    is_new: bool | None = None
+    """None for a service that the release does not change."""
+
+
+@dataclasses.dataclass(frozen=True, eq=False)
+class Version:
+    """`name` is the image."""
+
+    name: str
+    upstream: Upstream
+
+    def send(self, request: Request) -> Response:
+        return send(self.upstream, request)
+
+
+@dataclasses.dataclass(frozen=True)
+class Probe:
+    """A harmless request, and its status on the old version."""
+
+    request: Request
+    status: int = HTTPStatus.NOT_FOUND
+
+    @classmethod
+    def of_origin(cls, origin: str, path: str = "/") -> Probe:
+        return cls(Request("GET", path, headers=(("Host", origin.partition("://")[2]),)))
+
+
+def wait_until_serving(version: Version, probe: Probe, check: Callable[[], object] = lambda: None) -> None:
+    """Wait until the probe reaches the application several times in a row.
+
+    A server may listen before it can respond, and a proxy needs time to notice new and stopped tasks. After the
+    timeout, a replay reports the failure route by route. `check` may raise to end the wait.
+    """
+
+    def has_route() -> Done[None] | NotYet:
+        check()
+        statuses = (version.send(probe.request).status for _ in range(_PROBES))
+        is_serving = all(status == probe.status or status not in (0, *NO_ROUTE) for status in statuses)
+        return Done(None) if is_serving else NotYet("none")
+
+    with contextlib.suppress(DeadlineExceeded):
+        wait_until(has_route, what="a route", timeout=DISCOVERY_SECONDS, interval=_POLL_SECONDS)
+
+
+def upstream_at(host: str, port: int, workload: LoadSettings) -> Upstream:
+    """Return the upstream with the workload's TLS settings."""
+    request = workload.request
+    if request.scheme != "https":
+        return Upstream(host, port)
+    context = ssl.create_default_context(cadata=request.cacert or None)
+    if not request.is_verified:
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
+    return Upstream(host, port, context, request.server_name)
+
+
+def public_origin(workload: LoadSettings, port: int) -> str:
+    """Return the origin that the application expects. Without a URL, that is the one of `docker compose up`."""
+    return f"{workload.scheme}://{workload.request.host_header or f'localhost:{port}'}"

@@ -1,0 +1,223 @@
+"""Runs a version of a release beside the stack, as a private copy of every service on the way of a request.
+
+The copy has its own published port, which is how a replay chooses the version for each request. It shares the stack's
+databases and volumes, and gets none of the stack's traffic.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import itertools
+import secrets
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any
+
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.analysis.log_errors import SEARCHED_LINES, relevant_line
+from pytest_swarm.cluster.confidential import OutputFilter
+from pytest_swarm.cluster.lifecycle.leftovers import STACK_LABELS
+from pytest_swarm.cluster.local import Cluster
+from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_log
+from pytest_swarm.cluster.logs.task_logs import read_lines
+from pytest_swarm.cluster.node import Node
+from pytest_swarm.cluster.services.conditions import is_live, is_running
+from pytest_swarm.cluster.services.listening_ports import listening_ports
+from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.cluster.services.service_copy import copy_spec, has_writable_volume
+from pytest_swarm.cluster.services.service_spec import Spec
+from pytest_swarm.cluster.services.submission import api_errors
+from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
+from pytest_swarm.skew.core.backend import CopyFailed
+from pytest_swarm.skew.replay.versions import Probe, Version, upstream_at, wait_until_serving
+from pytest_swarm.skew.swarm import copy_specs
+
+_FIRST_PORT = 20000  # below the ports that swarms and kernels assign
+_PORTS = 9000
+_POLL_SECONDS = 0.1
+_LOG_SECONDS = 10.0
+_MAX_PROBED_PORTS = 4
+
+
+@dataclasses.dataclass(frozen=True)
+class _TaskContainer:
+    task: Mapping[str, Any]
+    node: Node
+    pid: int
+
+    @classmethod
+    def of(cls, cluster: Cluster, task: Mapping[str, Any]) -> _TaskContainer:
+        node = cluster.node(cluster.node_of(task).name)
+        state = node.client.api.inspect_container(task["Status"]["ContainerStatus"]["ContainerID"])["State"]
+        return cls(task, node, state["Pid"])
+
+    def ports(self) -> set[int]:
+        command = ["sh", "-c", f"cat /proc/{self.pid}/net/tcp /proc/{self.pid}/net/tcp6; echo end"]
+        return listening_ports(self.node.read_command(command))
+
+    def in_network(self, *command: str) -> list[str]:
+        return ["nsenter", "--target", str(self.pid), "--net", *command]
+
+    def speaks_http(self) -> bool:
+        # Redis takes a Host header for an attack. Without one, a web server still responds.
+        curl = ("curl", "--silent", "--noproxy", "*", "--max-time", "2", "--header", "Host:", "--output", "/dev/null")
+        probes = (self.in_network(*curl, f"http://127.0.0.1:{port}/") for port in sorted(self.ports()))
+        return any(self.node.container.exec_run(probe)[0] == 0 for probe in itertools.islice(probes, _MAX_PROBED_PORTS))
+
+
+@dataclasses.dataclass(frozen=True)
+class RequestPath:
+    """The services that a request may pass, beginning with the one that publishes the port."""
+
+    cluster: Cluster
+    services: Sequence[Service]
+    old_specs: Mapping[str, Spec] = dataclasses.field(repr=False)
+    new_specs: Mapping[str, Spec] = dataclasses.field(repr=False)
+    """By service name; only the services that the release changes."""
+    workload: LoadSettings
+
+    def without(self, names: Collection[str]) -> RequestPath:
+        """Return the path whose copies call the stack's own tasks of these services."""
+        new_specs = {name: spec for name, spec in self.new_specs.items() if name not in names}
+        services = [service for service in self.services if service.name not in names]
+        return dataclasses.replace(self, services=services, new_specs=new_specs)
+
+
+def request_path(
+    cluster: Cluster,
+    stack: Sequence[Service],
+    entrance: Service,
+    measured: Service,
+    new_specs: Mapping[str, Spec],
+    workload: LoadSettings,
+) -> RequestPath:
+    """`new_specs` are the versions that the stack does not run. No worker or database is copied. Raises CopyFailed."""
+    try:
+        specs = {service.name: service.inspect()["Spec"] for service in stack}
+        services = [entrance]
+        for service in (service for service in stack if service is not entrance):
+            # Behind an unchanged proxy, there may be further stateless ones.
+            is_between = entrance.name not in new_specs and not has_writable_volume(specs[service.name])
+            task = next(filter(is_running, service.tasks()), None)
+            if task is not None and (service.name in new_specs or is_between):
+                container = _TaskContainer.of(cluster, task)
+                is_on_path = container.ports() if service is measured else container.speaks_http()
+                if is_on_path:
+                    services.append(service)
+    except api_errors(RuntimeError) as error:
+        raise CopyFailed(one_line(error)) from None
+    changed = {service.name: new_specs[service.name] for service in services if service.name in new_specs}
+    return RequestPath(cluster, services, specs, changed, workload)
+
+
+def node_of(service: Service) -> str:
+    """Return the ID of a node that has the service's volumes. Raises CopyFailed."""
+    placed = [task for task in service.tasks() if task.get("NodeID")]
+    if not placed:
+        raise CopyFailed(f"{service.name} cannot be copied, because none of its tasks was ever placed on a node")
+    running = [task for task in placed if is_running(task)]
+    return str((running or placed)[-1]["NodeID"])
+
+
+class SwarmCopy:
+    """Starts a copy of the request path with the old or the new specifications. The caller closes it."""
+
+    def __init__(self, path: RequestPath, name: str, *, is_new: bool) -> None:
+        self._path = path
+        self._name = name
+        self._specs = {**path.old_specs, **(path.new_specs if is_new else {})}
+        self._port = _FIRST_PORT + secrets.randbelow(_PORTS)
+        self.is_new = is_new
+        self.is_reached: bool | None = None
+        """The last result of `was_reached`, which outlasts the copy."""
+        self.ids: dict[str, str] = {}
+        """The IDs of the copies, by the name of their service."""
+        self._containers: dict[str, _TaskContainer] = {}
+        self._redirected: dict[str, dict[str, str]] = {}
+
+    @property
+    def address(self) -> str:
+        """HOST:PORT of the entrance on the cluster's network, once it is ready."""
+        return f"{self._containers[self._path.services[0].name].node.address}:{self._port}"
+
+    def start(self) -> None:
+        """Create the services, without waiting for them. Raises CopyFailed."""
+        entrance = self._path.services[0]
+        target = entrance.deployment.publish[self._path.workload.port or entrance.published_ports[0]]
+        try:
+            for service in self._path.services:
+                ports = {self._port: target} if service is entrance else {}
+                spec = copy_spec(self._specs[service.name], f"copy{self._port}", node_of(service), STACK_LABELS, ports)
+                self.ids[service.name] = self._path.cluster.create_service(spec)
+        except api_errors(DeadlineExceeded) as error:
+            raise CopyFailed(f"a copy of {self._name} cannot be created: {one_line(error)}") from None
+
+    def ready(self, probe: Probe, timeout: float) -> Version:
+        try:
+            wait_until(self._listen, what=f"the start of {self._name}", timeout=timeout, interval=_POLL_SECONDS)
+            self._steer()
+            host, port = self._containers[self._path.services[0].name].node.forward(self._port)
+            upstream = upstream_at(host, port, self._path.workload)
+            version = Version(self._name, upstream)
+            wait_until_serving(version, probe, self._tasks)
+        except api_errors(RuntimeError, DeadlineExceeded) as error:
+            raise CopyFailed(one_line(error)) from None
+        return version
+
+    def _steer(self) -> None:
+        """Redirect the copies' connections from the real services to each other."""
+        for service in self._path.services[1:]:
+            tasks = [task for task in service.tasks() if is_live(task)]
+            copy_task = self._containers[service.name].task
+            self._redirected[service.name] = copy_specs.redirections(service.inspect(), tasks, copy_task)
+        for name, container in self._containers.items():
+            others = {real: copy for to, own in self._redirected.items() if to != name for real, copy in own.items()}
+            if others:
+                container.node.run_command(container.in_network("nft", copy_specs.nft_script(others)))
+
+    def was_reached(self) -> bool:
+        self.is_reached = self.is_reached or self._has_connections()
+        return self.is_reached
+
+    def _has_connections(self) -> bool:
+        entrance = self._path.services[0].name
+        if entrance in self._path.new_specs:
+            return True
+        reached: set[str] = set()
+        for container in self._containers.values():
+            command = container.in_network("sh", "-c", f"nft list table ip {copy_specs.NFT_TABLE}; echo end")
+            with contextlib.suppress(*api_errors(RuntimeError)):
+                reached |= copy_specs.reached_addresses(container.node.read_command(command))
+        return any(not reached.isdisjoint(self._redirected[name].values()) for name in self._path.new_specs)
+
+    def close(self) -> None:
+        """Remove the services. One that remains has the stack's label, and is removed with the stack."""
+        while self.ids:
+            name, service_id = self.ids.popitem()
+            keep_log(self._path.cluster, LoggedService(service_id, self._specs[name], "copy"))
+            with contextlib.suppress(*api_errors()):
+                self._path.cluster.api.remove_service(service_id)
+
+    def _listen(self) -> Done[None] | NotYet:
+        for name, task in self._tasks().items():
+            if task is None or not (task["Status"].get("ContainerStatus") or {}).get("ContainerID"):
+                return NotYet(f"{name} has no container")
+            if not (name in self._containers and self._containers[name].pid):
+                self._containers[name] = _TaskContainer.of(self._path.cluster, task)
+            if not (self._containers[name].pid and self._containers[name].ports()):
+                return NotYet(f"{name} accepts no connections")
+        return Done(None)
+
+    def _tasks(self) -> dict[str, Mapping[str, Any] | None]:
+        """Return the task of each copy. Raises CopyFailed if one has ended."""
+        found: dict[str, Mapping[str, Any] | None] = {}
+        for name, service_id in self.ids.items():
+            task = found[name] = next(iter(self._path.cluster.api.tasks(filters={"service": service_id})), None)
+            if task is not None and not is_live(task):
+                cluster = self._path.cluster
+                log = read_lines(cluster.api, f"services/{service_id}", SEARCHED_LINES, _LOG_SECONDS)
+                line = relevant_line([line.text for line in log], OutputFilter(self._specs[name], cluster.confidential))
+                reason = line or str(task["Status"].get("Err") or f"{name} exited")
+                raise CopyFailed(reason, has_exited=task["Status"]["State"] != "rejected")
+        return found

@@ -1,0 +1,135 @@
+"""Finds the SQLite files in a container's volumes and bind mounts by their content, and reads copies of them."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import shutil
+import sqlite3
+import tempfile
+import time
+from collections.abc import Callable, Iterable, Sequence
+from pathlib import Path, PurePosixPath
+from typing import TypeVar
+
+from pytest_swarm.stack.database.comparison import Table
+from pytest_swarm.stack.database.container_access import Container, Unreadable
+from pytest_swarm.stack.database.sqlite_catalog import tables_in
+
+MAX_FILES = 10
+_MAGIC = "SQLite format 3\0"
+_MAX_DEPTH = 5
+_MAX_CANDIDATES = 1000
+_MAX_NAMED = 10
+_MAX_SCANNED_BYTES = 8 << 20
+_MAX_COPIED_MEGABYTES = 256
+_SEARCH_SECONDS = 2.0
+_COPY_ATTEMPTS = 3
+_SKIPPED_FOLDERS = ("node_modules", ".git", "site-packages", ".mypy_cache")
+_LIKELY_NAME = re.compile(r"sqlite|db\d?$|database", re.IGNORECASE)
+_FIRST_BYTES = re.compile(rf"==> (.*) <==\n{_MAGIC}")
+_PATH = re.compile(r"/[\w.@+-][\w./@+-]*")
+_SPECIAL_MODES = 0xFFF << 19  # the engine's flags for folders, links, sockets and devices
+_Value = TypeVar("_Value")
+
+
+def data_mounts(container: Container) -> dict[str, str]:
+    """Return the source of each mount by its path. A read-only bind mount is configuration, or the host's files."""
+    mounts = container.details.get("Mounts") or ()
+    wanted = [mount for mount in mounts if mount["Type"] == "volume" or (mount["Type"] == "bind" and mount["RW"])]
+    return {mount["Destination"]: mount.get("Source") or mount["Name"] for mount in wanted}
+
+
+def source_of(container: Container, path: str) -> str:
+    """Return a name for a file that is the same in all containers that share it."""
+    mounts = data_mounts(container)
+    mount = max((mount for mount in mounts if PurePosixPath(path).is_relative_to(mount)), key=len)
+    return str(mounts[mount] / PurePosixPath(path).relative_to(mount))
+
+
+def find_files(container: Container, mounts: Sequence[str]) -> list[str]:
+    """Return the paths of the SQLite files, the most likely first. Raises Unreadable."""
+    found = _search_inside(container, mounts)
+    return sorted(_search_archives(container, mounts) if found is None else found, key=_rank)
+
+
+def _rank(path: str) -> tuple[bool, int, str]:
+    return not _LIKELY_NAME.search(path.rpartition("/")[2]), path.count("/"), path
+
+
+def _search_inside(container: Container, mounts: Sequence[str]) -> set[str] | None:
+    """Search without downloading anything. Returns None if the image lacks `find` or `head`."""
+    skipped = [word for name in _SKIPPED_FOLDERS for word in ("-name", name, "-prune", "-o")]
+    command = ["find", *mounts, "-xdev", "-maxdepth", str(_MAX_DEPTH), *skipped, "-type", "f", "-size", "+1", "-print0"]
+    listing = container.run(command, seconds=_SEARCH_SECONDS)
+    if not (paths := listing.text.split("\0")[:-1]):
+        return None if listing.status else set()
+    candidates = sorted(paths, key=_rank)[:_MAX_CANDIDATES]
+    starts = container.run(["head", "-v", "-c", str(len(_MAGIC)), *candidates], seconds=_SEARCH_SECONDS).text
+    return set(_FIRST_BYTES.findall(starts)) & set(candidates) if starts.startswith("==> ") else None
+
+
+def _search_archives(container: Container, mounts: Sequence[str]) -> set[str]:
+    """The engine cannot list a folder, and an archive cannot skip a file, so only its beginning is searched."""
+    settings = " ".join([*container.variables.values(), *(container.details.get("Args") or ())])
+    named = [path for path in _PATH.findall(settings) if any(path.startswith(f"{mount}/") for mount in mounts)]
+    files = [
+        path for path in named[:_MAX_NAMED] if (stat := container.stat(path)) and not stat["mode"] & _SPECIAL_MODES
+    ]
+    found: set[str] = set()
+    unfinished = [path for path in (*files, *mounts) if not _scan(container, path, found)]
+    if unfinished and not found:
+        raise Unreadable(
+            f"{unfinished[-1]} is too large to search for SQLite files in an image without find and head; "
+            "if it has one, put its path in an environment variable"
+        )
+    return found
+
+
+def _scan(container: Container, path: str, found: set[str]) -> bool:
+    """Add the SQLite files at or below `path` to `found`, and return whether all files were seen."""
+    deadline = time.monotonic() + _SEARCH_SECONDS
+    with container.archive(path) as entries:
+        for entry, file in entries:
+            if file and file.read(len(_MAGIC)) == _MAGIC.encode():
+                found.add(str(PurePosixPath(path).parent / entry.name))
+            if entry.offset_data + entry.size > _MAX_SCANNED_BYTES or time.monotonic() > deadline:
+                return False
+    return True
+
+
+def read_files(container: Container, paths: Iterable[str]) -> dict[str, dict[str, Table]]:
+    """Return the tables of each file. Raises Unreadable."""
+    return {path: read_copy(container, path, tables_in) for path in paths}
+
+
+def read_copy(container: Container, path: str, read: Callable[[sqlite3.Connection], _Value]) -> _Value:
+    """Apply `read` to a copy of the file. Raises Unreadable."""
+    problem = ""
+    for _ in range(_COPY_ATTEMPTS):
+        with tempfile.TemporaryDirectory(prefix="swarm-sqlite-") as folder:
+            before = container.stat(path)
+            if not _download(container, path, Path(folder, "copy")):
+                raise Unreadable(f"{path} is gone")
+            # The latest commits are in the write-ahead log, which fits the copy unless a checkpoint came in between.
+            if _download(container, f"{path}-wal", Path(folder, "copy-wal")) and container.stat(path) != before:
+                problem = "it kept changing"
+                continue
+            try:
+                with contextlib.closing(sqlite3.connect(Path(folder, "copy"))) as connection:
+                    return read(connection)
+            except sqlite3.Error as error:
+                problem = str(error)
+    raise Unreadable(f"{path} could not be read: {problem}")
+
+
+def _download(container: Container, path: str, target: Path) -> bool:
+    with container.archive(path) as entries:
+        entry, file = next(entries, (None, None))
+        if entry is None or file is None:
+            return False
+        if entry.size > _MAX_COPIED_MEGABYTES << 20:
+            raise Unreadable(f"{path} is larger than {_MAX_COPIED_MEGABYTES} MB; test with less data")
+        with target.open("wb") as copy:
+            shutil.copyfileobj(file, copy)
+    return True

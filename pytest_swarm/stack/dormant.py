@@ -1,0 +1,64 @@
+"""Enables a migration or test runner that `docker compose up` would not start, by further Compose files."""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from pytest_swarm.cluster.compose.compose_files import declared_services, find_file, resolve
+from pytest_swarm.cluster.compose.translation import Body
+from pytest_swarm.stack.migrations import DormantPlan, plan_dormant
+from pytest_swarm.stack.release_plan import ReleaseRequest
+from pytest_swarm.stack.runner_service import is_runner, overrides, stands_alone
+
+_AS_JOB = "profiles: !reset [], scale: !reset null, deploy: {mode: replicated-job, replicas: 1}"
+
+
+class _Declared(NamedTuple):
+    services: dict[str, Body]
+    active: frozenset[str]
+
+
+def with_dormant_migration(
+    files: Sequence[Path], request: ReleaseRequest, folder: Path, progress: Callable[[str], None], run_in: str = ""
+) -> tuple[Sequence[Path], ReleaseRequest, DormantPlan]:
+    """Return the old version's files and the request, with any further files in `folder`. Raises BadStack."""
+    old = _read(files, progress)
+    new = _read(request.to, progress) if request.to else old
+    runner = run_in if run_in and is_runner(run_in, old.services, old.active) else ""
+    released = {name: body for name, body in new.services.items() if name != runner}
+    plan = plan_dormant(old.services, released, {*new.active, *overrides(runner, *new)}, request)
+    if runner and runner != request.service and not stands_alone(runner, *old):
+        plan = dataclasses.replace(plan, runner=runner)
+
+    def enabling(version: _Declared, file: Path) -> list[Path]:
+        changes = overrides(runner, *version) | ({plan.run: _AS_JOB} if plan.run in version.services else {})
+        if not changes:
+            return []
+        lines = ["services:"]
+        for name, settings in changes.items():
+            if image := version.services[name].get("image"):
+                changes[name] = f"{settings}, image: {json.dumps(image)}"
+            lines.append(f"  {json.dumps(name)}: {{{changes[name]}}}")
+        file.write_text("\n".join(lines), "utf-8")
+        return [file]
+
+    if request.to:
+        request = dataclasses.replace(request, to=(*request.to, *enabling(new, folder / "new.yml")))
+    return [*files, *enabling(old, folder / "old.yml")], request, plan
+
+
+def _read(paths: Sequence[Path], progress: Callable[[str], None]) -> _Declared:
+    merged = resolve(files := [find_file(path) for path in paths], progress)
+    active = merged.model.get("services") or {}
+    services = dict(merged.all_services)
+    if files[1:] and (inactive := services.keys() - active.keys()):
+        # A later file, such as that of --from, may replace a shared image only in the active services.
+        first = declared_services(files[0], progress)
+        images = {first[name].get("image"): body.get("image") for name, body in active.items() if name in first}
+        for body in (services[name] for name in inactive if services[name].get("image")):
+            body["image"] = images.get(body["image"]) or body["image"]
+    return _Declared(services, frozenset(active))

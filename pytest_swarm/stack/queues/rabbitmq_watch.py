@@ -1,0 +1,57 @@
+"""Samples the queues of RabbitMQ with `rabbitmqctl`, in its container."""
+
+from __future__ import annotations
+
+import math
+import time
+
+from pytest_swarm.stack.database.container_access import Container, Unreadable
+from pytest_swarm.stack.queues.rabbitmq_samples import QUERY, Sample, sample_of, states_of
+from pytest_swarm.stack.queues.states import QueueState
+
+SAMPLE_SECONDS = 3.0
+"""The pause between two samples, each of which costs the broker's node about a second of CPU."""
+_RUN_SECONDS = 25
+
+
+class RabbitWatch:
+    """`start` and `read` raise what `read_errors` lists."""
+
+    def __init__(self, container: Container) -> None:
+        self._container = container
+        self._samples: list[Sample] = []
+        self._states: list[tuple[str, QueueState]] = []
+        self._sampled_at = -math.inf
+        self.passwords: list[str] = []
+        self.caveat = ""
+
+    def start(self) -> None:
+        self.read()
+
+    def read(self, *, is_final: bool = False) -> list[tuple[str, QueueState]]:
+        if is_final or time.monotonic() - self._sampled_at >= SAMPLE_SECONDS:
+            self._states = []  # after a failure, the earlier sample is too old
+            try:
+                self._samples.append(self._sample())
+            finally:
+                self._sampled_at = time.monotonic()
+            self._states = states_of(self._samples)
+        return self._states
+
+    def close(self) -> None:
+        """Nothing runs between the samples."""
+
+    def _sample(self) -> Sample:
+        if (sample := sample_of(evaluate(self._container, QUERY))) is None:
+            raise Unreadable("the output of rabbitmqctl was cut off")
+        return sample
+
+
+def evaluate(broker: Container, program: str) -> str:
+    """Run Erlang expressions in the broker, and return their output. Raises what `read_errors` lists."""
+    output = broker.run(["timeout", str(_RUN_SECONDS), "rabbitmqctl", "eval", program])
+    if output.status:
+        lines = f"{output.errors}\n{output.text}".strip().splitlines() or ["no output"]
+        reason = next((line for line in lines if line.startswith("Error")), lines[0])
+        raise Unreadable(f"rabbitmqctl failed: {reason}")
+    return output.text

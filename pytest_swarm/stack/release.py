@@ -1,0 +1,328 @@
+"""A release of a stack: migrations first, then the update of all changed services, and possibly their rollback."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+from collections.abc import Collection, Mapping, MutableMapping, Sequence
+
+from pytest_swarm.analysis.audits.release.release import (
+    KeptService,
+    MigrationRun,
+    ReleaseAudit,
+    ReleasedService,
+    SameCode,
+    SkippedMigration,
+    VersionNames,
+)
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.analysis.load_settings.settings import MAX_LOAD_SECONDS
+from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_log
+from pytest_swarm.cluster.services.conditions import OperationFailed, has_run_once, is_live
+from pytest_swarm.cluster.services.one_shot import run_once
+from pytest_swarm.cluster.services.service import CONVERGE_SECONDS, Service
+from pytest_swarm.cluster.services.service_spec import (
+    NAMESPACE_LABEL,
+    Spec,
+    pinned_image_of,
+    replaces_tasks,
+    with_image,
+)
+from pytest_swarm.cluster.services.submission import api_errors
+from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.runtime import clock
+from pytest_swarm.runtime.arguments import reads_arguments
+from pytest_swarm.runtime.errors import is_expected
+from pytest_swarm.runtime.nested import lookup
+from pytest_swarm.runtime.values import Duration
+from pytest_swarm.stack.rollout import ServiceStep, recorded, roll_out
+from pytest_swarm.stack.under_load import UnderLoad
+
+__tracebackhide__ = is_expected
+MIGRATION_SECONDS = 900.0
+
+
+class MigrationFailed(OperationFailed):
+    """A one-shot service or the migration command failed. The message ends with its log, with secrets masked."""
+
+
+@dataclasses.dataclass(frozen=True)
+class ServiceChange:
+    """A long-running service with its specifications before and after a release, in the Engine API's format."""
+
+    service: Service
+    # Hidden from assertion messages, because a variable may be a secret.
+    old_spec: Spec = dataclasses.field(repr=False)
+    new_spec: Spec = dataclasses.field(repr=False)
+
+    @property
+    def is_image_only(self) -> bool:
+        """Whether nothing but the image changes."""
+        return with_image(self.old_spec, pinned_image_of(self.new_spec)) == self.new_spec
+
+
+@dataclasses.dataclass(frozen=True)
+class Migration:
+    """A one-shot service, or with `is_command` the migration command in the service `name`."""
+
+    name: str
+    spec: Spec = dataclasses.field(repr=False)
+    is_command: bool = False
+    needs: tuple[str, ...] = ()
+    """The new and changed long-running services that must be up to date before it runs."""
+    direct_spec: Spec | None = dataclasses.field(default=None, repr=False)
+    """Runs the command in place of an entrypoint that ignores it."""
+
+    def __str__(self) -> str:
+        return f"the migration command of {self.name}" if self.is_command else f"the one-shot service {self.name}"
+
+
+@reads_arguments
+@dataclasses.dataclass(eq=False)
+class Release:
+    """A prepared release. Call `migrate`, `update` and optionally `rollback`, in this order.
+
+    Under a load, 5 s pass between the steps, and the run's verdict covers the release and its migration.
+    """
+
+    swarm: Swarm = dataclasses.field(repr=False)
+    services: MutableMapping[str, Service] = dataclasses.field(repr=False)
+    """The services of the stack, to which the release adds its new ones."""
+    main: str
+    """The service whose versions and slots the operations describe."""
+    changes: Mapping[str, ServiceChange]
+    """The long-running services that change, by name."""
+    added: Mapping[str, Spec] = dataclasses.field(default_factory=dict, repr=False)
+    """The specifications of the new long-running services, by name."""
+    migrations: Sequence[Migration] = ()
+    """What runs to completion before the update, in order."""
+    kept: Sequence[KeptService] = ()
+    """The services that keep an image which the release replaces elsewhere."""
+    same_code: tuple[SameCode, ...] = ()
+    """The services whose new image does not change the code that runs; unknown on an existing swarm."""
+    skipped_migrations: tuple[SkippedMigration, ...] = ()
+    """The services that appear to be the migration, but have an inactive profile or 0 replicas."""
+    names: VersionNames | None = None
+    is_restart: bool = False
+    """Whether there is no new version, so that the release only replaces the tasks."""
+    untested_changes: str = ""
+
+    def __post_init__(self) -> None:
+        self.under_load = UnderLoad(self.swarm, self.services)
+        self.is_held = False
+        """Whether the update had a `hold`."""
+        self._unheld: tuple[str, ...] = ()
+        self._was_hurried = False
+        self._runs: list[MigrationRun] = []
+        self._update_for_migration: Operation | None = None
+        self._created: list[str] = []
+        self._converged: set[str] = set()
+        self._exited: set[str] = set()
+        self._old_tasks: dict[str, frozenset[str]] = {}  # of the services whose update has begun
+
+    def migrate(self, *, timeout: Duration = MIGRATION_SECONDS) -> list[Operation]:
+        """Run each migration once, for at most `timeout` seconds. Raises MigrationFailed at the first that fails."""
+        self._join_loads()
+        if not self.migrations:
+            return []
+        with self.under_load.watching_migration(), self.swarm.progress.durations.of("release: migration"):
+            operations = [self._migrate(migration, timeout) for migration in self.migrations]
+            self.under_load.end_step()
+        return operations
+
+    def update(self, hold: Duration = 0.0, *, timeout: Duration | None = None) -> Operation | None:
+        """Update all changed services at once, and start the new ones. Returns None if there are neither.
+
+        With `hold`, half of each service's tasks run the new version for that many seconds. Raises OperationFailed,
+        and DeadlineExceeded after `timeout` seconds (default: as long as the update policies may need).
+        """
+        self._join_loads()
+        if self._runs:
+            self._was_hurried = not self.under_load.can_pause
+            with self.under_load.counting_table_use():
+                self._sweep(State.MIGRATED)
+                self.under_load.settle()
+        self.is_held = bool(hold)
+        if hold:
+            self._unheld = tuple(name for name, change in self.changes.items() if len(_live_tasks(change.service)) == 1)
+        # Without a migration, the new version may migrate as it starts.
+        with self.under_load.watching_migration(), self.swarm.progress.durations.of("release: update"):
+            operation = self._update_for_migration
+            # If that has changed everything, another update would end before any request, which makes a load invalid.
+            if operation is None or self.added or self._old_tasks.keys() != self.changes.keys():
+                operation = self._update([*self.changes, *self.added], hold, timeout)
+            self.under_load.end_step()
+        # The stack no longer runs the git ref.
+        self.swarm.old_trees.pop(self.services[self.main].deployment.labels.get(NAMESPACE_LABEL, ""), None)
+        if operation is not None:
+            self._sweep(State.NEW)
+        return operation
+
+    def rollback(self, *, timeout: Duration | None = None) -> Operation | None:
+        """Return the changed services to their old specifications, and remove the new ones. The data stays migrated,
+        and no one-shot service runs again. Returns None if nothing was changed. Raises as `update` does.
+        """
+        if not self._old_tasks and not self._created:
+            return None
+        self.under_load.settle()
+        self._find_exited()
+        changes = [(self.changes[name], tasks) for name, tasks in self._old_tasks.items() if name not in self._exited]
+        # After a failed update, some old tasks may still run.
+        steps = [_step(change, change.old_spec, _live_tasks(change.service) - tasks) for change, tasks in changes]
+        timeout = timeout or self._longest_update()
+        self.swarm.progress(f"rolling back {', '.join([*self._old_tasks, *self._created])}")
+        with recorded(self.swarm, "rollback", steps, self.services[self.main]) as operations:
+            roll_out(steps, 0.0, timeout)
+            while self._created:
+                service = self.services.pop(name := self._created.pop())
+                keep_log(self.swarm, LoggedService(service.id, self.added[name]))
+                service.remove(timeout=timeout)
+        self._old_tasks = {}
+        self._sweep(State.ROLLED_BACK)
+        return operations[0]
+
+    def summary(self) -> str:
+        """Return one line that lists what the release will do."""
+        first = [
+            f"{migration} runs once with {pinned_image_of(migration.spec)}, in a temporary service"
+            for migration in self.migrations
+        ]
+        return "; ".join([*first, *map(str, self.audit().services)])
+
+    def audit(self) -> ReleaseAudit:
+        """Return what the release changes, and how its migrations have ended so far."""
+        self._find_exited()
+
+        def released(name: str, old: Spec | None, new: Spec) -> ReleasedService:
+            images = pinned_image_of(old) if old else None, pinned_image_of(new)
+            is_idle = _is_idle(new) and (old is None or _is_idle(old))
+            is_healthy = self._is_healthy(name, new)
+            return ReleasedService(name, *images, name in self._exited, is_idle=is_idle, is_healthy=is_healthy)
+
+        changed = [released(name, change.old_spec, change.new_spec) for name, change in self.changes.items()]
+        added = [released(name, None, spec) for name, spec in self.added.items()]
+        kept = [
+            KeptService(member.name, member.image, member.is_one_shot or member.name in self._exited)
+            for member in self.kept
+        ]
+        return ReleaseAudit(
+            services=(*changed, *added),
+            migrations=tuple(self._runs),
+            kept=tuple(kept),
+            same_code=self.same_code,
+            skipped_migrations=self.skipped_migrations,
+            names=self.names,
+            is_restart=self.is_restart,
+            untested_changes=self.untested_changes,
+            skipped_pause=self._was_hurried,
+            unheld=self._unheld if self.main in self._unheld or len(self._unheld) == len(self.changes) else (),
+        )
+
+    def _join_loads(self) -> None:
+        for load in self.under_load.loads:
+            load.add_release(self.audit)
+        self._sweep(State.OLD)
+
+    def _sweep(self, state: State) -> None:
+        for load in self.under_load.loads:
+            load.sweep(self, state)
+
+    def _is_healthy(self, name: str, spec: Spec) -> bool | None:
+        """A task runs only once it is healthy. Never False, because an unhealthy one fails the update itself."""
+        test = lookup(spec, "TaskTemplate.ContainerSpec.Healthcheck.Test") or ["NONE"]
+        return (name in self._converged and test != ["NONE"] and not _is_idle(spec)) or None
+
+    def _update(self, names: Collection[str], hold: float = 0.0, timeout: float | None = None) -> Operation | None:
+        changes = {name: self.changes[name] for name in names if name in self.changes}
+        added = [name for name in names if name in self.added]
+        if not changes and not added:
+            return None
+        self._old_tasks = {name: _live_tasks(change.service) for name, change in changes.items()} | self._old_tasks
+        steps = [_step(change, change.new_spec, self._old_tasks[name]) for name, change in changes.items()]
+        timeout = timeout or self._longest_update()
+        self.swarm.progress(f"updating {', '.join([*changes, *added])}")
+        with recorded(self.swarm, "update", steps, self.services[self.main]) as operations:
+            # The changed services may call the new ones, and the new ones may not start without the changed ones.
+            self._create(added)
+            roll_out(steps, hold, timeout)
+            self._wait_for(added, timeout)
+        self._converged.update(names)
+        return operations[0]
+
+    def _migrate(self, migration: Migration, timeout: float) -> Operation:
+        added = [name for name in migration.needs if name in self.added]
+        self._create(added)
+        update = self._update([name for name in migration.needs if name not in added and name not in self._old_tasks])
+        self._update_for_migration = update or self._update_for_migration
+        self._wait_for(added, CONVERGE_SECONDS)
+        self.swarm.progress(f"running {migration}")
+        started = clock.now()
+        ended = run_once(self.swarm, migration.spec, timeout, stops_server=migration.direct_spec is not None)
+        if ended.is_server and migration.direct_spec is not None:
+            ended = run_once(self.swarm, migration.direct_spec, timeout)
+        name = "failed migration" if ended.failure else "migration"
+        operation = Operation(name, started, clock.now(), has_failed=bool(ended.failure))
+        self.swarm.operations.append(operation)
+        image = pinned_image_of(migration.spec)
+        seconds = round(operation.seconds, 3)
+        self._runs.append(MigrationRun(migration.name, image, migration.is_command, seconds, ended.failure, ended.log))
+        if ended.failure:
+            raise MigrationFailed(ended.explain(f"{migration} failed with {image}"))
+        return operation
+
+    def _find_exited(self) -> None:
+        """Note the one-shot services that were new or still running when the release was prepared."""
+        for name in [*self.changes, *self._created, *(member.name for member in self.kept)]:
+            with contextlib.suppress(*api_errors()):
+                if has_run_once(self.services[name].inspect(), self.services[name].tasks()):
+                    self._exited.add(name)
+
+    def _create(self, names: Collection[str]) -> None:
+        from docker.errors import APIError
+
+        for name in names:
+            if name not in self._created:
+                try:
+                    self.services[name] = self.swarm.service(self.swarm.create_service(self.added[name]))
+                except APIError as error:
+                    raise OperationFailed(f"the swarm rejected the new service {name}: {error.explanation}") from None
+                self._created.append(name)
+
+    def _wait_for(self, names: Collection[str], timeout: float) -> None:
+        for name in names:
+            self.services[name].wait_converged(timeout=timeout)
+
+    def _longest_update(self) -> float:
+        return max((update_timeout(change.service) for change in self.changes.values()), default=CONVERGE_SECONDS)
+
+
+def take_steps(release: Release, hold: float, *, rollback: bool = False) -> None:
+    """Raises OperationFailed and DeadlineExceeded."""
+    release.migrate()
+    release.update(hold)
+    if rollback:
+        release.rollback()
+
+
+def update_timeout(service: Service) -> float:
+    """Return how many seconds an update may take. No load lasts longer than MAX_LOAD_SECONDS."""
+    return min(service.longest_update(), MAX_LOAD_SECONDS)
+
+
+def _is_idle(spec: Spec) -> bool:
+    return bool((spec["Mode"].get("Replicated") or {}).get("Replicas") == 0)
+
+
+def _live_tasks(service: Service) -> frozenset[str]:
+    return frozenset(task["ID"] for task in service.tasks() if is_live(task))
+
+
+def _step(change: ServiceChange, target: Spec, tasks: Collection[str]) -> ServiceStep:
+    """Return the step to the `target` specification, which replaces these tasks."""
+    image = pinned_image_of(target)
+    if change.is_image_only:
+        # Other clients of an existing swarm may change other settings meanwhile.
+        return ServiceStep(change.service, lambda spec: with_image(spec, image), image)
+    superseded = tasks if replaces_tasks(change.old_spec, change.new_spec) else ()
+    return ServiceStep(change.service, lambda _: target, image, superseded)

@@ -1,0 +1,256 @@
+"""A deployed stack: its services, and its releases."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import warnings
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import cast
+
+from pytest_swarm.analysis.audits.release.release import ReleaseCode
+from pytest_swarm.analysis.log_errors import SEARCHED_LINES, excerpt
+from pytest_swarm.cluster.compose.compose_files import find_file
+from pytest_swarm.cluster.compose.provisioning import StackCluster
+from pytest_swarm.cluster.compose.selection import Selection
+from pytest_swarm.cluster.compose.translation import BadStack
+from pytest_swarm.cluster.confidential import OutputFilter
+from pytest_swarm.cluster.services.conditions import OperationFailed, may_exit, state_of
+from pytest_swarm.cluster.services.service import QUOTED_LINES, Service, removal_steps
+from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
+from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.runtime.arguments import reads_arguments
+from pytest_swarm.runtime.errors import ExpectedError, is_expected
+from pytest_swarm.runtime.messages import Detail
+from pytest_swarm.runtime.values import Duration
+from pytest_swarm.runtime.waiting import DeadlineExceeded
+from pytest_swarm.stack.first_deploy import FirstDeploy
+from pytest_swarm.stack.initial_data import InitialCommands
+from pytest_swarm.stack.preparation import prepare, with_new_images
+from pytest_swarm.stack.project import ProjectOptions as ProjectOptions
+from pytest_swarm.stack.project import StackProject, load_stack_images, read_project, read_stack
+from pytest_swarm.stack.release import Release, take_steps
+from pytest_swarm.stack.release_plan import ReleaseRequest, main_service, parse_command, repository_of
+from pytest_swarm.stack.selected import names_in
+from pytest_swarm.stack.under_load import loads_on
+from pytest_swarm.stack.version_plans import plan_after
+
+__tracebackhide__ = is_expected
+_NEEDS_ARGUMENTS = "a release needs image=, update=, to= or migrate="
+
+
+class NotStarted(ExpectedError):
+    """The old version did not start, which says nothing about the release."""
+
+
+@contextlib.contextmanager
+def starting() -> Iterator[None]:
+    try:
+        yield
+    except (OperationFailed, DeadlineExceeded) as error:
+        advice = " in time (--start-timeout raises the limit)" if isinstance(error, DeadlineExceeded) else ""
+        raise NotStarted(f"the old version did not start{advice}, so nothing was updated: {error}") from None
+
+
+@reads_arguments
+class Stack(Mapping[str, Service]):
+    """A deployed stack. `stack["web"]` is the service named web in its compose file."""
+
+    # Not a dict, whose `update` method could be mistaken for a service update.
+
+    def __init__(self, name: str, services: Mapping[str, Service], project: StackProject | None = None) -> None:
+        self.name = name
+        self._services = dict(services)
+        self._project = project  # None on an existing swarm
+        self._releases: list[Release] = []
+        self._has_prepared = False  # whether a release has had a new version
+
+    def __getitem__(self, name: str) -> Service:
+        if name not in self._services:
+            raise KeyError(f"stack {self.name} has no service {name!r}: it has {', '.join(self)}")
+        return self._services[name]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._services)
+
+    def __len__(self) -> int:
+        return len(self._services)
+
+    def prepare_release(
+        self,
+        image: str | Sequence[str] = (),
+        *,
+        update: Mapping[str, str] | None = None,
+        to: str | Path | Sequence[str | Path] = (),
+        migrate: str | Sequence[str] = (),
+        service: str = "",
+    ) -> Release:
+        """Return a release without applying it, and load its images into the nodes. Raises BadStack.
+
+        Without arguments, it is the working tree over the `from_ref` of `deploy_stack`. If there is no ref or no
+        change, it replaces every task of the services that the project builds, except for its databases; if it
+        builds none, those of its application.
+
+        Each `image` is for all services that run its repository, and `update` maps single services to images. `to`
+        names the compose files of the new version. `migrate` is a command to run in the new version of `service`,
+        which is the one under load (default: those of `deploy_stack`, or the changed service that publishes a port).
+        """
+        images = (image,) if isinstance(image, str) else tuple(image)
+        files = tuple(find_file(Path(path)) for path in ([to] if isinstance(to, str | Path) else to))
+        request = ReleaseRequest(images, dict(update or {}), files, parse_command(migrate), service)
+        has_arguments = bool(images or update or files or request.migrate)
+        if self._project is not None:
+            with self._swarm.progress.durations.of("release: planning"):
+                return self._prepare(self._project, request, has_arguments=has_arguments)
+        if not has_arguments:
+            raise BadStack(f"on an existing swarm, {_NEEDS_ARGUMENTS}")
+        if files:
+            raise BadStack("to= needs a stack from deploy_stack: on an existing swarm, use image= or update=")
+        return prepare(self._swarm, self._services, request)
+
+    def _prepare(self, project: StackProject, given: ReleaseRequest, *, has_arguments: bool) -> Release:
+        swarm = self._swarm
+        plan = project.plan
+        request = project.with_defaults(given)
+        if not has_arguments:
+            main = given.service or self._measured() or request.service
+            request = dataclasses.replace(request, restart=project.restarted_with(main), service=main)
+            if not (request.restart or request.to or request.migrate):
+                raise BadStack(f"the stack has no application to restart, so {_NEEDS_ARGUMENTS}")
+        next_plan = project.plans.new
+        unloaded = dataclasses.replace(plan, images={})
+        if given.to:
+            merged = read_stack([*given.to, *project.selection_files], swarm.progress)
+            next_plan = unloaded = plan_after(plan, merged, swarm.engine.publish_mode())
+            for caveat in next_plan.caveats:
+                swarm.progress.note(str(caveat))
+        # A team that deploys with Compose is not affected.
+        tell = warnings.warn if plan.has_swarm_settings else swarm.progress.note
+        for refusal in next_plan.refusals if next_plan else ():
+            tell(refusal)
+        needed, request = with_new_images(unloaded, request, plan)
+        load_stack_images(cast(StackCluster, swarm), needed, is_release=True)
+        release = prepare(swarm, self._services, request, plan, next_plan)
+        if release.is_restart and not project.roles.own:
+            image = f"{repository_of(project.roles.members[release.main].image)}:TAG"
+            swarm.progress.note(
+                f"nothing is built and nothing differs, so the release only replaces the tasks of "
+                f'{", ".join(release.changes)}: name a new image with release(image="{image}")'
+            )
+        has_new_version = (release.changes or release.added) and not release.is_restart
+        has_one_shot = not release.is_restart and any(not step.is_command for step in release.migrations)
+        if not (has_arguments or has_new_version or has_one_shot or self._has_prepared):
+            release.untested_changes = project.doubt()
+        self._has_prepared |= bool(has_new_version or has_one_shot)
+        return release
+
+    def _measured(self) -> str:
+        """Return the service that a running load measures, if there is one."""
+        measured = [load.service for load in loads_on(self._swarm, self._services)]
+        return next((name for name, service in self.items() if service in measured), "")
+
+    def release(
+        self,
+        image: str | Sequence[str] = (),
+        *,
+        update: Mapping[str, str] | None = None,
+        to: str | Path | Sequence[str | Path] = (),
+        migrate: str | Sequence[str] = (),
+        service: str = "",
+        hold: Duration = 0.0,
+    ) -> Release:
+        """Apply the release that `prepare_release` returns: run its migrations, then update its services at once.
+        With `hold`, half of each service's tasks run the new version for that many seconds. Under a load, the steps
+        and the verdict are those of `swarm-rollout check`.
+
+        Raises BadStack, MigrationFailed, and the errors of `Service.update`.
+        """
+        release = self.prepare_release(image, update=update, to=to, migrate=migrate, service=service)
+        if self._project is None:
+            self._swarm.progress(f"stack {self.name}: {release.summary()}")
+        if not release.under_load.loads:  # otherwise the verdict has the findings
+            audit = release.audit()
+            has_command = any(step.is_command for step in release.migrations)
+            expected = [ReleaseCode.ONLY_RESTARTED, *([ReleaseCode.NO_REPLICAS] if has_command else [])]
+            for finding in audit.findings():
+                if finding.kind not in expected:
+                    warnings.warn(str(finding), stacklevel=3)
+        self._releases.append(release)
+        take_steps(release, hold)
+        if not release.under_load.loads and (unheld := release.audit().unheld):
+            warnings.warn(str(ReleaseCode.NOTHING_HELD(services=", ".join(unheld))), stacklevel=3)
+        return release
+
+    def rollback(self) -> None:
+        """Roll back the last `release`, also a failed one. The data stays migrated: no one-shot service runs again."""
+        if not self._releases:
+            raise ValueError(f"stack {self.name} has no release to roll back: call release() first")
+        self._releases[-1].rollback()
+        self._releases.pop()
+
+    def remove(self) -> None:
+        """Remove the services. Their volumes and networks are removed after the test, or with the cluster."""
+        for step in removal_steps(self.values()):
+            step()
+
+    @property
+    def _swarm(self) -> Swarm:
+        return cast(Swarm, next(iter(self.values())).cluster)
+
+
+def find_stack(swarm: Swarm, name: str, project: StackProject | None = None) -> Stack:
+    """Return the deployed stack with this name. Raises BadStack if it has no services."""
+    found = swarm.api.services(filters={"label": f"{NAMESPACE_LABEL}={name}"})
+    names = sorted(str(service["Spec"]["Name"]) for service in found)
+    if not names:
+        raise BadStack(f"there is no stack {name!r}: docker stack ls lists the stacks")
+    return Stack(name, {service.removeprefix(f"{name}_"): swarm.service(service) for service in names}, project)
+
+
+def deploy_project(swarm: Swarm, options: ProjectOptions, timeout: float | None) -> Stack:
+    """Implements `Cluster.deploy_stack`."""
+    seeds = tuple(filter(None, (parse_command(line, "seed") for line in options.seed)))
+    selection = Selection(profiles=names_in(options.profiles), without=names_in(options.without))
+    try:
+        project = read_project(swarm, options, selection, cast(StackCluster, swarm)._until_closed)
+    except BadStack as error:  # pytest would show the frames of git, Compose and contextlib
+        raise BadStack(*error.args) from None
+    plan = project.plan
+    request = project.request
+    service = ""
+    if options.service:
+        service = main_service(request, project.roles.members, (), "")
+    elif options.migrate or seeds:
+        service = project.roles.command_service()
+    for note in project.plans.notes:
+        show = swarm.progress.detail if isinstance(note, Detail) else swarm.progress.note
+        show(f"stack {plan.name}: {note}")
+    first = FirstDeploy(
+        swarm, plan, project.roles, InitialCommands(service, options.migrate, seeds), warnings.warn, timeout
+    )
+    try:
+        request = first.run(request)
+    except (OperationFailed, DeadlineExceeded) as error:
+        for reason in filter(None, [plan.hint, plan.stand_ins]):
+            error.add_note(str(reason))
+        raise
+    stack = find_stack(swarm, plan.name, dataclasses.replace(project, request=request))
+    for caveat in caveats_of(stack):
+        swarm.progress.note(caveat)
+    return stack
+
+
+def caveats_of(stack: Stack) -> list[str]:
+    """Return the warnings of running tasks, such as a port on which nothing listens, and the services that failed."""
+    caveats = []
+    for name, service in stack.items():
+        tasks = service.tasks()
+        errors = [task["Status"].get("Err") for task in tasks if state_of(task) == "running"]
+        caveats += [f"{name}: {error}" for error in errors if error]
+        # An undeclared one-shot service counts as started while it runs, and may fail afterwards.
+        if {*map(state_of, tasks)} & {"failed", "complete"} == {"failed"} and may_exit(service.inspect()):
+            redact = OutputFilter(service.inspect()["Spec"], service.cluster.confidential)
+            log = " | ".join(excerpt(service.last_words(SEARCHED_LINES), QUOTED_LINES, redact)) or "it logged nothing"
+            caveats.append(f"{name} failed in the first deploy: {log}")
+    return list(dict.fromkeys(caveats))

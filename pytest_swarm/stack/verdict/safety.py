@@ -1,0 +1,100 @@
+"""Decides whether a release can be rolled out and rolled back. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from pytest_swarm.analysis.audits.release.combinations import Combination
+from pytest_swarm.analysis.audits.release.release import ReleaseCode
+from pytest_swarm.analysis.audits.release.skew import NOT_IN_RELEASE, SkewAudit
+from pytest_swarm.analysis.findings import Severity
+from pytest_swarm.analysis.phases import ROLLBACK, is_named
+from pytest_swarm.stack.verdict.accepted import has_accepted
+from pytest_swarm.stack.verdict.skew_problems import step_of
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Topic
+from pytest_swarm.verdict.model import Problem, Safety, Step
+from pytest_swarm.verdict.outcome import Measured, Status
+from pytest_swarm.verdict.problems import OVER_BUDGET
+from pytest_swarm.verdict.wording import Versions, listed
+from pytest_swarm.verdict.write_problems import WRITES_DISTURBED, WRITES_LOST
+
+_UNTIMED = (OVER_BUDGET, WRITES_LOST, WRITES_DISTURBED)
+"""These problems count against the rollout, but a rollback in the same run may have caused them."""
+
+
+class ReleaseExplainer(Explainer):
+    topic = Topic.CHANGE
+    warning_kinds = (ReleaseCode.OLD_IMAGE_KEPT,)
+
+    def applies_to(self, run: Measured) -> bool:
+        return run.audits.release is not None or run.audits.skew is not None
+
+    def subject(self, run: ExplainedRun) -> str:
+        return str(Versions.of(run)) or _changed_services(run)
+
+    def safety(self, run: ExplainedRun, problems: Sequence[Problem]) -> Mapping[Step, Safety]:
+        return {step: _safety(step, run, problems) for step in Step}
+
+    def facts(self, run: ExplainedRun) -> Iterator[str]:
+        if run.audits.release is None or run.service is None:
+            return
+        durations: dict[str, float] = {}
+        for operation in run.operations:
+            durations[operation.name] = durations.get(operation.name, 0.0) + operation.seconds
+        steps = ", ".join(f"{name} {seconds:.1f} s" for name, seconds in durations.items())
+        yield f"on {run.service.engine_title}: {steps}".removesuffix(": ")
+        if services := _changed_services(run):
+            yield f"the release changes {services}"
+
+
+def _changed_services(run: Measured) -> str:
+    services = run.audits.release.services if run.audits.release else ()
+    return listed(service.name for service in services)
+
+
+def _safety(step: Step, run: Measured, problems: Sequence[Problem]) -> Safety:
+    audits = run.audits
+    of_step = [problem for problem in problems if step in problem.affects]
+    if run.status in (Status.INVALID, Status.UNPROVEN):
+        return Safety.UNPROVEN
+    if not all(problem.is_allowed for problem in of_step):
+        return Safety.UNSAFE
+    if step is Step.ROLLBACK and audits.acceptance and audits.acceptance.covers_restart:
+        return Safety.ACCEPTED
+    if not _is_tested(step, run):
+        return Safety.NOT_TESTED
+    if _is_in_doubt(run, problems):
+        return Safety.UNPROVEN
+    if audits.statements:
+        return Safety.ACCEPTED if has_accepted(step, audits) else Safety.PARTLY_TESTED
+    if audits.skew and _has_gaps(step, audits.skew):
+        return Safety.PARTLY_TESTED
+    if has_accepted(step, audits):
+        return Safety.ACCEPTED
+    return Safety.WITHIN_BUDGET if of_step else Safety.SAFE
+
+
+def _is_in_doubt(run: Measured, problems: Sequence[Problem]) -> bool:
+    """A failed change hides the run's doubts in its status."""
+    has_doubts = any(finding.severity in (Severity.INVALID, Severity.UNPROVEN) for finding in run.findings)
+    is_suspect = any(problem.code in _UNTIMED and problem.affects and not problem.is_allowed for problem in problems)
+    return has_doubts or is_suspect or bool(run.audits.missing_evidence())
+
+
+def _has_gaps(step: Step, skew: SkewAudit) -> bool:
+    if any(step_of(combination) is step and reason != NOT_IN_RELEASE for combination, reason in skew.untested.items()):
+        return True
+    return step is Step.ROLLBACK and not skew.has_old_accepted_new()
+
+
+def _is_tested(step: Step, run: Measured) -> bool:
+    """The load has only some of the routes, so it cannot replace the tests after a rollback."""
+    skew = run.audits.skew
+    if run.audits.statements:
+        restart = run.audits.services.restart if run.audits.services else None
+        return run.audits.statements.is_replayed if step is Step.ROLLOUT else bool(restart and not restart.untested)
+    if step is Step.ROLLOUT:
+        return run.measures_update or (skew is not None and step in map(step_of, skew.combinations))
+    if skew is not None:
+        return Combination.ROLLED_BACK in skew.combinations
+    return any(is_named(operation, ROLLBACK) for operation in run.operations)

@@ -1,0 +1,134 @@
+"""The steps of a release under a load, whichever method takes them."""
+
+import contextlib
+
+import pytest
+
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.release.release import ReleaseAudit, SameCode, combined
+from pytest_swarm.stack import under_load
+from pytest_swarm.stack.release import MigrationFailed
+from pytest_swarm.stack.stack import Stack
+from tests.unit.pytest_swarm.memory_swarm import MemorySwarm
+
+
+class FakeLoad:
+    is_open_ended = True
+
+    def __init__(self, swarm, service):
+        self.swarm = swarm
+        self.service = service
+        self.seen = []
+        self.releases = {}
+        self.swept = []
+
+    def add_release(self, audit):
+        self.releases[audit] = None
+
+    def sweep(self, release, state):
+        self.swept.append((state, *(operation.name for operation in self.swarm.operations)))
+
+    def codes(self):
+        return [finding.code for finding in combined([audit() for audit in self.releases]).findings()]
+
+    @contextlib.contextmanager
+    def observing(self, what):
+        earlier = len(self.swarm.operations)
+        yield
+        self.seen.append((what, *(operation.name for operation in self.swarm.operations[earlier:])))
+
+    def watching_migration(self):
+        return self.observing("locks and rows")
+
+    def counting_table_use(self):
+        return self.observing("table use")
+
+
+@pytest.fixture
+def stack(monkeypatch):
+    monkeypatch.setattr(under_load, "AFTER_SECONDS", 0.2)
+    with MemorySwarm() as swarm:
+        yield Stack(
+            "shop", {"web": swarm.add("web"), "migrate": swarm.add("migrate", restart="none", state="complete")}
+        )
+
+
+@pytest.fixture
+def running(stack):
+    swarm = stack["web"].cluster
+    swarm.running_loads.append(FakeLoad(swarm, stack["web"]))
+    return swarm.running_loads[0]
+
+
+@pytest.mark.parametrize("is_stepwise", [False, True])
+def test_the_migration_is_watched_and_each_version_serves_alone(stack, running, is_stepwise):
+    running.swarm.api.next_states = ["complete"]
+    if is_stepwise:
+        release = stack.prepare_release("shop:2")
+        release.migrate()
+        release.update()
+    else:
+        release = stack.release("shop:2")
+    release.rollback()
+
+    migration, update, rollback = running.swarm.operations
+    assert running.seen == [("locks and rows", "migration"), ("table use",)]
+    assert min(update.started - migration.finished, rollback.started - update.finished) > 0.19
+    assert running.codes() == []
+    assert [entry for entry in running.swept if entry[0] != "old" or len(entry) == 1] == [
+        ("old",),
+        ("migrated", "migration"),
+        ("new", "migration", "update"),
+        ("rolled-back", "migration", "update", "rollback"),
+    ]
+
+
+def test_a_hold_that_one_replica_cannot_split_is_reported(stack, running):
+    stack.release(update={"web": "shop:2"}, hold=0.01)
+
+    assert "nothing-held" in running.codes()
+
+
+def test_without_a_load_such_a_hold_is_a_warning(stack):
+    stack["web"].cluster.api.next_states = ["complete"]
+
+    with pytest.warns(UserWarning, match="hold mixed no versions of web"):
+        stack.release("shop:2", hold=0.01)
+
+
+def test_a_skipped_migration_reaches_the_load_until_a_later_release_runs_it(stack, running):
+    stack.release(update={"web": "shop:2"})
+
+    assert running.seen == [("locks and rows", "update")]
+    assert running.codes() == ["migration-not-run"]
+
+    running.swarm.api.next_states = ["complete"]
+    stack.release(update={"migrate": "shop:2"})
+
+    assert running.codes() == []
+
+
+def test_a_load_with_a_fixed_end_gets_no_pause_and_says_so(stack, running):
+    running.is_open_ended = False
+    running.swarm.api.next_states = ["complete"]
+
+    stack.release("shop:2")
+
+    assert "alone" not in str(running.swarm.progress.durations.steps)
+    assert running.codes() == ["no-pause"]
+
+
+def test_a_failed_migration_is_in_the_audit(stack, running):
+    running.swarm.api.next_states = ["failed"]
+
+    with pytest.raises(MigrationFailed):
+        stack.release("shop:2")
+
+    assert [bool(run.failure) for audit in running.releases for run in audit().migrations] == [True]
+
+
+@pytest.mark.parametrize(("mount", "codes"), [("/code", ["code-hidden"]), ("", [])])
+def test_a_mount_that_hides_the_new_code_leaves_a_load_unproven(mount, codes):
+    audits = Audits(release=ReleaseAudit(same_code=(SameCode("web", mount),)))
+
+    assert [doubt.code for doubt in audits.doubts()] == codes
