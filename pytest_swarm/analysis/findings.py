@@ -15,7 +15,7 @@ class Severity(enum.StrEnum):
     UNPROVEN = "unproven"
     """The counts are right, but say nothing about the change."""
     CAVEAT = "caveat"
-    """The verdict holds, with this reservation."""
+    """The verdict stands, with this reservation."""
     NOTE = "note"
     """The run could not check something."""
 

@@ -34,7 +34,7 @@ def add_watch_command(commands: Commands) -> None:
     add("--rate", type=float, metavar="N", help="requests per second (default: 20 to 250, depending on the latency)")
     add("--after", type=duration, metavar="TIME", help="how long to send requests after the command (default: 5s)")
     add("--timeout", type=duration, metavar="TIME", help="request timeout (default: 10s)")
-    add("--websocket", type=not_empty, metavar="PATH", help="also hold WebSockets open at this path, such as /cable")
+    add("--websocket", type=not_empty, metavar="PATH", help="also keep WebSockets open at this path, such as /cable")
     add("--websocket-message", metavar="TEXT", help="message that each WebSocket sends after it connects")
     add("--websocket-heartbeat", metavar="TEXT", help="message that each WebSocket sends every 5 s")
     add = add_report_options(watch).add_argument

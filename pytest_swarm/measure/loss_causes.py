@@ -87,7 +87,7 @@ class LossInspection:
         return with_unobserved(causes, reasons, measured.redact)
 
     def _callees_of(self, caller: WatchedService) -> set[str]:
-        """A new task that got no request has called nobody, so the stopped versions count too."""
+        """A new task that got no request has opened no connection, so the stopped versions count too."""
         current = dict.fromkeys(self._outgoing[caller].ports, math.inf)
         destinations = [*caller.earlier_destinations.items(), *current.items()]
         owners = (owner_of(address, moment, self._services) for address, moment in destinations)

@@ -171,7 +171,7 @@ def _seen(cause: ShutdownCause, stop: ObservedStop, direct: ObservedStop | None)
 
 def _behaviour(cause: ShutdownCause, stop: ObservedStop) -> str:
     needed = f"{max(stop.latency, stop.longest_request):.1f} s"
-    requests = f"requests that take {needed}" if stop.longest_request or not stop.lost_holds else "held requests"
+    requests = f"requests that take {needed}" if stop.longest_request or not stop.lost_holds else "suspended requests"
     match cause:
         case ShutdownCause.SIGNAL_NOT_RECEIVED | ShutdownCause.SIGNAL_IGNORED:
             return "accepted connections until SIGKILL"

@@ -107,9 +107,9 @@ def why_untested(stops: Sequence[ObservedStop]) -> Untested | None:
     needed = max(SLOW_SECONDS, first.longest_request)
     remedy = f"Test the shutdown on a route that takes {needed:g} s or more, or that uses the database."
     if first.route_shows_waiting:
-        return Untested("the server waits for its handlers, but not for held requests", remedy)
+        return Untested("the server waits for its handlers, but not for suspended requests", remedy)
     if first.hold_obstacle:
-        reason = f"the nodes' kernel does not let the check hold a response ({first.hold_obstacle})"
+        reason = f"the nodes' kernel does not let the check suspend a response ({first.hold_obstacle})"
         return Untested(reason, f"{remedy} Or use Linux 5.6 or later, with ptrace allowed.")
     if first.is_close_delimited:
         remedy = f"{remedy} Its response needs a Content-Length, or chunks."
@@ -150,6 +150,6 @@ def _limit_for_slow_clients(first: ObservedStop, later: ObservedStop) -> Unteste
     if abs(ages[0] - ages[1]) > WAITED_SECONDS:
         return None
     return Untested(
-        f"the server drops a slow client after {ages[0]:.0f} s, whatever the signal, so no request can be held longer",
+        f"the server drops a slow client after {ages[0]:.0f} s, whatever the signal, so no request can wait longer",
         f"Name a shorter longest request, or test the shutdown on a route that takes {first.longest_request:g} s.",
     )

@@ -203,7 +203,7 @@ class UrlTarget:
         self._streams.wait(path)
         self._set_rate(self._fixed_rate or rate_selection.STREAM_RATE)
         probes = f"{self._rate:g} requests per second check that it opens"
-        self._console.note(f"note: {path} is an endless stream: {HELD_CLIENTS} clients hold it, and {probes}")
+        self._console.note(f"note: {path} is an endless stream: {HELD_CLIENTS} clients read it, and {probes}")
         time.sleep(_MEASURE_SECONDS)
 
     def _select_rate(self) -> None:

@@ -23,7 +23,7 @@ have other codes."""
 _MEANINGS = {
     Severity.INVALID: "The measurement itself failed, so its counts mean nothing.",
     Severity.UNPROVEN: "The counts are right, but say nothing about the change.",
-    Severity.CAVEAT: "The verdict holds, with a reservation.",
+    Severity.CAVEAT: "The verdict stands, with a reservation.",
     Severity.NOTE: "The run could not check something.",
 }
 _DESCRIPTIONS = {

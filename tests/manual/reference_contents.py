@@ -74,7 +74,7 @@ SHARED_SETTINGS = {
     "insecure": "Accept any TLS certificate.",
     "cacert": "The CA certificates to verify the server with: the `Path` of a PEM file, or its text.",
     "read_back read_back_contains read_back_timeout": "[Read each write back](writes.md).",
-    "websocket websocket_message websocket_heartbeat": "[Hold WebSockets open](services.md).",
+    "websocket websocket_message websocket_heartbeat": "[Keep WebSockets open](services.md).",
     "workers remote_workers master_address": "[Share the load among processes](workers.md).",
 }
 """The keywords of both `load` and `watch`. They share a row only if one description fits all."""
@@ -94,7 +94,7 @@ LOAD_SETTINGS = {
     "targets": 'The nodes that get requests, in turn: their names, `"all-nodes"` or `"task-nodes"`.',
     "longest_request": "How long a request must survive [the stop of a task](shutdown.md#longer-requests).",
     "keep_alive": "Reuse connections (default: one for each request).",
-    "stream": "Hold event streams open at this path.",
+    "stream": "Keep event streams open at this path.",
     "before": "How long a Locust file [measures the old version](locust-files.md#phases).",
     "locustfile env options tags exclude_tags": "[Run a Locust file](locust-files.md).",
     "sweep": "`False` turns off the [sweeps](sweeps.md) of a release.",

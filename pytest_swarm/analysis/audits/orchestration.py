@@ -17,7 +17,7 @@ class DnsCounts(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     queries: int
     changes: Annotated[int, Meta(description="How often a node saw the set of addresses change.")]
     ttl_seconds: Annotated[int, Meta(description="The longest TTL of a response.")]
-    wrong: Annotated[int, Meta(description="Responses with an address that no container had held.")]
+    wrong: Annotated[int, Meta(description="Responses with an address that no container had used.")]
     stale: Annotated[int, Meta(description="Responses with a container that stopped before their TTL expired.")]
     incomplete: Annotated[int, Meta(description="Responses that omitted a running container.")]
     gaps: Annotated[int, Meta(description="Periods in which a node received no address.")]

@@ -20,7 +20,7 @@ _KILLED = 137
 _PAUSE_SECONDS = 1.0
 _COMMANDS_SHOWN = 6
 HELD_AT_DEPENDENCY = (
-    "the request was held inside its handler, at a dependency. Slow uploads and downloads were not tested"
+    "the request was suspended inside its handler, at a dependency. Slow uploads and downloads were not tested"
 )
 _WIDTH = 100
 _LABEL_WIDTH = 11
@@ -64,7 +64,7 @@ class TaskStop(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     cut_after_pause: Annotated[int, Meta(description="Requests from during a pause that its end cut.")] = 0
     hidden_cut_seconds: Annotated[float, Meta(description="When the server cut requests after a pause, or 0.")] = 0.0
     is_hidden_cut_certain: Annotated[bool, Meta(description="False if it may have cut only slow clients.")] = False
-    dependency_obstacle: Annotated[str, Meta(description="Why no request could be held at a dependency.")] = ""
+    dependency_obstacle: Annotated[str, Meta(description="Why no request could be suspended at a dependency.")] = ""
     requests: tuple[StopRequest, ...] = ()
 
     def __str__(self) -> str:
@@ -234,16 +234,16 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
         yield self.limit_of_every_pass(dialect)
         if {request.outcome for request in stop.requests if request.client.startswith("held ")} == {"allowed"}:
             yield (
-                f"the server finished its requests of {self.latency_seconds * 1000:.0f} ms, but cut every held one: it "
+                f"the server finished its requests of {self.latency_seconds * 1000:.0f} ms, but cut slow clients: it "
                 "may wait only for its handlers, or only for a fixed time"
             )
         if stop.dependency_obstacle:
-            yield f"no request was held at a dependency: {stop.dependency_obstacle}"
+            yield f"no request was suspended at a dependency: {stop.dependency_obstacle}"
         if any(request.client == "held dependency" for request in stop.requests):
             yield HELD_AT_DEPENDENCY
         held = [request for request in stop.requests if request.client.startswith("held ")]
         if held and stop.listening_seconds > max(request.ended for request in held) + _PAUSE_SECONDS:
-            yield "the task still listened after the last held request: if that is a pause, its end was not tested"
+            yield "the task still listened after the last suspended request: if that is a pause, its end was not tested"
         if stop.rejected:
             yield f"requests that arrived after the signal got a 5xx ({stop.rejected}), which is allowed"
         if stop.cut_after_pause:

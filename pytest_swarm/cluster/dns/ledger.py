@@ -91,7 +91,7 @@ class DnsLedger:
     stale_answers: int
     """The number of responses with the address of a container that stopped before their TTL expired."""
     wrong_answers: int
-    """The number of responses with an address that no container had held up to that time."""
+    """The number of responses with an address that no container had used up to that time."""
     incomplete_answers: int
     """The number of responses that omitted the address of a running container."""
     gaps: int

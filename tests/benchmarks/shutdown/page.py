@@ -49,7 +49,7 @@ def _applications(rows: Sequence[Row]) -> Iterator[dict[str, str]]:
             "route": f"`{program.path}`",
             "truth": program.truth,
             "verdicts": _verdicts(own),
-            "held at the database": str(sum(row["held"] for row in own)),
+            "waited at a database": str(sum(row["held"] for row in own)),
         }
 
 

@@ -107,7 +107,7 @@ def test_each_stream_that_is_cut_is_counted_once(capfd: pytest.CaptureFixture[st
     assert " 4 of 10 streams were cut: 1 dropped, 2 ended, 1 reset; longest disconnection: " in unwrapped(output)
     assert "limit streams_cut: allowed 3, seen 4 " in unwrapped(output)
     assert (
-        "note: /events is an endless stream: 10 clients hold it, and 2 requests per second check that it opens\n"
+        "note: /events is an endless stream: 10 clients read it, and 2 requests per second check that it opens\n"
         in stderr
     )
     assert "secret" not in output + stderr

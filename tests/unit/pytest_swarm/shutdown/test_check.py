@@ -137,7 +137,7 @@ def test_a_pass_says_that_the_route_overruled_the_holds(checked: Check) -> None:
     audit, _ = checked(cutting_holds(latency=0.1, completed=16))
 
     assert audit.metrics() == {"abandoned": 0}
-    assert "finished its requests of 100 ms, but cut every held one" in " ".join(audit.limits())
+    assert "finished its requests of 100 ms, but cut slow clients" in " ".join(audit.limits())
 
 
 def test_a_further_kind_of_hold_overrules_the_first_stop(checked: Check) -> None:
