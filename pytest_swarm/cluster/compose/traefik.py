@@ -67,8 +67,13 @@ def on_one_engine(services: Mapping[str, Body]) -> set[str]:
 
 def routed_port(body: Body) -> int | None:
     """Return the port to which the labels send a service's requests."""
-    labels = _routing_labels(body)
-    return next((int(port) for port in _matching(labels, _PORT).values() if port.isdecimal()), None)
+    return next(iter(labelled_ports(body)), None) if is_routed(body) else None
+
+
+def labelled_ports(body: Body) -> list[int]:
+    """Return the ports that the labels name, even if Traefik is disabled for the service."""
+    of_container, of_service = _label_sets(body)
+    return [int(port) for port in _matching(of_container | of_service, _PORT).values() if port.isdecimal()]
 
 
 def is_routed(body: Body) -> bool:

@@ -3,20 +3,17 @@
 from __future__ import annotations
 
 import dataclasses
-import re
 from collections.abc import Collection, Mapping
 
 from pytest_swarm.analysis.load_settings.url import Destination
 from pytest_swarm.cluster.compose.compose_files import Merged
+from pytest_swarm.cluster.compose.traefik import labelled_ports
 from pytest_swarm.cluster.compose.translation import Body
-from pytest_swarm.runtime.nested import lookup
 from pytest_swarm.stack.entrance_choice import NoEntrance, Ports, choose_entrance, published_ports, web_ports
 from pytest_swarm.stack.members import declared_members
 from pytest_swarm.stack.migrations import appears_to_migrate
 from pytest_swarm.stack.release_plan import Member, ReleaseRequest
 from pytest_swarm.stack.roles import Roles, roles_of
-
-_TRAEFIK_PORT = re.compile(r"traefik\.http\.services\..+\.loadbalancer\.server\.port")
 
 
 @dataclasses.dataclass(frozen=True)
@@ -85,6 +82,4 @@ def _published(merged: Merged) -> dict[str, Mapping[int, int]]:
 
 
 def _labelled_ports(body: Body) -> dict[int, int]:
-    labels = {**(body.get("labels") or {}), **(lookup(body, "deploy.labels") or {})}
-    ports = {int(value) for key, value in labels.items() if _TRAEFIK_PORT.fullmatch(key) and str(value).isdecimal()}
-    return {port: port for port in sorted(ports)}
+    return {port: port for port in sorted(labelled_ports(body))}
