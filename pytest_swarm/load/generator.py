@@ -116,7 +116,7 @@ class LoadGenerator:
         """Begin the slow steps that send no requests."""
         if not self._is_prepared:
             self._is_prepared = True
-            self._launcher.prepare(has_locustfile=self._has_user_file)
+            self._launcher.prepare(self._settings.env)
 
     def start(self) -> None:
         """Start sending, and wait for the first responses. Raises LoadFailed, or InvalidRun if none succeeds."""
@@ -130,7 +130,7 @@ class LoadGenerator:
         self.prepare()
         control = self._launcher.start_control()
         self._targets.start(self._files)
-        self._launcher.start(self._config(control), self._settings.env)
+        self._launcher.start(self._config(control))
         timeout = START_SECONDS + self._warm_up / (self._settings.rate or math.inf)
         if failure := wait_until(self._warmed_up, what="the first responses under load", timeout=timeout):
             raise failure

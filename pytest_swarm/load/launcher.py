@@ -97,13 +97,17 @@ class ContainerLauncher:
     def confidential(self) -> Collection[str]:
         return self._cluster.confidential
 
-    def prepare(self, *, has_locustfile: bool = False) -> None:
-        """Start the containers in the background, so that Locust is imported while the caller deploys services."""
+    def prepare(self, environment: Mapping[str, str]) -> None:
+        """Start the containers, so that Locust is imported while the caller deploys services, or waits for them.
+
+        `environment` is for a user's file, which runs only after `start`.
+        """
         _create_empty(self._files)
         self._control_start = self._threads.submit(self._control.start)
-        # A user's file needs its folder and its environment before Locust starts.
-        if not has_locustfile:
+        if self._copy is None:
             self._locust_start = self._threads.submit(self._run_builtin)
+        else:
+            self._run_project(environment)
 
     def start_control(self) -> str:
         """Return HOST:PORT of the control target, once it has started."""
@@ -111,15 +115,13 @@ class ContainerLauncher:
         self._control_start.result()
         return self._control.address
 
-    def start(self, config: Config, environment: Mapping[str, str]) -> None:
+    def start(self, config: Config) -> None:
         link = self._cluster._link
         link.check()
         self._earlier_interruptions = len(link.interruptions)
         _write_config(self._files, config, self.confidential)
         self._mirror = Mirror(link.connect(("load", self._folder)), self._files, self._results)
-        if self._locust_start is None:
-            self._run_project(environment)
-        else:
+        if self._locust_start is not None:
             self._locust_start.result()
 
     def now(self) -> float:
@@ -237,11 +239,14 @@ class ProcessLauncher:
         self._locust: subprocess.Popen[bytes] | None = None
         self._control: subprocess.Popen[bytes] | None = None
 
-    def prepare(self, *, has_locustfile: bool = False) -> None:
+    def prepare(self, environment: Mapping[str, str]) -> None:
         _create_empty(Path(self.files))
         Path(self.files, GENERATOR.name).symlink_to(GENERATOR)
-        if not has_locustfile:
+        if self._project is None:
             self._run_locust(_builtin_command(self.files), {})
+        else:
+            search_path = [str(folder) for folder in self._project.search_path]
+            self._run_locust(_project_command(self.files, search_path), environment)
 
     def start_control(self) -> str:
         # The process inherits the socket: another one could take a port that is free while Python starts.
@@ -250,11 +255,8 @@ class ProcessLauncher:
             self._control = self._run(["-P", "-m", _CONTROL_MODULE], {}, subprocess.DEVNULL, stdin=bound.fileno())
             return f"{_LOOPBACK}:{bound.getsockname()[1]}"
 
-    def start(self, config: Config, environment: Mapping[str, str]) -> None:
+    def start(self, config: Config) -> None:
         _write_config(Path(self.files), config, self.confidential)
-        if self._project is not None:
-            search_path = [str(folder) for folder in self._project.search_path]
-            self._run_locust(_project_command(self.files, search_path), environment)
 
     def now(self) -> float:
         return time.time()

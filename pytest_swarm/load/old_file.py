@@ -63,7 +63,7 @@ class OldFile:
         launcher = self._launcher
         settings = self._settings
         self._results.mkdir(parents=True, exist_ok=True)
-        launcher.prepare(has_locustfile=True)
+        launcher.prepare(settings.env)
         for targets in (self._targets, *self._others.values()):
             targets.start(self._files)
         workload = user_workload(
@@ -74,7 +74,7 @@ class OldFile:
             ports=self._ports,
         )
         workload = dataclasses.replace(workload, only_sweeps=True)
-        launcher.start(build_config(settings, workload, self._name, "", launcher.files, launcher.results), settings.env)
+        launcher.start(build_config(settings, workload, self._name, "", launcher.files, launcher.results))
         self.channel.send(Order())
         self.channel.receive()
 

@@ -65,8 +65,8 @@ class UserFileGenerator(LoadGenerator):
         self._end_of_duration: threading.Timer | None = None
         self._ends = 0.0
         self.sweeps = SweepChannel(files, results, lambda: "" if launcher.is_running() else "Locust has ended")
-        self.after_users: Callable[[], None] = lambda: None
-        """Runs while the users end. Locust waits for it, once it has made a sweep."""
+        self._change_ended: float | None = None
+        self._after_users: Callable[[], None] = lambda: None
 
     def begin(self) -> None:
         __tracebackhide__ = True
@@ -120,13 +120,21 @@ class UserFileGenerator(LoadGenerator):
     def _while_ending(self) -> None:
         if self._end_of_duration is not None:
             self._end_of_duration.join()
-        self.after_users()
+        self._after_users()
         self.sweeps.end()
+
+    def begin_cooldown(self, after_users: Callable[[], None]) -> None:
+        """Count the time and the requests until `finish` as part of the cooldown.
+
+        `after_users` runs while the users end. Locust waits for it, once it has made a sweep.
+        """
+        self._change_ended = self._launcher.now()
+        self._after_users = after_users
 
     def finish(self, after: float = AFTER_SECONDS) -> LoadOutput:
         """Users with long waits or long flows first get time to request the usual routes from the new version."""
-        change_ended = self._launcher.now()
-        known = self.reader.counts().total()
+        change_ended = self._change_ended or self._launcher.now()
+        known = 0
         requested: set[str] = set()
 
         def routes_were_requested() -> Done[None] | NotYet:
@@ -135,7 +143,7 @@ class UserFileGenerator(LoadGenerator):
             known += len(records)
             requested.update(route_of(record) for record in records if record.scheduled > change_ended)
             missing = sorted(self._frequent_routes - requested)
-            hangs = any(record.request_class == TIMED_OUT for record in records)
+            hangs = any(record.request_class == TIMED_OUT and record.finished > change_ended for record in records)
             if (requested and not missing) or hangs or self._have_users_ended():
                 return Done(None)
             return NotYet(f"none yet for {format_paths(missing) or 'any route'}")

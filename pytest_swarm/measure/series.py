@@ -53,7 +53,7 @@ class Series:
         if has_local_network(self.swarm):
             files = files_of(self.swarm, "load1")
             self._prepared = ContainerLauncher(self.swarm, "load1", files, self._configure("load1").results)
-            self._prepared.prepare()
+            self._prepared.prepare({})
 
     def add(
         self, service: Service, workload: LoadSettings, through: Service | None, *, expect_change: bool = False

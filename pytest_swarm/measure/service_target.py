@@ -62,6 +62,7 @@ class Sweeps(Protocol):
 
     def prepare(self) -> None: ...
     def sweep(self, release: Any, state: State) -> None: ...
+    def has_passed(self, state: State) -> bool: ...
     def after_users(self) -> None: ...
     def close(self) -> None: ...
     def audit(self) -> SweepAudit | None: ...
@@ -138,6 +139,13 @@ class ServiceTarget:
             self._sweeps.sweep(release, state)
             self._last_sweep = (began, clock.now())
 
+    def has_cleared_migration(self) -> bool:
+        """Whether every task has passed on the migrated data, and no table's use needs to be observed for longer."""
+        schemas = self._started.observers.stack.schemas
+        if self._sweeps is None or (schemas is not None and schemas.may_break_old_version()):
+            return False
+        return self._sweeps.has_passed(State.MIGRATED)
+
     def watching_migration(self) -> contextlib.AbstractContextManager[None]:
         schemas = self._started.observers.stack.schemas
         return schemas.watching_migration() if schemas else contextlib.nullcontext()
@@ -198,7 +206,7 @@ class ServiceTarget:
         load, observers = self._started
         self._end_change()
         if isinstance(load.generator, UserFileGenerator):
-            load.generator.after_users = self._after_users
+            load.generator.begin_cooldown(self._after_users)
         try:
             with self._timed("cooldown"):
                 output, route = self._cool_down()

@@ -83,7 +83,7 @@ class Migration:
 class Release:
     """A prepared release. Call `migrate`, `update` and optionally `rollback`, in this order.
 
-    Under a load, 5 s pass between the steps, and the run's verdict covers the release and its migration.
+    Under a load, the steps are up to 5 s apart, and the run's verdict covers the release and its migration.
     """
 
     swarm: Swarm = dataclasses.field(repr=False)
@@ -142,7 +142,7 @@ class Release:
             self._was_hurried = not self.under_load.can_pause
             with self.under_load.counting_table_use():
                 self._sweep(State.MIGRATED)
-                self.under_load.settle()
+                self.under_load.settle_after_migration()
         self.is_held = bool(hold)
         if hold:
             self._unheld = tuple(name for name, change in self.changes.items() if len(_live_tasks(change.service)) == 1)

@@ -48,6 +48,12 @@ class UnderLoad:
             with self._swarm.progress.durations.of("release: one version serves alone"):
                 time.sleep(seconds)
 
+    def settle_after_migration(self) -> None:
+        """As `settle`, unless a sweep has already shown what the pause waits for."""
+        if all(load.has_cleared_migration() for load in self.loads):
+            self._settled = 0.0
+        self.settle()
+
     @contextlib.contextmanager
     def watching_migration(self) -> Iterator[None]:
         """Sample the locks during the block, and count the rows around it."""

@@ -159,6 +159,10 @@ class Schemas:
         finally:
             _gather({key: counter.stop for key, counter in period.counters.items()}, _COUNT_SECONDS)
 
+    def may_break_old_version(self) -> bool:
+        """False only if `counting_table_use` has read every migrated schema, and has found no breaking change."""
+        return self._period is None or bool(self._period.changes or self._period.problems)
+
     def row_counts(self) -> dict[str, int]:
         """Return the size of each table by its name, except for those that are unreadable or too large to count."""
         probes, _ = self._probes(self._before)

@@ -87,6 +87,10 @@ class LoadSweeps:
             with self._generator.outside_duration():
                 self._sweeps.sweep(state)
 
+    def has_passed(self, state: State) -> bool:
+        """Whether every task has succeeded in this state. A limit means that a file or a release was not swept."""
+        return self._sweeps is not None and not self._limits and self._sweeps.has_passed(state)
+
     def after_users(self) -> None:
         if self._sweeps is not None:
             self._sweeps.sweep_mixes()
@@ -172,6 +176,11 @@ class _ReleaseSweeps:
             # A version that served no task says nothing about its tables.
             if state is State.NEW and self._trials.tally.passed[state]:
                 self._tables.end(state)
+
+    def has_passed(self, state: State) -> bool:
+        files = self._files
+        tasks = [task for task in files.tasks if files.applies(task, state)]
+        return not files.own_loops and self._trials.tally.has_passed(state, tasks)
 
     def sweep_mixes(self) -> None:
         """The load's users are ending, so no copy changes what they see."""

@@ -58,6 +58,13 @@ class Tally:
         failures = (*self._counted.failures.values(), *self._without_overlap.failures.values())
         return any(state in states for states in failures)
 
+    def has_passed(self, state: State, tasks: Collection[str]) -> bool:
+        """Whether these tasks have all succeeded, and nothing else has failed or logged an error."""
+        if state not in self.passed or self.has_failures(state):
+            return False
+        has_errors = any(state in error.states for error in self._counted.errors.values())
+        return self.passed[state].issuperset(tasks) and not has_errors
+
     def problems(self, workers: Collection[str]) -> tuple[SweepProblem, ...]:
         return tuple(problems_of(self._counted.failures, list(self._counted.errors.values()), workers))
 

@@ -1,4 +1,4 @@
-"""Times the steps of a first run, as in CI, in turns with another commit of the plugin.
+"""Times the steps of a first run, as in CI, at HEAD and in turns with another commit of the plugin.
 
 Each run has an empty cache of its own, and builds both versions. The engine keeps the node image and the base images.
 """
@@ -31,7 +31,7 @@ Seconds = Mapping[str, float]
 
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m tests.benchmarks.pull_requests.first_run", description=__doc__)
-    parser.add_argument("--against", metavar="COMMIT", help="also time this commit, in a temporary environment")
+    parser.add_argument("--against", metavar="COMMIT", help="also time this commit")
     parser.add_argument("--nodes", type=int, nargs="+", default=[1, 4], metavar="N", help="default: 1 4")
     parser.add_argument("--times", type=int, default=3, metavar="N", help="default: %(default)s")
     parser.add_argument("--output", type=Path, default=Path("bench-report/first-run"), metavar="DIR")
@@ -43,6 +43,7 @@ def parse_options() -> argparse.Namespace:
 
 def install(commit: str, folder: Path) -> Path:
     """Return the Python of a new environment with the plugin at this commit."""
+    folder.mkdir()
     archive = folder / "plugin.tar.gz"
     run("git", "archive", "--prefix=plugin/", f"--output={archive}", commit, folder=FOLDER.parents[2])
     run(sys.executable, "-m", "venv", folder / "venv")
@@ -72,9 +73,9 @@ def measure(options: argparse.Namespace, scratch: Path) -> bool:
     (case,) = select(names=[CASE])
     for program, image in images.missing(case.source).items():
         images.build(program, image)
-    pythons = {"checkout": Path(sys.executable)}
-    if options.against:
-        pythons[options.against] = install(options.against, scratch)
+    # Not the checkout's environment, whose other pytest plugins take seconds to load.
+    commits = ["HEAD", options.against] if options.against else ["HEAD"]
+    pythons = {commit: install(commit, scratch / str(number)) for number, commit in enumerate(commits)}
     for python in pythons.values():
         run(python, "-m", "pytest_swarm.cluster.lifecycle.preflight", folder=scratch)  # builds its node image
     folder = options.output.absolute() / time.strftime("%Y%m%d-%H%M%S")

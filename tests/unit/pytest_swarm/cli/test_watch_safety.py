@@ -210,7 +210,7 @@ def test_the_load_outlasts_a_stall_of_the_generator_after_the_undo(monkeypatch):
 
 def test_the_port_of_the_control_target_cannot_be_taken_while_it_starts(tmp_path):
     launcher = ProcessLauncher(tmp_path / "load", tmp_path, None)
-    launcher.prepare(has_locustfile=True)
+    launcher.prepare({})
     try:
         host, port = launcher.start_control().split(":")
         with pytest.raises(OSError, match="in use"):

@@ -1,6 +1,7 @@
 """The steps of a release under a load, whichever method takes them."""
 
 import contextlib
+import types
 
 import pytest
 
@@ -14,6 +15,7 @@ from tests.unit.pytest_swarm.memory_swarm import MemorySwarm
 
 class FakeLoad:
     is_open_ended = True
+    has_passed = False
 
     def __init__(self, swarm, service):
         self.swarm = swarm
@@ -27,6 +29,9 @@ class FakeLoad:
 
     def sweep(self, release, state):
         self.swept.append((state, *(operation.name for operation in self.swarm.operations)))
+
+    def has_cleared_migration(self):
+        return self.has_passed
 
     def codes(self):
         return [finding.code for finding in combined([audit() for audit in self.releases]).findings()]
@@ -81,6 +86,21 @@ def test_the_migration_is_watched_and_each_version_serves_alone(stack, running, 
         ("new", "migration", "update"),
         ("rolled-back", "migration", "update", "rollback"),
     ]
+
+
+@pytest.mark.parametrize("has_other_passed", [False, True])
+def test_the_pause_ends_when_the_sweeps_of_all_loads_have_passed(stack, running, monkeypatch, has_other_passed):
+    other = FakeLoad(running.swarm, running.service)
+    running.swarm.running_loads.append(other)
+    running.has_passed = True
+    other.has_passed = has_other_passed
+    running.swarm.api.next_states = ["complete"]
+    pauses = []
+    monkeypatch.setattr(under_load, "time", types.SimpleNamespace(monotonic=lambda: 1.0, sleep=pauses.append))
+
+    stack.release("shop:2")
+
+    assert bool(pauses) is not has_other_passed
 
 
 def test_a_hold_that_one_replica_cannot_split_is_reported(stack, running):

@@ -140,8 +140,8 @@ def test_a_local_process_runs_in_the_working_directory(tmp_path: Path, monkeypat
     launcher = launcher_for(swarm, "load1", tmp_path / "files", tmp_path, settings)
     workload = user_workload(settings, launcher.locustfile, "127.0.0.1:1")
 
-    launcher.prepare(has_locustfile=True)
-    launcher.start(build_config(settings, workload, "load1", "", launcher.files, launcher.results), {})
+    launcher.prepare({})
+    launcher.start(build_config(settings, workload, "load1", "", launcher.files, launcher.results))
     launcher.stop(timeout=60)
 
     assert launcher.output() == "key heron-1234"

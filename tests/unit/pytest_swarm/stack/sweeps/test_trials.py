@@ -240,3 +240,19 @@ def test_the_sweeps_end_at_their_time_limit(monkeypatch):
 
     with pytest.raises(SweepFailed, match="had taken 0 s"):
         Site().release()
+
+
+@pytest.mark.parametrize(
+    ("site", "has_passed"),
+    [
+        ({}, True),
+        ({"respond": failing(500, lambda state, path, _: path == "/export" and state is State.MIGRATED)}, False),
+        ({"respond": failing(500, lambda _, path, __: path == "/export")}, False),
+        ({"log": lambda state: [] if state is State.OLD else [("worker", "KeyError: 'due'")]}, False),
+    ],
+    ids=["harmless", "a task fails", "a task cannot be judged", "a job fails"],
+)
+def test_a_state_has_passed_only_with_evidence_for_every_task(site, has_passed):
+    swept = Site(**site).release()
+
+    assert swept.trials.tally.has_passed(State.MIGRATED, swept.files.tasks) is has_passed
