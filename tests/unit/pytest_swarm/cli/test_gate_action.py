@@ -160,7 +160,7 @@ def test_a_profile_that_stays_loaded_does_not_stop_the_job(monkeypatch: pytest.M
 
 
 def test_the_rules_of_another_repository_drop_no_source_of_a_copy(tmp_path: Path) -> None:
-    sources = ["pytest_swarm/cluster/logs/a.py", "pytest_swarm/stack/a.py", "pytest_swarm/report/a.min.js"]
+    sources = ["pytest_swarm/cluster/logs/a.py", "pytest_swarm/cli/release/a.py", "pytest_swarm/report/a.min.js"]
     copy = tmp_path / ".github/swarm-rollout"
     write(tmp_path, {".gitignore": "logs\n[Rr]elease/\nreport/\n*.min.js\n"})
     write(copy, dict.fromkeys([*sources, "pytest_swarm/__pycache__/a.pyc"], ""))
@@ -169,7 +169,7 @@ def test_the_rules_of_another_repository_drop_no_source_of_a_copy(tmp_path: Path
 
     git(tmp_path, "add", ".")
 
-    assert git(copy, "ls-files", "pytest_swarm").split() == sources
+    assert git(copy, "ls-files", "pytest_swarm").split() == sorted(sources)
 
 
 @pytest.mark.soak
