@@ -146,7 +146,7 @@ def test_a_failed_migration_keeps_its_run(swarm, load, shop):
 def test_without_sweeps_there_is_no_audit(swarm, load, shop):
     stack = deploy_main(swarm, shop)
 
-    with load(stack, locustfile="locustfile.py", sweep=False, duration=20) as run:
+    with load(stack, locustfile="locustfile.py", sweep=False) as run:
         stack.release()
 
     assert run.result.audits.sweeps is None
