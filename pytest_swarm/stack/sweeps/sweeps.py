@@ -37,8 +37,6 @@ from pytest_swarm.stack.sweeps.tally import service_error
 from pytest_swarm.stack.sweeps.trials import Setting, Trials
 from pytest_swarm.stack.sweeps.workers import WorkerContainer, containers_of
 
-_MIXED = "in mixes of old and new services"
-
 
 def _failures() -> tuple[type[Exception], ...]:
     """Return what may end a sweep. The release and its load go on."""
@@ -191,7 +189,7 @@ class _ReleaseSweeps:
             return
         load = self._load
         mixes = Mixes(self._cluster, self._release, load.service, load.entrance, load.workload)
-        with contextlib.closing(mixes), self._step(_MIXED):
+        with contextlib.closing(mixes), self._step("in mixes of old and new services"):
             try:
                 planned = self._prepare(mixes)
             except _failures() as error:
@@ -261,6 +259,7 @@ class _ReleaseSweeps:
             raise CopyFailed(f"the rollback has removed {format_paths(list(release.added))}")
         if live in self._untested:
             raise CopyFailed(self._untested[live])
+        self._cluster.progress("mixing old and new services")
         self._files.wait_for_users()
         for mix in planned[:2]:
             mixes.start_servers(mix)
@@ -274,8 +273,7 @@ class _ReleaseSweeps:
     @contextlib.contextmanager
     def _step(self, where: str) -> Iterator[None]:
         progress = self._cluster.progress
-        show = progress if where == _MIXED else progress.detail
-        show(f"sweeping the tasks {where}")
+        progress.detail(f"sweeping the tasks {where}")
         with self._trials.timed(), progress.durations.of(f"sweeping the tasks {where}"):
             yield
 
