@@ -8,7 +8,7 @@ from functools import partial
 
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.candidates.candidate import Basis, Candidate
-from pytest_swarm.analysis.causes.circumstances import STALE_SECONDS, Circumstances, Loss
+from pytest_swarm.analysis.causes.circumstances import STALE_SECONDS, Circumstances, Gap, Loss
 from pytest_swarm.analysis.causes.symptoms import Symptom, symptoms_of
 from pytest_swarm.analysis.causes.upstream_errors import Failure
 from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS, SIGNAL_SECONDS, TaskLifetime
@@ -148,5 +148,11 @@ def _may_know_no_healthy_task(loss: Loss) -> bool:
     run = loss.run
     withdrawn = [task for task in run.tasks if task.has_left_by(loss.ended)]
     if not (run.may_keep_addresses and withdrawn):
-        return loss.gap is not None
+        return loss.gap is not None and not _outlasts_the_start(loss.gap, loss)
     return not (run.facts.has_healthcheck and all(_follows_a_lookup(task, loss) for task in withdrawn))
+
+
+def _outlasts_the_start(gap: Gap, loss: Loss) -> bool:
+    """The replacement listens, but the route never succeeds again."""
+    is_after_gap = loss.began > gap.until + SIGNAL_SECONDS
+    return is_after_gap and loss.facts.listens and loss.next_success(loss.began) == math.inf

@@ -32,6 +32,7 @@ TRUTHS = {
     "reports-11-varnish-resolves-once": {"web: stale-upstream", "web: only-replica-stopped"},
     "reports-13-pause-too-short": {"web: stale-upstream"},
     "reports-16-old-chunk-gone": {"web: missing-asset"},
+    "sample-caddy-fail-duration": {"web: only-replica-stopped", "web: upstream-marked-down"},
     "sample-one-replica-kept-in-service": {"web: not-listening"},
     "stacks-01-php-fpm-signal": {"web: stopped-in-flight"},
     "stacks-02-traefik-polls": {"web: stale-upstream"},
