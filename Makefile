@@ -34,7 +34,7 @@ help help-all:
 demo: images
 	@$(CLUSTER) $(DEMO)
 
-## Compare swarmd and Docker's swarm mode in five minutes. OPTIONS go to `swarm-rollout bench`.
+## Compare swarmd and Docker's swarm mode. OPTIONS go to `swarm-rollout bench`.
 bench: images
 	@.venv/bin/swarm-rollout bench --nodes $(NODES) --report-dir $(BENCH_REPORT) $(OPTIONS)
 
