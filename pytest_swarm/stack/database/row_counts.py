@@ -85,17 +85,19 @@ def counts_of(rows: Iterable[Sequence[Any]]) -> Counts:
 def vanished_rows(service: str, before: Sequence[Counts], after: Sequence[Counts]) -> Iterator[VanishedRows]:
     """Yield the tables that shrank between the counts `before` a migration and those `after` it.
 
-    One that also shrank without the migration is a queue. One that is gone is left to the comparison of the schemas.
+    One that also shrank without the migration is a queue, and so is one that lost only what it had just gained. One
+    that is gone is left to the comparison of the schemas.
     """
     old = before[-1]
     new = after[0]
     queues = {*_shrunk(before[0], old), *_shrunk(new, after[-1])}
+    just_gained = {key: later - earlier for key, (later, earlier) in _shrunk(old, before[0]).items()}
     added = [new[key] for key in new if key not in old]
     gone = [old[key] for key in old if key not in new]
     for key, (had, has) in sorted(_shrunk(old, new).items()):
         # Rows may have moved to a new table of the same shape, unless that is another table under a new name.
         moved = _rows_like(old[key], added) - _rows_like(old[key], gone)
-        if key not in queues and has + moved < had:
+        if key not in queues and has + moved < had - just_gained.get(key, 0):
             database, table = key
             yield VanishedRows(service=service, database=database, table=table, before=had, after=has)
 

@@ -19,6 +19,8 @@ from pytest_swarm.stack.database.sqlite_catalog import rows_in
         pytest.param({"a": (5, 5, 6, 6)}, [], id="grown"),
         pytest.param({"a": (7, 5, 0, 0)}, [], id="draining before"),
         pytest.param({"a": (5, 5, 3, 2)}, [], id="draining after"),
+        pytest.param({"a": (0, 1, 0, 0)}, [], id="a job in passing"),
+        pytest.param({"a": (1, 1, 0, 0)}, ["a went from 1 row to 0"], id="the only row"),
         pytest.param({"a": (5, 5, None, None)}, [], id="locked"),
         pytest.param({"a": (5, 5, ..., ...), "b": (..., ..., 5, 5)}, [], id="renamed"),
         pytest.param({"a": (5, 5, 2, 2), "b": (..., ..., 3, 3)}, [], id="archived"),
