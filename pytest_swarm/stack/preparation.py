@@ -99,6 +99,7 @@ def prepare(
         skipped_migrations=_skipped_migrations(plan, next_plan, request),
         names=request.names,
         is_restart=is_restart,
+        spread=(next_plan or plan).spread if plan else (),
     )
 
 

@@ -107,6 +107,7 @@ class Release:
     is_restart: bool = False
     """Whether there is no new version, so that the release only replaces the tasks."""
     untested_changes: str = ""
+    spread: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
         self.under_load = UnderLoad(self.swarm, self.services)
@@ -215,6 +216,7 @@ class Release:
             names=self.names,
             is_restart=self.is_restart,
             untested_changes=self.untested_changes,
+            spread=self.spread,
             skipped_pause=self._was_hurried,
             unheld=self._unheld if self.main in self._unheld or len(self._unheld) == len(self.changes) else (),
         )

@@ -172,7 +172,9 @@ class Stack(Mapping[str, Service]):
         if not release.under_load.loads:  # otherwise the verdict has the findings
             audit = release.audit()
             has_command = any(step.is_command for step in release.migrations)
-            expected = [ReleaseCode.ONLY_RESTARTED, *([ReleaseCode.NO_REPLICAS] if has_command else [])]
+            expected = [ReleaseCode.ONLY_RESTARTED, ReleaseCode.VOLUMES_NOT_SHARED]  # the deploy noted the latter
+            if has_command:
+                expected.append(ReleaseCode.NO_REPLICAS)
             for finding in audit.findings():
                 if finding.kind not in expected:
                     warnings.warn(str(finding), stacklevel=3)

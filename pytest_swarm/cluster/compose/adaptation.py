@@ -108,10 +108,17 @@ def adapt_tasks(services: Mapping[str, Any]) -> list[str]:
     return notes + note("nodes are containers and cannot raise ulimits, so those of {} are ignored", limited)
 
 
+class Colocation(NamedTuple):
+    machine_of: dict[str, str]
+    spread: tuple[str, ...]
+    """The services that should stay on one node, but whose tasks need several."""
+    notes: list[str]
+
+
 def colocate_services(
     configuration: Mapping[str, Any], folders: Collection[str], updated: Collection[str]
-) -> tuple[dict[str, str], list[str]]:
-    """Return a machine name for each service that must stay on one node, and notes.
+) -> Colocation:
+    """Choose a machine name for each service that must stay on one node.
 
     Compose files assume one machine, where other services and the next version see what a service writes to a volume.
     In a swarm, each node has its own volumes. `folders` are the bind mounts that may hold data. An `updated` service
@@ -134,7 +141,7 @@ def colocate_services(
             pinned.append(f"{listed} ({', '.join(sources)})")
     notes = note("each swarm node has its own volumes, so these are pinned to one node: {}", pinned, "; ")
     risks = note("{} cannot stay on one node, and may miss data on another node", spread, " and ")
-    return machines, [*map(Detail, notes), *risks]
+    return Colocation(machines, tuple(spread), [*map(Detail, notes), *risks])
 
 
 def _sharing_groups(services: Mapping[str, Any], folders: Collection[str]) -> list[tuple[set[str], list[str]]]:

@@ -72,6 +72,8 @@ class StackPlan:
     hint: str = ""
     machines: tuple[str, ...] = ()
     """Labels that each mark one node as the stand-in for a machine in a constraint."""
+    spread: tuple[str, ...] = ()
+    """The services that cannot stay on the node with their volumes."""
     confidential: tuple[str, ...] = dataclasses.field(default=(), repr=False)
     depends_on: Mapping[str, Dependencies] = dataclasses.field(default_factory=dict)
     one_shots: frozenset[str] = frozenset()
@@ -156,8 +158,8 @@ def plan_stack(
     notes += _publish(services, publish_mode, capacity, previous)
     networks, network_notes = adaptation.adapt_networks(configuration)
     folders = {str(mount.path) for mount in mounts if mount.is_data or _is_database(mount)}
-    machine_of, volume_notes = adaptation.colocate_services(configuration, folders, updated)
-    placement = adaptation.adapt_placement(services, machine_of)
+    colocation = adaptation.colocate_services(configuration, folders, updated)
+    placement = adaptation.adapt_placement(services, colocation.machine_of)
     one_shots = [service for service, body in services.items() if is_one_shot(body, service in merged.awaited)]
     plan = StackPlan(
         name=name,
@@ -167,12 +169,13 @@ def plan_stack(
         mounts=tuple(mount.path for mount in mounts if mount.origin is Origin.COPY),
         networks=networks,
         node_labels=placement.node_labels,
-        notes=(*notes, *network_notes, *volume_notes, *placement.notes),
+        notes=(*notes, *network_notes, *colocation.notes, *placement.notes),
         other_names=other_names,
         empty=tuple(mount for mount in mounts if mount.origin in _CREATED_ON_NODES),
         missing=tuple(distinct([*missing, *conflicts])),
         hint=merged.hint,
         machines=placement.machines,
+        spread=colocation.spread,
         confidential=merged.confidential,
         depends_on=merged.depends_on,
         one_shots=frozenset(one_shots),

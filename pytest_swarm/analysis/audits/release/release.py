@@ -59,6 +59,11 @@ class ReleaseCode(FindingKind):
         Severity.CAVEAT,
         "{name.hold} mixed no versions of {services} under the load: that needs two replicas or more",
     )
+    VOLUMES_NOT_SHARED = (
+        Severity.CAVEAT,
+        "the tasks of {services} need several nodes, which share no volumes; that can cause or hide failures: "
+        "avoid max_replicas_per_node and host-mode ports (without IPVS, use swarmd)",
+    )
     OLD_IMAGE_KEPT = (
         Severity.NOTE,
         "{service} still runs {image}: {use.image} updates every service that runs the image",
@@ -161,6 +166,7 @@ class ReleaseAudit(Audit, frozen=True, kw_only=True):
     untested_changes: Annotated[str, Meta(description="Why changes in the working tree reached no service.")] = ""
     skipped_pause: Annotated[bool, Meta(description="Whether the update followed the migration at once.")] = False
     unheld: Annotated[tuple[str, ...], Meta(description="The services whose single task `hold` cannot split.")] = ()
+    spread: Annotated[tuple[str, ...], Meta(description="The services that could not stay with their volumes.")] = ()
 
     def named(self, text: object) -> str:
         return self.names.apply(str(text)) if self.names else str(text)
@@ -198,6 +204,8 @@ class ReleaseAudit(Audit, frozen=True, kw_only=True):
             yield ReleaseCode.NO_PAUSE()
         if self.unheld:
             yield ReleaseCode.NOTHING_HELD(services=", ".join(self.unheld))
+        if self.spread:
+            yield ReleaseCode.VOLUMES_NOT_SHARED(services=", ".join(self.spread))
 
     def explaining(self, finding: RunFinding) -> RunFinding:
         """Return the finding, or a caveat if it says that nothing was replaced although services were added."""
@@ -228,4 +236,5 @@ def combined(releases: Sequence[ReleaseAudit]) -> ReleaseAudit:
         untested_changes=releases[0].untested_changes,
         skipped_pause=any(release.skipped_pause for release in releases),
         unheld=tuple(dict.fromkeys(name for release in releases for name in release.unheld)),
+        spread=tuple(dict.fromkeys(name for release in releases for name in release.spread)),
     )

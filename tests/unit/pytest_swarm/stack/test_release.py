@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from pytest_swarm.analysis.audits.release.release import combined
 from pytest_swarm.cluster.compose.compose_files import Merged
 from pytest_swarm.cluster.compose.plan import plan_stack
 from pytest_swarm.cluster.services.service_spec import pinned_image_of
@@ -118,3 +119,18 @@ def test_a_changed_dependency_is_updated_before_its_migration_and_is_rolled_back
             release.update()
         release.rollback()
         assert images() == ["db:1", "shop:1"]
+
+
+@pytest.mark.parametrize(("publish_mode", "codes"), [("ingress", []), ("host", ["volumes-not-shared"])])
+def test_the_verdict_says_when_host_mode_separates_tasks_from_their_data(publish_mode, codes) -> None:
+    web = {
+        "image": "shop:1",
+        "ports": [{"published": 80, "target": 80}],
+        "volumes": [{"type": "volume", "source": "data", "target": "/data"}],
+        "deploy": {"update_config": {"order": "start-first"}},
+    }
+    plan = plan_stack("shop", Merged({"services": {"web": web}}), publish_mode, updated=["web"])
+    with MemorySwarm() as swarm:
+        release = prepare(swarm, {"web": swarm.add("web")}, ReleaseRequest(updates={"web": "shop:2"}), plan)
+
+        assert [finding.code for finding in combined([release.audit()]).findings()] == codes

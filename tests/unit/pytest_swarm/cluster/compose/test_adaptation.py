@@ -15,8 +15,7 @@ def mounting(*sources: str, read_only: bool = False, **body: Any) -> dict[str, A
 
 
 def machines(updated: str = "", **services: Any) -> dict[str, str]:
-    found, _ = colocate_services({"services": services}, {"/srv/media"}, updated)
-    return found
+    return colocate_services({"services": services}, {"/srv/media"}, updated).machine_of
 
 
 @pytest.mark.parametrize("source", ["media", "/srv/media"])
@@ -68,9 +67,10 @@ def test_a_global_service_is_not_pinned() -> None:
 def test_a_service_whose_tasks_need_several_nodes_is_not_pinned(body: dict[str, Any]) -> None:
     services = {"web": mounting("media", **body), "worker": mounting("media")}
 
-    found, notes = colocate_services({"services": services}, (), "web")
+    found, spread, notes = colocate_services({"services": services}, (), "web")
 
     assert not found
+    assert spread == ("web",)
     assert notes == ["web cannot stay on one node, and may miss data on another node"]
 
 
@@ -78,7 +78,7 @@ def test_a_hostname_constraint_of_one_service_applies_to_its_whole_group() -> No
     placement = {"placement": {"constraints": ["node.hostname == db1", "node.role == worker"]}}
     services = {"db": mounting("/srv/Büro", deploy=placement), "backup": mounting("/srv/Büro")}
 
-    machine_of, notes = colocate_services({"services": services}, {"/srv/Büro"}, "")
+    machine_of, _, notes = colocate_services({"services": services}, {"/srv/Büro"}, "")
     _, labels, _ = adapt_placement(services, machine_of)
 
     assert labels == ("stands-in-for-db1",)
