@@ -99,7 +99,7 @@ def prepare(
         skipped_migrations=_skipped_migrations(plan, next_plan, request),
         names=request.names,
         is_restart=is_restart,
-        spread=(next_plan or plan).spread if plan else (),
+        spread=_spread(plan, next_plan),
     )
 
 
@@ -144,6 +144,11 @@ def _skipped_migrations(
     final = next_plan or plan
     active = final.configuration["services"]
     return plan_dormant(plan.all_services, final.all_services, active, request, can_run=False).skipped
+
+
+def _spread(plan: StackPlan | None, next_plan: StackPlan | None) -> tuple[str, ...]:
+    final = next_plan or plan
+    return final.spread if final else ()
 
 
 def _same_code(
