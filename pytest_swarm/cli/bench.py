@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import fcntl
 import itertools
+import os
 import shutil
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -54,6 +56,26 @@ def bench(plan: Plan, console: Console, dialect: Dialect) -> int:
     _require_runnable(plan)
     session = Session(plan.options, console.progress, dialect)
     load_baseline(session)
+    assert session.report_dir is not None
+    with _exclusive(session.report_dir):
+        return _run(plan, session, console)
+
+
+@contextlib.contextmanager
+def _exclusive(folder: Path) -> Iterator[None]:
+    """Lock the report folder, because a second benchmark would remove the first one's records. Raises UsageError."""
+    folder.mkdir(parents=True, exist_ok=True)
+    with contextlib.ExitStack() as resources:
+        lock = os.open(folder, os.O_RDONLY)
+        resources.callback(os.close, lock)
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise UsageError(f"another benchmark is writing to {folder}: wait for it, or change --report-dir") from None
+        yield
+
+
+def _run(plan: Plan, session: Session, console: Console) -> int:
     with contextlib.closing(connect_host()) as host:
         console.notes(docker_host_warning(host))
         node_image = usable_node_image(

@@ -221,3 +221,18 @@ def test_list_describes_every_scenario(machine: Machine, run) -> None:
 
     assert [name for name, each in SCENARIOS.items() if f"{name} {each.description}" not in out] == []
     assert machine.actions == []
+
+
+def test_a_second_benchmark_in_the_same_folder_is_refused_at_once(machine: Machine, run, monkeypatch) -> None:
+    refusals = []
+
+    def measure_beside_another(*arguments):
+        refusals.append(run(status=2))
+        return machine.measure(*arguments)
+
+    monkeypatch.setattr(bench, "measure", measure_beside_another)
+
+    run("--scenario", "article", "--engine", "docker")
+
+    assert "another benchmark is writing to" in refusals[0]
+    assert len(saved()["rows"][0]["runs"]) == 1
