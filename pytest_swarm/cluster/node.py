@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -13,6 +14,7 @@ from pytest_swarm.cluster.images.unpacked import VOLUME_MOUNT, Unpacked
 from pytest_swarm.cluster.lifecycle.link import SOCKET_NAME as SOCKET_NAME
 from pytest_swarm.cluster.lifecycle.link import Link, socket_mount, volume_mount
 from pytest_swarm.cluster.services.submission import api_errors
+from pytest_swarm.runtime.host.containers import define_container, without_reaper
 from pytest_swarm.runtime.host.engine_client import API_MOUNT, connect_node
 from pytest_swarm.runtime.host.ownership import Owner
 from pytest_swarm.runtime.waiting import Done, NotYet
@@ -20,6 +22,7 @@ from pytest_swarm.runtime.waiting import Done, NotYet
 if TYPE_CHECKING:
     import docker
     from docker.models.networks import Network
+    from testcontainers.core.container import DockerContainer
 
 STORAGE = "/var/lib/docker"
 FIRST_STORAGE = "/var/lib/swarm-first-node"
@@ -140,15 +143,21 @@ class Node:
             self._client.close()
 
 
-def start_node(plan: NodePlan) -> Node:
-    """Start a node's container without waiting for its engine."""
+def start_nodes(plans: Sequence[NodePlan]) -> tuple[Node, ...]:
+    """Start the containers of one cluster's nodes in parallel, without waiting for their engines."""
+    with ThreadPoolExecutor(len(plans)) as pool:
+        definitions = list(pool.map(_define_node, plans))
+    # The pool ends first, so that no start can follow the end of `without_reaper`, even after a failure.
+    with without_reaper(plans[0].cluster.image), ThreadPoolExecutor(len(plans)) as pool:
+        return tuple(pool.map(_start_node, plans, definitions))
+
+
+def _define_node(plan: NodePlan) -> DockerContainer:
     from pytest_swarm.cluster.images.node import node_run_options
 
     cluster = plan.cluster
-    network = plan.network.name
-    socket = cluster.directory / plan.name / SOCKET_NAME
-    plan.link.serve_node(plan.name, socket)
     options: dict[str, Any] = node_run_options(cluster.host)
+    options["labels"] = cluster.owner.labels
     for mount in options["mounts"]:
         mount["VolumeOptions"]["Labels"] = cluster.owner.labels
     if cluster.shares_layers:
@@ -157,28 +166,30 @@ def start_node(plan: NodePlan) -> Node:
         socket_mount(cluster.owner, plan.name, API_MOUNT),
         *program_mounts(cluster.host, cluster.image),
     ]
-    environment = {
-        "SWARM_ENGINE": cluster.engine.name,
-        cluster.engine.socket_variable: API_SOCKET,
-        # Hosts load br_netfilter only on demand, a node cannot, and Docker 28 would refuse to create docker_gwbridge.
-        "DOCKER_IGNORE_BR_NETFILTER_ERROR": "1",
-    }
-    volumes = {}
+
+    container = define_container(cluster.host, cluster.image)
+    container.with_name(cluster.owner.name_of(plan.name))
+    container.with_env("SWARM_ENGINE", cluster.engine.name)
+    container.with_env(cluster.engine.socket_variable, API_SOCKET)
+    # Hosts load br_netfilter only on demand, a node cannot, and Docker 28 would refuse to create docker_gwbridge.
+    container.with_env("DOCKER_IGNORE_BR_NETFILTER_ERROR", "1")
+    for path in options.pop("tmpfs"):
+        container.with_tmpfs_mount(path)
     if cluster.unpacked is not None:
-        environment["SWARM_IMAGES"] = cluster.unpacked.archive
-        volumes[cluster.unpacked.volume] = {"bind": VOLUME_MOUNT, "mode": "ro"}
-    container = cluster.host.containers.run(
-        cluster.image,
-        name=cluster.owner.name_of(plan.name),
-        hostname=plan.name,
-        network=network,
-        networking_config={network: cluster.host.api.create_endpoint_config(ipv4_address=plan.address)},
-        environment=environment,
-        volumes=volumes,
-        **{**options, "labels": cluster.owner.labels},
-    )
+        container.with_env("SWARM_IMAGES", cluster.unpacked.archive)
+        container.with_volume_mapping(cluster.unpacked.volume, VOLUME_MOUNT, "ro")
+    # `with_network` cannot set an address.
+    network = plan.network.name
+    endpoint = cluster.host.api.create_endpoint_config(ipv4_address=plan.address)
+    return container.with_kwargs(hostname=plan.name, network=network, networking_config={network: endpoint}, **options)
+
+
+def _start_node(plan: NodePlan, definition: DockerContainer) -> Node:
+    socket = plan.cluster.directory / plan.name / SOCKET_NAME
+    plan.link.serve_node(plan.name, socket)
+    container = definition.start().get_wrapped_container()
     container.reload()
-    address = container.attrs["NetworkSettings"]["Networks"][network]["IPAddress"]
+    address = container.attrs["NetworkSettings"]["Networks"][plan.network.name]["IPAddress"]
     return Node(plan.name, container, address, socket, plan.link)
 
 

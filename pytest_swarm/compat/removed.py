@@ -13,7 +13,9 @@ from pytest_swarm.analysis.scenario_names import by_itself
 from pytest_swarm.cluster.faults.fault import STOPPED, Kind
 from pytest_swarm.cluster.images.packages import cached_package
 from pytest_swarm.cluster.images.sample_service import COMMAND
+from pytest_swarm.cluster.node import Node, NodePlan, start_nodes
 from pytest_swarm.report.terminal import without_repetition
+from pytest_swarm.runtime.host.containers import without_reaper
 from pytest_swarm.runtime.host.engine_address import engine_environment
 
 if TYPE_CHECKING:
@@ -57,20 +59,9 @@ def pinned_engine() -> Iterator[dict[str, object]]:
 
 
 def start_container(container: DockerContainer) -> None:
-    """Start a container from `new_container` without Ryuk, the testcontainers reaper.
-
-    Ryuk's image cannot be pulled everywhere, and ownership labels do its job. To leave it enabled for the user's
-    containers, this container poses as Ryuk, the only image that is not reaped.
-    """
-    from testcontainers.core.config import testcontainers_config
-
-    with _TESTCONTAINERS_LOCK:
-        before = testcontainers_config.ryuk_image
-        testcontainers_config.ryuk_image = container.image
-        try:
-            container.start()
-        finally:
-            testcontainers_config.ryuk_image = before
+    """Start a container from `new_container` without Ryuk, the testcontainers reaper."""
+    with without_reaper(container.image):
+        container.start()
 
 
 def new_network(name: str, parameters: dict[str, object]) -> Network:
@@ -86,6 +77,10 @@ def new_network(name: str, parameters: dict[str, object]) -> Network:
 def release_container_client(container: DockerContainer) -> None:
     """Close the connection that testcontainers opens for each container, and would close when it stops it."""
     container.get_docker_client().client.close()
+
+
+def start_node(plan: NodePlan) -> Node:
+    return start_nodes([plan])[0]
 
 
 def ensure_locust(client: docker.DockerClient, image: str, owner: object, *, progress: Callable[[str], None]) -> Path:

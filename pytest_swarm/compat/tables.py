@@ -652,6 +652,7 @@ RENAMED = {
         "new_network": "pytest_swarm.compat.removed",
         "release_container_client": "pytest_swarm.compat.removed",
     },
+    "pytest_swarm.cluster.node": {"start_node": "pytest_swarm.compat.removed"},
     "pytest_swarm.runtime.host.folders": {"draft_folder": "staging_folder"},
     "pytest_swarm.cluster.images.locust": {
         "LocustFilesError": "pytest_swarm.cluster.images.packages:DownloadError",

@@ -18,10 +18,11 @@ from typing import TYPE_CHECKING
 from pytest_swarm.cluster.engines import Engine
 from pytest_swarm.cluster.lifecycle.link import Link
 from pytest_swarm.cluster.node import BootPlan as BootPlan
-from pytest_swarm.cluster.node import Node, NodePlan, start_node
+from pytest_swarm.cluster.node import Node, NodePlan, start_nodes
 from pytest_swarm.cluster.services.conditions import nodes_ready
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.runtime.errors import ExpectedError
+from pytest_swarm.runtime.host.containers import create_network
 from pytest_swarm.runtime.host.ownership import DIRECTORY_LABEL
 from pytest_swarm.runtime.host.subnets import (
     SUBNETS,
@@ -102,7 +103,7 @@ def _boot_nodes(plan: BootPlan, link: Link, network: Network, progress: Progress
             prepare_node(node, plan.engine, cancelled)
             return time.monotonic()
 
-        nodes = tuple(pool.map(start_node, _node_plans(plan, network, link)))
+        nodes = start_nodes(_node_plans(plan, network, link))
         for node in nodes:
             on_failure.callback(node.close)
         started = time.monotonic()
@@ -147,7 +148,8 @@ def _create_network(plan: BootPlan, routes: str) -> Network:
         try:
             # An interrupted request would still create the network, possibly after the cleanup.
             with defer_interrupts():
-                return plan.host.networks.create(
+                return create_network(
+                    plan.host,
                     plan.owner.name,
                     driver="bridge",
                     # No route leaves an internal network, so traffic to a vanished address is dropped on the bridge.

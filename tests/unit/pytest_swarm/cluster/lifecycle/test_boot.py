@@ -87,7 +87,7 @@ def test_a_boot_that_fails_waits_for_no_other_node(monkeypatch: pytest.MonkeyPat
 
     network = SimpleNamespace(attrs={"IPAM": {"Config": [{"Subnet": "10.213.1.0/24"}]}})
     monkeypatch.setattr(module, "_create_network", lambda plan, routes: network)
-    monkeypatch.setattr(module, "start_node", Starting)
+    monkeypatch.setattr(module, "start_nodes", lambda plans: tuple(map(Starting, plans)))
     host: Any = None
     plan = BootPlan(host, Owner.current(), tmp_path, "node:1", Orchestrator(), ["n1", "n2"], 1)
 
@@ -101,12 +101,13 @@ def test_a_boot_that_fails_waits_for_no_other_node(monkeypatch: pytest.MonkeyPat
 def test_ctrl_c_is_deferred_until_the_network_can_be_removed(tmp_path: Path) -> None:
     made: list[str] = []
 
-    def create(name: str, **_: object) -> None:
+    def create(name: str, **_: object) -> object:
         signal.raise_signal(signal.SIGINT)
         made.append(name)
+        return SimpleNamespace(id=name)
 
     api = SimpleNamespace(networks=list)
-    host: Any = SimpleNamespace(api=api, networks=SimpleNamespace(create=create))
+    host: Any = SimpleNamespace(api=api, networks=SimpleNamespace(create=create, get=str))
     owner = Owner.current()
 
     with pytest.raises(KeyboardInterrupt):

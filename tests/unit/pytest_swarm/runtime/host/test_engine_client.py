@@ -204,10 +204,6 @@ def test_containers_and_networks_are_made_where_the_cluster_is(
     assert os.environ["DOCKER_HOST"] == node
 
 
-@pytest.mark.skipif(
-    not hasattr(testcontainers.core.docker_client.DockerClient, "create"),
-    reason="it patches a method of testcontainers 4.15",
-)
 @pytest.mark.usefixtures("known_version")
 def test_the_reaper_of_the_user_s_own_containers_stays(monkeypatch: pytest.MonkeyPatch) -> None:
     """The user's own testcontainers are still reaped, and ours are left alone."""
