@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import functools
 import itertools
 import json
 import math
@@ -335,7 +334,7 @@ class LoadGenerator:
         reason = reason or launcher.with_remedy(exit_reason(launcher.output(), launcher.user, self._mask))
         return LoadFailed(f"Locust ended early: {reason}")
 
-    @functools.cached_property
+    @property
     def _mask(self) -> Mask:
         return output_mask(self._launcher, self._settings.env)
 

@@ -71,7 +71,9 @@ def build_config(
     numbers = distinct_routes(settings.routes)
     return Config(
         workload=workload,
-        route=Route(settings.method, settings.path, request, settings.body_bytes, settings.body_seconds),
+        route=Route(
+            settings.method, settings.path, request, settings.body_bytes, settings.body_seconds, settings.path_name
+        ),
         run_id=run_id,
         results=results,
         targets_file=f"{files}/{FILE_NAME}",

@@ -40,7 +40,7 @@ from pytest_swarm.runtime.program import terminate_all
 from pytest_swarm.runtime.secret_values import secret_values
 from pytest_swarm.runtime.signals import defer_interrupts
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
-from swarm_loadgen.config import Config
+from swarm_loadgen.config import Config, UserLocustfile
 from swarm_loadgen.masking import Mask, environment_values
 
 if TYPE_CHECKING:
@@ -94,7 +94,7 @@ class ContainerLauncher:
         self._has_stopped = False
 
     @property
-    def confidential(self) -> Collection[str]:
+    def confidential(self) -> set[str]:
         return self._cluster.confidential
 
     def prepare(self, environment: Mapping[str, str]) -> None:
@@ -226,9 +226,9 @@ class ProcessLauncher:
     """Runs local processes, with the Locust that is installed with the plugin. It has ContainerLauncher's interface."""
 
     def __init__(
-        self, files: Path, results: Path, project: LocustProject | None, confidential: Collection[str] = ()
+        self, files: Path, results: Path, project: LocustProject | None, confidential: set[str] | None = None
     ) -> None:
-        self.confidential = confidential
+        self.confidential = set() if confidential is None else confidential
         self.files = str(files)
         self.results = str(results)
         self.user = str(project.folder if project else files)
@@ -376,7 +376,9 @@ def _joined(error: str, remedy: str) -> str:
 
 
 def _write_config(files: Path, config: Config, confidential: Collection[str]) -> None:
-    config = dataclasses.replace(config, confidential=sorted(confidential))
+    # The load of a Locust file has its own values, which stay the same when it restarts.
+    if not isinstance(config.workload, UserLocustfile) or config.workload.only_sweeps:
+        config = dataclasses.replace(config, confidential=sorted(confidential))
     # Written atomically, because the generator reads the file as soon as it exists.
     write_atomically(files / CONFIG_FILE, config.to_json())
 

@@ -53,7 +53,7 @@ def probe_ports(
         "addresses": [node.address for node in cluster.nodes],
         "ports": list(ports),
         # A command line is not private, and a query may contain a secret.
-        "path": settings.shown_path,
+        "path": settings.path.partition("?")[0],
         "seconds": seconds,
         "host": settings.request.host_header,
         "retry_on": sorted(retry_on - read_statuses(settings.expect)),

@@ -21,6 +21,7 @@ from pytest_swarm.load.generator_config import build_config, user_workload
 from pytest_swarm.load.launcher import ContainerLauncher, Launcher
 from pytest_swarm.load.locust_output import user_errors
 from pytest_swarm.load.node_targets import NodeTargets
+from pytest_swarm.load.secrets_reader import SecretsReader
 from pytest_swarm.load.sweep_channel import SweepChannel
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from swarm_loadgen.config import Config, PublishedPorts
@@ -49,9 +50,12 @@ class UserFileGenerator(LoadGenerator):
         *,
         others: Mapping[int, NodeTargets],
         proxied: list[int],
+        known_secrets: list[str],
     ) -> None:
         super().__init__(targets, launcher, files, settings, run_id, results)
         self._others = others
+        self._secrets = SecretsReader(results, launcher.confidential)
+        self._known_secrets = known_secrets
         self._ports = PublishedPorts(
             entrance=targets.published_ports,
             others=list(others),
@@ -73,6 +77,7 @@ class UserFileGenerator(LoadGenerator):
         self.prepare()
         for targets in self._others.values():
             targets.start(self._files)
+        self._secrets.start()
         super().begin()
 
     def measure_baseline(self) -> list[RunFinding]:
@@ -155,6 +160,7 @@ class UserFileGenerator(LoadGenerator):
         return dataclasses.replace(super().finish(max(after - waited, 0.0)), ended_early=ended_early)
 
     def output(self) -> LoadOutput:
+        self._secrets.read()
         return dataclasses.replace(
             super().output(),
             exit_code=self._launcher.exit_code(),
@@ -178,6 +184,7 @@ class UserFileGenerator(LoadGenerator):
             for file in self._results.glob(f"{Path(READS_FILE).stem}.*"):
                 file.unlink(missing_ok=True)
             self.sweeps.remove_results()
+            self._secrets.stop()
 
     @property
     def _drain_seconds(self) -> float:
@@ -192,7 +199,8 @@ class UserFileGenerator(LoadGenerator):
         workload = user_workload(
             settings, launcher.locustfile, target, follows_tasks=self._follows_tasks, ports=self._ports
         )
-        return build_config(settings, workload, self._run_id, control, launcher.files, launcher.results)
+        config = build_config(settings, workload, self._run_id, control, launcher.files, launcher.results)
+        return dataclasses.replace(config, confidential=self._known_secrets)
 
     def _start_failure(self) -> LoadFailed | InvalidRun | None:
         if failure := super()._start_failure():

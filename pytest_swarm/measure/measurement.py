@@ -20,12 +20,12 @@ from pytest_swarm.measure.recording_file import RECORDING_FILE
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, evaluate
 from pytest_swarm.measure.writes import with_writes
 from swarm_loadgen.config import CONTROL_FILE, REQUESTS_FILE, STREAMS_FILE, SUMMARY_FILE, WEBSOCKETS_FILE
-from swarm_loadgen.user_file.reports import READS_FILE, TASK_ERRORS_FILE, USERS_FILE
+from swarm_loadgen.user_file.reports import READS_FILE, SECRETS_FILE, TASK_ERRORS_FILE, USERS_FILE
 from swarm_loadgen.write_record import TRIAL_FILE, WRITES_FILE
 
 _RECORD_FILES = (
     *(REQUESTS_FILE, CONTROL_FILE, SUMMARY_FILE, TRIAL_FILE, WRITES_FILE, WEBSOCKETS_FILE, STREAMS_FILE),
-    *(USERS_FILE, TASK_ERRORS_FILE, READS_FILE, RECORDING_FILE),
+    *(USERS_FILE, TASK_ERRORS_FILE, READS_FILE, SECRETS_FILE, RECORDING_FILE),
 )
 
 

@@ -21,6 +21,7 @@ from pytest_swarm.measure.stack_watch import SchemaSource
 from pytest_swarm.runtime.secret_values import secret_values
 from swarm_loadgen import routes
 from swarm_loadgen.masking import request_values
+from swarm_loadgen.path_mask import PathMask
 
 
 class Series:
@@ -73,6 +74,9 @@ class Series:
             [route.as_route(workload.request) for route in distinct_routes(workload.routes)]
         )
         self.swarm.confidential.update(sent, in_routes, in_read, secret_values(workload.env.items()))
+        if in_path := PathMask(self.swarm.confidential).hidden_segments(workload.shown_path):
+            self.swarm.confidential.update(in_path)
+            workload = dataclasses.replace(workload, masked=(*workload.masked, *in_path))
         if workload.locustfile is not None:
             # A custom locustfile runs in a fresh Locust process, as it would anywhere else.
             self._stop_prepared()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import functools
 import math
 import time
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -175,7 +176,7 @@ class ServiceLoad:
             if not path or path in visited:
                 break
             visited.append(path)
-            self.swarm.progress(f"following the redirect from {visited[-2]} to {path}")
+            self.swarm.progress(f"following the redirect from {self.workload.shown_path} to {path}")
             self._restart(dataclasses.replace(self.workload, path=path))
             self._leave_out_first_start()
         if len(visited) > 1:
@@ -214,6 +215,11 @@ class ServiceLoad:
         self.generator = self._new_generator(f"{self._run_id}-{self._restarts}", None)
         self.generator.begin()
 
+    @functools.cached_property
+    def _known_secrets(self) -> list[str]:
+        """The cluster's secrets at the first start. With more, a restart could name routes unlike the old file."""
+        return sorted(self.swarm.confidential)
+
     def _new_generator(self, run_id: str, prepared: Launcher | None) -> LoadGenerator:
         settings = self.workload
         name = self.config.name
@@ -226,6 +232,14 @@ class ServiceLoad:
             others = other_targets(self.swarm, self.entrance, settings.targets) if has_local_network(self.swarm) else {}
             proxied = self.service.published_ports if self.is_proxied else []
             return UserFileGenerator(
-                targets, launcher, files, settings, run_id, results, others=others, proxied=proxied
+                targets,
+                launcher,
+                files,
+                settings,
+                run_id,
+                results,
+                others=others,
+                proxied=proxied,
+                known_secrets=self._known_secrets,
             )
         return LoadGenerator(targets, launcher, files, settings, run_id, results, is_prepared=prepared is not None)

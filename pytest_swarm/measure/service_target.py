@@ -34,7 +34,7 @@ from pytest_swarm.measure.service_observation import EndedLoad, observe
 from pytest_swarm.measure.service_observers import ServiceObservers
 from pytest_swarm.measure.stack_watch import SchemaSource, SchemaWatch
 from pytest_swarm.runtime import clock
-from swarm_loadgen.masking import request_values
+from swarm_loadgen.sent_secrets import secrets_of
 
 _MIN_COOLDOWN_SECONDS = 1.0
 
@@ -213,8 +213,9 @@ class ServiceTarget:
         except BaseException as error:
             self._discard(error)
             raise
+        # The shutdown check repeats these requests, whose secrets may be beyond the load's quotas.
         for read in output.reads:
-            self.swarm.confidential.update(request_values(read.headers, None, read.path))
+            self.swarm.confidential.update(secret.value for secret in secrets_of(read.headers, b"", read.path))
         unfinished = self._unfinished_updates(output)
         with self._timed("reading logs"):
             load.stop_in_background()

@@ -67,7 +67,7 @@ def write_failure_archive(
     collected, missing = _collect(dict(_sources(cluster)), deadline)
     if missing:
         collected["missing.txt"] = "\n".join(missing) + "\n"
-    collected = redact(collected, cluster.confidential)
+    collected = redact(collected, set(cluster.confidential))
     directory.mkdir(parents=True, exist_ok=True)
     path = directory / f"{folder_name(test)}.tar.gz"
     _write(path, collected)

@@ -121,7 +121,7 @@ def _own_reads(settings: LoadSettings, reads: Sequence[Read]) -> list[Route]:
         return []
     by_latency = sorted(settings.routes, key=lambda route: -(route.seconds or 0.0))
     routes = [route.as_route(settings.request) for route in by_latency]
-    routes = routes or [Route(settings.method, settings.path, settings.request, 0, 0.0)]
+    routes = routes or [Route(settings.method, settings.path, settings.request, 0, 0.0, settings.path_name)]
     return list(filter(_is_safe, routes))[:_MAX_READS]
 
 

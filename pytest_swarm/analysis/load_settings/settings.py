@@ -21,6 +21,7 @@ from pytest_swarm.runtime.values import (
     unexpected,
 )
 from swarm_loadgen.config import DEFAULT_USERS, METHODS_WITH_BODY, READABLE_ENCODINGS, Method
+from swarm_loadgen.path_mask import PathMask
 from swarm_loadgen.request import SUCCESS_STATUSES, Request
 
 AFTER_SECONDS = 5.0
@@ -153,7 +154,7 @@ class LoadSettings:
     routes: tuple[RouteSettings, ...] = dataclasses.field(default=(), repr=False)
     """Requests that are sent in turn instead of the single one. Not a keyword of `load()`."""
     masked: tuple[str, ...] = dataclasses.field(default=(), repr=False)
-    """Secrets to mask although no route has them, such as the password of a recorded login. Not a keyword either."""
+    """Further secrets to mask, such as a recorded login's password or a token in the path. Not a keyword either."""
     on_overload: Literal["continue", "lower", "stop"] = dataclasses.field(default="continue", repr=False)
     """What an open-ended load does if its rate overloads a service before the change. Not a keyword either."""
     follows_redirects: bool = dataclasses.field(default=False, repr=False)
@@ -203,7 +204,14 @@ class LoadSettings:
     @property
     def shown_path(self) -> str:
         """The path as it is recorded: without its query, which may contain a secret."""
-        return self.path.partition("?")[0]
+        return self.path_name or self.path.partition("?")[0]
+
+    @property
+    def path_name(self) -> str:
+        """The path with `*` for the segments that are `masked`; empty if it has none."""
+        path = self.path.partition("?")[0]
+        secrets = set(path.split("/")).intersection(self.masked)
+        return PathMask(secrets)(path) if secrets else ""
 
     @property
     def destination(self) -> Destination | None:

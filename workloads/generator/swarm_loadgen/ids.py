@@ -21,6 +21,25 @@ _MIGRATION = re.compile(r"(?:\d{14}|0\d{3}|\d{4}_\d\d_\d\d_\d{6})(?:_[a-z]+|_\d{
 """Such as `20240101120000_add_total` or `0007_add_total`."""
 _MIN_TOKEN_DIGITS = 4  # class names, which `is_token` may take for base64, have fewer digits
 _NUMBER = re.compile(r"\b[0-9a-f]+\b|\d+", re.IGNORECASE)
+_SEPARATOR = re.compile(r"[^\w@]|_")
+_LETTER = r"[^\W\d_A-Z]"
+_ORDINARY_PART = re.compile(
+    rf"""(?: [A-Z]?{_LETTER}{{1,20}} (?:[A-Z]{_LETTER}{{1,20}}){{0,5}} (?:ID|URL|V)? | [A-Z]{{1,14}} ) \d{{0,2}}
+       | \d* | \d\dT\d\d | \d+Z  # a number, or a part of a timestamp
+    """,
+    re.VERBOSE,
+)
+_PLAIN_WORD = re.compile(r"-?[a-z]{1,14}(?:(?:_|[A-Z])[a-z]{1,14}){0,3}|\d{1,5}")
+
+
+def is_ordinary(text: str) -> bool:
+    """Whether a text has only words, identifiers such as `addressLine2`, numbers and punctuation."""
+    return all(map(_ORDINARY_PART.fullmatch, _SEPARATOR.split(text)))
+
+
+def is_plain_word(text: str) -> bool:
+    """Whether a text is a short number or one word that could name a column, such as `address` or `created_at`."""
+    return bool(_PLAIN_WORD.fullmatch(text))
 
 
 def is_token(segment: str) -> bool:

@@ -27,7 +27,7 @@ _PREFIX_LENGTH = 12  # servers truncate long tokens, so a prefix must be enough 
 MAX_REQUEST_VALUES = 2000
 _MAX_VALUES = 100_000
 _MIN_INDEXED = 200  # fewer values are faster to try one by one
-_MAX_BODY_BYTES = 256 * 1024
+MAX_BODY_BYTES = 256 * 1024
 _SECRET_NAME = re.compile(
     r"pass|pwd|secret|token|key|credential|auth|private|salt|cookie|dsn|[cx]srf|jwt|nonce|_t?otps?_|_pins?_"
     r"|_ps?w_|pswd|_cv[cv]_|(?:session|sess(?:ion)?_?id|_sid)_$"
@@ -80,6 +80,7 @@ _LONG_NUMBER = re.compile(
 _JSON_VALUE = re.compile(r'("(?:[^"\\]|\\.)*")(\s*:)?|(\d+)')
 _FORM = re.compile(r"[^\s=&<>]+=[^\r\n]*")
 _PART_HEADER = re.compile(r'^content-(?:disposition|type):(?:.*filename=(".*"))?.*', re.IGNORECASE | re.MULTILINE)
+_NEVER_ENCODED = re.compile(r"[\w.~-]+", re.ASCII)
 _VALUE_SEPARATOR = re.compile(r"""[\r\n<>"']+""")
 _ESCAPE_SEQUENCE = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]{0,200}(?:\x07|\x1b\\))")
 _RUNNER_COMMAND = re.compile(r"##(?=\w*\[)")
@@ -114,6 +115,20 @@ def _is_secret(assignment: re.Match[str]) -> bool:
     return is_secret_name(name) and not (sign == ":" and name.lower() in _PROSE_WORDS)
 
 
+class ValueIndex:
+    """A growing set of values to mask, which many masks can share."""
+
+    def __init__(self) -> None:
+        self._by_start: dict[str, list[str]] = {}
+
+    def add(self, value: str) -> None:
+        for encoding in Mask.of([value]).values:
+            self._by_start.setdefault(encoding[:_MIN_LENGTH], []).append(encoding)
+
+    def candidates(self, text: str) -> Iterable[str]:
+        return _starting_in(text, self._by_start) if self._by_start else ()
+
+
 @dataclasses.dataclass(frozen=True)
 class Mask:
     """Replaces known values with `*`. Apply it before a text is shortened or changed in any other way."""
@@ -124,11 +139,14 @@ class Mask:
     replacement: str = "*"
     settings: tuple[str, ...] = dataclasses.field(default=(), repr=False)
     """The values of the project's settings. Only messages lose them: a host or a path must stay usable in a URL."""
+    learned: ValueIndex | None = dataclasses.field(default=None, repr=False)
+    """The secrets of earlier requests."""
 
     @classmethod
     def of(cls, values: Iterable[str], *, limit: int = _MAX_VALUES, marker_prefix: str = "") -> Mask:
         """Return a mask for these values, including their URL, JSON and HTML encodings."""
-        stripped = (value.strip() for value in values)
+        # Copied first, because a running load adds to a cluster's values from another thread.
+        stripped = (value.strip() for value in tuple(values))
         known = dict.fromkeys(
             value for value in stripped if len(value) >= _MIN_LENGTH and value.lower() not in _CONSTANTS
         )
@@ -143,7 +161,8 @@ class Mask:
         if self.marker_prefix and self.marker_prefix in text:
             text = re.sub(f"{self.marker_prefix}[0-9a-z]{{{markers.DIGITS}}}", "*", text)
         # All values are located first: masking one could hide the start of another, and leave its end.
-        present = (value for value in self._candidates(text) if value[:_PREFIX_LENGTH] in text)
+        candidates = itertools.chain(self._candidates(text), self.learned.candidates(text) if self.learned else ())
+        present = (value for value in candidates if value[:_PREFIX_LENGTH] in text)
         return _replace_spans(text, (span for value in present for span in _echoes(text, value)), self.replacement)
 
     def clean(self, text: str) -> str:
@@ -156,6 +175,10 @@ class Mask:
     def redact(self, text: str) -> str:
         """Return a message without any known value, and without anything else that looks like a secret."""
         return redact_text(self.for_messages.clean(text))
+
+    def within(self, text: str) -> Mask:
+        """Return the mask of the values that the text contains in full."""
+        return Mask(tuple(value for value in self._candidates(text) if value in text))
 
     def with_settings(self, settings: Mask) -> Mask:
         return dataclasses.replace(self, settings=settings.values)
@@ -177,13 +200,17 @@ class Mask:
         """Return the values that may occur in the text."""
         if len(self.values) < max(_MIN_INDEXED, len(text)):
             return self.values
-        pieces = {text[start : start + _MIN_LENGTH] for start in range(len(text))}
-        return (value for piece in pieces for value in self._by_start.get(piece, ()))
+        return _starting_in(text, self._by_start)
 
     @functools.cached_property
     def _by_start(self) -> Mapping[str, list[str]]:
         groups = itertools.groupby(sorted(self.values), lambda value: value[:_MIN_LENGTH])
         return {start: list(values) for start, values in groups}
+
+
+def _starting_in(text: str, by_start: Mapping[str, list[str]]) -> Iterator[str]:
+    pieces = {text[start : start + _MIN_LENGTH] for start in range(len(text))}
+    return (value for piece in pieces for value in by_start.get(piece, ()))
 
 
 def request_values(headers: Mapping[str, str], body: bytes | None, path: str) -> Iterator[str]:
@@ -192,7 +219,7 @@ def request_values(headers: Mapping[str, str], body: bytes | None, path: str) ->
         if not _PUBLIC_HEADER.fullmatch(name):
             yield from _header_values(name.lower(), value)
     yield from _form_values(path.partition("?")[2])
-    yield from _body_values((body or b"")[:_MAX_BODY_BYTES].decode(errors="replace").strip())
+    yield from _body_values((body or b"")[:MAX_BODY_BYTES].decode(errors="replace").strip())
 
 
 def environment_values(environment: Mapping[str, str]) -> list[str]:
@@ -244,6 +271,8 @@ def _body_values(text: str) -> Iterator[str]:
 
 
 def _encodings(value: str) -> set[str]:
+    if _NEVER_ENCODED.fullmatch(value):
+        return {value}
     raw = value.encode(errors="replace")
     in_urls = {urllib.parse.quote(raw, safe=""), urllib.parse.quote(raw), urllib.parse.quote_plus(raw)}
     # Headers are decoded as Latin-1, whatever encoding the server used.

@@ -64,7 +64,7 @@ TASK_START = Patch("user.TaskSet user.users.DefaultTaskSet", "execute_task", "se
 REQUEST_START = Patch("clients.HttpSession contrib.fasthttp.FastHttpSession", "request", "count in-flight requests")
 BLOCK_EXIT = Patch(_BLOCKS, "__exit__", "record a request whose catch_response block raises")
 BLOCK_RESULT = Patch(_BLOCKS, "_manual_result", "see whether such a block has judged its response")
-FAST_HEADERS = Patch("contrib.fasthttp.LocustUserAgent", "urlopen", "add the test's headers")
+FAST_HEADERS = Patch("contrib.fasthttp.LocustUserAgent", "urlopen", "add the test's headers, and see secrets")
 FAST_TIMEOUTS = Patch("contrib.fasthttp.FastHttpUser", "network_timeout connection_timeout", "apply the test's timeout")
 
 # Locust's own reports.

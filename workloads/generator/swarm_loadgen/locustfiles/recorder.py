@@ -23,7 +23,6 @@ from swarm_loadgen.http_client import Settings
 from swarm_loadgen.record_files import FLUSH_SECONDS
 from swarm_loadgen.sweep.context import current_sweep
 from swarm_loadgen.sweep.sweeper import Sweeper
-from swarm_loadgen.user_file.accepted import with_acceptance
 from swarm_loadgen.user_file.connections import UserConnections
 from swarm_loadgen.user_file.events import record_of_event
 from swarm_loadgen.user_file.hosts import HTTP_USERS, assign_hosts
@@ -75,9 +74,8 @@ class Recorder:
             return
         self._finished += 1
         request_id = f"{self._prefix}-{self._role.share.number(self._finished):06d}"
-        record = record_of_event(event, request_id, _load().host, self._started)
+        record = record_of_event(event, request_id, _load().host, self._started, _load().accepted)
         record.in_start = self.users.is_starting(gevent.getcurrent()) or None
-        record = with_acceptance(record, _load().accepted)
         self.errors.on_response(record, event.get("response"))
         # Only the shutdown check of a local cluster needs the credentials.
         if _load().ports.is_isolated:

@@ -84,7 +84,7 @@ class Result:
     steps: Sequence[Step] = ()
     revisits: Sequence[Revisit] = ()
     secrets: Sequence[str] = dataclasses.field(default=(), repr=False)
-    """The cookies and tokens that the users have sent, which a service may log."""
+    """The secrets that the users have sent, which a service may log."""
 
     def to_json(self) -> str:
         return json.dumps(self, default=lambda part: part.to_json() if isinstance(part, ClientRecord) else vars(part))

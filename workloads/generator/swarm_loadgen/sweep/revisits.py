@@ -17,8 +17,8 @@ from swarm_loadgen.reading_limits import MAX_PAGE_BYTES
 from swarm_loadgen.record import ClientRecord
 from swarm_loadgen.sweep.connections import close_connections
 from swarm_loadgen.sweep.messages import Revisit
-from swarm_loadgen.user_file.events import headers_of
-from swarm_loadgen.user_file.reads import is_good_read, url_of
+from swarm_loadgen.user_file.events import headers_of, url_of
+from swarm_loadgen.user_file.reads import is_good_read
 
 _URLS_PER_ROUTE = 3
 _MAX_URLS = 200

@@ -22,7 +22,6 @@ from urllib3.exceptions import InsecureRequestWarning
 
 from swarm_loadgen import patches
 from swarm_loadgen.config import Config, UserLocustfile
-from swarm_loadgen.masking import MAX_REQUEST_VALUES, request_values
 from swarm_loadgen.record import ClientRecord
 from swarm_loadgen.record_files import write_atomically
 from swarm_loadgen.sweep.context import SweepContext, current_sweep, spawn_in
@@ -32,8 +31,7 @@ from swarm_loadgen.sweep.task_tree import Node, tree_of
 from swarm_loadgen.sweep.think_time import intercept_sleeps
 from swarm_loadgen.sweep.visitor import Habits, Visitor
 from swarm_loadgen.targets import Target, parse_target
-from swarm_loadgen.user_file.accepted import with_acceptance
-from swarm_loadgen.user_file.events import headers_of, record_of_event
+from swarm_loadgen.user_file.events import SENT, record_of_event
 from swarm_loadgen.user_file.task_errors import TaskErrors
 
 _POLL_SECONDS = 0.05
@@ -52,7 +50,6 @@ class Sweeper:
         self._visitors: dict[tuple[str, str], Visitor] = {}
         self._habits = Habits()
         self._revisits = Revisits()
-        self._secrets: set[str] = set()
         self._has_load_ended = Event()
         self._has_ended = Event()
 
@@ -115,7 +112,7 @@ class Sweeper:
             own_loops=[user.__name__ for user in self._environment.user_classes if user.run is not User.run],
             steps=[step for visitor in visitors for step in visitor.steps],
             revisits=self._revisits.results if order.revisits else (),
-            secrets=sorted(self._secrets),
+            secrets=SENT.values(),
         )
 
     def _revisit(self, order: Order, target: Target | None) -> None:
@@ -136,12 +133,10 @@ class Sweeper:
         response = event.get("response")
         if step.cohort == self._order.teacher:
             self._revisits.learn(step.task, record, response, only_assets=self._order.only_assets)
-        if len(self._secrets) < MAX_REQUEST_VALUES:
-            self._secrets.update(request_values(headers_of(getattr(response, "request", None)), None, "/"))
         return record
 
     def _record(self, event: Mapping[str, Any]) -> ClientRecord:
-        return with_acceptance(record_of_event(event, "sweep", self._load.host, 0.0), self._load.accepted)
+        return record_of_event(event, "sweep", self._load.host, 0.0, self._load.accepted)
 
 
 def _await(greenlets: list[gevent.Greenlet[Any, Any]]) -> None:

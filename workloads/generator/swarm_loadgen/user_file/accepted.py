@@ -24,16 +24,16 @@ def has_error_status(record: ClientRecord) -> bool:
     return record.request_class == HTTP_ERROR and (record.status or 0) >= MIN_STATUS
 
 
-def is_accepted(record: ClientRecord, accepted: Accepted) -> bool:
-    return has_error_status(record) and accepts(accepted, record.method, record.path, record.status)
+def accepts(accepted: Accepted, method: str, paths: Collection[str], status: int | None) -> bool:
+    """Whether the status is accepted for any of a request's `paths`."""
+    routes = (route for route, statuses in accepted.items() if status in statuses)
+    return any(_matches(route, method, path) for route in routes for path in paths)
 
 
-def accepts(accepted: Accepted, method: str, path: str, status: int | None) -> bool:
-    return any(status in statuses and _matches(route, method, path) for route, statuses in accepted.items())
-
-
-def with_acceptance(record: ClientRecord, accepted: Accepted) -> ClientRecord:
-    return record.altered(request_class=ANSWERED, error=ACCEPTED) if is_accepted(record, accepted) else record
+def with_acceptance(record: ClientRecord, accepted: Accepted, unmasked_path: str) -> ClientRecord:
+    if has_error_status(record) and accepts(accepted, record.method, (record.path, unmasked_path), record.status):
+        return record.altered(request_class=ANSWERED, error=ACCEPTED)
+    return record
 
 
 def _matches(route: str, method: str, path: str) -> bool:

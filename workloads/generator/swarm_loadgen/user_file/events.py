@@ -6,6 +6,7 @@ client hides from Locust is missing from the records, too.
 
 from __future__ import annotations
 
+import dataclasses
 import functools
 import http.client
 import itertools
@@ -15,6 +16,7 @@ import socket
 import time
 from collections.abc import Iterator, Mapping
 from typing import Any
+from urllib.parse import urlencode
 
 from locust.exception import CatchResponseError
 
@@ -22,7 +24,9 @@ from swarm_loadgen import locustfiles
 from swarm_loadgen.assessment import held_seconds
 from swarm_loadgen.content import Body
 from swarm_loadgen.failures import classify, error_name
+from swarm_loadgen.ids import is_plain_word, path_without_ids
 from swarm_loadgen.masking import MAX_REQUEST_VALUES, Mask, environment_values, printable, request_values
+from swarm_loadgen.path_mask import PathMask
 from swarm_loadgen.placeholders import redact_url, redact_urls
 from swarm_loadgen.record import (
     ANONYMOUS,
@@ -37,7 +41,9 @@ from swarm_loadgen.record import (
     ClientRecord,
     Shape,
 )
+from swarm_loadgen.sent_secrets import Secret, SentSecrets, secrets_of
 from swarm_loadgen.shapes import describe
+from swarm_loadgen.user_file.accepted import Accepted, route_of, with_acceptance
 
 _CAUSE_ATTRIBUTES = ("__cause__", "__context__", "reason", "original")
 """urllib3 and geventhttpclient keep the error that they wrap in the last two."""
@@ -50,10 +56,14 @@ _MAX_VERSION_LENGTH = 200
 MAX_MESSAGE_LENGTH = 4000
 """An error may quote a whole response, and masking is slow."""
 _STAGES = {REFUSED: "connect", TRUNCATED: "body", ANSWERED: "done", HTTP_ERROR: "done"}
+SENT = SentSecrets()
+"""The secrets that the load and the sweeps of this process have sent. A master also has those of its workers."""
 
 
-def record_of_event(event: Mapping[str, Any], request_id: str, target: str, run_started: float) -> ClientRecord:
-    """Build the record of an event. Locust accepts events that have only a request type and a name."""
+def record_of_event(
+    event: Mapping[str, Any], request_id: str, target: str, run_started: float, accepted: Accepted
+) -> ClientRecord:
+    """Build the record of an event, and keep its secrets. An event may have only a request type and a name."""
     now = time.time()
     milliseconds = event.get("response_time")
     started = event.get("start_time")
@@ -65,7 +75,8 @@ def record_of_event(event: Mapping[str, Any], request_id: str, target: str, run_
     record.finished_monotonic = seconds
     name = str(event.get("name"))
     record.method = str(event.get("request_type"))
-    record.path = path_of(record.method, name)
+    path = path_of(record.method, name)
+    record.path = masked_path(path)
     record.body_bytes = event.get("response_length") or 0
     response = event.get("response")
     reported = event.get("exception")
@@ -77,17 +88,35 @@ def record_of_event(event: Mapping[str, Any], request_id: str, target: str, run_
     if failure and not reported:
         detail += "; the locustfile reports it as a success"
     is_good = record.request_class == ANSWERED
+    secrets = _secrets_of(response)
+    SENT.keep(secrets, route_of(record), has_failed=not is_good)
     mask = Mask() if is_good else mask_of(response)
     if detail := detail and redact_urls(detail, str(event.get("url")), name):
         record.detail = " ".join(mask.redact(detail[:MAX_MESSAGE_LENGTH]).split())
     record.stage = _STAGES.get(record.request_class, "head")
     record.shape = _shape_of(response, mask, is_good=is_good)
-    return record
+    if is_good and record.shape:
+        record.shape = _without_echoes(record.shape, secrets)
+    return with_acceptance(record, accepted, path)
 
 
 def path_of(method: str, name: str) -> str:
-    """Return the path to record for a request's name, which often repeats the method."""
+    """Return the unmasked path in a request's name, which often repeats the method."""
     return redact_url(name.removeprefix(f"{method} "))
+
+
+def masked_path(path: str) -> str:
+    return _path_mask()(path)
+
+
+@functools.cache
+def _path_mask() -> PathMask:
+    return PathMask([*locustfiles.CONFIG.confidential, *environment_values(os.environ)])
+
+
+def url_of(request: object) -> str:
+    # Only `url_split` has the `params` of FastHttpUser.
+    return str(getattr(request, "url_split", None) or getattr(request, "url", ""))
 
 
 def headers_of(request: object) -> dict[str, str]:
@@ -111,14 +140,45 @@ def _credentials_of(response: object) -> str | None:
 
 
 def mask_of(response: object) -> Mask:
-    """Return a mask for the request's values and the project's secrets, which an error may repeat."""
-    request = getattr(response, "request", None)
-    sent = headers_of(request)
+    """Return a mask for what an error may repeat: the request's values, and the load's and the project's secrets."""
+    secrets = (secret.value for secret in _secrets_of(response))
+    values = itertools.filterfalse(is_plain_word, request_values(*_parts_of(getattr(response, "request", None))))
+    mask = Mask.of(itertools.chain(environment_values(os.environ), secrets, values), limit=MAX_REQUEST_VALUES)
+    return dataclasses.replace(mask.with_settings(_project_mask()), learned=SENT.index)
+
+
+def keep_secrets(headers: Mapping[str, str], body: object, url: str) -> None:
+    """Keep the secrets of a request that no event may show as it was sent."""
+    SENT.keep(secrets_of(headers, _bytes_of(body), url), path_without_ids(url.partition("?")[0]), has_failed=False)
+
+
+def _secrets_of(response: object) -> list[Secret]:
+    # After a redirect, as from a login form, only the first request has the body.
+    history = getattr(response, "history", None)
+    hops = [*history, response] if isinstance(history, list) else [response]
+    return [secret for hop in hops for secret in secrets_of(*_parts_of(getattr(hop, "request", None)))]
+
+
+def _parts_of(request: object) -> tuple[dict[str, str], bytes, str]:
+    """Return the headers, the body and the URL."""
     body = getattr(request, "body", None) or getattr(request, "payload", None)
-    body = body.encode(errors="replace") if isinstance(body, str) else body
-    values = request_values(sent, body if isinstance(body, bytes) else None, str(getattr(request, "url", "")))
-    mask = Mask.of(itertools.chain(environment_values(os.environ), values), limit=MAX_REQUEST_VALUES)
-    return mask.with_settings(_project_mask())
+    return headers_of(request), _bytes_of(body), url_of(request)
+
+
+def _bytes_of(body: object) -> bytes:
+    """Return the content of a body, or nothing for a stream, which cannot be read again."""
+    if isinstance(body, Mapping):
+        body = urlencode(body, doseq=True)
+    if isinstance(body, str):
+        return body.encode(errors="replace")
+    return body if isinstance(body, bytes) else b""
+
+
+def _without_echoes(shape: Shape, secrets: list[Secret]) -> Shape:
+    """Mask the title of a successful response. Other requests' secrets would make it change during the run."""
+    title = shape.title or ""
+    echoed = [secret.value for secret in secrets if secret.value in title and not is_plain_word(secret.value)]
+    return dataclasses.replace(shape, title=Mask.of(echoed)(title)) if echoed else shape
 
 
 @functools.cache
@@ -147,7 +207,7 @@ def _shape_of(response: object, mask: Mask, *, is_good: bool) -> Shape | None:
         return None
     # The clients follow redirects, and the last redirect has the final location.
     redirects = getattr(response, "history", None) or [response]
-    location = str(redirects[-1].headers.get("Location") or "")
+    location = masked_path(redact_url(str(redirects[-1].headers.get("Location") or "")))
     return describe(Body(body, str(headers.get("Content-Type") or "")), location, is_good=is_good, mask=mask).shape
 
 

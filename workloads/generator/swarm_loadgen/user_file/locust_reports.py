@@ -13,7 +13,7 @@ from locust.stats import StatsError
 from swarm_loadgen import patches
 from swarm_loadgen.placeholders import redact_url, redact_urls
 from swarm_loadgen.user_file.accepted import Accepted, accepts
-from swarm_loadgen.user_file.events import MAX_MESSAGE_LENGTH, mask_of, path_of
+from swarm_loadgen.user_file.events import MAX_MESSAGE_LENGTH, mask_of, masked_path, path_of
 
 
 class LocustReports:
@@ -46,14 +46,15 @@ class LocustReports:
     def _log_request(
         self, log: Callable[..., None], stats: object, method: str, name: str, *arguments: Any, **keywords: Any
     ) -> None:
-        log(stats, method, redact_url(str(name)), *arguments, **keywords)
+        log(stats, method, masked_path(redact_url(str(name))), *arguments, **keywords)
 
     def _log_error(self, log: Callable[..., None], stats: object, method: str, name: str, error: Any) -> None:
         # A file's own threshold, which reads these statistics, must not count an accepted status.
         status = getattr(self._response, "status_code", None)
-        if not accepts(self._accepted, method, path_of(method, str(name)), status):
+        path = path_of(method, str(name))
+        if not accepts(self._accepted, method, (path, masked_path(path)), status):
             text = redact_urls(StatsError.parse_error(error), str(name))
-            log(stats, method, redact_url(str(name)), self._redacted(text))
+            log(stats, method, masked_path(redact_url(str(name))), self._redacted(text))
 
     def _log_exception(
         self, log: Callable[..., None], runner: object, node_id: str, msg: str, formatted_tb: str
@@ -69,5 +70,5 @@ class LocustReports:
 
     def _render(self, render: Callable[..., str], *arguments: Any, **keywords: Any) -> str:
         fields = keywords["template_args"]
-        fields["host"] = redact_url(fields["host"])
+        fields["host"] = masked_path(redact_url(fields["host"]))
         return render(*arguments, **keywords)

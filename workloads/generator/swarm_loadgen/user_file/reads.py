@@ -11,7 +11,7 @@ from requests.utils import requote_uri
 from swarm_loadgen.ids import path_without_ids
 from swarm_loadgen.record import ANSWERED, ClientRecord
 from swarm_loadgen.request import SUCCESS_STATUSES
-from swarm_loadgen.user_file.events import headers_of
+from swarm_loadgen.user_file.events import headers_of, url_of
 from swarm_loadgen.user_file.reports import Read
 from swarm_loadgen.user_file.site import Site, address_of
 
@@ -22,11 +22,6 @@ def is_good_read(record: ClientRecord) -> bool:
     # A streamed response has no shape, and may never end.
     is_complete = record.request_class == ANSWERED and record.shape is not None
     return record.method == "GET" and record.status in SUCCESS_STATUSES and is_complete
-
-
-def url_of(request: object) -> str:
-    # Only `url_split` has the `params` of FastHttpUser.
-    return str(getattr(request, "url_split", None) or getattr(request, "url", ""))
 
 
 class Reads:

@@ -14,8 +14,19 @@ from typing import Any
 from locust.rpc import Message
 from locust.runners import Runner
 
+from swarm_loadgen import locustfiles
 from swarm_loadgen.record_files import RecordFile, write_atomically
-from swarm_loadgen.user_file.reports import READS_FILE, TASK_ERRORS_FILE, USERS_FILE, Read, TaskError, UserCounts
+from swarm_loadgen.sent_secrets import Secret
+from swarm_loadgen.user_file.events import SENT
+from swarm_loadgen.user_file.reports import (
+    READS_FILE,
+    SECRETS_FILE,
+    TASK_ERRORS_FILE,
+    USERS_FILE,
+    Read,
+    TaskError,
+    UserCounts,
+)
 
 _MESSAGE = "swarm_users"
 
@@ -26,8 +37,17 @@ def send_report(runner: Runner, counts: UserCounts, errors: Iterable[TaskError],
         "counts": vars(counts),
         "errors": list(map(vars, errors)),
         "reads": list(map(vars, reads)),
+        "secrets": list(map(list, _secrets_for_master())),
     }
     runner.send_message(_MESSAGE, report)
+
+
+def _secrets_for_master() -> list[Secret]:
+    workers = locustfiles.CONFIG.workers
+    # The connection of a remote worker is not encrypted.
+    if locustfiles.ROLE.writes_results or (workers and workers.remote):
+        return []
+    return SENT.take_new()
 
 
 class ReportFiles:
@@ -49,6 +69,10 @@ class ReportFiles:
         for error in msg.data["errors"]:
             self._errors.write_line({**error, "time": error["time"] + clock_offset})
         self._errors.flush()
+        for secret in map(Secret._make, msg.data["secrets"]):
+            SENT.keep([secret], secret.route, has_failed=secret.has_failed)
+        if SENT.take_new():
+            write_atomically(self._results / SECRETS_FILE, json.dumps(SENT.values()))
         if msg.data["reads"]:
             self._reads |= {read["name"]: read for read in msg.data["reads"]}
             write_atomically(self._results / READS_FILE, json.dumps(list(self._reads.values())))

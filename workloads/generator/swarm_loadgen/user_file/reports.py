@@ -9,6 +9,8 @@ USERS_FILE = "users.json"
 TASK_ERRORS_FILE = "task-errors.jsonl"
 READS_FILE = "reads.json"
 """Has credentials, so the plugin removes it from the results."""
+SECRETS_FILE = "sent-secrets"
+"""A JSON list of the secrets sent so far. It is no report: the plugin removes it as soon as it appears."""
 
 
 @dataclasses.dataclass(frozen=True)

@@ -8,9 +8,11 @@ from pathlib import Path
 from typing import Any
 
 import requests
+from locust.clients import HttpSession
 
 from swarm_loadgen import patches
 from swarm_loadgen.config import Config, UserLocustfile
+from swarm_loadgen.user_file.events import headers_of, keep_secrets
 from swarm_loadgen.user_file.site import Site, address_of
 
 _FAST_TIMEOUT = 60.0
@@ -42,10 +44,14 @@ def apply_request_defaults(config: Config, load: UserLocustfile, site: Site) -> 
             keywords["timeout"] = config.read_timeout
         if verify is not None and is_of_site(request.url):
             keywords["verify"] = verify
+        if not isinstance(session, HttpSession):
+            keep_secrets(headers_of(request), request.body, str(request.url))
         return send(session, request, **keywords)
 
     def urlopen_with_headers(urlopen: Any, agent: object, url: str, *arguments: Any, **keywords: Any) -> Any:
         keywords["headers"] = headers_for(url, keywords.get("headers"))
+        # At a redirect, this client overwrites its request.
+        keep_secrets({}, keywords.get("payload"), url)
         return urlopen(agent, url, *arguments, **keywords)
 
     requests.Session.prepare_request = prepare_with_headers  # type: ignore[method-assign, assignment]
