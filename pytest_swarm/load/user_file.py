@@ -30,6 +30,7 @@ from swarm_loadgen.user_file.accepted import route_of
 from swarm_loadgen.user_file.reports import READS_FILE, TASK_ERRORS_FILE, USERS_FILE, Read, TaskError, UserCounts
 
 USERS_START_SECONDS = 60.0
+_EXIT_POLL_SECONDS = 0.5
 _ROUTES_SECONDS = 30.0
 _FAILING_SECONDS = 3.0
 """How long the file may raise errors without sending a request."""
@@ -123,8 +124,10 @@ class UserFileGenerator(LoadGenerator):
         self._end_of_duration.start()
 
     def _while_ending(self) -> None:
-        if self._end_of_duration is not None:
-            self._end_of_duration.join()
+        timer = self._end_of_duration
+        # A Locust that has crashed, or that the file has ended, needs no rest of its duration.
+        while timer is not None and timer.is_alive() and self._launcher.is_running():
+            timer.join(_EXIT_POLL_SECONDS)
         self._after_users()
         self.sweeps.end()
 

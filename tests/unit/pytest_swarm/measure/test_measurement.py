@@ -20,6 +20,7 @@ from tests.unit.pytest_swarm.measure.stage import Stage, behind_a_proxy
 from tests.unit.pytest_swarm.memory_swarm import MemorySwarm
 
 
+@pytest.mark.timeout(25)  # the rest of the duration is not awaited
 def test_the_exit_code_of_a_locust_file_counts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     settings = parse_settings({"locustfile": tmp_path / "visitors.py", "duration": 30, "env": {"SHOP": "7"}})
     stage = Stage(tmp_path, monkeypatch, settings=settings)
