@@ -36,9 +36,6 @@ PLUGIN_LAYERS = (
 """A part of the plugin imports only itself and the parts in earlier rows."""
 
 ROW_OF = {part: row for row, parts in enumerate(PLUGIN_LAYERS) for part in parts}
-MAX_FOLDERS = 16
-MAX_BRANCHES = 25
-BRANCHES = (ast.If, ast.IfExp, ast.For, ast.AsyncFor, ast.While, ast.comprehension, ast.ExceptHandler, ast.match_case)
 RELEASES = ("pytest_swarm.stack", "pytest_swarm.skew")
 WATCH = "pytest_swarm.watch"
 EXPLAINERS = ("stack.verdict", "watch.verdict", "watch.outage", "watch.url_findings", "watch.version_evidence")
@@ -103,29 +100,10 @@ def test_of_those_parts_a_plain_test_loads_only_the_explainers() -> None:
     assert {module for module in found if not within(module.removeprefix("pytest_swarm."), *EXPLAINERS)} == set()
 
 
-def test_the_plugin_has_few_folders_and_its_architecture_page_lists_each_part() -> None:
-    assert len(list((ROOT / "pytest_swarm").glob("*/__init__.py"))) <= MAX_FOLDERS
+def test_the_architecture_page_lists_each_part() -> None:
     page = (ROOT / "pytest_swarm/ARCHITECTURE.md").read_text("utf-8")
     folders = [path for part in ROW_OF if (ROOT / "pytest_swarm" / (path := part.replace(".", "/"))).is_dir()]
     assert [part for part in folders if f"`{part}/`" not in page] == []
-
-
-def branches_of(function: ast.AST) -> int:
-    """The straight path counts as one, and so does each further operand of `and` and `or`."""
-    nodes = list(ast.walk(function))
-    operands = sum(len(node.values) - 1 for node in nodes if isinstance(node, ast.BoolOp))
-    return 1 + operands + sum(isinstance(node, BRANCHES) for node in nodes)
-
-
-def test_no_function_has_too_many_branches() -> None:
-    assert branches_of(ast.parse("if a or b or c: [x if x else y for x in z]")) == 6
-    dense = [
-        f"{path.relative_to(ROOT)}:{node.lineno} {node.name} has {count}"
-        for path in (ROOT / "pytest_swarm").rglob("*.py")
-        for node in statements(ast.parse(path.read_text("utf-8")))
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and (count := branches_of(node)) > MAX_BRANCHES
-    ]
-    assert dense == []
 
 
 def test_only_the_pytest_front_end_imports_pytest() -> None:

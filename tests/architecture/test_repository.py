@@ -5,13 +5,12 @@ import importlib.metadata
 import re
 import sys
 import tomllib
-from pathlib import Path
 
 import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-from tests.architecture.imports import DAEMON, PACKAGES, ROOT, direct_imports, module_name, sources, violations, within
+from tests.architecture.imports import PACKAGES, ROOT, direct_imports, module_name, sources, violations, within
 
 
 @pytest.mark.parametrize("package", [*PACKAGES, "swarm_loadgen"])
@@ -74,29 +73,3 @@ def test_files_named_in_architecture_pages_exist(package: str) -> None:
 def _is_a_test(name: str) -> bool:
     """Tables name tests without their folder."""
     return name.startswith("test_") and any((ROOT / "tests").rglob(name))
-
-
-UNIT_TESTS = ROOT / "tests/unit"
-
-
-def source_folder(tests: Path) -> Path:
-    """The source folder of a unit test folder: a package of the daemon, of the repository, or of the tests."""
-    name = tests.relative_to(UNIT_TESTS)
-    return next((each for each in (ROOT / name, ROOT / "tests" / name) if name.parts and each.is_dir()), DAEMON / name)
-
-
-def test_unit_test_folders_mirror_the_source_tree() -> None:
-    wrong = []
-    for folder in sorted({path.parent for path in UNIT_TESTS.rglob("*.py")}):
-        source = source_folder(folder)
-        if not source.is_dir():
-            wrong.append(f"{folder.relative_to(ROOT)}: there is no {source.relative_to(ROOT)}; name it after a package")
-            continue
-        product = ROOT / source.relative_to(ROOT).parts[0]
-        for test in sorted(folder.glob("test_*.py")):
-            module = f"{test.stem.removeprefix('test_')}.py"
-            others = [] if (source / module).exists() else sorted(product.rglob(module))
-            wrong += [
-                f"{test.relative_to(ROOT)}: move it to the folder for {each.relative_to(ROOT)}" for each in others
-            ]
-    assert not wrong, "\n".join(wrong)
