@@ -48,12 +48,11 @@ example: example-breaking example-corrected
 
 ## Run the gate: the checks, and the tests marked `gate` on real clusters.
 test: environment
-	@echo "The checks, the tests without a cluster and those with one run side by side. Each prints when it ends."
-	@$(MAKE) --no-print-directory -j clusters checks
+	@$(GATE) clusters checks lint
 
 ## Run the linters, and the tests that need neither Docker nor a network.
 checks: environment
-	@$(MAKE) --no-print-directory $(OUTPUT_SYNC) -j $(CHECK_JOBS) $(PARTS) lint
+	@$(GATE) checks lint
 
 ## Run ruff and mypy.
 lint: environment

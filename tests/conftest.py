@@ -5,8 +5,12 @@ from __future__ import annotations
 import dataclasses
 import gc
 import os
+import sys
+from pathlib import Path
 
 import pytest
+
+from tests.support.platforms import LinuxModule, why_linux
 
 pytest_plugins = ["pytester"]
 
@@ -18,6 +22,8 @@ CLUSTER_MARKERS = ("cluster", "gate", "benchmark", "soak")
 UNCLOSED_SOCKET_FILTERS = ("ignore:unclosed <socket:ResourceWarning", "ignore::pytest.PytestUnraisableExceptionWarning")
 """docker-py leaves the sockets of `exec` and of rejected requests to the garbage collector."""
 
+OF_BENCHMARKS = ("tests/unit/benchmarks/", "tests/unit/cluster/proxies/")
+"""The tests of the benchmarks' own code, which no user runs."""
 
 ARTICLE = ("rolling_update", "scale_and_drain", "dns", "failover", "loss_budget")
 """The scenarios that `pytest --swarm-nodes=4` runs, in this order: files in tests/cluster."""
@@ -33,6 +39,17 @@ def pytest_configure(config: pytest.Config) -> None:
         config.args = [str(config.rootpath / f"tests/cluster/test_{name}.py") for name in ARTICLE]
         # Otherwise pytest's header lists the unit tests' folders.
         config.args_source = pytest.Config.ArgsSource.ARGS
+
+
+def pytest_pycollect_makemodule(module_path: Path, parent: pytest.Collector) -> pytest.Module | None:
+    if sys.platform != "linux" and why_linux(module_path.relative_to(parent.config.rootpath).as_posix()):
+        return LinuxModule.from_parent(parent, path=module_path)
+    return None
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    if item.nodeid.startswith(OF_BENCHMARKS):
+        item.add_marker(pytest.mark.weekly)
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
@@ -66,6 +83,7 @@ def pytest_collection_finish() -> None:
     """Freeze the imported objects: every nested pytest run calls the garbage collector several times."""
     gc.collect()
     gc.freeze()
+    gc.set_threshold(20_000)  # the default of 700 spends seconds on objects that are about to be freed
     gc.enable()
 
 

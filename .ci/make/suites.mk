@@ -1,19 +1,22 @@
 # The tests outside the gate.
 
 ALL_CLUSTERS := clusters-core clusters-orchestrator clusters-release
+GATE_CLUSTERS := parts-shared-cluster parts-own-clusters
 CURRENT_DOCKER := 28
 SOAK := soak-parts soak-updates soak-changes soak-faults soak-clusters soak-kernel soak-lasting
 CHANGES := $(addprefix tests/cluster/orchestrator/test_, $(addsuffix .py, planned_changes failing_versions single_replica \
   slow_requests healthcheck source_ports traffic_shapes edge http_ingress)) \
   $(addprefix tests/cluster/, test_scale_and_drain.py proxies/test_updates.py proxies/test_advice.py)
 FAULTS ?= 20
+# The test files in the folders $(2) that use the marker $(1). Collecting the others would add seconds.
+MARKED = $(shell grep -rl --include='test_*.py' 'pytest.mark.$(1)' $(2) | sort)
 
 ## Run the gate's cluster tests with Docker 28, under both orchestrators. Needs root.
 # The host engine is a temporary one, beside the machine's, with the containerd image store. CI runs it once a week.
 # Without IPVS, Docker's swarm mode needs a node for each replica, so three nodes are too few.
 clusters-current: environment
 	@SWARM_DOCKER_VERSION=$(CURRENT_DOCKER) SWARM_ENGINE=swarmd,docker .ci/with-private-engine $(CURRENT_DOCKER) \
-	  make --no-print-directory --keep-going $(CLUSTERS) NODES=4
+	  make --no-print-directory --keep-going $(GATE_CLUSTERS) GATE_NODES=4
 
 ## Run `pytest --swarm-nodes=4`: updates, scaling, DNS, leader failover and loss budgets.
 article: images
@@ -85,7 +88,7 @@ soak-clusters: images
 # download what they need.
 soak-kernel: clusters
 	@$(GUEST) $(REPORT)/kernel env UV_OFFLINE=1 \
-	  make --no-print-directory --keep-going $(CLUSTERS) REPORT=$(REPORT)/kernel
+	  make --no-print-directory --keep-going $(GATE_CLUSTERS) REPORT=$(REPORT)/kernel
 
 # An hour of updates; no node's resource usage may grow after the first ten minutes. LASTING_SECONDS=600 shortens it.
 soak-lasting: images

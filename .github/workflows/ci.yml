@@ -61,7 +61,7 @@ jobs:
         timeout-minutes: 15
       # Without the linters: the type annotations follow the locked versions.
       - if: matrix.versions == 'lowest'
-        run: make lock-lowest && make -j 2 --output-sync=target parts clusters
+        run: make lock-lowest && make -j 2 parts clusters
         timeout-minutes: 15
       - if: always()
         uses: actions/upload-artifact@v6
@@ -169,7 +169,7 @@ jobs:
         with:
           python-version: "3.13"
       - run: make lock-locust && git diff pytest_swarm/cluster/images/locked_versions.txt
-      - run: make parts-load
+      - run: make environment && .venv/bin/python -m tests.gate load measure
       - run: .venv/bin/pytest -m "weekly or soak" tests/unit/workloads
       - run: .venv/bin/pytest --swarm-nodes=1 tests/cluster/test_own_locustfile.py
 

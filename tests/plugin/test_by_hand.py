@@ -12,6 +12,7 @@ ROOT = Path(__file__).resolve().parent.parent.parent
 BY_HAND = ("tests/benchmarks", "tests/cluster", "tests/article", "tests/recorded")
 
 
+@pytest.mark.weekly
 def test_every_test_on_a_cluster_finds_its_fixtures(monkeypatch: pytest.MonkeyPatch) -> None:
     """pytest plans the setup of each test and runs none."""
     options = (

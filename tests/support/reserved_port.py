@@ -1,8 +1,11 @@
 """Reserve a port for a test's servers, so that no other process is assigned it."""
 
 import socket
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+
+import pytest
 
 _RESERVATION_ADDRESS = "127.7.46.98"
 """A loopback address on which no server listens."""
@@ -18,6 +21,8 @@ def reserved_port() -> Iterator[int]:
     UDP port to a program that binds port 0 at a specific address. Many do so at 127.0.0.1, so UDP test servers should
     use another address.
     """
+    if sys.platform != "linux":
+        pytest.skip("this test needs Linux: it uses loopback addresses other than 127.0.0.1")
     while True:
         with socket.socket() as tcp, socket.socket(type=socket.SOCK_DGRAM) as udp:
             tcp.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

@@ -9,6 +9,7 @@ import pytest
 from hypothesis import settings
 
 from tests.support import steady_time
+from tests.support.reserved_port import reserved_port
 
 # How long an example takes says something about the machine's other work, and nothing about the code.
 settings.register_profile("at any speed", deadline=None)
@@ -33,3 +34,10 @@ def steady() -> Iterator[None]:
 def without_dns(monkeypatch: pytest.MonkeyPatch) -> None:
     """Only addresses resolve. Every name is unknown, and no DNS server is asked."""
     monkeypatch.setattr(socket, "getaddrinfo", functools.partial(socket.getaddrinfo, flags=socket.AI_NUMERICHOST))
+
+
+@pytest.fixture
+def address() -> Iterator[str]:
+    """HOST:PORT for a server, which the kernel gives to no other process meanwhile."""
+    with reserved_port() as port:
+        yield f"127.0.0.1:{port}"

@@ -10,7 +10,6 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-import socket
 import subprocess
 import sys
 from collections.abc import Iterator, Sequence
@@ -20,11 +19,6 @@ from tests.support.until import wait_until
 from tests.unit.pytest_swarm.ruler import measure
 
 _WRONG_CLOCK = "import time\nreal = time.time\ntime.time = lambda: real() + 60\n"
-
-
-def free_address() -> str:
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        return f"127.0.0.1:{free.getsockname()[1]}"
 
 
 @contextlib.contextmanager

@@ -14,7 +14,7 @@ from tests.unit.pytest_swarm.cli import test_held, test_streams
 from tests.unit.pytest_swarm.cli.test_watch import the_run, watch
 from tests.unit.pytest_swarm.cli.visited_server import visited_server
 from tests.unit.pytest_swarm.locust_runs import _server as fork_server
-from tests.unit.pytest_swarm.remote_workers import free_address, remote_worker
+from tests.unit.pytest_swarm.remote_workers import remote_worker
 from tests.unit.pytest_swarm.scripted_server import scripted_server
 
 DEPLOY = ["sh", "-c", "touch begun; sleep 1"]
@@ -25,8 +25,7 @@ def by_deploy(request_id: str) -> str:
 
 
 @pytest.mark.soak
-def test_a_remote_worker_serves_one_load_after_another(tmp_path: Path) -> None:
-    address = free_address()
+def test_a_remote_worker_serves_one_load_after_another(address: str, tmp_path: Path) -> None:
     options = ("--workers", "2", "--remote-workers", "1", "--master-address", address, "--loss-budget", "lost=0")
     with remote_worker(address, tmp_path):
         for _ in range(2):
@@ -53,9 +52,9 @@ def test_a_worker_that_dies_makes_the_run_invalid(capfd: pytest.CaptureFixture[s
 
 
 @pytest.mark.soak
-def test_the_deploy_does_not_run_without_its_remote_workers(capfd: pytest.CaptureFixture[str]) -> None:
+def test_the_deploy_does_not_run_without_its_remote_workers(address: str, capfd: pytest.CaptureFixture[str]) -> None:
     with scripted_server(by_deploy) as server:
-        status = watch(server.port, "--remote-workers", "2", "--master-address", free_address(), command=DEPLOY)
+        status = watch(server.port, "--remote-workers", "2", "--master-address", address, command=DEPLOY)
 
     assert (status, server.seen.total(), Path("begun").exists()) == (6, 0, False)
     expected = f"only 1 of 3 workers joined within {protocol.JOIN_SECONDS:g} s: first start `swarm-rollout worker HOST:"

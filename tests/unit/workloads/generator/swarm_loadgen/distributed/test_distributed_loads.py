@@ -28,7 +28,7 @@ from tests.unit.pytest_swarm.locust_runs import (
     run_user_file,
     start_locust,
 )
-from tests.unit.pytest_swarm.remote_workers import free_address, remote_worker
+from tests.unit.pytest_swarm.remote_workers import remote_worker
 from tests.unit.pytest_swarm.scripted_server import ScriptedServer, scripted_server, take_turns
 
 USER_FILE = """
@@ -93,8 +93,7 @@ def test_two_workers_send_and_record_each_request_once(tmp_path: Path) -> None:
 
 
 @pytest.mark.soak
-def test_workers_share_one_schedule_and_one_report(tmp_path: Path, server: ScriptedServer) -> None:
-    address = free_address()
+def test_workers_share_one_schedule_and_one_report(address: str, tmp_path: Path, server: ScriptedServer) -> None:
     workers = {"workers": 2, "remote_workers": 1, "master_address": address}
     with remote_worker(address, tmp_path):
         records = run_open(tmp_path, f"127.0.0.1:{server.port}", rate=50, requests=150, late_after=5, **workers)
@@ -108,8 +107,9 @@ def test_workers_share_one_schedule_and_one_report(tmp_path: Path, server: Scrip
 
 
 @pytest.mark.soak
-def test_a_remote_worker_follows_the_rate_the_targets_and_the_stop(tmp_path: Path, server: ScriptedServer) -> None:
-    address = free_address()
+def test_a_remote_worker_follows_the_rate_the_targets_and_the_stop(
+    address: str, tmp_path: Path, server: ScriptedServer
+) -> None:
     (tmp_path / "rate").write_text("20")
     workers = {"workers": 0, "remote_workers": 1, "master_address": address}
     config = open_ended(tmp_path, server, url_clients=UrlClients(str(tmp_path / "rate"), 4), **workers)
@@ -190,8 +190,7 @@ def is_alive(process: psutil.Process) -> bool:
 
 
 @pytest.mark.soak
-def test_a_worker_too_many_gets_no_share(tmp_path: Path, server: ScriptedServer) -> None:
-    address = free_address()
+def test_a_worker_too_many_gets_no_share(address: str, tmp_path: Path, server: ScriptedServer) -> None:
     config = open_ended(tmp_path, server, remote_workers=1, master_address=address, late_after=30)
     with remote_worker(address, tmp_path / "first"), running(config):
         wait_until(lambda: server.seen.total() > 5, timeout_s=40)
@@ -209,8 +208,7 @@ def test_a_worker_too_many_gets_no_share(tmp_path: Path, server: ScriptedServer)
 
 
 @pytest.mark.soak
-def test_a_worker_with_another_locustfile_is_refused(tmp_path: Path, server: ScriptedServer) -> None:
-    address = free_address()
+def test_a_worker_with_another_locustfile_is_refused(address: str, tmp_path: Path, server: ScriptedServer) -> None:
     (tmp_path / "visitors.py").write_text(USER_FILE)
     with (
         running(open_ended(tmp_path, server, remote_workers=1, master_address=address)),
@@ -224,8 +222,7 @@ def test_a_worker_with_another_locustfile_is_refused(tmp_path: Path, server: Scr
 
 
 @pytest.mark.soak
-def test_a_users_file_runs_on_all_workers_until_its_last_slow_response(tmp_path: Path) -> None:
-    address = free_address()
+def test_a_users_file_runs_on_all_workers_until_its_last_slow_response(address: str, tmp_path: Path) -> None:
     file = tmp_path / "visitors.py"
     file.write_text(USER_FILE)
     workers = {"workers": 2, "remote_workers": 1, "master_address": address}

@@ -1,0 +1,113 @@
+"""How `make test` divides its work. With xdist, every worker would collect all tests, which takes a quarter longer."""
+
+from __future__ import annotations
+
+import dataclasses
+import sys
+import tomllib
+from collections.abc import Iterable, Mapping, Sequence
+from pathlib import Path
+
+ROOT = Path(__file__).parents[2]
+_PLUGIN = "tests/unit/pytest_swarm"
+
+CHECKS = {
+    "load": ("tests/unit/workloads",),
+    "watch": (f"{_PLUGIN}/cli/test_watch",),
+    "commands": (f"{_PLUGIN}/cli",),
+    "measure": (f"{_PLUGIN}/load", f"{_PLUGIN}/measure", f"{_PLUGIN}/shutdown", f"{_PLUGIN}/test_ruler"),
+    "api": ("tests/fuzz", "tests/unit/api", "tests/unit/executor", "tests/unit/raft"),
+    "swarmd": ("tests/unit",),
+    "skew": (f"{_PLUGIN}/skew",),
+    "plugin": (_PLUGIN,),
+    "whole": ("tests",),
+    "lint": ("tests/plugin/test_example_types",),
+}
+"""The tests without Docker, by the start of their paths. A file belongs to the part with the longest match.
+
+The parts that mostly wait come first, and those that compute follow, so that no core is idle at the end.
+"""
+CLUSTERS = {
+    "shared-cluster": ("tests",),
+    "own-clusters": (
+        "tests/cluster/release/test_example",
+        "tests/cluster/release/test_readme",
+        "tests/cluster/test_cluster_command",
+    ),
+}
+"""The same for the tests marked `gate`."""
+
+
+@dataclasses.dataclass(frozen=True)
+class Part:
+    name: str
+    command: Sequence[str]
+    needs_docker: bool = False
+    after: str = ""
+    """The part that must pass first."""
+
+
+BYTECODE = Part(
+    "bytecode", [sys.executable, "-m", "compileall", "-q", "-j0", "orchestrator", "pytest_swarm", "workloads"]
+)
+"""Otherwise all parts would compile and write the same modules at once."""
+IMAGES = Part(
+    "images", [sys.executable, "-m", "pytest_swarm.cluster.lifecycle.preflight"], needs_docker=True, after=BYTECODE.name
+)
+
+
+def check_parts() -> list[Part]:
+    settings = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))
+    files = _test_files(settings["tool"]["pytest"]["ini_options"]["testpaths"])
+    parts = []
+    for name, own in divide(files, CHECKS).items():
+        plugins = ["-p", "hypothesispytest"]
+        if name == "api":
+            plugins += ["-p", "schemathesis"]
+        command = _pytest(*plugins, "-m", "not weekly", *_as_folders(own, files))
+        if name == "lint":
+            # Its test reuses mypy's cache, so they run in turn.
+            command = ["sh", "-c", 'make --no-print-directory lint && exec "$@"', "sh", *command]
+        parts.append(Part(name, command, after=BYTECODE.name))
+    return parts
+
+
+def cluster_parts(nodes: int, report: Path) -> list[Part]:
+    files = _test_files(["tests/cluster", "tests/article"])
+    # Collecting the other files would add seconds to each process.
+    marked = [file for file in files if "pytest.mark.gate" in (ROOT / file).read_text("utf-8")]
+    parts = []
+    for name, own in divide(marked, CLUSTERS).items():
+        command = _pytest(f"--swarm-nodes={nodes}", f"--swarm-report-dir={report / name}", "-m", "gate", *own)
+        parts.append(Part(name, command, needs_docker=True, after=IMAGES.name))
+    return parts
+
+
+def divide(files: Iterable[str], parts: Mapping[str, Sequence[str]]) -> dict[str, list[str]]:
+    """Give each file to exactly one part."""
+    owners = {start: name for name, starts in parts.items() for start in starts}
+    divided: dict[str, list[str]] = {name: [] for name in parts}
+    for file in files:
+        longest = max(filter(file.startswith, owners), key=len)
+        divided[owners[longest]].append(file)
+    return {name: own for name, own in divided.items() if own}
+
+
+def _as_folders(own: Sequence[str], files: Sequence[str]) -> list[str]:
+    """Name whole folders where possible: pytest lists a folder again for each file argument."""
+    shared = {folder for file in set(files).difference(own) for folder in Path(file).parents}
+    paths = []
+    for file in map(Path, own):
+        whole = [folder for folder in file.parents if folder not in shared]
+        paths.append(str(whole[-1] if whole else file))
+    return list(dict.fromkeys(paths))
+
+
+def _test_files(folders: Iterable[str]) -> list[str]:
+    return sorted(str(path.relative_to(ROOT)) for folder in folders for path in (ROOT / folder).rglob("test_*.py"))
+
+
+def _pytest(*arguments: str) -> list[str]:
+    # Autoloading all installed plugins would add seconds to every process, and they would share pytest's cache.
+    plugins = ["--disable-plugin-autoload", "-p", "swarm_rollout", "-p", "pytest_timeout", "-p", "no:cacheprovider"]
+    return [str(Path(sys.executable).with_name("pytest")), *plugins, "-q", "--color=no", "--durations=10", *arguments]
