@@ -13,19 +13,20 @@ _PLUGIN = "tests/unit/pytest_swarm"
 
 CHECKS = {
     "load": ("tests/unit/workloads",),
-    "watch": (f"{_PLUGIN}/cli/test_watch",),
-    "commands": (f"{_PLUGIN}/cli",),
-    "measure": (f"{_PLUGIN}/load", f"{_PLUGIN}/measure", f"{_PLUGIN}/shutdown", f"{_PLUGIN}/test_ruler"),
     "api": ("tests/fuzz", "tests/unit/api", "tests/unit/executor", "tests/unit/raft"),
     "swarmd": ("tests/unit",),
     "skew": (f"{_PLUGIN}/skew",),
+    "watch": (f"{_PLUGIN}/cli/test_watch",),
+    "commands": (f"{_PLUGIN}/cli",),
+    "measure": (f"{_PLUGIN}/load", f"{_PLUGIN}/measure", f"{_PLUGIN}/shutdown", f"{_PLUGIN}/test_ruler"),
     "plugin": (_PLUGIN,),
     "whole": ("tests",),
     "lint": ("tests/plugin/test_example_types",),
 }
 """The tests without Docker, by the start of their paths. A file belongs to the part with the longest match.
 
-The parts that mostly wait come first, and those that compute follow, so that no core is idle at the end.
+The parts that mostly wait come first, and those that compute follow, so that no core is idle at the end. `commands`
+and `measure` time real processes, which stall for seconds while the clusters boot, so they start later.
 """
 CLUSTERS = {
     "shared-cluster": ("tests",),

@@ -19,11 +19,14 @@ RESPONSE = sys.argv[3]
 CERTIFICATE = sys.argv[4]
 OWN_TIMEOUT = 1.0
 PAUSE = 2.0
+MAX_PAUSE = 20.0
+HELD = 1.0
 BUSY = 0.4
 FORCED_EXIT = 3.5
 PR_SET_PTRACER = 0x59616D61
 requests = itertools.count()
 stopping = threading.Event()
+heads_in_progress = {}
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -34,7 +37,11 @@ class Handler(BaseHTTPRequestHandler):
     def parse_request(self):
         self.began = time.monotonic()
         self.began_late = stopping.is_set()
-        return super().parse_request()
+        heads_in_progress[self] = self.began
+        try:
+            return super().parse_request()
+        finally:
+            del heads_in_progress[self]
 
     def do_GET(self):
         if WAY == "keeps-busy" and stopping.is_set():
@@ -105,9 +112,24 @@ def stop_gracefully():
     threading.Thread(target=server.shutdown).start()
 
 
+def after_pause(action):
+    """Pause until the probe has suspended a new request. On a busy machine, that takes longer than PAUSE."""
+    signalled = time.monotonic()
+
+    def has_new_hold():
+        return any(signalled < began < time.monotonic() - HELD for began in list(heads_in_progress.values()))
+
+    def wait_and_act():
+        while not has_new_hold() and time.monotonic() < signalled + MAX_PAUSE:
+            time.sleep(0.05)
+        action()
+
+    threading.Timer(PAUSE, wait_and_act).start()
+
+
 def stop(*arguments):
     if WAY == "pauses-and-waits":
-        threading.Timer(PAUSE, stop_gracefully).start()
+        after_pause(stop_gracefully)
         return
     if WAY == "at-once":
         os._exit(143)
@@ -116,7 +138,7 @@ def stop(*arguments):
     if WAY == "own-timeout":
         threading.Timer(OWN_TIMEOUT, os._exit, [0]).start()
     if WAY in ("pauses", "fails-health"):
-        threading.Timer(PAUSE, os._exit, [0]).start()
+        after_pause(lambda: os._exit(0))
     if WAY not in ("ignores", "pauses"):
         stopping.set()
     if WAY not in ("ignores", "pauses", "fails-health"):
