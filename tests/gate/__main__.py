@@ -21,7 +21,7 @@ SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m tests.gate", description=__doc__)
     parser.add_argument("parts", nargs="+", choices=[*GROUPS, *CHECKS, *CLUSTERS])
-    parser.add_argument("--jobs", type=int, default=5, help="parts without Docker that run at once")
+    parser.add_argument("--jobs", type=int, default=7, help="parts that run at once; one on clusters counts twice")
     parser.add_argument("--nodes", type=int, default=3, help="nodes of the shared cluster; a failover needs three")
     parser.add_argument("--report", type=Path, default=Path("swarm-report"), help="folder for the logs and reports")
     parser.add_argument("--timeout", type=float, default=7200.0, help="seconds for all parts")

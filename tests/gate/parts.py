@@ -15,18 +15,18 @@ CHECKS = {
     "load": ("tests/unit/workloads",),
     "api": ("tests/fuzz", "tests/unit/api", "tests/unit/executor", "tests/unit/raft"),
     "swarmd": ("tests/unit",),
-    "skew": (f"{_PLUGIN}/skew",),
-    "watch": (f"{_PLUGIN}/cli/test_watch",),
     "commands": (f"{_PLUGIN}/cli",),
-    "measure": (f"{_PLUGIN}/load", f"{_PLUGIN}/measure", f"{_PLUGIN}/shutdown", f"{_PLUGIN}/test_ruler"),
+    "watch": (f"{_PLUGIN}/cli/test_watch",),
     "plugin": (_PLUGIN,),
+    "skew": (f"{_PLUGIN}/skew",),
+    "measure": (f"{_PLUGIN}/load", f"{_PLUGIN}/measure", f"{_PLUGIN}/shutdown", f"{_PLUGIN}/test_ruler"),
     "whole": ("tests",),
     "lint": ("tests/plugin/test_example_types",),
 }
 """The tests without Docker, by the start of their paths. A file belongs to the part with the longest match.
 
-The parts that mostly wait come first, and those that compute follow, so that no core is idle at the end. `commands`
-and `measure` time real processes, which stall for seconds while the clusters boot, so they start later.
+The longest parts come first, so that no core is idle at the end. `commands`, `watch` and `measure` time real processes,
+which stall for seconds while the clusters boot, so they must not be among the first three.
 """
 CLUSTERS = {
     "shared-cluster": ("tests",),

@@ -12,10 +12,11 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from tests.gate.parts import ROOT, Part
+from tests.gate.parts import IMAGES, ROOT, Part
 from tests.gate.results import Result, progress_of
 
 _NO_TESTS = 5  # an exit status of pytest
+_JOBS_PER_CLUSTER = 2
 _POLL_SECONDS = 0.2
 _PROGRESS_SECONDS = 20.0
 _CLEANUP_SECONDS = 45.0
@@ -83,7 +84,7 @@ class RunningPart:
 
 
 class Runner:
-    """`jobs` limits the parts without Docker that run at once."""
+    """`jobs` limits the parts that run at once. A part on clusters counts twice, but never waits for a job."""
 
     def __init__(self, parts: Sequence[Part], logs: Path, caches: Path, jobs: int) -> None:
         self._waiting = list(parts)
@@ -129,7 +130,16 @@ class Runner:
         passed = {result.name for result in self._results if not result.failure}
         if part.after and part.after not in passed:
             return False
-        return part.needs_docker or sum(not running.part.needs_docker for running in self._running) < self._jobs
+        if part.needs_docker:
+            return True
+        # A starved cluster runs its loads and its polls for longer, which costs more than it saves.
+        broken = {result.name for result in self._results if result.failure}
+        unfinished = [running.part for running in self._running] + [
+            own for own in self._waiting if own.after not in broken
+        ]
+        clusters = sum(own.after == IMAGES.name for own in unfinished)
+        checks = sum(not running.part.needs_docker for running in self._running)
+        return checks < max(self._jobs - _JOBS_PER_CLUSTER * clusters, 1)
 
     def _finish(self, running: RunningPart, reason: str = "") -> None:
         result = running.finish(reason)
