@@ -31,8 +31,8 @@ from pytest_swarm.skew.core.entry import prepare_check
 from pytest_swarm.skew.core.plan import Choices
 from pytest_swarm.skew.core.stages import Stages
 from pytest_swarm.skew.replay.comparison import record_of
-from pytest_swarm.skew.replay.messages import Request
 from pytest_swarm.skew.replay.recording import NothingRecorded
+from pytest_swarm.stack.client.messages import Request
 from pytest_swarm.watch import preconditions, rate_selection, undo_command
 from pytest_swarm.watch.deploy_command import DeployCommand
 from pytest_swarm.watch.url_target import UrlTarget

@@ -50,7 +50,8 @@ def member_of(body: Mapping[str, Any], is_one_shot: bool, depends_on: Iterable[s
 
 def has_overlap(body: Mapping[str, Any]) -> bool:
     """Whether old and new tasks of a service run at once during its update."""
-    return lookup(body, "deploy.update_config.order") == "start-first" or int(lookup(body, "deploy.replicas") or 1) > 1
+    has_several_tasks = lookup(body, "deploy.mode") == "global" or int(lookup(body, "deploy.replicas") or 1) > 1
+    return has_several_tasks or lookup(body, "deploy.update_config.order") == "start-first"
 
 
 def running_roles(services: Mapping[str, Service]) -> Roles:

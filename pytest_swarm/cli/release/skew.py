@@ -31,12 +31,12 @@ from pytest_swarm.skew.compose.engine import ComposeEngine, connected
 from pytest_swarm.skew.compose.first_run import SuiteSql, first_run
 from pytest_swarm.skew.compose.migration_load import MigrationLoad, causes_of
 from pytest_swarm.skew.compose.sql_check import SqlCheck, is_intact
-from pytest_swarm.skew.core.backend import CopyFailed
 from pytest_swarm.skew.core.check import StartOver
 from pytest_swarm.skew.core.control import Resources, Visit
 from pytest_swarm.skew.core.entry import prepare_check
 from pytest_swarm.skew.core.stages import Stages
 from pytest_swarm.skew.replay.recording import NothingRecorded
+from pytest_swarm.stack.client.versions import CopyFailed
 from pytest_swarm.stack.stack import NotStarted
 from pytest_swarm.stack.verdict.known_problems import accept
 

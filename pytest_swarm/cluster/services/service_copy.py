@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from pytest_swarm.cluster.services.service_spec import Spec
+from pytest_swarm.cluster.services.service_spec import Spec, update_policy
 
 COPY_LABEL = "pytest-swarm.replay-copy"
 _MAX_NAME_LENGTH = 63
@@ -48,3 +48,9 @@ def copy_spec(spec: Spec, suffix: str, node_id: str, labels: Mapping[str, str], 
 def has_writable_volume(spec: Spec) -> bool:
     mounts = spec["TaskTemplate"]["ContainerSpec"].get("Mounts") or ()
     return any(mount.get("Type") != "tmpfs" and not mount.get("ReadOnly") for mount in mounts)
+
+
+def has_overlap(spec: Spec) -> bool:
+    """Whether old and new tasks run at once during an update. Those of a global service do, on several nodes."""
+    replicas = (spec["Mode"].get("Replicated") or {}).get("Replicas", 1)
+    return "Global" in spec["Mode"] or replicas > 1 or (replicas == 1 and update_policy(spec).order == "start-first")

@@ -33,9 +33,9 @@ from pytest_swarm.skew.compose.stack import ComposeStack
 from pytest_swarm.skew.compose.start_failures import explanations, is_installing
 from pytest_swarm.skew.compose.startup import is_placeholder, wait_until_all_started, wait_until_started
 from pytest_swarm.skew.compose.suite_runner import SuiteRunner
-from pytest_swarm.skew.core.backend import Copy, CopyFailed
+from pytest_swarm.skew.core.backend import Copy
 from pytest_swarm.skew.replay.suite import Suite, SuiteRun
-from pytest_swarm.skew.replay.versions import Probe, ServiceLine, Version, public_origin
+from pytest_swarm.stack.client.versions import CopyFailed, Probe, ServiceLine, Version, public_origin
 from pytest_swarm.stack.database.container_access import Container
 from pytest_swarm.stack.database.schemas import Schemas
 from pytest_swarm.stack.release import MIGRATION_SECONDS, MigrationFailed

@@ -23,7 +23,7 @@ from pytest_swarm.runtime.signals import defer_interrupts
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until, waiting_for
 from pytest_swarm.skew.compose.engine import ComposeEngine
 from pytest_swarm.skew.compose.files import File
-from pytest_swarm.skew.replay.versions import ServiceLine
+from pytest_swarm.stack.client.versions import ServiceLine
 from pytest_swarm.stack.database.container_access import Container, read_errors
 from pytest_swarm.stack.database.servers import server_processes
 from pytest_swarm.stack.migrations import may_migrate

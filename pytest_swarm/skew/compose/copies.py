@@ -15,8 +15,14 @@ from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_un
 from pytest_swarm.skew.compose.arrivals import RequestArrivals
 from pytest_swarm.skew.compose.containers import POLL_SECONDS, Task, Template
 from pytest_swarm.skew.compose.stack import ComposeStack
-from pytest_swarm.skew.core.backend import START_SECONDS, CopyFailed
-from pytest_swarm.skew.replay.versions import Probe, Version, upstream_at, wait_until_serving
+from pytest_swarm.stack.client.versions import (
+    START_SECONDS,
+    CopyFailed,
+    Probe,
+    Version,
+    upstream_at,
+    wait_until_serving,
+)
 
 _GATEWAY_ERRORS = (502, 503, 504)
 

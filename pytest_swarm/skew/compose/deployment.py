@@ -27,9 +27,8 @@ from pytest_swarm.skew.compose.stack import ComposeStack
 from pytest_swarm.skew.compose.start_failures import explanations
 from pytest_swarm.skew.compose.startup import is_placeholder, wait_until_all_started
 from pytest_swarm.skew.compose.suite_runner import SuiteRunner
-from pytest_swarm.skew.core.backend import START_SECONDS
-from pytest_swarm.skew.replay.versions import Probe, Version, public_origin, upstream_at
 from pytest_swarm.stack.accessories import is_store
+from pytest_swarm.stack.client.versions import START_SECONDS, Probe, Version, public_origin, upstream_at
 from pytest_swarm.stack.dormant import with_dormant_migration
 from pytest_swarm.stack.entrance_choice import NoEntrance
 from pytest_swarm.stack.migrations import may_migrate

@@ -18,9 +18,9 @@ from pytest_swarm.analysis.load_settings.routes import RouteSettings
 from pytest_swarm.analysis.phases import MIGRATION, Operation, split_into_phases
 from pytest_swarm.runtime import clock
 from pytest_swarm.skew.replay.markers import new_marker
-from pytest_swarm.skew.replay.messages import Request
 from pytest_swarm.skew.replay.replayer import Send
-from pytest_swarm.skew.replay.transport import TIMEOUT_SECONDS
+from pytest_swarm.stack.client.messages import Request
+from pytest_swarm.stack.client.transport import TIMEOUT_SECONDS
 from swarm_loadgen.config import SAFE_METHODS
 from swarm_loadgen.record import ANSWERED, CLOSED_EARLY, HTTP_ERROR, TIMED_OUT, ClientRecord
 

@@ -20,9 +20,8 @@ from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.skew.compose.backend import ComposeBackend
 from pytest_swarm.skew.compose.first_run import StatementLogs, SuiteSql, ending_of
-from pytest_swarm.skew.core.backend import START_SECONDS, CopyFailed
 from pytest_swarm.skew.replay.suite import WHOLE
-from pytest_swarm.skew.replay.versions import Probe
+from pytest_swarm.stack.client.versions import START_SECONDS, CopyFailed, Probe
 from pytest_swarm.stack.database.comparison import breaking_changes
 from pytest_swarm.stack.database.container_access import Unreadable, read_errors
 from pytest_swarm.stack.database.probes import ServerProbe

@@ -10,21 +10,11 @@ from typing import Protocol
 from pytest_swarm.analysis.audits.release.release import ReleaseAudit
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.load.host_target import HostTarget
-from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.skew.core.plan import Layout
 from pytest_swarm.skew.replay.suite import Suite, SuiteRun, run_suite
-from pytest_swarm.skew.replay.versions import Probe, ServiceLine, Version, public_origin, upstream_at
+from pytest_swarm.stack.client.versions import CopyFailed, Probe, ServiceLine, Version, public_origin, upstream_at
 
-START_SECONDS = 120.0
 UNNAMED = ("the old version", "the new version")
-
-
-class CopyFailed(ExpectedError):
-    """A copy did not start. `has_exited` means that the application ended by itself, and the message quotes its log."""
-
-    def __init__(self, message: str, *, has_exited: bool = False) -> None:
-        super().__init__(message)
-        self.has_exited = has_exited
 
 
 class Copy(Protocol):

@@ -11,7 +11,6 @@ from pytest_swarm.analysis.audits.release.combinations import OF_A_RELEASE, Comb
 from pytest_swarm.analysis.audits.release.skew import NOT_IN_RELEASE
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.progress import Progress
-from pytest_swarm.skew.core.backend import CopyFailed
 from pytest_swarm.skew.core.clients import Clients
 from pytest_swarm.skew.core.control import SkewControl
 from pytest_swarm.skew.core.evidence import VersionAge, without
@@ -25,7 +24,8 @@ from pytest_swarm.skew.core.stages import Pair, Stages
 from pytest_swarm.skew.core.tally import ALONE_TIMES, TOGETHER_TIMES
 from pytest_swarm.skew.core.traffic import ServedExchange
 from pytest_swarm.skew.replay import asset_check
-from pytest_swarm.skew.replay.messages import Request
+from pytest_swarm.stack.client.messages import Request
+from pytest_swarm.stack.client.versions import CopyFailed
 from pytest_swarm.stack.verdict.known_problems import accept
 
 _STARTED_AFTER = {

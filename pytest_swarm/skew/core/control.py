@@ -13,7 +13,6 @@ from pytest_swarm.analysis.audits.release.skew import Method
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.progress import Progress
-from pytest_swarm.skew.core.backend import CopyFailed
 from pytest_swarm.skew.core.evidence import VersionAge
 from pytest_swarm.skew.core.intent import Intent
 from pytest_swarm.skew.core.leftovers import Leftovers
@@ -34,13 +33,14 @@ from pytest_swarm.skew.replay.control import MAX_STEP_SECONDS, around_writes
 from pytest_swarm.skew.replay.destructive import deleted_path, is_destructive
 from pytest_swarm.skew.replay.json_fields import fields_in
 from pytest_swarm.skew.replay.matrix import notice
-from pytest_swarm.skew.replay.messages import Request
 from pytest_swarm.skew.replay.proxy import serving
 from pytest_swarm.skew.replay.recording import NothingRecorded, Recorder, Sources, visit
 from pytest_swarm.skew.replay.replayer import Attempt, Replayer, Routing, Send
 from pytest_swarm.skew.replay.steps import MAX_ROUTES, ReplayStep, is_logged_in, secrets_of, steps_of
 from pytest_swarm.skew.replay.suite import Suite, SuiteRun
-from pytest_swarm.skew.replay.versions import Probe
+from pytest_swarm.stack.client import asset_paths
+from pytest_swarm.stack.client.messages import Request
+from pytest_swarm.stack.client.versions import CopyFailed, Probe
 from swarm_loadgen.masking import Mask
 
 
@@ -225,7 +225,7 @@ def _served_assets(recorded: Sequence[Request], old: Send, mask: Mask, notices: 
     """Return the assets that the old version serves again, and add a notice of the others."""
     served = asset_check.served(recorded, old)
     if failing := [asset for asset in recorded if asset not in served]:
-        example = asset_check.shown(failing[0].path, mask)
+        example = asset_paths.shown(failing[0].path, mask)
         notices.append(notice(ReplayCode.ASSETS_FAIL_ON_OLD, count=len(failing), total=len(recorded), example=example))
     return served
 

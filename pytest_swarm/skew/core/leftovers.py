@@ -9,8 +9,8 @@ from urllib.parse import quote, unquote
 from pytest_swarm.skew.core.evidence import VersionAge
 from pytest_swarm.skew.core.traffic import ServedExchange
 from pytest_swarm.skew.replay.issued import issued_by
-from pytest_swarm.skew.replay.messages import Request, Response, without
 from pytest_swarm.skew.replay.replayer import Send
+from pytest_swarm.stack.client.messages import Request, Response, without
 
 
 class Leftovers:

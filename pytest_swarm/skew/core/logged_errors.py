@@ -11,12 +11,11 @@ from pytest_swarm.analysis.audits.release.combinations import Combination
 from pytest_swarm.analysis.log_errors import errors_in, relevant_line, shortened, shows_wrong_schema
 from pytest_swarm.skew.core.evidence import Occurrence, Symptom, SymptomKind, Symptoms, VersionAge
 from pytest_swarm.skew.core.plan import Layout
-from pytest_swarm.skew.replay.messages import Response
-from pytest_swarm.skew.replay.versions import LOG_DELAY_SECONDS, ServiceLine
+from pytest_swarm.stack.client.messages import Response
+from pytest_swarm.stack.client.versions import JOB_SECONDS, LOG_DELAY_SECONDS, ServiceLine
 from swarm_loadgen.ids import without_ids
 
 _MAX_ERRORS = 200
-JOB_SECONDS = 2.0
 _VARYING = re.compile(r"[\w-]*\d[\w-]*|\b(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun)\b|\W+")
 _MISSING_VALUE = "violates not-null constraint"
 """This shows a wrong schema if it recurs, but a race can cause it, too."""

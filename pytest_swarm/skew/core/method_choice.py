@@ -12,7 +12,7 @@ from pytest_swarm.skew.core.plan import Choices
 from pytest_swarm.skew.core.reference import Reference
 from pytest_swarm.skew.core.stages import Pair
 from pytest_swarm.skew.replay.recording import NothingRecorded
-from pytest_swarm.skew.replay.versions import Version
+from pytest_swarm.stack.client.versions import Version
 
 _RUNS_IN_ADVANCE = 4
 """Without a fresh stack: a second run, two across a second task, and one under load."""

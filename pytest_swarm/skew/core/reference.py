@@ -6,7 +6,6 @@ import dataclasses
 from collections.abc import Callable, Collection, Iterable
 
 from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
-from pytest_swarm.skew.core.backend import CopyFailed
 from pytest_swarm.skew.core.evidence import Symptom, Symptoms, tests_of, without
 from pytest_swarm.skew.core.logged_errors import logged_errors
 from pytest_swarm.skew.core.plan import needs_copy
@@ -16,7 +15,7 @@ from pytest_swarm.skew.core.tally import ALONE_TIMES, TOGETHER_TIMES, Tally
 from pytest_swarm.skew.core.traffic import RouteBaseline
 from pytest_swarm.skew.core.trials import Selection, Trial, Trials
 from pytest_swarm.skew.replay.recording import MAX_EXCHANGES
-from pytest_swarm.skew.replay.versions import Version
+from pytest_swarm.stack.client.versions import CopyFailed, Version
 from swarm_loadgen.masking import Mask
 
 FreshStack = Callable[[], Stages]

@@ -11,7 +11,6 @@ from http import HTTPStatus
 from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
 from pytest_swarm.analysis.audits.release.replay import Notice, ReplayCode
 from pytest_swarm.runtime import clock
-from pytest_swarm.skew.core.backend import CopyFailed
 from pytest_swarm.skew.core.evidence import Occurrence, Symptom, SymptomKind, Symptoms, VersionAge
 from pytest_swarm.skew.core.logged_errors import log_delay, logged_during, logged_errors, with_effects
 from pytest_swarm.skew.core.plan import needs_copy
@@ -20,12 +19,12 @@ from pytest_swarm.skew.core.stages import Pair, Stages
 from pytest_swarm.skew.core.tally import Tally
 from pytest_swarm.skew.replay.control import around_writes, establish_control
 from pytest_swarm.skew.replay.matrix import Matrix, control_problem, notice
-from pytest_swarm.skew.replay.messages import Request
 from pytest_swarm.skew.replay.recording import NothingRecorded
 from pytest_swarm.skew.replay.replayer import Attempt, Replayer, Routing, Send, in_time
 from pytest_swarm.skew.replay.statuses import UNKNOWN_ADDRESS
 from pytest_swarm.skew.replay.steps import ReplayStep
-from pytest_swarm.skew.replay.versions import ServiceLine, Version
+from pytest_swarm.stack.client.messages import Request
+from pytest_swarm.stack.client.versions import CopyFailed, ServiceLine, Version
 
 _NAMES_SHOWN = 3
 

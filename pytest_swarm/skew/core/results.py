@@ -21,7 +21,6 @@ from pytest_swarm.analysis.audits.release.replay import (
 )
 from pytest_swarm.analysis.audits.release.skew import Method, SkewAudit, SkewProblem, TestResult
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
-from pytest_swarm.skew.core.backend import CopyFailed
 from pytest_swarm.skew.core.clients import Clients
 from pytest_swarm.skew.core.control import SkewControl
 from pytest_swarm.skew.core.diagnosis import failures_of_test, logged_error, problem_of, problems_of
@@ -29,6 +28,7 @@ from pytest_swarm.skew.core.evidence import Failures, Symptom, SymptomKind, Vers
 from pytest_swarm.skew.core.plan import Layout
 from pytest_swarm.skew.core.trials import Effort
 from pytest_swarm.skew.replay.matrix import notice
+from pytest_swarm.stack.client.versions import CopyFailed
 
 _FIELDS_SHOWN = 5
 

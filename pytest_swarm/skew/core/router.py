@@ -12,10 +12,10 @@ from pytest_swarm.skew.core.stages import Pair
 from pytest_swarm.skew.core.traffic import ServedExchange
 from pytest_swarm.skew.replay.destructive import is_destructive
 from pytest_swarm.skew.replay.json_fields import fields_in
-from pytest_swarm.skew.replay.messages import Request, Response
 from pytest_swarm.skew.replay.recording import MAX_EXCHANGES
 from pytest_swarm.skew.replay.steps import is_asset
-from pytest_swarm.skew.replay.transport import Upstream
+from pytest_swarm.stack.client.messages import Request, Response
+from pytest_swarm.stack.client.transport import Upstream
 
 _ASSET_DESTINATIONS = ("script", "style", "font", "image", "manifest", "worker", "serviceworker")
 _KEPT_BODY_BYTES = 16 * 1024

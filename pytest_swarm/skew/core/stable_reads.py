@@ -9,8 +9,8 @@ from collections.abc import Iterable, Sequence
 from pytest_swarm.analysis.audits.release.combinations import Outcome
 from pytest_swarm.skew.replay.comparison import Judgement, asks_for_login, judge, record_of
 from pytest_swarm.skew.replay.destructive import is_destructive
-from pytest_swarm.skew.replay.messages import Request, Response
 from pytest_swarm.skew.replay.replayer import Send
+from pytest_swarm.stack.client.messages import Request, Response
 from swarm_loadgen.masking import Mask
 
 MAX_READS = 60

@@ -7,10 +7,10 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from pytest_swarm.analysis.audits.release.combinations import Combination
-from pytest_swarm.skew.core.backend import START_SECONDS, Backend, Copy, CopyFailed
+from pytest_swarm.skew.core.backend import Backend, Copy
 from pytest_swarm.skew.core.evidence import VersionAge
 from pytest_swarm.skew.core.plan import ReleaseStage, needs_copy, stage_of
-from pytest_swarm.skew.replay.versions import Probe, Version, wait_until_serving
+from pytest_swarm.stack.client.versions import START_SECONDS, CopyFailed, Probe, Version, wait_until_serving
 
 
 class Pair(NamedTuple):

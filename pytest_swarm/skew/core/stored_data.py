@@ -19,10 +19,10 @@ from pytest_swarm.skew.core.stages import Pair
 from pytest_swarm.skew.core.tally import ALONE_TIMES, Tally
 from pytest_swarm.skew.replay.comparison import Judgement
 from pytest_swarm.skew.replay.destructive import deleted_path, is_destructive
-from pytest_swarm.skew.replay.messages import Request, Response
 from pytest_swarm.skew.replay.replayer import in_time
 from pytest_swarm.skew.replay.steps import mask_of
-from pytest_swarm.skew.replay.versions import ServiceLine, Version
+from pytest_swarm.stack.client.messages import Request, Response
+from pytest_swarm.stack.client.versions import ServiceLine, Version
 
 _CHOOSING_SECONDS = 10.0
 _CONFIRMING_SECONDS = 40.0

@@ -10,13 +10,14 @@ from msgspec import structs
 from pytest_swarm.analysis.audits.release.combinations import Combination
 from pytest_swarm.analysis.audits.release.proof import Exercised, missing_evidence
 from pytest_swarm.analysis.findings import RunFinding
-from pytest_swarm.skew.core.backend import Backend, CopyFailed
+from pytest_swarm.skew.core.backend import Backend
 from pytest_swarm.skew.core.plan import ReleaseStage, occurs
 from pytest_swarm.skew.core.router import Router
 from pytest_swarm.skew.core.stages import Pair, Stages
-from pytest_swarm.skew.replay.messages import Headers
 from pytest_swarm.skew.replay.proxy import serving
 from pytest_swarm.skew.replay.steps import secrets_of
+from pytest_swarm.stack.client.messages import Headers
+from pytest_swarm.stack.client.versions import CopyFailed
 from swarm_loadgen.masking import Mask
 
 _SHOWN_REQUESTS = 5

@@ -13,9 +13,9 @@ from typing import NamedTuple
 from pytest_swarm.skew.core.evidence import VersionAge
 from pytest_swarm.skew.replay.fields import fields_of
 from pytest_swarm.skew.replay.json_fields import Fields, gone, objects_in
-from pytest_swarm.skew.replay.messages import Request, Response
 from pytest_swarm.skew.replay.statuses import UNKNOWN_ADDRESS, ResponseStatus
 from pytest_swarm.skew.replay.steps import route_of
+from pytest_swarm.stack.client.messages import Request, Response
 from swarm_loadgen.masking import Mask, printable
 
 _MAX_ROUTE_LENGTH = 120

@@ -18,12 +18,12 @@ from pytest_swarm.skew.core.stages import Pair
 from pytest_swarm.skew.core.traffic import ServedExchange
 from pytest_swarm.skew.replay.explorer import Scope
 from pytest_swarm.skew.replay.junit_results import Case
-from pytest_swarm.skew.replay.messages import Headers, Request
 from pytest_swarm.skew.replay.proxy import serving
 from pytest_swarm.skew.replay.replayer import in_time
 from pytest_swarm.skew.replay.steps import mask_of
 from pytest_swarm.skew.replay.suite import MAX_SECONDS, WHOLE, Suite, SuiteRun
-from pytest_swarm.skew.replay.versions import ServiceLine
+from pytest_swarm.stack.client.messages import Headers, Request
+from pytest_swarm.stack.client.versions import ServiceLine
 from swarm_loadgen.masking import Mask
 
 _SPARE_SECONDS = 120.0

@@ -15,9 +15,9 @@ from pytest_swarm.skew.replay.bindings import MARKER
 from pytest_swarm.skew.replay.comparison import asks_for_login, record_of
 from pytest_swarm.skew.replay.destructive import is_destructive
 from pytest_swarm.skew.replay.markers import new_marker
-from pytest_swarm.skew.replay.messages import Request
 from pytest_swarm.skew.replay.replayer import Attempt, Replayer, Routing, Send, in_time
 from pytest_swarm.skew.replay.steps import has_credentials, has_password
+from pytest_swarm.stack.client.messages import Request
 from swarm_loadgen.config import Method
 from swarm_loadgen.masking import request_values
 

@@ -7,12 +7,11 @@ from http import HTTPStatus
 
 from pytest_swarm.analysis.audits.release.replay import MissingAsset
 from pytest_swarm.skew.replay.comparison import asks_for_login, record_of
-from pytest_swarm.skew.replay.messages import Request, Response
 from pytest_swarm.skew.replay.replayer import Send, in_time
 from pytest_swarm.skew.replay.steps import is_asset, is_code
+from pytest_swarm.stack.client.asset_paths import shown
+from pytest_swarm.stack.client.messages import Request, Response
 from swarm_loadgen.masking import Mask
-from swarm_loadgen.placeholders import location_without_secrets
-from swarm_loadgen.server_text import safe_path
 
 
 def served(assets: Iterable[Request], old: Send) -> list[Request]:
@@ -36,9 +35,3 @@ def _serves(response: Response) -> bool:
     """A single-page application returns its page, with status 200, for any unknown path."""
     is_moved = is_asset(Request("GET", response.header("location")), Response(0))
     return is_code(response) or is_moved or response.status == HTTPStatus.NOT_MODIFIED
-
-
-def shown(path: str, mask: Mask) -> str:
-    """A folder may be a token, as in a link that shares a page. The hash in a file's name is none."""
-    folder, slash, name = path.rpartition("/")
-    return safe_path(location_without_secrets(folder + slash) + name, mask)

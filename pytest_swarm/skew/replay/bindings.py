@@ -13,7 +13,7 @@ from urllib.parse import quote, unquote
 from pytest_swarm.skew.replay.destructive import words
 from pytest_swarm.skew.replay.fields import Field, fields_of, rewrite_fields
 from pytest_swarm.skew.replay.issued import MIN_DISTINCT_LENGTH, Issued, procedure_of, resource_name
-from pytest_swarm.skew.replay.messages import Request
+from pytest_swarm.stack.client.messages import Request
 from swarm_loadgen.browser_rules import parse_cookies
 from swarm_loadgen.patterns import is_session_cookie
 

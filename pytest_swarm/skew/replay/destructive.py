@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from urllib.parse import unquote
 
-from pytest_swarm.skew.replay.messages import Request
+from pytest_swarm.stack.client.messages import Request
 
 
 def phrases(pattern: str) -> re.Pattern[str]:

@@ -10,9 +10,9 @@ from pytest_swarm.analysis.audits.release.replay import Outcome
 from pytest_swarm.skew.replay.addresses import place_of
 from pytest_swarm.skew.replay.comparison import Judgement
 from pytest_swarm.skew.replay.issued import issued_by
-from pytest_swarm.skew.replay.messages import Request, Response
 from pytest_swarm.skew.replay.steps import ReplayStep
 from pytest_swarm.skew.replay.values import ID_NAME, members_of
+from pytest_swarm.stack.client.messages import Request, Response
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.server_text import safe_location, safe_name
 

@@ -9,8 +9,8 @@ from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 from urllib.parse import quote, quote_plus, unquote, unquote_plus
 
-from pytest_swarm.skew.replay.messages import Request, parse_json
-from pytest_swarm.skew.replay.operations import graphql_operation
+from pytest_swarm.stack.client.messages import Request, parse_json
+from pytest_swarm.stack.client.operations import graphql_operation
 
 _FORM = "application/x-www-form-urlencoded"
 _PART = re.compile(rb'(form-data; name="([^"\r\n]*)"\r\n\r\n)([^\r\n]+)(?=\r\n--)')

@@ -9,7 +9,7 @@ from urllib.parse import parse_qsl, unquote, urljoin, urlsplit
 
 from pytest_swarm.skew.replay.destructive import words
 from pytest_swarm.skew.replay.fields import fields_of
-from pytest_swarm.skew.replay.messages import Request, Response
+from pytest_swarm.stack.client.messages import Request, Response
 from swarm_loadgen.browser_rules import parse_cookies
 from swarm_loadgen.ids import is_id
 from swarm_loadgen.markup import Tag, tags_of

@@ -9,8 +9,8 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 from urllib.parse import urlencode, urljoin, urlsplit
 
-from pytest_swarm.skew.replay.messages import Request, Response
 from pytest_swarm.skew.replay.steps import ReplayStep
+from pytest_swarm.stack.client.messages import Request, Response
 from swarm_loadgen.ids import path_without_ids
 from swarm_loadgen.markup import tags_of
 

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator
 from urllib.parse import quote
 
-from pytest_swarm.skew.replay.messages import Headers, Request, Response, without
+from pytest_swarm.stack.client.messages import Headers, Request, Response, without
 
 _CONDITIONS = ("if-none-match", "if-modified-since")
 _COOKIE_DOMAIN = re.compile(r";\s*domain=[^;]*", re.IGNORECASE)

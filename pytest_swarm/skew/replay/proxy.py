@@ -21,10 +21,10 @@ from urllib.parse import quote
 import h11
 
 from pytest_swarm.runtime import clock
-from pytest_swarm.skew.replay import transport
-from pytest_swarm.skew.replay.messages import Headers, Request, Response, without
 from pytest_swarm.skew.replay.origins import Origins, is_unmodified
-from pytest_swarm.skew.replay.transport import CHUNK_BYTES, ERRORS, HOP_BY_HOP, Upstream
+from pytest_swarm.stack.client import transport
+from pytest_swarm.stack.client.messages import Headers, Request, Response, without
+from pytest_swarm.stack.client.transport import CHUNK_BYTES, ERRORS, HOP_BY_HOP, Upstream
 
 _MAX_UPLOAD_BYTES = 100 * 1024 * 1024
 _MAX_BUFFERED_BYTES = 20 * 1024 * 1024

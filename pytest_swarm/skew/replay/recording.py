@@ -22,10 +22,10 @@ from pytest_swarm.skew.replay.explorer.gate import PHASE_HEADER, Gate
 from pytest_swarm.skew.replay.explorer.login_form import ON_REAL_SITES
 from pytest_swarm.skew.replay.explorer.model import Skip
 from pytest_swarm.skew.replay.explorer.routes import is_same_origin, target_of
-from pytest_swarm.skew.replay.messages import MAX_BODY_BYTES, Request, Response
 from pytest_swarm.skew.replay.steps import Exchange, is_asset, is_code, secrets_of
 from pytest_swarm.skew.replay.suite import MAX_SECONDS, RunSuite, Suite, SuiteRun, run_suite
-from pytest_swarm.skew.replay.transport import Upstream, send
+from pytest_swarm.stack.client.messages import MAX_BODY_BYTES, Request, Response
+from pytest_swarm.stack.client.transport import Upstream, send
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.placeholders import location_without_secrets
 

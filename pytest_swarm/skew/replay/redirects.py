@@ -15,10 +15,10 @@ from pytest_swarm.skew.replay.addresses import LOCATION, Label, Source, addresse
 from pytest_swarm.skew.replay.comparison import Judgement, redirect_of
 from pytest_swarm.skew.replay.destructive import is_destructive
 from pytest_swarm.skew.replay.explorer import Scope
-from pytest_swarm.skew.replay.messages import Request, Response
 from pytest_swarm.skew.replay.selectors import route_query
 from pytest_swarm.skew.replay.statuses import is_login
 from pytest_swarm.skew.replay.steps import ReplayStep
+from pytest_swarm.stack.client.messages import Request, Response
 from swarm_loadgen.markup import tags_of
 
 _MAX_HOPS = 3

@@ -26,12 +26,12 @@ from pytest_swarm.skew.replay.explorer import Scope
 from pytest_swarm.skew.replay.fields import fields_of
 from pytest_swarm.skew.replay.issued import issued_by
 from pytest_swarm.skew.replay.markers import fresh
-from pytest_swarm.skew.replay.messages import Request, Response
 from pytest_swarm.skew.replay.new_fields import Forms, with_fields
 from pytest_swarm.skew.replay.redirects import Pages
 from pytest_swarm.skew.replay.statuses import UNKNOWN_ADDRESS
 from pytest_swarm.skew.replay.steps import ReplayStep
 from pytest_swarm.skew.replay.values import Ownership, Values, compare, values_of
+from pytest_swarm.stack.client.messages import Request, Response
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.record import ClientRecord
 from swarm_loadgen.server_text import safe_location

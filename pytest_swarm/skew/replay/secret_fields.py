@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from pytest_swarm.runtime.secret_values import secret_values
 from pytest_swarm.skew.replay.fields import fields_of
-from pytest_swarm.skew.replay.messages import Request
+from pytest_swarm.stack.client.messages import Request
 from swarm_loadgen.ids import is_token
 from swarm_loadgen.masking import MAX_BODY_BYTES, is_secret_name
 from swarm_loadgen.sent_secrets import named_values, parameters_of

@@ -7,7 +7,7 @@ from urllib.parse import parse_qsl
 
 from pytest_swarm.skew.replay.bindings import MARKER
 from pytest_swarm.skew.replay.fields import fields_of
-from pytest_swarm.skew.replay.messages import Request
+from pytest_swarm.stack.client.messages import Request
 from swarm_loadgen.ids import path_without_ids
 
 _NAME = re.compile(

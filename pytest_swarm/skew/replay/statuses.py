@@ -8,7 +8,7 @@ from __future__ import annotations
 from http import HTTPStatus
 from typing import NamedTuple
 
-from pytest_swarm.skew.replay.messages import Response
+from pytest_swarm.stack.client.messages import Response
 from swarm_loadgen import patterns
 
 UNKNOWN_ADDRESS = (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED, HTTPStatus.GONE)

@@ -11,10 +11,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from pytest_swarm.skew.replay.bindings import IDEMPOTENCY_NAME, MARKER, Bindings, Key, key_of, keys_in
 from pytest_swarm.skew.replay.fields import fields_of
 from pytest_swarm.skew.replay.issued import Issued, issued_by
-from pytest_swarm.skew.replay.messages import Request, Response
 from pytest_swarm.skew.replay.secret_fields import secret_fields
 from pytest_swarm.skew.replay.selectors import route_operation, route_query
 from pytest_swarm.skew.replay.site_values import site_values
+from pytest_swarm.stack.client.messages import Request, Response
 from swarm_loadgen.masking import Mask, is_secret_name, printable, request_values
 from swarm_loadgen.page_shape import has_password_field
 from swarm_loadgen.placeholders import location_without_secrets

@@ -11,7 +11,7 @@ from typing import Any
 from pytest_swarm.analysis.responses.differences import quote_keys
 from pytest_swarm.skew.replay.destructive import phrases, words
 from pytest_swarm.skew.replay.json_fields import Path, objects_in
-from pytest_swarm.skew.replay.messages import Response
+from pytest_swarm.stack.client.messages import Response
 from swarm_loadgen.ids import is_id
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.server_text import safe_name

@@ -13,17 +13,17 @@ from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.logs.task_logs import read_lines
 from pytest_swarm.cluster.services.conditions import is_running
 from pytest_swarm.cluster.services.service import Service
-from pytest_swarm.cluster.services.service_copy import has_writable_volume
-from pytest_swarm.cluster.services.service_spec import Spec, image_of, update_policy
+from pytest_swarm.cluster.services.service_copy import has_overlap, has_writable_volume
+from pytest_swarm.cluster.services.service_spec import Spec, image_of
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.load.node_targets import published_port, resolve_url
 from pytest_swarm.load.proxy_route import wait_for_route
-from pytest_swarm.skew.core.backend import UNNAMED, Copy, CopyFailed
+from pytest_swarm.skew.core.backend import UNNAMED, Copy
 from pytest_swarm.skew.core.plan import Layout
 from pytest_swarm.skew.replay.suite import Suite, SuiteRun, run_suite
-from pytest_swarm.skew.replay.versions import ServiceLine, Version, public_origin, upstream_at
-from pytest_swarm.skew.swarm.copies import RequestPath, SwarmCopy, request_path
 from pytest_swarm.skew.swarm.worker_copies import new_workers
+from pytest_swarm.stack.client.versions import CopyFailed, ServiceLine, Version, public_origin, upstream_at
+from pytest_swarm.stack.copies import RequestPath, SwarmCopy, request_path
 from pytest_swarm.stack.release import Release
 from pytest_swarm.stack.release_plan import names_of_versions, repository_of
 
@@ -174,8 +174,3 @@ def _runs_twice(worker: Spec, application: str) -> bool:
     """Another image with a volume may be a database, which a second server would corrupt."""
     is_application = repository_of(image_of(worker)) == repository_of(application)
     return has_overlap(worker) and (is_application or not has_writable_volume(worker))
-
-
-def has_overlap(spec: Spec) -> bool:
-    replicas = (spec["Mode"].get("Replicated") or {}).get("Replicas", 1)
-    return bool(replicas > 1 or (replicas and update_policy(spec).order == "start-first"))

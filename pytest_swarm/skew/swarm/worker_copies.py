@@ -13,8 +13,8 @@ from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded
-from pytest_swarm.skew.core.backend import START_SECONDS, CopyFailed
-from pytest_swarm.skew.swarm.copies import node_of
+from pytest_swarm.stack.client.versions import START_SECONDS, CopyFailed
+from pytest_swarm.stack.copies import node_of
 from pytest_swarm.stack.release import ServiceChange
 
 

@@ -9,8 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import GrowingQueue
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
-from pytest_swarm.skew.core.logged_errors import JOB_SECONDS
-from pytest_swarm.skew.replay.versions import LOG_DELAY_SECONDS
+from pytest_swarm.stack.client.versions import JOB_SECONDS, LOG_DELAY_SECONDS
 from pytest_swarm.stack.queues.states import QueueName, Queues, abandoned, is_drained, unconsumed
 from pytest_swarm.stack.queues.watch import Brokers, QueueWatch
 from pytest_swarm.stack.sweeps.workers import WorkerContainer, is_any_busy

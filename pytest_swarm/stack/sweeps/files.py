@@ -10,7 +10,7 @@ from pytest_swarm.analysis.audits.release.replay import MissingAsset
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import EarlyFailure, TaskFailure, Visitor
 from pytest_swarm.load.sweep_channel import SweepChannel
-from pytest_swarm.skew.replay.asset_check import shown
+from pytest_swarm.stack.client.asset_paths import shown
 from pytest_swarm.stack.sweeps.control import Control, Judged, Symptom, failed_request, judge, lacks_account
 from pytest_swarm.stack.sweeps.latencies import Latencies
 from swarm_loadgen.masking import Mask

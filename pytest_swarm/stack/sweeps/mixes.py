@@ -14,16 +14,14 @@ from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_log
 from pytest_swarm.cluster.services.conditions import is_live, is_running
 from pytest_swarm.cluster.services.listening_ports import listening_ports
 from pytest_swarm.cluster.services.service import Service
-from pytest_swarm.cluster.services.service_copy import copy_spec
+from pytest_swarm.cluster.services.service_copy import copy_spec, has_overlap
 from pytest_swarm.cluster.services.service_spec import Spec
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.services.task_ports import socket_tables
 from pytest_swarm.load.node_targets import published_port
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
-from pytest_swarm.skew.core.backend import START_SECONDS, CopyFailed
-from pytest_swarm.skew.replay.versions import Probe, public_origin
-from pytest_swarm.skew.swarm.backend import has_overlap
-from pytest_swarm.skew.swarm.copies import RequestPath, SwarmCopy, node_of, request_path
+from pytest_swarm.stack.client.versions import START_SECONDS, CopyFailed, Probe, public_origin
+from pytest_swarm.stack.copies import RequestPath, SwarmCopy, node_of, request_path
 from pytest_swarm.stack.queues.rabbitmq_consumers import EarlierConsumers
 from pytest_swarm.stack.release import Release
 from pytest_swarm.stack.sweeps.plan import Mix, Tiers, code_of

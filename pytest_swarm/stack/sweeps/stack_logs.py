@@ -15,7 +15,7 @@ from pytest_swarm.cluster.logs.log_lines import parse_lines
 from pytest_swarm.measure.saved_logs import read_logs
 from pytest_swarm.skew.core.evidence import Occurrence, Symptom
 from pytest_swarm.skew.core.logged_errors import logged_errors
-from pytest_swarm.skew.replay.versions import ServiceLine
+from pytest_swarm.stack.client.versions import ServiceLine
 from pytest_swarm.stack.release import Release
 from pytest_swarm.stack.sweeps.plan import code_of
 

@@ -23,7 +23,7 @@ from pytest_swarm.measure.stack_watch import SchemaWatch
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded
-from pytest_swarm.skew.core.backend import CopyFailed
+from pytest_swarm.stack.client.versions import CopyFailed
 from pytest_swarm.stack.queues.rabbitmq_consumers import EarlierConsumers
 from pytest_swarm.stack.queues.watch import Brokers
 from pytest_swarm.stack.release import Release

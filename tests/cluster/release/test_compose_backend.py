@@ -24,7 +24,7 @@ from pytest_swarm.skew.compose.backend import ComposeBackend
 from pytest_swarm.skew.compose.deployment import ComposeConfig, deployed
 from pytest_swarm.skew.compose.engine import connected
 from pytest_swarm.skew.compose.relay_image import relay_image
-from pytest_swarm.skew.replay.versions import Probe, Version
+from pytest_swarm.stack.client.versions import Probe, Version
 from pytest_swarm.stack.release_plan import ReleaseRequest
 
 pytestmark = pytest.mark.cluster

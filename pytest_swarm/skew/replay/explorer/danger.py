@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 from pytest_swarm.skew.replay.destructive import DESTRUCTIVE, is_destructive, operation_of, phrases, words
 from pytest_swarm.skew.replay.explorer.model import PageControl, PageLink
 from pytest_swarm.skew.replay.explorer.routes import target_of
-from pytest_swarm.skew.replay.messages import Request
+from pytest_swarm.stack.client.messages import Request
 
 _ACCESS = phrases(
     r"password|passwd|2 ?fa|mfa|t?otp|two factor|webauthn|passkeys?|sudo|permissions?|roles?|transfer|regenerate|rotate"

@@ -15,7 +15,7 @@ from pytest_swarm.skew.replay.explorer.danger import is_dangerous_request
 from pytest_swarm.skew.replay.explorer.login_form import carries, names_login
 from pytest_swarm.skew.replay.explorer.model import Login, Scope, Skip
 from pytest_swarm.skew.replay.fields import fields_of
-from pytest_swarm.skew.replay.messages import Request, without
+from pytest_swarm.stack.client.messages import Request, without
 
 PHASE_HEADER = "swarm-rollout-phase"
 _MEDIA = ("image", "font", "audio", "video", "track", "manifest", "report")

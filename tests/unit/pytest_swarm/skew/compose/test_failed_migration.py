@@ -15,9 +15,8 @@ from pytest_swarm.skew.compose.backend import ComposeBackend
 from pytest_swarm.skew.compose.containers import Task
 from pytest_swarm.skew.compose.entrance import NoEntrance
 from pytest_swarm.skew.compose.sql_check import SqlCheck
-from pytest_swarm.skew.core.backend import CopyFailed
 from pytest_swarm.skew.core.plan import Layout
-from pytest_swarm.skew.replay.versions import ServiceLine
+from pytest_swarm.stack.client.versions import CopyFailed, ServiceLine
 from pytest_swarm.stack.database.sql.judge import SqlBaseline
 from pytest_swarm.stack.release_plan import PlannedMigration
 

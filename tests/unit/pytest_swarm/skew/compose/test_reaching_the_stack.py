@@ -14,9 +14,9 @@ from pytest_swarm.cluster.compose.compose_program import compose_command
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.skew.compose.compose_guard import guarding_compose
 from pytest_swarm.skew.compose.published_ports import Published, listening
-from pytest_swarm.skew.replay.messages import Request
 from pytest_swarm.skew.replay.origins import Origins
 from pytest_swarm.skew.replay.suite import Suite, run_suite
+from pytest_swarm.stack.client.messages import Request
 from pytest_swarm.stack.runner_service import is_runner
 
 

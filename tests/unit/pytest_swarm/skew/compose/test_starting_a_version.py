@@ -12,7 +12,7 @@ from pytest_swarm.skew.compose.containers import Template
 from pytest_swarm.skew.compose.copies import ComposeCopy
 from pytest_swarm.skew.compose.engine import ComposeEngine
 from pytest_swarm.skew.compose.files import File
-from pytest_swarm.skew.core.backend import START_SECONDS, CopyFailed
+from pytest_swarm.stack.client.versions import START_SECONDS, CopyFailed
 
 
 @pytest.mark.parametrize(("script", "expected"), [("alembic upgrade head && uvicorn app", True), ("uvicorn", False)])

@@ -10,12 +10,11 @@ from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.release import ReleaseAudit
 from pytest_swarm.analysis.load_settings.settings import LoadSettings, parse_settings
 from pytest_swarm.runtime.progress import Progress
-from pytest_swarm.skew.core.backend import CopyFailed
 from pytest_swarm.skew.core.check import Check
 from pytest_swarm.skew.core.control import Resources, Visit, establish
 from pytest_swarm.skew.core.plan import Choices, Layout
 from pytest_swarm.skew.core.stages import Stages
-from pytest_swarm.skew.replay.versions import ServiceLine, Version
+from pytest_swarm.stack.client.versions import CopyFailed, ServiceLine, Version
 
 WORKLOAD = parse_settings({"rate": 20})
 

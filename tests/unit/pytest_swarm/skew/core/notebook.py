@@ -22,8 +22,8 @@ from pytest_swarm.skew.replay.explorer import Scope
 from pytest_swarm.skew.replay.junit_results import Case
 from pytest_swarm.skew.replay.recording import Sources
 from pytest_swarm.skew.replay.suite import Suite, SuiteRun
-from pytest_swarm.skew.replay.transport import Upstream
-from pytest_swarm.skew.replay.versions import ServiceLine, Version
+from pytest_swarm.stack.client.transport import Upstream
+from pytest_swarm.stack.client.versions import ServiceLine, Version
 from tests.unit.pytest_swarm.function_server import Received, Reply, function_server
 from tests.unit.pytest_swarm.skew.core.loopback import WORKLOAD, Loopback, check_release
 from tests.unit.pytest_swarm.verdicts import audited, conclusion_of

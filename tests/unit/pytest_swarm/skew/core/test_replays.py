@@ -17,13 +17,12 @@ from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.plugin.markers import COMBINATIONS, CONTROL
-from pytest_swarm.skew.core.backend import CopyFailed
 from pytest_swarm.skew.core.control import Visit, recording
 from pytest_swarm.skew.core.plan import Choices, Layout
 from pytest_swarm.skew.core.stages import Stages
 from pytest_swarm.skew.replay.explorer import Scope
 from pytest_swarm.skew.replay.recording import NothingRecorded, Recorder
-from pytest_swarm.skew.replay.versions import Version
+from pytest_swarm.stack.client.versions import CopyFailed, Version
 from pytest_swarm.verdict.problems import problems_of
 from tests.unit.pytest_swarm.skew.core.loopback import WORKLOAD, Loopback, check_release
 from tests.unit.pytest_swarm.skew.replay.shop import NOT_NULL, PASSWORD, Database, running, visit

@@ -16,11 +16,11 @@ from pytest_swarm.analysis.audits.release.acceptance import FAILED_RESTART
 from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
 from pytest_swarm.analysis.audits.release.skew import Method
 from pytest_swarm.runtime.messages import Dialect
-from pytest_swarm.skew.core.backend import CopyFailed
 from pytest_swarm.skew.core.evidence import Occurrence, Symptom, SymptomKind
 from pytest_swarm.skew.core.tally import Tally
 from pytest_swarm.skew.replay.junit_results import Case
 from pytest_swarm.skew.replay.recording import NothingRecorded
+from pytest_swarm.stack.client.versions import CopyFailed
 from pytest_swarm.stack.verdict.skew_scope import untested_by_tests
 from pytest_swarm.verdict.problems import problems_of
 from tests.unit.pytest_swarm.function_server import Received, Reply

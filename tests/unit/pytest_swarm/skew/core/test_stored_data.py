@@ -6,7 +6,7 @@ import pytest
 
 from pytest_swarm.analysis.audits.release.skew import Method
 from pytest_swarm.skew.core.stable_reads import Read, may_have_expired, sample
-from pytest_swarm.skew.replay.messages import Request, Response
+from pytest_swarm.stack.client.messages import Request, Response
 from pytest_swarm.verdict.problems import problems_of
 from tests.unit.pytest_swarm.skew.core.notebook import home_is_requested, send
 from tests.unit.pytest_swarm.verdicts import audited, evidence

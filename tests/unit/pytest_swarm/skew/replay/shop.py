@@ -13,8 +13,8 @@ from urllib.parse import parse_qsl
 
 import requests
 
-from pytest_swarm.skew.replay.transport import Upstream
-from pytest_swarm.skew.replay.versions import ServiceLine, Version
+from pytest_swarm.stack.client.transport import Upstream
+from pytest_swarm.stack.client.versions import ServiceLine, Version
 from tests.unit.pytest_swarm.function_server import Received, Reply, function_server
 
 PASSWORD = "otter-swims-far"

@@ -9,7 +9,7 @@ from collections.abc import Callable
 import pytest
 
 from pytest_swarm.analysis.audits.release.replay import Outcome
-from pytest_swarm.skew.replay.messages import Request, Response
+from pytest_swarm.stack.client.messages import Request, Response
 from tests.unit.pytest_swarm.skew.replay.visits import ORIGIN, Client, Visit, page, reply, to
 
 Offer = Callable[[str], Response]

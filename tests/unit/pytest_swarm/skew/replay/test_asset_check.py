@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pytest_swarm.skew.replay import asset_check
-from pytest_swarm.skew.replay.messages import Request, Response
+from pytest_swarm.stack.client.messages import Request, Response
 from swarm_loadgen.masking import Mask
 
 REQUEST = Request("GET", "/share/k9Xf2LmQ7vTz4RbN8sWc1YhD/app.ce759bbc.js?key=1")

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.skew.replay.messages import Request, Response
+from pytest_swarm.stack.client.messages import Request, Response
 from tests.unit.pytest_swarm.skew.replay.visits import Client, Visit, reply, to
 
 PROJECT = "7c9e6679-7425-40de-944b-e07fc1f90ae7"

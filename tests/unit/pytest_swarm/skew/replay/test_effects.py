@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pytest_swarm.analysis.audits.release.replay import Outcome
-from pytest_swarm.skew.replay.messages import Request, Response
+from pytest_swarm.stack.client.messages import Request, Response
 from tests.unit.pytest_swarm.skew.replay.visits import ORIGIN, Client, Visit, page, reply, to
 
 NOTHING = ", so it may store nothing"

@@ -8,7 +8,7 @@ import pytest
 
 from pytest_swarm.skew.replay.bindings import Bindings
 from pytest_swarm.skew.replay.issued import Issued, issued_by
-from pytest_swarm.skew.replay.messages import Request, Response
+from pytest_swarm.stack.client.messages import Request, Response
 
 TOKEN = "abc+defgh/12345"
 

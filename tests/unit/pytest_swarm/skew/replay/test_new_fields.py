@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_swarm.skew.replay.messages import Request, Response
 from pytest_swarm.skew.replay.new_fields import with_fields
+from pytest_swarm.stack.client.messages import Request, Response
 from tests.unit.pytest_swarm.skew.replay.visits import Visit, page, reply
 
 FORM = "application/x-www-form-urlencoded"

@@ -13,8 +13,8 @@ import pytest
 from pytest_swarm.analysis.audits.release.replay import Outcome
 from pytest_swarm.analysis.responses.differences import ResponseBaseline, difference
 from pytest_swarm.skew.replay.comparison import judge, record_of
-from pytest_swarm.skew.replay.messages import Request, Response
 from pytest_swarm.skew.replay.steps import steps_of
+from pytest_swarm.stack.client.messages import Request, Response
 from swarm_loadgen.masking import Mask
 from tests.unit.pytest_swarm.skew.replay.visits import Client, Visit, reply
 

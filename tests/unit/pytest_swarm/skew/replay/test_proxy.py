@@ -13,12 +13,12 @@ from pytest_swarm.skew.replay.bindings import Bindings
 from pytest_swarm.skew.replay.comparison import judge, record_of
 from pytest_swarm.skew.replay.control import establish_control
 from pytest_swarm.skew.replay.issued import issued_by
-from pytest_swarm.skew.replay.messages import MAX_BODY_BYTES, Request, Response
 from pytest_swarm.skew.replay.proxy import serving
 from pytest_swarm.skew.replay.recording import Recorder
 from pytest_swarm.skew.replay.replayer import Replayer, Routing
 from pytest_swarm.skew.replay.steps import MAX_ROUTES, has_password, steps_of
-from pytest_swarm.skew.replay.transport import Upstream
+from pytest_swarm.stack.client.messages import MAX_BODY_BYTES, Request, Response
+from pytest_swarm.stack.client.transport import Upstream
 from swarm_loadgen.masking import Mask
 from tests.unit.pytest_swarm.function_server import Received, Reply, function_server
 

@@ -1,8 +1,8 @@
 """A value from the site's own links stays readable in the load's records; one that the user typed does not."""
 
 from pytest_swarm.analysis.load_settings.routes import RouteSettings
-from pytest_swarm.skew.replay.messages import Request, Response
 from pytest_swarm.skew.replay.steps import steps_of
+from pytest_swarm.stack.client.messages import Request, Response
 from swarm_loadgen import request
 from swarm_loadgen.routes import secret_values
 

@@ -17,11 +17,11 @@ import requests
 
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.skew.replay.explorer import Scope
-from pytest_swarm.skew.replay.messages import Headers, Request
 from pytest_swarm.skew.replay.origins import Origins
 from pytest_swarm.skew.replay.proxy import serving
 from pytest_swarm.skew.replay.recording import Recorder, Sources, visit
-from pytest_swarm.skew.replay.transport import Upstream, send
+from pytest_swarm.stack.client.messages import Headers, Request
+from pytest_swarm.stack.client.transport import Upstream, send
 from tests.unit.pytest_swarm.function_server import Received, Reply, function_server
 
 PUBLIC = "https://shop.example"

@@ -10,9 +10,9 @@ from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.replay import Combination, Outcome, ReplayAudit
 from pytest_swarm.skew.replay.control import establish_control
 from pytest_swarm.skew.replay.matrix import Matrix
-from pytest_swarm.skew.replay.messages import Request, Response
 from pytest_swarm.skew.replay.replayer import Attempt, Replayer, Routing
 from pytest_swarm.skew.replay.steps import steps_of
+from pytest_swarm.stack.client.messages import Request, Response
 from swarm_loadgen.masking import Mask
 from tests.unit.pytest_swarm.verdicts import audited, conclusion_of
 

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from pytest_swarm.skew.replay.matrix import Matrix
-from pytest_swarm.skew.replay.messages import Request
+from pytest_swarm.stack.client.messages import Request
 from swarm_loadgen.masking import Mask
 
 SECRET = "f3Kq9ZxT71LmB0vR8sWd42Yh"

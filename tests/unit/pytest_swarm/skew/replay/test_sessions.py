@@ -7,8 +7,8 @@ import secrets
 import pytest
 
 from pytest_swarm.analysis.audits.release.replay import Outcome
-from pytest_swarm.skew.replay.messages import Request, Response
 from pytest_swarm.skew.replay.replayer import Routing
+from pytest_swarm.stack.client.messages import Request, Response
 from tests.unit.pytest_swarm.skew.replay.visits import Client, Visit, page, reply, to
 
 

@@ -7,8 +7,8 @@ import string
 
 import pytest
 
-from pytest_swarm.skew.replay.messages import Request, Response
 from pytest_swarm.skew.replay.steps import MAX_ROUTES, has_credentials, is_asset, is_logged_in, steps_of
+from pytest_swarm.stack.client.messages import Request, Response
 
 
 def routes(*requests: Request) -> list[str]:

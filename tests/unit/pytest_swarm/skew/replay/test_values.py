@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from pytest_swarm.analysis.audits.release.replay import Outcome
-from pytest_swarm.skew.replay.messages import Request, Response
+from pytest_swarm.stack.client.messages import Request, Response
 from tests.unit.pytest_swarm.skew.replay.visits import Client, Visit, reply
 
 FAILED, CHANGED = Outcome.FAILED, Outcome.CHANGED

@@ -9,9 +9,9 @@ from typing import Any
 
 from pytest_swarm.analysis.audits.release.replay import Outcome
 from pytest_swarm.skew.replay.control import around_writes, establish_control
-from pytest_swarm.skew.replay.messages import Request, Response
 from pytest_swarm.skew.replay.replayer import Attempt, Replayer, Routing, Send
 from pytest_swarm.skew.replay.steps import secrets_of, steps_of
+from pytest_swarm.stack.client.messages import Request, Response
 from swarm_loadgen.masking import Mask
 
 ORIGIN = "https://shop.example"

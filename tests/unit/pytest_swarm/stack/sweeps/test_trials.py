@@ -10,7 +10,7 @@ from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.load.sweep_channel import SweepFailed
 from pytest_swarm.skew.core.logged_errors import logged_errors
-from pytest_swarm.skew.replay.versions import ServiceLine
+from pytest_swarm.stack.client.versions import ServiceLine
 from pytest_swarm.stack.sweeps import trials
 from pytest_swarm.stack.sweeps.files import LocustFiles
 from pytest_swarm.stack.sweeps.trials import Setting, Trials

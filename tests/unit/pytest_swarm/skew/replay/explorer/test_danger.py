@@ -8,7 +8,7 @@ from pytest_swarm.skew.replay.explorer.danger import (
     is_dangerous_request,
 )
 from pytest_swarm.skew.replay.explorer.model import FormField, PageControl, PageLink
-from pytest_swarm.skew.replay.messages import Request
+from pytest_swarm.stack.client.messages import Request
 
 SITE = "http://127.0.0.1:8000"
 NAME, PASSWORD = FormField(name="name"), FormField(type="password", name="password")

@@ -15,9 +15,9 @@ from pytest_swarm.skew.replay import proxy
 from pytest_swarm.skew.replay.explorer import Login, Scope
 from pytest_swarm.skew.replay.explorer.gate import PHASE_HEADER, Gate, WalkPhase
 from pytest_swarm.skew.replay.explorer.model import Skip
-from pytest_swarm.skew.replay.messages import Request
 from pytest_swarm.skew.replay.recording import NothingRecorded, Recorder, Sources, visit
-from pytest_swarm.skew.replay.transport import Upstream
+from pytest_swarm.stack.client.messages import Request
+from pytest_swarm.stack.client.transport import Upstream
 from tests.unit.pytest_swarm.skew.replay.explorer import sites
 
 ANN = Login("ann", "otter-swims")

@@ -21,7 +21,7 @@ from pytest_swarm.skew.replay.explorer import Exploration, Login, Scope, explore
 from pytest_swarm.skew.replay.explorer.gate import Gate
 from pytest_swarm.skew.replay.explorer.tab import SETTLE_SECONDS
 from pytest_swarm.skew.replay.markers import MARKER
-from pytest_swarm.skew.replay.transport import Upstream
+from pytest_swarm.stack.client.transport import Upstream
 from tests.support.until import wait_until
 from tests.unit.pytest_swarm.skew.replay.explorer import sites
 from tests.unit.pytest_swarm.skew.replay.explorer.sites import Notes, Reply, Request, Site, redirect, serving

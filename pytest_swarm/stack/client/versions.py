@@ -10,14 +10,25 @@ from http import HTTPStatus
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.load.proxy_route import DISCOVERY_SECONDS, NO_ROUTE
+from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
-from pytest_swarm.skew.replay.messages import Request, Response
-from pytest_swarm.skew.replay.transport import Upstream, send
+from pytest_swarm.stack.client.messages import Request, Response
+from pytest_swarm.stack.client.transport import Upstream, send
 
+START_SECONDS = 120.0
+JOB_SECONDS = 2.0
 LOG_DELAY_SECONDS = 0.2
 """A server may log a failure just after its response."""
 _PROBES = 3
 _POLL_SECONDS = 0.1
+
+
+class CopyFailed(ExpectedError):
+    """A copy did not start. `has_exited` means that the application ended by itself, and the message quotes its log."""
+
+    def __init__(self, message: str, *, has_exited: bool = False) -> None:
+        super().__init__(message)
+        self.has_exited = has_exited
 
 
 @dataclasses.dataclass(frozen=True)

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from typing import Any
 from urllib.parse import parse_qsl
 
-from pytest_swarm.skew.replay.operations import Definition, graphql_operation, operation_name
+from pytest_swarm.stack.client.operations import Definition, graphql_operation, operation_name
 from swarm_loadgen import patterns
 from swarm_loadgen.config import SAFE_METHODS
 

@@ -29,9 +29,8 @@ from pytest_swarm.cluster.services.service_spec import Spec
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
-from pytest_swarm.skew.core.backend import CopyFailed
-from pytest_swarm.skew.replay.versions import Probe, Version, upstream_at, wait_until_serving
-from pytest_swarm.skew.swarm import copy_specs
+from pytest_swarm.stack import copy_specs
+from pytest_swarm.stack.client.versions import CopyFailed, Probe, Version, upstream_at, wait_until_serving
 
 _FIRST_PORT = 20000  # below the ports that swarms and kernels assign
 _PORTS = 9000

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator
 import h11
 
 from pytest_swarm.runtime import clock
-from pytest_swarm.skew.replay.messages import MAX_BODY_BYTES, Headers, Request, Response, without
+from pytest_swarm.stack.client.messages import MAX_BODY_BYTES, Headers, Request, Response, without
 
 TIMEOUT_SECONDS = 30.0
 HOP_BY_HOP = ("connection", "keep-alive", "proxy-connection", "te", "trailer", "transfer-encoding", "upgrade")
