@@ -59,6 +59,7 @@ MASTER_QUIT = _for_any_load("runners.MasterRunner", "quit", "wait for the worker
 # Running and recording a user's file.
 LISTENERS = Patch("event.EventHook", "_handlers", "prepare before the file's listeners send requests")
 PARSE_OPTIONS = Patch("argument_parser.LocustArgumentParser", "parse_args", "override options of locust.conf")
+PYTEST_USERS = Patch("main", "load_locustfile_pytest", "run the tests of a pytest-style file as tasks")
 SHAPE_TICK = Patch("shape.LoadTestShape", "tick", "keep a shape's last stage until the change has ended")
 TASK_START = Patch("user.TaskSet user.users.DefaultTaskSet", "execute_task", "see when a user has left on_start")
 REQUEST_START = Patch("clients.HttpSession contrib.fasthttp.FastHttpSession", "request", "count in-flight requests")

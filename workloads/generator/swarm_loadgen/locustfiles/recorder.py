@@ -29,6 +29,7 @@ from swarm_loadgen.user_file.hosts import HTTP_USERS, assign_hosts
 from swarm_loadgen.user_file.locust_reports import LocustReports
 from swarm_loadgen.user_file.nodes import Nodes
 from swarm_loadgen.user_file.options import control_options, hold_last_stage
+from swarm_loadgen.user_file.pytest_style import collect_users
 from swarm_loadgen.user_file.reads import Reads
 from swarm_loadgen.user_file.report_files import ReportFiles, send_report
 from swarm_loadgen.user_file.request_defaults import apply_request_defaults
@@ -199,6 +200,7 @@ def sweep_without_load(environment: Environment, **_: Any) -> None:
         os._exit(0)
 
 
+patches.PYTEST_USERS.wrap(collect_users)
 events.init_command_line_parser.add_listener(control_options)  # type: ignore[no-untyped-call]
 # These run before the file's own listeners, which may send requests.
 patches.listen_first(events.init, prepare)

@@ -26,6 +26,8 @@ class Order:
     number: int = 0
     cohorts: Sequence[str] = ()
     """Each cohort has one user of each class. An unknown name starts new users, and a known one brings them back."""
+    leaving: str = ""
+    """The cohort that never returns. Unless it is the teacher, it saves an extra user for a task such as a logout."""
     skipped: Sequence[str] = ()
     """The tasks that do not run. Neither does a user class without any other task."""
     teacher: str = ""

@@ -50,6 +50,8 @@ class Sweeper:
         self._visitors: dict[tuple[str, str], Visitor] = {}
         self._habits = Habits()
         self._revisits = Revisits()
+        self._lessons: list[tuple[Step, ClientRecord, Any]] = []
+        """The teacher's responses in this sweep. Only its end shows which sessions last."""
         self._has_load_ended = Event()
         self._has_ended = Event()
 
@@ -100,8 +102,9 @@ class Sweeper:
             self._has_load_ended.wait()
         target = parse_target(order.target) if order.target else None
         trees = [tree for tree in self._trees if not tree.is_skipped(order.skipped)]
-        visitors = [self._visitor(cohort, tree) for cohort in order.cohorts for tree in trees]
-        _await([visitor.start_sweep(order.skipped, target) for visitor in visitors])
+        visitors = self._assign_last_tasks(order, trees)
+        _await([visitor.start_sweep(order.skipped, target, last_task) for visitor, last_task in visitors.items()])
+        self._teach([visitor for visitor, last_task in visitors.items() if not last_task])
         for visitor in visitors:
             visitor.end_sweep()
         if order.revisits:
@@ -115,6 +118,31 @@ class Sweeper:
             secrets=SENT.values(),
         )
 
+    def _assign_last_tasks(self, order: Order, trees: list[Node]) -> dict[Visitor, str]:
+        """Return the sweep's visitors, each with the task that stops its user, or "".
+
+        Each such task needs a user whose session has no later use. Extra users count towards the last cohort.
+        """
+        if not order.cohorts:
+            return {}
+        visitors = {self._visitor(cohort, tree): "" for cohort in order.cohorts for tree in trees}
+        can_leave = order.leaving in order.cohorts and order.leaving != order.teacher
+        for tree in trees:
+            stoppers = sorted(filter(tree.contains, self._habits.stoppers.difference(order.skipped)))
+            if stoppers and can_leave:
+                visitors[self._visitor(order.leaving, tree)] = stoppers.pop()
+            for task in stoppers:
+                visitors[self._new_visitor(order.cohorts[-1], tree)] = task
+        return visitors
+
+    def _teach(self, visitors: list[Visitor]) -> None:
+        """Keep the teacher's requests for revisits, except for those of stopped users."""
+        live = {id(step) for visitor in visitors for step in visitor.live_steps}
+        lessons, self._lessons = self._lessons, []
+        for step, record, response in lessons:
+            if id(step) in live:
+                self._revisits.learn(step.task, record, response, only_assets=self._order.only_assets)
+
     def _revisit(self, order: Order, target: Target | None) -> None:
         warnings.simplefilter("ignore", InsecureRequestWarning)
         send = functools.partial(self._revisits.send, order.skipped, self._record)
@@ -123,16 +151,17 @@ class Sweeper:
     def _visitor(self, cohort: str, tree: Node) -> Visitor:
         key = cohort, tree.name
         if key not in self._visitors:
-            self._visitors[key] = Visitor(
-                tree, cohort, self._environment, self._load.path, self._record_of_step, self._habits
-            )
+            self._visitors[key] = self._new_visitor(cohort, tree)
         return self._visitors[key]
+
+    def _new_visitor(self, cohort: str, tree: Node) -> Visitor:
+        return Visitor(tree, cohort, self._environment, self._load.path, self._record_of_step, self._habits)
 
     def _record_of_step(self, step: Step, event: Mapping[str, Any]) -> ClientRecord:
         record = self._record(event)
         response = event.get("response")
         if step.cohort == self._order.teacher:
-            self._revisits.learn(step.task, record, response, only_assets=self._order.only_assets)
+            self._lessons.append((step, record, response))
         return record
 
     def _record(self, event: Mapping[str, Any]) -> ClientRecord:

@@ -40,7 +40,11 @@ class Node:
     def is_skipped(self, skipped: Collection[str]) -> bool:
         """A user class or a set without any task is never skipped: it may do all its work in `on_start`."""
         names = list(self.task_names())
-        return bool(names) and all(name in skipped for name in names)
+        return self.name in skipped or (bool(names) and all(name in skipped for name in names))
+
+    def contains(self, task: str) -> bool:
+        """Whether it is this task, or has it at any depth."""
+        return task == self.name or task.startswith(f"{self.name}.")
 
     def task_names(self) -> Iterator[str]:
         if self.children is None and not self.is_silent:

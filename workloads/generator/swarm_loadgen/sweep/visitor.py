@@ -13,7 +13,7 @@ from gevent.pool import Group
 from locust import TaskSet
 from locust import exception as errors
 from locust.env import Environment
-from locust.user.task import LOCUST_STATE_RUNNING, DefaultTaskSet
+from locust.user.task import LOCUST_STATE_RUNNING, LOCUST_STATE_STOPPING, DefaultTaskSet
 
 from swarm_loadgen import patches
 from swarm_loadgen.record import ANSWERED, ClientRecord
@@ -30,6 +30,7 @@ _RETRIES = 10
 _IDLE_SECONDS = 0.1
 """A task that takes longer without a request is not tried again: it sleeps, or uses a client of its own."""
 _SEQUENCE_ATTEMPTS = 3
+_MAX_USERS = 10  # per visitor and sweep
 _MAX_SCHEDULED = 20
 _MAX_RECORDS = 200  # per step
 
@@ -45,6 +46,25 @@ class Habits:
     """The starts that have sent a request."""
     sleepers: set[str] = dataclasses.field(default_factory=set)
     """The tasks that have failed with shortened sleeps."""
+    stoppers: set[str] = dataclasses.field(default_factory=set)
+    """The tasks that stop their user, such as a logout."""
+    senders: set[str] = dataclasses.field(default_factory=set)
+    """The tasks that have sent a request."""
+    unreachable: set[str] = dataclasses.field(default_factory=set)
+    """The tasks that have never sent a request, not even directly after each other task."""
+
+
+class _UserStopped(Exception):
+    """Ends the visit of a user whose session may have ended."""
+
+
+class _UserGroup(Group):
+    """Lets `User.stop(force=True)` end the task instead of the sweep's greenlet."""
+
+    def killone(self, greenlet: Any, *arguments: Any, **keywords: Any) -> None:
+        if greenlet is gevent.getcurrent():
+            raise errors.StopUser
+        super().killone(greenlet, *arguments, **keywords)
 
 
 class Visitor:
@@ -64,15 +84,29 @@ class Visitor:
         self._context = SweepContext(self._on_request, sleep_length=self._sleep_length)
         self._think_time = ThinkTime(is_needed=True)
         self._silent_logins: set[str] = set()
+        self._interrupting: set[str] = set()
+        """The tasks that have left their set."""
         self._user: Any = None
         self._sets: dict[Node, Any] = {}
         """The started task sets. They last until they interrupt themselves, so a login in `on_start` lasts too."""
         self._skipped: Collection[str] = ()
         self._step: Step | None = None
+        self._last_task = ""
+        self._is_returning = False
+        self._step_stopped_user = False
+        self._first_live_step = 0
 
-    def start_sweep(self, skipped: Collection[str], target: Target | None) -> gevent.Greenlet[Any, Any]:
+    @property
+    def live_steps(self) -> list[Step]:
+        """The steps of the latest sweep whose user has not been stopped since."""
+        return self.steps[self._first_live_step :]
+
+    def start_sweep(self, skipped: Collection[str], target: Target | None, last_task: str) -> gevent.Greenlet[Any, Any]:
+        """Start to run the tasks. Of those that are known to stop their user, only `last_task` runs."""
         self.steps = []
+        self._first_live_step = 0
         self._skipped = skipped
+        self._last_task = last_task
         self._context.target = target
         return spawn_in(self._context, self._sweep)
 
@@ -83,6 +117,31 @@ class Visitor:
                 close_connections(attribute)
 
     def _sweep(self) -> None:
+        """Run the tasks. Only a run shows that a task stops its user, so a new user then starts over without it."""
+        for _ in range(_MAX_USERS):
+            try:
+                self._run_user()
+            except _UserStopped:
+                self._drop_user()
+            else:
+                return
+            if any(step.task == self._last_task for step in self.steps):
+                return
+
+    def _drop_user(self) -> None:
+        self.end_sweep()
+        self._user = None
+        self._sets.clear()
+        self._silent_logins.clear()
+        self._first_live_step = len(self.steps)
+
+    def _is_due(self, node: Node) -> bool:
+        return node.contains(self._last_task) or not node.is_skipped({*self._skipped, *self._habits.stoppers})
+
+    def _run_user(self) -> None:
+        if not self._is_due(self._tree):
+            return
+        self._is_returning = self._user is not None
         if self._user is None:
             self._start(self._tree, self._start_user)
         if self._user is not None:
@@ -105,7 +164,7 @@ class Visitor:
         user.pool_manager = user.client_pool = None
         user.__init__(self._environment)
         user._state = LOCUST_STATE_RUNNING
-        user._group = Group()
+        user._group = _UserGroup()
         user._greenlet = gevent.getcurrent()
         user._taskset_instance = _without_waits(DefaultTaskSet(user))
         user.on_start()
@@ -119,16 +178,43 @@ class Visitor:
 
     def _visit(self, node: Node, parent: Any) -> None:
         """Run the tasks of a user or a task set. `parent` is the user, or the enclosing set."""
-        children = [child for child in node.children or () if not child.is_skipped(self._skipped)]
+        children = [child for child in node.children or () if self._is_due(child)]
         if node.is_sequence:
             # A sequence may leave early at random.
             for _ in range(_SEQUENCE_ATTEMPTS):
                 if self._run_sequence(node, children, parent):
                     return
             return
+        last = [child for child in children if child.contains(self._last_task)]
+        others = [child for child in children if child not in last]
+        self._reach(node, others, parent)
+        self._reach(node, last, parent)
+
+    def _reach(self, node: Node, children: list[Node], parent: Any) -> None:
+        """Run these tasks, and retry those that send nothing."""
+        idle = children
         # A task may send nothing until another one has run, or only at random.
         for _ in range(_RETRIES):
-            children = [child for child in children if self._is_idle(node, child, parent)]
+            idle = [child for child in idle if self._is_idle(node, child, parent)]
+        idle = [child for child in idle if not child.is_silent and child.name not in self._habits.unreachable]
+        # A third task may have undone the precondition, as a delete does after a create.
+        for _ in range(_RETRIES):
+            remaining = self._retry_after_each_task(node, idle, parent)
+            if remaining == idle:
+                break
+            idle = remaining
+        self._habits.unreachable |= {child.name for child in idle} - self._habits.senders
+
+    def _retry_after_each_task(self, node: Node, idle: list[Node], parent: Any) -> list[Node]:
+        """Repeat the set's successful tasks, each followed by the `idle` ones. Return those that stay idle."""
+        children = {child.name: child for child in node.children or ()}
+        passed = [step.task for step in self.live_steps if step.records and not step.is_cut and not _has_failed(step)]
+        for name in dict.fromkeys(passed):
+            # Another start of the set may take another account.
+            if idle and name in children and name not in self._interrupting:
+                self._run_child(node, children[name], parent)
+                idle = [child for child in idle if self._is_idle(node, child, parent)]
+        return idle
 
     def _run_sequence(self, node: Node, children: list[Node], parent: Any) -> bool:
         """Return whether it has reached its last task."""
@@ -140,7 +226,7 @@ class Visitor:
 
     def _is_idle(self, node: Node, child: Node, parent: Any) -> bool:
         """Run a task, and return whether it is worth another try. Only its last try is reported."""
-        self.steps = [step for step in self.steps if step.task != child.name]
+        self.steps[self._first_live_step :] = [step for step in self.live_steps if step.task != child.name]
         began = time.monotonic()
         step = self._run_child(node, child, parent)
         is_silent = step is not None and not step.records and not self._think_time.shortened
@@ -163,11 +249,28 @@ class Visitor:
         follows_write = any(is_write(record) for step in previous for record in step.records)
         self._think_time = ThinkTime(is_needed=follows_write or child.name in self._habits.sleepers)
         step = self._run(child.name, functools.partial(self._execute, node, child))
-        if not (self._think_time.shortened and _has_failed(step)):
-            return step
-        self._habits.sleepers.add(child.name)
-        self.steps.pop()
-        return self._run_child(node, child, parent)
+        is_stopper = self._step_stopped_user and self._is_stopper(child, step)
+        if step.records:
+            self._habits.senders.add(child.name)
+            self._habits.unreachable.discard(child.name)
+        needs_sleeps = self._think_time.shortened and _has_failed(step)
+        if needs_sleeps:
+            self._habits.sleepers.add(child.name)
+            self.steps.pop()
+        if is_stopper:
+            self._habits.stoppers.add(child.name)
+            raise _UserStopped
+        return self._run_child(node, child, parent) if needs_sleeps else step
+
+    def _is_stopper(self, child: Node, step: Step) -> bool:
+        """Whether a task that has just stopped its user does so as a rule."""
+        if child.name in self._habits.stoppers:
+            return True
+        # It may be giving up at a fault of the release, which the same user must be able to repeat.
+        if child.name in self._habits.senders:
+            return False
+        # A logout may only discard a token.
+        return bool(step.records) or not (child.is_silent or self._is_returning)
 
     def _execute(self, node: Node, child: Node) -> None:
         tasks = self._sets[node]
@@ -178,6 +281,7 @@ class Visitor:
                     tasks.execute_next_task()
         except errors.InterruptTaskSet:
             if node is not self._tree:
+                self._interrupting.add(child.name)
                 self._leave(node)
 
     def _leave(self, node: Node) -> None:
@@ -186,13 +290,16 @@ class Visitor:
         self._sets.pop(node).on_stop()
 
     def _run(self, name: str, action: Callable[[], None]) -> Step:
-        """A task that stops its user only ends: the user has further tasks to run."""
+        """Run one step, and note whether it has stopped its user."""
+        self._step_stopped_user = False
         step = self._step = Step(self._cohort, name, is_cut=True, lacks_login=bool(self._silent_logins))
         self.steps.append(step)
         with gevent.Timeout(TASK_SECONDS, False):
             try:
                 action()
-            except (*_STOPS, errors.RescheduleTask, errors.RescheduleTaskImmediately, errors.InterruptTaskSet):
+            except _STOPS:
+                self._step_stopped_user = True
+            except (errors.RescheduleTask, errors.RescheduleTaskImmediately, errors.InterruptTaskSet):
                 pass
             except gevent.GreenletExit:
                 # The time of the whole sweep is over, which says nothing about this task.
@@ -203,6 +310,7 @@ class Visitor:
                 step.error = self._errors.take()[0]
             step.is_cut = False
         if self._user is not None:
+            self._step_stopped_user |= self._user._state == LOCUST_STATE_STOPPING
             self._user._state = LOCUST_STATE_RUNNING
         return step
 

@@ -18,6 +18,7 @@ PATCHES_BY_TEST = {
     "test_the_configuration_applies_except_for_what_the_plugin_controls": "PARSE_OPTIONS",
     "test_a_shape_keeps_its_last_stage_and_no_report_has_a_secret_variable": "SHAPE_TICK",
     "test_requests_keep_the_name_and_the_login_of_the_site": "TASK_START FAST_HEADERS",
+    "test_a_file_in_the_style_of_pytest_runs_and_is_swept": "PYTEST_USERS",
     "test_requests_that_hang_to_the_end_are_counted": "REQUEST_START",
     "test_a_response_at_which_the_user_s_file_raises_is_a_loss": "BLOCK_EXIT BLOCK_RESULT",
     "test_a_request_that_hangs_is_lost_even_after_the_stop": "FAST_TIMEOUTS",

@@ -64,12 +64,14 @@ class Weighted(HttpUser):
         with self.client.get("/crash", catch_response=True) as response:
             response.json()["absent"]
     @task
+    def page(self):
+        self.client.get("/page?number=2")
+
+class Quitter(HttpUser):
+    @task
     def quit(self):
         self.client.get("/quit")
         self.environment.runner.quit()
-    @task
-    def page(self):
-        self.client.get("/page?number=2")
 
 class Account(TaskSet):
     def on_start(self):
@@ -129,6 +131,55 @@ class Sleeper(HttpUser):
     def job_of_a_write(self):
         self.client.post("/job")
         self.finish()
+"""
+ORDERINGS = """
+def orders(self):
+    if not self.client.get("/orders").ok:
+        raise StopUser
+def logout(self):
+    self.client.get("/logout")
+    raise StopUser
+def close(self):
+    self.client.post("/close")
+    self.stop()
+def kill(self):
+    self.client.post("/kill")
+    self.stop(force=True)
+def create(self):
+    self.item = self.client.post("/create")
+def read(self):
+    if self.item:
+        self.client.get("/read")
+def delete(self):
+    if self.item:
+        self.item = not self.client.post("/delete")
+class Member(HttpUser):
+    abstract = True
+    item = None
+    on_start = Loader.on_start
+class First(Member):
+    tasks = [logout, orders]
+class Last(Member):
+    tasks = [orders, logout]
+class Nested(Member):
+    class Exit(SequentialTaskSet):
+        tasks = [logout]
+    tasks = [Exit, orders]
+class Twice(Member):
+    tasks = [close, kill, orders]
+class Never(Member):
+    tasks = [read, orders]
+for number, tasks in enumerate(itertools.permutations([read, create, delete])):
+    globals()[f"Crud{number}"] = type(f"Crud{number}", (Member,), {"tasks": list(tasks)})
+"""
+PYTEST_STYLE = """
+import time
+def test_home(session):
+    session.get("/home")
+    time.sleep(0.02)
+def test_fast(fastsession):
+    fastsession.get("/fast")
+    time.sleep(0.02)
 """
 PAGE = b'<html><script src="/app.js"></script></html>'
 
@@ -190,10 +241,10 @@ def serving() -> Iterator[Server]:
 
 
 @contextlib.contextmanager
-def running(folder: Path, source: str, server: Server, *, only_sweeps: bool = False, **keywords: Any):
+def running(folder: Path, source: str, server: Server, *, only_sweeps: bool = False, head: str = HEAD, **keywords: Any):
     """Yield a function that carries out an order. Locust must end normally after the block."""
     file = folder / "locustfile.py"
-    file.write_text(HEAD + source)
+    file.write_text(head + source)
     settings = parse_settings({"locustfile": file, "users": 1, "duration": 60, **keywords})
     ports = PublishedPorts([server.server_port], is_isolated=True)
     workload = user_workload(settings, str(file), server.address, ports=ports)
@@ -249,7 +300,7 @@ def paths_of(result: Result, user: str, cohort: str = "a") -> list[str]:
 
 
 def test_each_task_runs_once_whatever_its_weight_and_an_idle_one_after_the_others(shop) -> None:
-    assert paths_of(shop.first, "Weighted") == ["/write", "/crash", "/quit", "/page", "/read"]
+    assert paths_of(shop.first, "Weighted") == ["/write", "/crash", "/page", "/read"]
 
 
 def test_a_task_does_not_wait_and_runs_what_it_schedules(shop) -> None:
@@ -260,7 +311,7 @@ def test_the_tasks_leave_out_excluded_tags_and_what_cannot_send_a_request(shop) 
     listed = {task.partition(".")[2] for task in shop.first.tasks if task.startswith(("Weighted", "Fast"))}
 
     assert listed == {
-        *("read", "write", "crash", "quit", "page"),
+        *("read", "write", "crash", "page"),
         *("Account.Checkout.add", "Account.Checkout.pay", "Account.profile"),
     }
 
@@ -313,7 +364,7 @@ def test_only_the_load_reaches_the_records_the_statistics_and_the_listeners(shop
 
 
 def test_a_target_receives_only_the_sweep_and_the_load_outlives_a_quit(shop) -> None:
-    assert shop.copy.paths.count("/quit") == 2
+    assert shop.copy.paths.count("/quit") == 1
     assert "/browse" not in shop.copy.paths
     assert set(shop.beside_copy) == {"/browse"}
 
@@ -340,6 +391,71 @@ def test_think_time_is_shortened_but_not_the_wait_for_a_job(shop) -> None:
     assert paths_of(shop.first, "Sleeper") == ["/think", "/job", "/done", "/job", "/done"]
     # Only a failure shows that a read has started a job.
     assert shop.server.paths.count("/early") == 1
+
+
+@pytest.fixture(scope="module")
+def orderings(tmp_path_factory: pytest.TempPathFactory) -> SimpleNamespace:
+    """The results of several orders, for users whose tasks depend on their order."""
+    folder = tmp_path_factory.mktemp("orderings")
+    with serving() as server, running(folder, ORDERINGS, server, only_sweeps=True) as order:
+        run = SimpleNamespace(server=server)
+        run.first = order(cohorts=["a"], teacher="a")
+        crud = [task for task in run.first.tasks if task.startswith("Crud")]
+        run.taught = order(cohorts=["b"], teacher="b", leaving="b", skipped=crud)
+        run.later = order(cohorts=["a", "c"], leaving="c", skipped=crud)
+        run.revisited = order(revisits=True)
+        server.missing.add("/orders")
+        run.broken = [order(cohorts=["a"], skipped=[*crud, "Last.logout"]) for _ in range(2)]
+    return run
+
+
+@pytest.mark.parametrize("user", ["First", "Last", "Nested"])
+def test_a_logout_runs_last_and_only_for_a_user_whose_session_has_no_later_use(orderings, user: str) -> None:
+    assert paths_of(orderings.first, user)[-3:] == ["/logout", "/login", "/orders"]
+    assert paths_of(orderings.taught, user, "b") == ["/login", "/orders", "/login", "/orders", "/logout"]
+    assert paths_of(orderings.later, user) == ["/orders"]
+    assert paths_of(orderings.later, user, "c") == ["/login", "/orders", "/logout"]
+
+
+def test_each_task_that_stops_its_user_gets_a_user_of_its_own(orderings) -> None:
+    assert paths_of(orderings.later, "Twice", "c") == ["/login", "/orders", "/kill", "/login", "/orders", "/close"]
+
+
+def test_no_task_and_no_revisit_uses_a_session_after_its_logout(orderings) -> None:
+    ended = set()
+    for path, cookie in orderings.server.seen:
+        assert cookie not in ended
+        if path in ("/logout", "/close", "/kill"):
+            ended.add(cookie)
+    assert "/orders" in [revisit.record.path for revisit in orderings.revisited.revisits]
+
+
+def test_a_user_who_gives_up_at_a_new_fault_can_repeat_it(orderings) -> None:
+    assert [paths_of(result, "Last") for result in orderings.broken] == [["/orders"], ["/orders"]]
+
+
+def test_a_guarded_task_is_reached_in_any_order_of_definition(orderings) -> None:
+    for number in range(6):
+        assert set(paths_of(orderings.first, f"Crud{number}")) == {"/login", "/create", "/read", "/delete"}
+
+
+def test_a_task_that_never_sends_makes_only_the_first_sweep_repeat_the_others(orderings) -> None:
+    assert paths_of(orderings.first, "Never") == ["/login", "/orders", "/orders"]
+    assert paths_of(orderings.later, "Never") == ["/orders"]
+
+
+def test_a_file_in_the_style_of_pytest_runs_and_is_swept(tmp_path: Path) -> None:
+    # Locust collects the file with pytest, whose other plugins take seconds to import.
+    unused = "-p no:hypothesispytest -p no:schemathesis -p no:anyio"
+    (tmp_path / "pytest.ini").write_text(f"[pytest]\naddopts = {unused} --assert=plain")
+
+    with serving() as server, running(tmp_path, PYTEST_STYLE, server, head="", users=2) as order:
+        result = order(cohorts=["a"])
+        wait_until(lambda: min(map(server.paths.count, ("/home", "/fast"))) > 1)
+
+    assert result.tasks == ["test_home.test_home", "test_fast.test_fast"]
+    assert paths_of(result, "") == ["/home", "/fast"]
+    assert len(records_in(tmp_path / "requests.jsonl")) == len(server.seen) - 2
 
 
 def test_the_master_of_two_workers_sweeps_and_outlasts_them(tmp_path: Path) -> None:
