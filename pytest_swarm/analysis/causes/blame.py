@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 import functools
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Hashable, Iterator, Mapping, Sequence
 
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.candidates.candidate import Basis
@@ -30,6 +30,15 @@ class Blame:
     """The faults that explain the losses equally well."""
 
 
+@dataclasses.dataclass(eq=False)
+class _Group:
+    """The losses on one path that the same faults fit equally well. `suspects` are those of the first."""
+
+    path: Path
+    suspects: Sequence[Suspect]
+    entries: list[Entry] = dataclasses.field(default_factory=list)
+
+
 def blames_of(services: Sequence[Circumstances], replayed: Replayed) -> list[Blame]:
     """Return the most frequent first. The first of `services` is the measured one."""
     measured = services[0]
@@ -43,28 +52,66 @@ def blames_of(services: Sequence[Circumstances], replayed: Replayed) -> list[Bla
 
     entries = [entry for entry in measured.ledger.losses if not entry.was_lost_before]
     entries.sort(key=lambda entry: entry.record.scheduled)
-    suspected = list(map(suspects_of, entries))
-    chosen, *ties = _explanations(suspected)
-    blames: dict[Fault, Blame] = {}
-    for entry, suspects in zip(entries, suspected, strict=True):
+    groups: dict[Hashable, _Group] = {}
+    memberships = []
+    for entry in entries:
         path = path_of(entry.record.target)
-        culprit = _likeliest(suspects, chosen) or path.unexplained(entry)
+        suspects = suspects_of(entry)
+        group = groups.setdefault(_key_of(entry, path, suspects), _Group(path, suspects))
+        group.entries.append(entry)
+        memberships.append(group)
+    chosen, *ties = _explanations(groups.values())
+    culprits = {group: _likeliest(group.suspects, chosen) for group in groups.values()}
+    bounds = {entry.record.request_id for group, culprit in culprits.items() for entry in _bounds(group, culprit)}
+    blames: dict[Fault, Blame] = {}
+    for entry, group in zip(entries, memberships, strict=True):
+        shared = culprits[group]
+        culprit = shared._replace(loss=Loss(entry, shared.loss.run)) if shared else group.path.unexplained(entry)
         blame = blames.setdefault(culprit.fault, Blame(culprit.cause))
         blame.losses.append(culprit.loss)
-        if culprit.basis is not Basis.EXPERIMENT:
-            blame.hidden |= {suspect.loss.facts.name: suspect for suspect in path.without_a_task(culprit)}
-        for tie in ties:
-            if culprit.fault not in tie and (rival := _likeliest(suspects, tie - chosen)):
-                _add_rival(blame, culprit, rival)
+        if entry.record.request_id in bounds:
+            blame.hidden |= {suspect.loss.facts.name: suspect for suspect in _hidden(group.path, culprit, [entry])}
+            suspects = suspects_of(entry)
+            for tie in ties:
+                if culprit.fault not in tie and (rival := _likeliest(suspects, tie - chosen)):
+                    _add_rival(blame, culprit, rival)
     return sorted(blames.values(), key=lambda blame: -len(blame.losses))
 
 
-def _explanations(suspected: Sequence[Sequence[Suspect]]) -> list[frozenset[Fault]]:
-    proven = {suspect.fault for suspects in suspected for suspect in suspects if suspect.is_proof}
+def _key_of(entry: Entry, path: Path, suspects: Sequence[Suspect]) -> Hashable:
+    """Return all that decides which fault gets the loss."""
+    # A replay and a path may see one service with different facts, so its name is not enough.
+    fits = tuple((id(loss.run), cause, basis, doubts, is_proof) for cause, loss, basis, doubts, is_proof in suspects)
+    is_proven = any(suspect.is_proof for suspect in suspects)
+    return path, fits, None if is_proven else path.unexplained(entry).cause
+
+
+def _bounds(group: _Group, culprit: Suspect | None) -> Iterator[Entry]:
+    """Yield the first and the last loss of the group, and of each fault that it hides.
+
+    A blame lists other faults in the order of their first losses, and keeps only the first or the last loss of each.
+    """
+    culprit = culprit or group.path.unexplained(group.entries[0])
+    for entries in (group.entries, group.entries[::-1]):
+        yield entries[0]
+        yield from (suspect.loss.entry for suspect in _hidden(group.path, culprit, entries))
+
+
+def _hidden(path: Path, culprit: Suspect, entries: Sequence[Entry]) -> Iterator[Suspect]:
+    """Yield the services behind the culprit that would have lost one of the requests, each with the first."""
+    if culprit.basis is not Basis.EXPERIMENT:
+        for run in path.behind(culprit.loss.run):
+            if suspect := path.without_a_task(run, entries):
+                yield suspect
+
+
+def _explanations(groups: Collection[_Group]) -> list[frozenset[Fault]]:
+    proven = {suspect.fault for group in groups for suspect in group.suspects if suspect.is_proof}
     losses: Counter[Options[Fault]] = Counter()
-    for suspects in suspected:
-        if any(suspect.is_proof for suspect in suspects):
-            losses[tuple((suspect.fault, suspect.doubts) for suspect in suspects if suspect.fault in proven)] += 1
+    for group in groups:
+        if any(suspect.is_proof for suspect in group.suspects):
+            options = tuple((suspect.fault, suspect.doubts) for suspect in group.suspects if suspect.fault in proven)
+            losses[options] += len(group.entries)
     return best_covers(losses)
 
 

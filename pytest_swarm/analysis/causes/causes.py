@@ -22,6 +22,7 @@ from pytest_swarm.analysis.causes.fixes import Fix, Form
 from pytest_swarm.analysis.causes.paths import path_to
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts as ServiceFacts
 from pytest_swarm.analysis.causes.stops import Stop, stop_behind
+from pytest_swarm.analysis.causes.traffic import Traffic
 from pytest_swarm.analysis.causes.version_skew import describe_first_failure, skew_causes, version_changes
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger
@@ -128,8 +129,9 @@ def find_causes(
         # As evidence, they would make healthy tasks look faulty.
         ledger = dataclasses.replace(ledger, entries=tuple(entry for entry in ledger.entries if not entry.fails_anyway))
     of_versions = _with_sweeps(skew_causes(ledger, lives, facts), ledger, swept or {})
-    services = [Circumstances(ledger, lives, facts, of_versions)]
-    services += [Circumstances(ledger, *other, {}) for other in others]
+    traffic = Traffic(ledger)
+    services = [Circumstances(traffic, lives, facts, of_versions)]
+    services += [Circumstances(traffic, *other, {}) for other in others]
     findings = list(_findings(services, replayed or {}, try_fixes))
     if steady:
         findings.append(_of_steady_failures(steady, services))
@@ -257,7 +259,9 @@ def _context(blame: Blame, facts: ServiceFacts) -> AdviceContext:
     interrupted = entries if blame.cause is Cause.STOPPED_BUSY else ()
     return AdviceContext(
         facts=facts,
-        max_latency=max((entry.record.seconds for entry in (*run.successes, *interrupted)), default=1.0),
+        max_latency=max(
+            (entry.record.seconds for entry in (run.traffic.slowest_success, *interrupted) if entry), default=1.0
+        ),
         stale_seconds=max(_since_last_stop(loss.entry, loss.possible_tasks) for loss in blame.losses),
         stop=stop_behind(entries, run.tasks, facts.stops) if blame.cause in STOP_CAUSES else Stop(),
     )

@@ -6,14 +6,14 @@ import dataclasses
 import functools
 import math
 from bisect import bisect_left, bisect_right
-from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from pytest_swarm.analysis.causes.advice import Cause
-from pytest_swarm.analysis.causes.loss_outages import Outage, outages_of
+from pytest_swarm.analysis.causes.loss_outages import Outage
 from pytest_swarm.analysis.causes.proxies import NGINX
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts, TaskFacts
+from pytest_swarm.analysis.causes.traffic import Traffic, sent_at
 from pytest_swarm.analysis.causes.upstream_errors import Failure, UpstreamError
 from pytest_swarm.analysis.causes.version_skew import is_migration
 from pytest_swarm.analysis.entry import Entry
@@ -30,6 +30,7 @@ _WITHDRAWAL_SECONDS = 1.0  # a proxy with current routes sends a task nothing th
 _REFUSAL_SECONDS = 1.0  # a closed port refuses sooner, and an address without a task makes the caller wait longer
 _TAIL_SECONDS = 3.0  # the end of a run; the load continues longer than this after a proxy drops its stale upstreams
 _LOG_LAG_SECONDS = 0.5  # between a caller's log line and the client's record of the same failure
+_SERVER_ERRORS = frozenset(range(500, 600))
 
 
 class Gap(NamedTuple):
@@ -43,11 +44,15 @@ class Gap(NamedTuple):
 class Circumstances:
     """What is known of one service in a whole run."""
 
-    ledger: Ledger
+    traffic: Traffic
     tasks: Sequence[TaskLifetime]
     facts: ServiceFacts
     skew_causes: Mapping[str, Cause]
     """What the pattern of error responses suggests, by request id."""
+
+    @property
+    def ledger(self) -> Ledger:
+        return self.traffic.ledger
 
     @functools.cached_property
     def change_started(self) -> float:
@@ -58,47 +63,13 @@ class Circumstances:
         return max((operation.finished for operation in operations_in(self.ledger.phases)), default=-math.inf)
 
     @functools.cached_property
-    def successes(self) -> list[Entry]:
-        """In the order in which they were sent."""
-        successes = (entry for entry in self.ledger.entries if entry.request_class == ANSWERED)
-        return sorted(successes, key=_sent)
-
-    @functools.cached_property
-    def pauses(self) -> Mapping[str, float]:
-        """How long a reused connection had been idle, by request id."""
-        last_used: dict[object, float] = {}
-        pauses = {}
-        for entry in sorted(self.ledger.entries, key=_sent):
-            record = entry.record
-            connection = record.local_port, record.connected
-            if connection in last_used:
-                pauses[record.request_id] = record.scheduled - last_used[connection]
-            if record.local_port:
-                last_used[connection] = record.finished
-        return pauses
-
-    @functools.cached_property
-    def longest_survived_pause(self) -> float:
-        return max((self.pauses.get(entry.record.request_id, 0.0) for entry in self.successes), default=0.0)
-
-    @functools.cached_property
-    def first_successes(self) -> Mapping[str, float]:
-        """When the first successful request of each task was sent."""
-        return {task_id: _sent(entry) for entry in reversed(self.successes) for task_id in entry.task_ids}
-
-    @functools.cached_property
-    def route_successes(self) -> Mapping[Endpoint, Sequence[Entry]]:
-        by_route = defaultdict(list)
-        for entry in self.successes:
-            by_route[endpoint_of(entry.record)].append(entry)
-        return by_route
-
-    @functools.cached_property
     def _served(self) -> list[tuple[Sequence[TaskLifetime], Entry]]:
-        """Each success, with the tasks that may have served it."""
+        """The first and the last success of each route between changes, with the tasks that may have served them."""
+        # `may_serve_at` changes only at these moments, so the other successes would add nothing.
+        moments = [moment for task in self.tasks for moment in (task.started - task.near, task.finished)]
         return [
-            (self.tasks_of(entry) or [task for task in self.tasks if task.may_serve_at(_sent(entry))], entry)
-            for entry in self.successes
+            (self.tasks_of(entry) or [task for task in self.tasks if task.may_serve_at(sent_at(entry))], entry)
+            for entry in self.traffic.bounding_successes(moments)
         ]
 
     @functools.cached_property
@@ -115,14 +86,10 @@ class Circumstances:
     @functools.cached_property
     def last_served_by_new_task(self) -> Mapping[Endpoint, float]:
         return {
-            endpoint_of(entry.record): _sent(entry)
+            endpoint_of(entry.record): sent_at(entry)
             for tasks, entry in self._served
             if all(task.started >= self.untouched_until for task in tasks)
         }
-
-    @functools.cached_property
-    def outages(self) -> Mapping[str, Outage]:
-        return outages_of(self.ledger.entries)
 
     @functools.cached_property
     def changes(self) -> list[float]:
@@ -152,22 +119,17 @@ class Circumstances:
     def independent_routes(self) -> set[Endpoint]:
         """The routes that succeeded while the service had no task."""
         return {
-            endpoint_of(entry.record)
+            route
             for gap in self.gaps
-            for entry in self.successes
-            if gap.last.finished < _sent(entry) and entry.record.finished < gap.until - gap.last.near
+            for route in self.traffic.routes_served_between(gap.last.finished, gap.until - gap.last.near)
         }
-
-    @functools.cached_property
-    def failing_before(self) -> set[str]:
-        """The tasks that lost requests before the change."""
-        return {task_id for entry in self.ledger.losses if entry.was_lost_before for task_id in entry.task_ids}
 
     @functools.cached_property
     def has_errors_in_service(self) -> bool:
         """Whether a task returned an error after its first success, and before it was withdrawn."""
         return any(
-            self.first_successes.get(task.task, math.inf) < _sent(entry) and not task.has_left_by(entry.record.finished)
+            self.traffic.first_successes.get(task.task, math.inf) < sent_at(entry)
+            and not task.has_left_by(entry.record.finished)
             for entry in self.ledger.losses
             if entry.request_class == HTTP_ERROR
             for task in self.tasks_of(entry)
@@ -180,9 +142,11 @@ class Circumstances:
         Earlier responses prove nothing: for 30 seconds, other tasks respond at the address of one that has exited.
         """
         exits = [task.finished for task in self.tasks if task.finished < math.inf]
-        last_sent = max(map(_sent, self.ledger.entries))
+        last_sent = sent_at(self.traffic.entries[-1])
         since = max([*exits, last_sent - _TAIL_SECONDS])
-        last = [entry for entry in self.ledger.entries if _sent(entry) >= since]
+        last = self.traffic.sent_since(since)
+        if all(entry.request_class == ANSWERED for entry in last):
+            return bool(last) and not self.facts.has_stale_upstreams
         # A proxy may serve other routes itself.
         proxied = {endpoint_of(entry.record) for entry in self.ledger.losses if self.facts.is_from_proxy(entry.record)}
         last = [entry for entry in last if endpoint_of(entry.record) in proxied] or last
@@ -229,6 +193,8 @@ class Circumstances:
 
     def tasks_of(self, entry: Entry) -> list[TaskLifetime]:
         """Return the tasks that are known to have had the request."""
+        if not (entry.received or entry.led_to):
+            return []
         task_ids = entry.task_ids
         return [task for task in self.tasks if task.task in task_ids]
 
@@ -239,8 +205,9 @@ class Circumstances:
 
     def next_success(self, moment: float) -> float:
         """Return when the next successful request was sent; infinity if none was."""
-        index = bisect_left(self.successes, moment, key=_sent)
-        return _sent(self.successes[index]) if index < len(self.successes) else math.inf
+        successes = self.traffic.successes
+        index = bisect_left(successes, moment, key=sent_at)
+        return sent_at(successes[index]) if index < len(successes) else math.inf
 
 
 class Loss:
@@ -253,15 +220,14 @@ class Loss:
         self.facts = run.facts
         self.began = entry.record.scheduled
         self.ended = entry.record.finished
-        self.operations: set[Operation] = {*entry.phase.operations, *entry.ended_in.operations}
         self.was_refused = entry.record.stage == "connect" or entry.request_class == REFUSED
         self.was_cut = entry.request_class in (RESET, CLOSED_EARLY, TRUNCATED)
-        self.is_server_error = entry.record.status in range(500, 600)
+        self.is_server_error = entry.record.status in _SERVER_ERRORS
         self.route = endpoint_of(entry.record)
         # Only the measured service's request log is read.
         self.is_logged = entry.is_logged and run.facts.is_measured
         self.was_received = self.is_logged and bool(entry.received)
-        self.account = self._account()
+        self.account = self._account() if run.facts.upstream_errors else None
         self.failure = self.account.failure if self.account else None
         self.lacks_route = run.facts.may_lack_route(entry.record) and self._precedes_next_poll()
         self.is_from_proxy = run.facts.is_from_proxy(entry.record) or self.lacks_route or self.account is not None
@@ -291,8 +257,14 @@ class Loss:
 
     def _tasks_at_logged_address(self) -> list[TaskLifetime]:
         """Addresses are reused, so this is the last task that had it."""
+        if not self.account:
+            return []
         owners = {key for key, task in self.facts.stops.items() if self.logged_upstream in task.addresses}
         return [task for task in self.run.tasks if task.task in owners and task.started - task.near <= self.ended][-1:]
+
+    @property
+    def operations(self) -> set[Operation]:
+        return {*self.entry.phase.operations, *self.entry.ended_in.operations}
 
     @property
     def logged_upstream(self) -> str:
@@ -300,7 +272,7 @@ class Loss:
 
     @property
     def outage(self) -> Outage:
-        return self.run.outages[self.record.request_id]
+        return self.run.traffic.outages[self.record.request_id]
 
     @property
     def port(self) -> int:
@@ -311,7 +283,8 @@ class Loss:
 
     @property
     def had_no_task(self) -> bool:
-        return self.gap is not None and self.began <= self.gap.until
+        gap = self.gap
+        return gap is not None and self.began <= gap.until
 
     @property
     def met_a_stop(self) -> bool:
@@ -333,9 +306,9 @@ class Loss:
 
     def next_success(self, moment: float) -> float:
         """Return when the next successful request of this route was sent; infinity if none was."""
-        successes = self.run.route_successes.get(self.route, ())
-        index = bisect_left(successes, moment, key=_sent)
-        return _sent(successes[index]) if index < len(successes) else math.inf
+        times = self.run.traffic.success_times.get(self.route, ())
+        index = bisect_left(times, moment)
+        return times[index] if index < len(times) else math.inf
 
     @property
     def is_migrating(self) -> bool:
@@ -363,12 +336,8 @@ class Loss:
 
     @property
     def waited_until_an_exit(self) -> bool:
-        return self.ended_with_task and self.record.seconds > EXIT_LAG_SECONDS
+        return self.record.seconds > EXIT_LAG_SECONDS and self.ended_with_task
 
     @property
     def failed_at_once(self) -> bool:
         return self.record.seconds < _REFUSAL_SECONDS and not self.waited_until_an_exit
-
-
-def _sent(entry: Entry) -> float:
-    return entry.record.scheduled

@@ -53,9 +53,10 @@ def symptoms_of(loss: Loss) -> Symptom:
 
 
 def _is_rejection(loss: Loss) -> bool:
-    is_of_a_user = loss.run.ledger.users_started is not None
+    if loss.is_server_error or loss.run.ledger.users_started is None:
+        return False
     is_client_error = loss.entry.request_class == HTTP_ERROR and loss.record.status in range(400, 500)
-    return is_of_a_user and is_client_error and not loss.facts.may_lack_route(loss.record)
+    return is_client_error and not loss.facts.may_lack_route(loss.record)
 
 
 def _at_the_client(loss: Loss) -> Symptom:

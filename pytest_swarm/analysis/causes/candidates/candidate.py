@@ -49,4 +49,12 @@ class Candidate:
             return False
         if self.task and loss.known_tasks and self.task not in loss.known_tasks:
             return False
-        return not any(refutes(loss) for refutes in self.refuted_by)
+        return not any_holds(self.refuted_by, loss)
+
+
+def any_holds(conditions: Sequence[Condition], loss: Loss) -> bool:
+    # This runs for every loss at every service, and a generator costs more than most conditions.
+    for holds in conditions:  # noqa: SIM110
+        if holds(loss):
+            return True
+    return False

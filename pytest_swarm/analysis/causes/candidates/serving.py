@@ -93,8 +93,8 @@ def _is_no_race(loss: Loss) -> bool:
     is_closed = loss.was_cut and loss.entry.request_class != TRUNCATED and loss.record.seconds < _RACE_SECONDS
     if not is_closed:
         return True
-    pause = loss.run.pauses.get(loss.record.request_id, 0.0)
-    return pause + _RACE_SECONDS < max(_MIN_KEEP_ALIVE_SECONDS, loss.run.longest_survived_pause)
+    pause = loss.run.traffic.pauses.get(loss.record.request_id, 0.0)
+    return pause + _RACE_SECONDS < max(_MIN_KEEP_ALIVE_SECONDS, loss.run.traffic.longest_survived_pause)
 
 
 def _may_be_at_a_stopped_task(loss: Loss) -> bool:

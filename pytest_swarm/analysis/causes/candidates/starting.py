@@ -21,7 +21,7 @@ _OF_AN_OPEN_PORT = Symptom.ERROR | Symptom.TIMEOUT
 
 def early_traffic(run: Circumstances) -> Iterator[Candidate]:
     for task in run.tasks:
-        if task.started < run.untouched_until and task.task not in run.failing_before:
+        if task.started < run.untouched_until and task.task not in run.traffic.failing_before:
             continue
         early = Candidate(
             Cause.NOT_READY,
@@ -90,7 +90,7 @@ def _fails_like_tasks_in_service(task: TaskLifetime, loss: Loss) -> bool:
         return False
     run = loss.run
     if loss.known_tasks:
-        return run.has_errors_in_service or loss.began >= run.first_successes.get(task.task, -math.inf)
+        return run.has_errors_in_service or loss.began >= run.traffic.first_successes.get(task.task, -math.inf)
     since = loss.outage.since
     serving = [other for other in run.tasks if other.may_serve_at(since) and not other.has_left_by(since)]
     first_start = min((other.started for other in serving), default=-math.inf)

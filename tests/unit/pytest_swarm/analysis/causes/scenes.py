@@ -12,6 +12,7 @@ from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.proxies import TRAEFIK
 from pytest_swarm.analysis.causes.proxy_config import Routing
 from pytest_swarm.analysis.causes.service_facts import TaskFacts
+from pytest_swarm.analysis.causes.traffic import Traffic
 from pytest_swarm.analysis.causes.upstream_errors import Failure, UpstreamError
 from pytest_swarm.analysis.connection_tracking import TaskPlace
 from pytest_swarm.analysis.ledger import balance
@@ -77,7 +78,7 @@ def loss_in(settings: dict) -> circumstances.Loss:
     ledger = balance(records, events, split_into_phases(0.0, 99.0, scene.operations), len(records), led_to)
     ledger = replace(ledger, users_started=scene.users_started, untouched_until=scene.warmed_up)
     lost_id = records[0].request_id
-    run = circumstances.Circumstances(ledger, scene.tasks, facts, {lost_id: scene.skew} if scene.skew else {})
+    run = circumstances.Circumstances(Traffic(ledger), scene.tasks, facts, {lost_id: scene.skew} if scene.skew else {})
     return circumstances.Loss(next(entry for entry in ledger.entries if entry.record.request_id == lost_id), run)
 
 

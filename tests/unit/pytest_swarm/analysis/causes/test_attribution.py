@@ -166,3 +166,12 @@ def test_an_unknown_cause_shows_the_tasks_and_the_logs_of_that_moment() -> None:
         ("tasks", "api, at the first loss: task 1 running for 27.1 s"),
         ("log", "api: cache is cold"),
     )
+
+
+def test_one_loss_of_a_second_fault_is_found_among_many_of_the_first():
+    errors = [(25.0 + number / 200, 500) for number in range(1000)]
+    scene = {"requests": [*errors, (27.001, "reset")], "api": DOWN, "edge": STOPPING}
+
+    found = [(cause.count, cause.service, cause.cause) for cause in causes_of(**scene)]
+
+    assert found == [(1000, "api", Cause.ONE_REPLICA), (1, "edge", Cause.STOPPED_BUSY)]
