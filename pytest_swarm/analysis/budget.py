@@ -66,7 +66,7 @@ AUDIT_KEYS = {
     ABANDONED_KEY: "only the fixture `load` and `check` test the shutdown",
     "routes_failed": "no visit was replayed, and no Locust file swept",
     "assets_missing": "no visit was replayed, and no Locust file swept",
-    QUEUES_KEY: "no Locust file was swept",
+    **dict.fromkeys((QUEUES_KEY, "routes_changed", "routes_slower"), "no Locust file was swept"),
     "tests_failed": "no tests were rerun",
     "statements_failed": "no SQL of the tests was replayed",
     "errors_logged": "no version combination was tested",

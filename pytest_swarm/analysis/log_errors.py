@@ -32,21 +32,27 @@ _EXCEPTION = re.compile(
     rf"|{_TYPE}(?: \[\w+\])?(?:: |\(code: \d+\): | \()\S"
     rf"|(?<=\d - ){_TYPE} - \S"  # Sinatra: `12:00:00 - NameError - ...`
     r"|(?:(?<=in `)|(?<=in '))[^']+': (?P<ruby>.+ \([A-Z][\w:]+\))$"
-    r"|\bpanic(?: serving \S+|ked at .+)?: "
+    r"|\bpanic(?: serving \S+|ked at .+)?: |\bpanicked at \S+:$"
     r"|^fatal error: |\b(?:Fatal|Parse) error: (?! *Uncaught)"
     r"|^(?:[a-z_]\w*\.)+[A-Z]\w*[a-z]: \S"  # a qualified type of any name: `shop.DoesNotExist: ...`
+    r"|^\*\* \([A-Z][\w.]+\) "  # Elixir
     r"|^error: "  # Node's PostgreSQL driver, among others
 )
+_MISSING_SCHEMA = re.compile(
+    r"(?:column|relation|table)\b.* (?:does not|doesn't) exist|unknown column|no such (?:column|table)"
+    r"|has no column named",
+    re.IGNORECASE,
+)
 _SCHEMA_MISMATCH = re.compile(
-    r"(?:column|relation|table|function)\b.* (?:does not|doesn't) exist|unknown column|no such (?:column|table)"
-    r"|has no column named|doesn't have a default value|ON CONFLICT (?:specification|clause does not match)",
+    rf"{_MISSING_SCHEMA.pattern}|function\b.* (?:does not|doesn't) exist|doesn't have a default value"
+    r"|ON CONFLICT (?:specification|clause does not match)",
     re.IGNORECASE,
 )
 """A statement that does not fit the schema. Unlike a deadlock or a duplicate key, that never happens by chance."""
 _LOGGER = re.compile(r"^[\w.]+: +(?=(?:TRACE|DEBUG|INFO|WARN|WARNING)\b)")
 """A logger may be named after a class, and then looks like the type of an exception."""
 _ERROR_LEVEL = re.compile(
-    r"\b(?:ERROR|ERR|FATAL|CRITICAL|PANIC|SEVERE)\b|\[(?:E|F|error|crit|alert|emerg)\]"
+    r"\b(?:ERROR|ERR|FATAL|CRITICAL|PANIC|SEVERE)\b|\[(?:E|F|(?:\w+:)?(?:error|crit|alert|emerg)) *\]|^(?:fail|crit): "
     r"|\blevel=\"?(?:error|fatal)|\berr(?:or)?=(?!nil|null|<nil>|\"\"|0\b)\S"
 )
 _FAILURE_WORDS = re.compile(
@@ -56,8 +62,19 @@ _FAILURE_WORDS = re.compile(
 )
 _DATABASE_WORDS = re.compile(r"SQLSTATE|\bpq: |\b(?:column|relation|table|constraint)\b", re.IGNORECASE)
 _POSTGRES_ERROR = re.compile(r"\bERROR:  ")
-_NO_ERROR = re.compile(r"\b(?:STATEMENT|DETAIL|HINT|CONTEXT|QUERY|LOG|NOTICE):  |(?i:\b(?:warning|deprecated)\b)")
+_POSTGRES_DETAIL = re.compile(r"\b(?:STATEMENT|DETAIL|HINT|CONTEXT|QUERY|LOG|NOTICE):  ")
 """PostgreSQL repeats the statement of an error, with its values."""
+_ADVICE = re.compile(r"\b(?:warning|deprecated)\b", re.IGNORECASE)
+_MISSING_VALUE = "violates not-null constraint"
+"""This shows a wrong schema if it recurs, but a race can cause it, too."""
+_FAILED_JOB = re.compile(
+    r"\bretry: Retry (?:in|at) .{1,40}?: (?P<celery>(?!Retry)[A-Z]\w+\(.*)"
+    r"|Job raised exception.*?\}: (?P<sidekiq>.+)"
+    r"|(?P<laravel>[A-Z][\w\\]{0,200} \.{3,200} .{0,30}\bFAIL)$"
+)
+"""These libraries log a failed job below WARN, or without a level."""
+_FAILED_JOB_CONTEXT = "Job raised exception"
+_BELOW_WARN = re.compile(r"info|debug", re.IGNORECASE)
 _WARNING = re.compile(
     r"\b(?:WARN|WARNING|NOTICE|INFO|DEBUG)\b|\[(?i:(?:\w+:)?(?:w|warn|warning|notice|note|info|debug))\]"
     r"|(?:[Ww]arning|Deprecated|Notice): |\bLOG:  |\blevel=\"?(?:warn|info|debug)|^npm warn "
@@ -68,10 +85,11 @@ _FATAL = re.compile(r"\b(?:ERROR|FATAL|CRITICAL|PANIC|SEVERE)\b|\b(?:Fatal|Parse
 # The keys of structured logs, in any case and at any depth.
 _ERROR_KEY = re.compile(r"(?:^|[._@])(?:exception|exc_info|err|error|stack|stack_?trace|traceback)(?:[._]?message)?$")
 _MESSAGE_KEY = re.compile(r"^@?(?:message|msg|event|log|text)$")
-_LEVEL_KEY = re.compile(r"(?:level|severity)(?:_?(?:name|text))?$")
+_LEVEL_KEY = re.compile(r"(?:level|lvl|severity)(?:_?(?:name|text))?$")
 _ERROR_PARTS = (re.compile(r"(?:type|name|class|kind)$"), re.compile(r"(?:message|msg|value)$"))
 _ERROR_LEVELS = {"error", "err", "fatal", "critical", "panic", "dpanic", "severe", "alert", "emergency"}
 _WARNING_LEVELS = {"warn", "warning", "notice", "info", "debug"}
+_PINO_INFO = (10, 20, 30)
 _PINO_ERRORS = (50, 60)  # loggers with other scales also write the level's name
 
 
@@ -87,6 +105,8 @@ class _Candidate(NamedTuple):
     text: str
     is_warning: bool = False
     """Whether the program logged it below the error level."""
+    is_info: bool = False
+    """Whether it did so even below WARN."""
 
 
 def relevant_line(lines: Sequence[str], redact: Callable[[str], str] = str) -> str:
@@ -115,13 +135,38 @@ def last_message(lines: Sequence[str], redact: Callable[[str], str] = str) -> st
     return shortened(messages[-1], redact) if messages else ""
 
 
-def errors_in(lines: Sequence[str]) -> Iterator[str]:
-    """Yield the exceptions and SQL errors of a log, unmasked. Other lines at error level are too often harmless."""
-    for rank, text, _ in _candidates([part for line in lines for part in line.splitlines()]):
+class LoggedFailure(NamedTuple):
+    text: str
+    is_exception: bool
+    """Whether it has an exception or an SQL error, and not only an error level."""
+
+
+def failures_in(lines: Sequence[str]) -> Iterator[LoggedFailure]:
+    """Yield a log's lines at error level, its exceptions from WARN upwards, and its failed jobs. All are unmasked."""
+    for rank, text, is_warning, is_info in _candidates([part for line in lines for part in line.splitlines()]):
         if found := _POSTGRES_ERROR.search(text):
-            yield text[found.start() :]
-        elif rank >= _Relevance.DATABASE_ERROR and not _NO_ERROR.search(text):
-            yield text
+            yield LoggedFailure(text[found.start() :], is_exception=True)
+        elif is_info or _POSTGRES_DETAIL.search(text):
+            continue
+        elif rank is _Relevance.EXCEPTION or (rank is _Relevance.DATABASE_ERROR and not _ADVICE.search(text)):
+            yield LoggedFailure(text, is_exception=True)
+        elif rank >= _Relevance.ERROR_LEVEL and not is_warning:
+            yield LoggedFailure(text, is_exception=False)
+
+
+def errors_in(lines: Sequence[str]) -> Iterator[str]:
+    """Yield the exceptions and SQL errors of a log, unmasked."""
+    return (failure.text for failure in failures_in(lines) if failure.is_exception)
+
+
+def may_be_handled(line: str) -> bool:
+    """Whether it is an SQL error that applications provoke on purpose, such as a duplicate key."""
+    return bool(_POSTGRES_ERROR.match(line)) and not shows_wrong_schema(line) and _MISSING_VALUE not in line
+
+
+def shows_missing_schema(line: str) -> bool:
+    """Whether a statement names a table or a column that the database lacks."""
+    return bool(_MISSING_SCHEMA.search(line))
 
 
 def shows_wrong_schema(line: str) -> bool:
@@ -137,7 +182,7 @@ def shortened(text: str, redact: Callable[[str], str] = str) -> str:
 def _cause(lines: Sequence[str]) -> str:
     best = 0
     quoted = ""
-    for rank, text, is_warning in _candidates([part for line in lines for part in line.splitlines()]):
+    for rank, text, is_warning, _ in _candidates([part for line in lines for part in line.splitlines()]):
         if is_warning and rank is not _Relevance.EXCEPTION:
             continue
         if (own := _Relevance.FAILURE_WORD if is_warning else rank) >= best:
@@ -162,6 +207,13 @@ def _is_warning(line: str, before: int) -> bool:
     return found is not None and found.start() <= before and not _FATAL.search(line)
 
 
+def _at_level(rank: _Relevance, text: str, line: str, before: int) -> _Candidate:
+    """Return a candidate with the level that its line declares before this column."""
+    found = _WARNING.search(line)
+    is_info = found is not None and found.start() <= before and bool(_BELOW_WARN.search(found[0]))
+    return _Candidate(rank, text, _is_warning(line, before), is_info)
+
+
 def _candidates(lines: Sequence[str], depth: int = 0) -> Iterator[_Candidate]:
     # The column at which the open Python traceback starts; a logger may put a prefix before each line.
     margin: int | None = None
@@ -170,7 +222,9 @@ def _candidates(lines: Sequence[str], depth: int = 0) -> Iterator[_Candidate]:
             yield from _json_candidates(entry, depth)
             continue
         line = _ESCAPES.sub("", whole[:_MAX_SCANNED]).rstrip()
-        if _TRACEBACK in line:
+        if f"{_TRACEBACK}:\\n" in line and depth < _MAX_JSON_DEPTH:  # logfmt escapes the line ends of a value
+            yield from _candidates(whole.rstrip('"').split("\\n"), depth + 1)
+        elif _TRACEBACK in line:
             start = line.index(_TRACEBACK)
             margin = start if line[:start].strip(" |+") or "|" in line[:start] else 0
         elif margin is not None and (name := _python_exception(line, margin)):
@@ -194,21 +248,23 @@ def _ranked(line: str) -> _Candidate | None:
     if _FRAME.match(line) or line.lstrip().startswith(("throw ", "raise ")):
         return None
     line = _LOGGER.sub("", line)
+    if job := _FAILED_JOB.search(line):
+        return _Candidate(_Relevance.EXCEPTION, "".join(job.groups("")), is_warning=True)
     if (found := _EXCEPTION.search(line)) and not re.search(r"\bServer Error: ", line[: found.end()]):
-        return _Candidate(
-            _Relevance.EXCEPTION, found["ruby"] or line[found.start() :], _is_warning(line, found.start())
-        )
+        return _at_level(_Relevance.EXCEPTION, found["ruby"] or line[found.start() :], line, found.start())
     if re.fullmatch(_TYPE, line):
         # A type without a message explains little; the error's properties may follow.
         return _Candidate(_Relevance.DATABASE_ERROR, line)
-    if found := _ERROR_LEVEL.search(line):
+    # An access log quotes what clients send, such as ?error=denied.
+    access = _ACCESS.search(line)
+    if found := _ERROR_LEVEL.search(line[: access.start()] if access else line):
         rank = _Relevance.ERROR_LEVEL
-    elif (found := _FAILURE_WORDS.search(line)) and not _ACCESS.search(line):
+    elif (found := _FAILURE_WORDS.search(line)) and not access:
         rank = _Relevance.FAILURE_WORD
     else:
         return None
     rank = _Relevance.DATABASE_ERROR if _DATABASE_WORDS.search(line) else rank
-    return _Candidate(rank, line, _is_warning(line, found.start()))
+    return _at_level(rank, line, line, found.start())
 
 
 def _json_object(line: str) -> dict[str, object] | None:
@@ -235,7 +291,12 @@ def _json_candidates(entry: dict[str, object], depth: int) -> Iterator[_Candidat
             found.append(_Candidate(_Relevance.DATABASE_ERROR, _ESCAPES.sub("", text.partition("\n")[0])))
             found += _candidates(text.splitlines(), depth + 1)
     is_warning = not is_error and bool(levels & _WARNING_LEVELS)
-    yield from (candidate._replace(is_warning=candidate.is_warning or is_warning) for candidate in found)
+    is_info = not is_error and (any(map(_BELOW_WARN.match, levels)) or entry.get("level") in _PINO_INFO)
+    if ("context", _FAILED_JOB_CONTEXT) in members and is_info:
+        yield _Candidate(_Relevance.EXCEPTION, message.partition("\n")[0], is_warning=True)
+    for candidate in found:
+        is_hidden = is_info and not _FAILED_JOB.search(message[:_MAX_SCANNED])
+        yield candidate._replace(is_warning=candidate.is_warning or is_warning, is_info=candidate.is_info or is_hidden)
 
 
 def _members(entry: dict[str, object], depth: int) -> Iterator[tuple[str, object]]:

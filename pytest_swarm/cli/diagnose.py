@@ -16,29 +16,36 @@ if TYPE_CHECKING:
     from pytest_swarm.analysis.causes.recording import Recording
 
 _DESCRIPTION = (
-    "Name the causes of the lost requests in a run's recording, as this version sees them. It needs no Docker. "
-    "The fixes are in the run's own report."
+    "Name the causes of the lost requests in a run's recording, and judge its sweeps, as this version does. "
+    "It needs no Docker. The fixes are in the run's own report."
 )
 
 
 def add_diagnose_command(commands: Commands) -> None:
     diagnose = commands.add_parser("diagnose", help="name the causes of a recorded run", description=_DESCRIPTION)
     add_examples(diagnose, "swarm-rollout diagnose recording.json.gz")
-    diagnose.add_argument("recording", type=Path, metavar="FILE", help="the recording.json.gz of a run with losses")
+    diagnose.add_argument("recording", type=Path, metavar="FILE", help="the recording.json.gz of a run")
     diagnose.set_defaults(run=_run)
 
 
 def _run(args: argparse.Namespace, progress: Progress) -> int:
     # Imported late, to keep --help fast.
+    from pytest_swarm.analysis.audits.release.judge import judge
+    from pytest_swarm.analysis.audits.release.observations import Judgment
     from pytest_swarm.analysis.causes.recording import BadRecording
     from pytest_swarm.measure.recording_file import RECORDING_FILE, read_recording
+    from pytest_swarm.stack.sweeps.views import audit_from
 
     try:
-        recording = read_recording(args.recording)
+        recording, rows = read_recording(args.recording)
     except (BadRecording, OSError) as error:
         reason = error.strerror if isinstance(error, OSError) else error
         raise UsageError(f"cannot read {args.recording} ({reason}): pass the {RECORDING_FILE} of a run") from None
-    Console(progress).result(_lines(recording))
+    lines = list(_lines(recording)) if recording else ["no request was lost"]
+    cells = judge(rows)
+    lines += dict.fromkeys(f"{cell.judgment}: {cell}" for cell in cells if cell.judgment is not Judgment.PASSED)
+    lines += [f"{problem.cause}: {problem.message}" for problem in audit_from(cells).problems]
+    Console(progress).result(lines)
     return 0
 
 

@@ -1,17 +1,22 @@
-"""Saves the recording of a run with losses in its results folder, and reads it again."""
+"""Saves the recording of a run with losses or sweeps in its results folder, and reads it again."""
 
 from __future__ import annotations
 
 import gzip
 import json
 import zlib
+from collections.abc import Sequence
 from pathlib import Path
 
-from pytest_swarm.analysis.causes.recording import BadRecording, Recording, from_json, to_json
+import msgspec
+
+from pytest_swarm.analysis.audits.release.observations import Row
+from pytest_swarm.analysis.causes.recording import FORMAT, BadRecording, Recording, from_json, to_json
 from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
 from pytest_swarm.runtime.one_line import one_line
 
 RECORDING_FILE = "recording.json.gz"
+_ROWS = "observations"
 _MAX_MEGABYTES = 100
 _GZIP_MAGIC = b"\x1f\x8b"
 
@@ -22,19 +27,22 @@ class RecordingFinding(FindingKind):
     RECORDING_NOT_SAVED = Severity.NOTE, "the input of the diagnosis was not saved: {reason}"
 
 
-def save_recording(recording: Recording, file: Path) -> list[RunFinding]:
-    """Returns any failure. Infinity is written as Python's `json` does."""
+def save_recording(recording: Recording | None, file: Path, rows: Sequence[Row] = ()) -> list[RunFinding]:
+    """Save the losses and the sweeps' rows, and return any failure. Infinity is written as Python's `json` does."""
+    document = to_json(recording) if recording else {"format": FORMAT}
+    document[_ROWS] = msgspec.to_builtins(rows)
     try:
-        file.write_bytes(gzip.compress(json.dumps(to_json(recording)).encode(), compresslevel=6, mtime=0))
+        file.write_bytes(gzip.compress(json.dumps(document).encode(), compresslevel=6, mtime=0))
     except OSError as error:
         return [RecordingFinding.RECORDING_NOT_SAVED(reason=one_line(error))]
     return []
 
 
-def read_recording(file: Path) -> Recording:
-    """A browser may have unpacked the file. Raises BadRecording and OSError."""
+def read_recording(file: Path) -> tuple[Recording | None, list[Row]]:
+    """Return the losses, if there were any, and the sweeps' rows. Raises BadRecording and OSError."""
     limit = _MAX_MEGABYTES * 1_000_000
     with file.open("rb") as raw:
+        # A browser may have unpacked the file.
         source = gzip.GzipFile(fileobj=raw) if raw.peek().startswith(_GZIP_MAGIC) else raw
         try:
             content = source.read(limit + 1)
@@ -46,4 +54,9 @@ def read_recording(file: Path) -> Recording:
         values = json.loads(content)
     except (ValueError, RecursionError):
         raise BadRecording("it is not JSON") from None
-    return from_json(values)
+    has_only_rows = isinstance(values, dict) and values.get(_ROWS) and "requests" not in values
+    recording = None if has_only_rows and values.get("format") == FORMAT else from_json(values)
+    try:
+        return recording, msgspec.convert(values.get(_ROWS, []), list[Row])
+    except msgspec.ValidationError as error:
+        raise BadRecording(str(error)) from None

@@ -6,6 +6,7 @@ import dataclasses
 from collections.abc import Sequence
 
 from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.release.observations import Row
 from pytest_swarm.analysis.audits.release.replay import ReplayAudit
 from pytest_swarm.analysis.audits.release.sweeps import SweepAudit
 from pytest_swarm.analysis.causes.causes import Cause, LossCause
@@ -42,6 +43,7 @@ class EndedLoad:
     began: float
     warmed_up: float
     sweeps: SweepAudit | None = None
+    rows: Sequence[Row] = ()
 
 
 def observe(
@@ -62,7 +64,7 @@ def observe(
         replayed = replay.causes() if replay else {}
         swept = ended.sweeps.causes() if ended.sweeps else {}
         recording = inspection.recording(replayed, swept, has_stale_upstreams=bool(route.has_stale_upstreams))
-        not_saved = save_recording(recording, load.config.results / RECORDING_FILE)
+        not_saved = save_recording(recording, load.config.results / RECORDING_FILE, ended.rows)
         causes = inspection.causes(recording)
         of_change = [found for found in causes if found.cause is not Cause.FAILS_ANYWAY]
         route = dataclasses.replace(
@@ -71,6 +73,8 @@ def observe(
             # With any other cause, the update also loses requests on a kernel that has IPVS.
             lacks_virtual_ip=bool(of_change) and all(found.needs_ipvs for found in of_change),
         )
+    elif ended.rows:
+        not_saved = save_recording(None, load.config.results / RECORDING_FILE, ended.rows)
     findings = [*route_findings(ledger, operations, route), *load.findings, *early_cuts, *not_saved]
     if ledger.lost == ledger.sent > 0:
         failures = [entry.record for entry in ledger.entries]

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple, Protocol
 
 from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.release.observations import Row
 from pytest_swarm.analysis.audits.release.release import ReleaseAudit, combined
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import SweepAudit
@@ -66,6 +67,7 @@ class Sweeps(Protocol):
     def after_users(self) -> None: ...
     def close(self) -> None: ...
     def audit(self) -> SweepAudit | None: ...
+    def rows(self) -> Sequence[Row]: ...
 
 
 SweepSource = Callable[[ServiceLoad, SchemaWatch | None], Sweeps]
@@ -228,6 +230,7 @@ class ServiceTarget:
             began=self._began,
             warmed_up=self._warmed_up,
             sweeps=self._sweeps.audit() if self._sweeps else None,
+            rows=self._sweeps.rows() if self._sweeps else (),
         )
         observed = observe(load, observers, ended, change.audits.replay)
         if self._releases:

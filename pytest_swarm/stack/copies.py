@@ -119,6 +119,17 @@ def node_of(service: Service) -> str:
     return str((running or placed)[-1]["NodeID"])
 
 
+def exit_error(cluster: Cluster, service_id: str, spec: Spec, task: Mapping[str, Any]) -> CopyFailed:
+    """Return the error for the ended task of a copy, with the line of its log that explains the exit."""
+    name = spec["Name"]
+    log = read_lines(cluster.api, f"services/{service_id}", SEARCHED_LINES, _LOG_SECONDS)
+    line = relevant_line([line.text for line in log], OutputFilter(spec, cluster.confidential))
+    reason = line or str(task["Status"].get("Err") or f"{name} exited")
+    state = task["Status"]["State"]
+    # A worker may end with status 0 after some jobs, and rely on its restart.
+    return CopyFailed(reason, has_exited=state != "rejected", crashed=name if state == "failed" else "")
+
+
 class SwarmCopy:
     """Starts a copy of the request path with the old or the new specifications. The caller closes it."""
 
@@ -198,6 +209,10 @@ class SwarmCopy:
             with contextlib.suppress(*api_errors()):
                 self._path.cluster.api.remove_service(service_id)
 
+    def check(self) -> None:
+        """Raise CopyFailed if a copy has ended."""
+        self._tasks()
+
     def _listen(self) -> Done[None] | NotYet:
         for name, task in self._tasks().items():
             if task is None or not (task["Status"].get("ContainerStatus") or {}).get("ContainerID"):
@@ -214,9 +229,5 @@ class SwarmCopy:
         for name, service_id in self.ids.items():
             task = found[name] = next(iter(self._path.cluster.api.tasks(filters={"service": service_id})), None)
             if task is not None and not is_live(task):
-                cluster = self._path.cluster
-                log = read_lines(cluster.api, f"services/{service_id}", SEARCHED_LINES, _LOG_SECONDS)
-                line = relevant_line([line.text for line in log], OutputFilter(self._specs[name], cluster.confidential))
-                reason = line or str(task["Status"].get("Err") or f"{name} exited")
-                raise CopyFailed(reason, has_exited=task["Status"]["State"] != "rejected")
+                raise exit_error(self._path.cluster, service_id, self._specs[name], task)
         return found

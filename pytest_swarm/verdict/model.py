@@ -25,6 +25,7 @@ class Safety(enum.StrEnum):
     ACCEPTED = "risk accepted"
     WITHIN_BUDGET = "within budget"
     UNPROVEN = "unproven"
+    SUSPECT = "suspect"
     PARTLY_TESTED = "partly tested"
     NOT_TESTED = "not tested"
 

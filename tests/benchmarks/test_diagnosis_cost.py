@@ -11,15 +11,21 @@ import math
 import random
 import statistics
 import time
+from collections import defaultdict
 from collections.abc import Sequence
 from typing import NamedTuple
 
 import pytest
 
+from pytest_swarm.analysis.audits.release.judge import judge
 from pytest_swarm.analysis.causes.causes import Cause, LossCause, ObservedService, ServiceFacts, find_causes
 from pytest_swarm.analysis.ledger import Ledger, balance
-from pytest_swarm.analysis.phases import Operation, split_into_phases
+from pytest_swarm.analysis.phases import Operation, operations_in, split_into_phases
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
+from pytest_swarm.stack.sweeps.control import observe_load
+from pytest_swarm.stack.sweeps.responses import Responses
+from pytest_swarm.stack.sweeps.timeline import state_at
+from pytest_swarm.stack.sweeps.views import audit_from
 from swarm_loadgen.record import ANSWERED, HTTP_ERROR, ClientRecord
 from tests.benchmarks.result_log import print_uncaptured
 from tests.unit.pytest_swarm.books import record
@@ -43,6 +49,16 @@ class Run(NamedTuple):
 
 def diagnose(run: Run) -> Sequence[LossCause]:
     """Do the work that is measured."""
+    by_state = defaultdict(list)
+    operations = operations_in(run.ledger.phases)
+    for entry in run.ledger.entries:
+        by_state[state_at(entry.record.scheduled, operations)].append(entry.record)
+    responses = Responses()
+    rows = []
+    for state, records in by_state.items():
+        responses.add(state, records)
+        rows += observe_load(state, records)
+    audit_from(judge([*rows, *responses.rows(status_only=False)]))
     return find_causes(run.ledger, *run.web, others=run.callees)
 
 

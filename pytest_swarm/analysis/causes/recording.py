@@ -96,7 +96,7 @@ class _Document(msgspec.Struct):
     requests: list[_Request]
 
 
-def to_json(recording: Recording) -> object:
+def to_json(recording: Recording) -> dict[str, object]:
     ledger = recording.ledger
     _, measured = recording.services[0]
     redact = functools.cache(measured.redact)
@@ -111,7 +111,7 @@ def to_json(recording: Recording) -> object:
         counts=dict(ledger.counts),
         requests=[_masked_request(entry, ledger.phases, redact) for entry in _sample(ledger)],
     )
-    return msgspec.to_builtins(document)
+    return dict(msgspec.to_builtins(document))
 
 
 def from_json(values: object) -> Recording:

@@ -40,6 +40,23 @@ class SkewCause(_MessageAndFix, enum.Enum):
         "the migration deletes or damages data that existed before the release",
         "keep existing rows and sessions usable: look for a cascading delete, a rebuilt table or a partial backfill",
     )
+    ROWS_LOST = (
+        "the release loses rows that existed before it",
+        "keep the database's files in a named volume, and let nothing reset its tables when a task starts",
+    )
+    FILES_LOST = (
+        "the update deletes files that the application stores inside its container",
+        "mount a named volume on that folder, or use an object store; copy the existing files there before you deploy",
+    )
+    SCHEMA_MISSING = (
+        "the new version is live before a migration has added a table or column that it uses",
+        "finish that migration before the update starts; if no migration adds it, write one, or correct the query",
+        "new",
+    )
+    UNKNOWN = (
+        "requests keep failing, and the run does not show why",
+        "read the saved logs of the service and of its proxy",
+    )
     CACHED_SCHEMA = (
         "the migration breaks running tasks of the old version, which have cached the schema or prepared statements",
         "list the columns instead of SELECT *, or prepare a failed statement again; release that before the migration",

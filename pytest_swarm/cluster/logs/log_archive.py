@@ -76,6 +76,10 @@ class LogArchive:
             ]
         return parse_lines(line for log in logs for line in log.lines)
 
+    def problems(self) -> list[str]:
+        with self._lock:
+            return list(self._problems)
+
     def add_problem(self, problem: str) -> None:
         """Record why the logs of whole services are missing."""
         with self._lock:

@@ -8,7 +8,7 @@ import re
 from collections.abc import Callable, Iterable, Sequence
 
 from pytest_swarm.analysis.audits.release.combinations import Combination
-from pytest_swarm.analysis.log_errors import errors_in, relevant_line, shortened, shows_wrong_schema
+from pytest_swarm.analysis.log_errors import errors_in, may_be_handled, relevant_line, shortened, shows_wrong_schema
 from pytest_swarm.skew.core.evidence import Occurrence, Symptom, SymptomKind, Symptoms, VersionAge
 from pytest_swarm.skew.core.plan import Layout
 from pytest_swarm.stack.client.messages import Response
@@ -17,8 +17,6 @@ from swarm_loadgen.ids import without_ids
 
 _MAX_ERRORS = 200
 _VARYING = re.compile(r"[\w-]*\d[\w-]*|\b(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun)\b|\W+")
-_MISSING_VALUE = "violates not-null constraint"
-"""This shows a wrong schema if it recurs, but a race can cause it, too."""
 _STALE_STATEMENT = "cached plan must not change"
 
 Redact = Callable[[str], str]
@@ -60,7 +58,7 @@ def logged_errors(lines: Iterable[ServiceLine], redact: Redact = str) -> Symptom
                     age=_age_of(source),
                     service=source.service,
                     is_sql=is_sql,
-                    may_be_handled=is_sql and not shows_wrong_schema(text) and _MISSING_VALUE not in text,
+                    may_be_handled=may_be_handled(text),
                     is_certain=shows_wrong_schema(text),
                 )
     return found

@@ -26,9 +26,11 @@ _POLL_SECONDS = 0.1
 class CopyFailed(ExpectedError):
     """A copy did not start. `has_exited` means that the application ended by itself, and the message quotes its log."""
 
-    def __init__(self, message: str, *, has_exited: bool = False) -> None:
+    def __init__(self, message: str, *, has_exited: bool = False, crashed: str = "") -> None:
         super().__init__(message)
         self.has_exited = has_exited
+        self.crashed = crashed
+        """The full name of the service whose copy has exited with an error status, if that is known."""
 
 
 @dataclasses.dataclass(frozen=True)

@@ -6,6 +6,15 @@ import contextlib
 import time
 from collections.abc import Callable, Iterator, Sequence
 
+from pytest_swarm.analysis.audits.release.observations import (
+    Aspect,
+    Example,
+    Row,
+    Subject,
+    Weight,
+    failure,
+    gap,
+)
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import GrowingQueue
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
@@ -32,12 +41,21 @@ class BackgroundWork:
         self._watch: QueueWatch | None = None
         self.stalled: dict[QueueName, GrowingQueue] = {}
         self.unconsumed: dict[QueueName, GrowingQueue] = {}
-        self._backlogs: dict[QueueName, str] = {}
+        self._backlogs: list[tuple[str, State]] = []
+        self._state = State.OLD
 
     @property
     def limits(self) -> list[str]:
-        unread = [f"the queues of {name} were not read: {why}" for name, why in self._brokers.problems.items()]
-        return [*unread, *self._backlogs.values()]
+        return [f"the queues of {name} were not read: {why}" for name, why in self._brokers.problems.items()]
+
+    def rows(self) -> Iterator[Row]:
+        for queues, weight in ((self.stalled, Weight.PROOF), (self.unconsumed, Weight.HINT)):
+            for queue in queues.values():
+                subject = Subject(Aspect.QUEUE, queue.name)
+                yield failure(queue.state, subject, "unconsumed", Example("has no consumer"), weight)
+        for name, state in self._backlogs:
+            reason = f"the queue {name} had a backlog, so jobs of the sweeps may not have run"
+            yield gap(state, Subject(Aspect.QUEUE, name), reason)
 
     @contextlib.contextmanager
     def watching(self) -> Iterator[None]:
@@ -47,6 +65,7 @@ class BackgroundWork:
 
     def settle(self, state: State) -> None:
         """Return when the jobs of the latest sweep have probably run and logged their errors."""
+        self._state = state
         ended = time.monotonic()
         queues = self._wait_for_jobs(ended)
         # Only the final sample may show that a queue grows, and its consumer gets its time too.
@@ -78,7 +97,7 @@ class BackgroundWork:
             return NotYet("jobs are waiting")
         for key, queue in queues.items():
             if queue.is_consumed and queue.waiting:
-                self._backlogs[key] = f"the queue {key.name} had a backlog, so jobs of the sweeps may not have run"
+                self._backlogs.append((key.name, self._state))
         return Done(None)
 
     def _judge(self, state: State, queues: Queues) -> None:

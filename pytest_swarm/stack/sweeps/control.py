@@ -1,13 +1,27 @@
-"""What is normal for a Locust file, and how a later sweep departs from that. Pure."""
+"""Observes the requests and tasks of a Locust file, and knows their usual responses. Pure."""
 
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from http import HTTPStatus
 from typing import NamedTuple
 
-from pytest_swarm.analysis.audits.release.sweeps import EarlyFailure, TaskFailure, Visitor
+from msgspec.structs import replace
+
+from pytest_swarm.analysis.audits.release.observations import (
+    UNSERVED,
+    Aspect,
+    Example,
+    Row,
+    Subject,
+    Visitor,
+    Weight,
+    failure,
+)
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.analysis.audits.release.sweeps import EarlyFailure
 from pytest_swarm.analysis.kinds import describe_kind, kind_of
 from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
 from pytest_swarm.analysis.responses.changes import baselines_of, endpoint_of
@@ -17,27 +31,7 @@ from swarm_loadgen.sweep.messages import TASK_SECONDS, Step, class_of
 from swarm_loadgen.user_file.accepted import has_error_status, route_of
 
 _DENIALS = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, 419)
-_UNSERVED = "unserved"
 _NO_END = "no-end"
-
-
-class Symptom(NamedTuple):
-    """A way in which a task fails. It leaves out the route, whose name may be random."""
-
-    task: str
-    visitor: Visitor
-    what: str
-    is_of_old_file: bool = False
-    url: int | None = None
-    """The number of a URL from before the release."""
-
-    @property
-    def is_unserved(self) -> bool:
-        """Whether a start, a stop or a stale route could cause it too."""
-        return self.what == _UNSERVED
-
-
-Symptoms = Mapping[Symptom, Sequence[TaskFailure]]
 
 
 class Fault(NamedTuple):
@@ -45,12 +39,8 @@ class Fault(NamedTuple):
     detail: str
     is_denied: bool = False
 
-
-class Judged(NamedTuple):
-    """`passed` has the tasks with a successful request."""
-
-    symptoms: dict[Symptom, list[TaskFailure]]
-    passed: set[str]
+    def example(self, record: ClientRecord) -> Example:
+        return Example(self.detail, route_of(record), record.status or 0, is_denied=self.is_denied)
 
 
 class Control:
@@ -62,24 +52,29 @@ class Control:
         records = [record for step in steps for record in step.records]
         successes = {} if status_only else baselines_of(records, math.inf)
         self._baselines = {endpoint: ResponseBaseline(own) for endpoint, own in successes.items()}
-        self._succeeding = {route_of(record) for record in records if _is_success(record)}
+        self._succeeding = {route_of(record) for record in records if is_success(record)}
         self._of_routes = {
             (route_of(record), fault.what) for record in (*records, *of_load) if (fault := _loss(record))
         }
         self._of_tasks = {(step.task, fault.what) for step in steps for fault in map(_loss, step.records) if fault}
         self._of_tasks |= {(step.task, step.error.kind) for step in steps if step.error}
+        self.routes = set(map(route_of, (*records, *of_load)))
         self.endless = {step.task for step in steps if step.is_cut and not step.is_start}
         """The tasks that later sweeps leave out."""
 
     def fault_of(self, record: ClientRecord) -> Fault | None:
         """Return how a request has failed, by the load's rules."""
         baseline = self._baselines.get(endpoint_of(record))
-        if not _is_success(record) or baseline is None or record.shape is None:
+        if not is_success(record) or baseline is None or record.shape is None:
             return _loss(record)
         new = difference(record, baseline)
         return Fault(new.error, str(new), new.error == SIGNED_OUT) if new and new.error else None
 
-    def is_normal(self, task: str, route: str, what: str) -> bool:
+    def lacks(self, row: Row) -> bool:
+        """Whether the old version never had this failure."""
+        return not self._is_normal(row.subject.task, row.example.route, row.symptom)
+
+    def _is_normal(self, task: str, route: str, what: str) -> bool:
         return (route, what) in self._of_routes or ((task, what) in self._of_tasks and route not in self._succeeding)
 
     def failures_beyond(self, old: Control) -> list[EarlyFailure]:
@@ -88,15 +83,15 @@ class Control:
         for step in self._steps:
             for record in step.records:
                 fault = _loss(record)
-                if fault and fault.what != _UNSERVED and not old.is_normal(step.task, route_of(record), fault.what):
+                if fault and fault.what != UNSERVED and not old._is_normal(step.task, route_of(record), fault.what):
                     found.append(EarlyFailure(route=route_of(record), status=record.status or 0))
-            if step.error and not old.is_normal(step.task, "", step.error.kind):
+            if step.error and not old._is_normal(step.task, "", step.error.kind):
                 route = route_of(step.records[-1]) if step.records else step.task
                 found.append(EarlyFailure(route=route, location=step.error.location))
         return list(dict.fromkeys(found))
 
     def tasks_with(self, failures: Collection[EarlyFailure]) -> set[str]:
-        routes = {failure.route for failure in failures}
+        routes = {early.route for early in failures}
         return {step.task for step in self._steps if routes.intersection(map(route_of, step.records))}
 
     def why_not_judged(self, task: str) -> str:
@@ -104,7 +99,7 @@ class Control:
         own = [step for step in self._steps if step.task == task]
         if task in self.endless:
             return f"a run takes longer than {TASK_SECONDS:g} s"
-        if any(_is_success(record) for step in own for record in step.records):
+        if any(is_success(record) for step in own for record in step.records):
             return ""
         if any(step.records or step.error for step in own):
             return f"on the old version, {_first_failure(own)}"
@@ -115,82 +110,75 @@ class Control:
         return f"on the old version, {_first_failure(failed)}" if failed else "no user got that far"
 
 
-def judge(
-    steps: Sequence[Step], visitors: Mapping[str, Visitor], own: Control, normal: Control, *, is_of_old_file: bool
-) -> Judged:
-    """`own` has the file's usual responses, and `normal` the failures that do not count. `visitors` is by cohort."""
-    judged = Judged({}, set())
+def observe_steps(
+    state: State, steps: Sequence[Step], visitors: Mapping[str, Visitor], control: Control, *, is_of_old_file: bool
+) -> Iterator[Row]:
+    """Yield an attempt for each task and each of its routes, and their failures. `visitors` is by cohort."""
     stopped: set[tuple[str, str]] = set()
     for step in steps:
         user = step.cohort, class_of(step.task)
-        # After a failed login, everything fails. After a rate limit, anything may.
+        # After a rate limit, anything may fail.
         if any(record.status == HTTPStatus.TOO_MANY_REQUESTS for record in step.records):
             stopped.add(user)
         if user in stopped or lacks_account(step):
             continue
-        visitor = visitors[step.cohort]
-        for what, failure in _failures(step, visitor, own, normal, is_of_old_file=is_of_old_file):
-            judged.symptoms.setdefault(Symptom(step.task, visitor, what, is_of_old_file), []).append(failure)
-            if step.is_start:
-                stopped.add(user)
-        if any(map(_is_success, step.records)):
-            judged.passed.add(step.task)
-    return judged
+        task = Subject(Aspect.TASK, step.task, step.task, visitors[step.cohort], is_of_old_file=is_of_old_file)
+        # The requests of one run tend to fail together, so each route and each symptom counts once.
+        rows = {(row.subject, row.symptom): row for row in _of_step(state, step, task, control)}.values()
+        yield from rows
+        # After a failed login, everything fails.
+        if step.is_start and any(control.lacks(row) for row in rows if row.failures):
+            stopped.add(user)
 
 
-def _failures(
-    step: Step, visitor: Visitor, own: Control, normal: Control, *, is_of_old_file: bool
-) -> Iterator[tuple[str, TaskFailure]]:
-    """An exception counts only if no failed request explains it, and if the task has sent a request at all."""
-
-    def failure(detail: str, location: str = "") -> TaskFailure:
-        return TaskFailure(
-            task=step.task, visitor=visitor, detail=detail, location=location, is_of_old_file=is_of_old_file
-        )
-
-    faults = [(record, fault) for record in step.records if (fault := own.fault_of(record))]
-    for record, fault in faults:
-        if not normal.is_normal(step.task, route_of(record), fault.what):
-            yield fault.what, failed_request(step.task, visitor, record, fault, is_of_old_file=is_of_old_file)
-    if faults:
+def _of_step(state: State, step: Step, task: Subject, control: Control) -> Iterator[Row]:
+    yield Row(state, task, attempts=1)
+    has_failed = False
+    for record in step.records:
+        if record.error == ACCEPTED:
+            continue
+        route = replace(task, aspect=Aspect.STATUS, name=route_of(record))
+        yield Row(state, route, attempts=1)
+        if fault := control.fault_of(record):
+            has_failed = True
+            yield failure(state, route, fault.what, fault.example(record))
+            # A route with a random name is never requested again, so only its task can show that it keeps failing.
+            if state is State.OLD or route.name not in control.routes:
+                yield failure(state, task, fault.what, fault.example(record))
+    # A failed request explains an exception.
+    if has_failed and state is not State.OLD:
         return
-    if step.error and step.records and not normal.is_normal(step.task, "", step.error.kind):
+    if step.error and step.records:
         exception = f"{step.error.kind}: {step.error.message}".removesuffix(": ")
-        yield step.error.kind, failure(f"raises {exception}, at {step.error.location}", step.error.location)
-    elif step.is_cut and not own.why_not_judged(step.task):
-        yield _NO_END, failure(f"does not end within {TASK_SECONDS:g} s")
+        example = Example(f"raises {exception}, at {step.error.location}", location=step.error.location)
+        yield failure(state, task, step.error.kind, example)
+    elif step.is_cut and not control.why_not_judged(step.task):
+        yield failure(state, task, _NO_END, Example(f"does not end within {TASK_SECONDS:g} s"))
 
 
-def failed_request(
-    task: str, visitor: Visitor, record: ClientRecord, fault: Fault, *, is_of_old_file: bool
-) -> TaskFailure:
-    return TaskFailure(
-        task=task,
-        visitor=visitor,
-        route=route_of(record),
-        status=record.status or 0,
-        detail=fault.detail,
-        is_denied=fault.is_denied,
-        is_of_old_file=is_of_old_file,
-    )
-
-
-def recurring(rounds: Sequence[Collection[Symptom]]) -> set[Symptom]:
-    """Return the symptoms of every round. If unserved requests come and go, they belong to a start or a stop."""
-    common = set(rounds[0]).intersection(*rounds)
-    is_unsteady = any(symptom.is_unserved and symptom not in common for found in rounds for symptom in found)
-    return {symptom for symptom in common if not (is_unsteady and symptom.is_unserved)}
+def observe_load(state: State, records: Sequence[ClientRecord]) -> Iterator[Row]:
+    """Yield the rows of the load's requests. Its failures are hints here, because the ledger accounts for each."""
+    for route, count in Counter(map(route_of, records)).items():
+        yield Row(state, Subject(Aspect.STATUS, route), attempts=count)
+    counts = Counter[tuple[str, str]]()
+    examples = {}
+    for record in records:
+        if fault := _loss(record):
+            counts[route_of(record), fault.what] += 1
+            examples[route_of(record), fault.what] = fault.example(record)
+    for (route, symptom), count in counts.items():
+        yield Row(state, Subject(Aspect.STATUS, route), 0, count, symptom, examples[route, symptom], Weight.HINT)
 
 
 def lacks_account(step: Step) -> bool:
     """Whether the file had no account left for the step's user. Each sweep takes one for its new user."""
     error = step.error
     if step.is_start and error and (error.kind == "Empty" or error.message.startswith("pop from")):
-        return bool(step.records) and all(map(_is_success, step.records))
+        return bool(step.records) and all(map(is_success, step.records))
     return step.lacks_login
 
 
-def _is_success(record: ClientRecord) -> bool:
+def is_success(record: ClientRecord) -> bool:
     return record.request_class == ANSWERED and record.error != ACCEPTED
 
 
@@ -198,9 +186,9 @@ def _loss(record: ClientRecord) -> Fault | None:
     if record.request_class == ANSWERED:
         return None
     if record.status in GATEWAY_STATUSES:
-        return Fault(_UNSERVED, f"returns {record.status}")
+        return Fault(UNSERVED, f"returns {record.status}")
     if record.request_class != HTTP_ERROR:
-        return Fault(_UNSERVED, f"fails: {describe_kind(kind_of(record, was_finished=False))}")
+        return Fault(UNSERVED, f"fails: {describe_kind(kind_of(record, was_finished=False))}")
     if has_error_status(record):
         return Fault(str(record.status), f"returns {record.status}", record.status in _DENIALS)
     return Fault("rejected", f"fails the task's own check: {record.detail}")
@@ -211,7 +199,7 @@ def _first_failure(steps: Sequence[Step]) -> str:
         if step.error:
             return f"{step.error.location} raises {step.error.kind}"
         for record in step.records:
-            if not _is_success(record):
+            if not is_success(record):
                 fault = _loss(record)
                 return f"{route_of(record)} {fault.detail if fault else f'returns {record.status}'}"
     return f"{steps[0].task} takes longer than {TASK_SECONDS:g} s"

@@ -3,11 +3,20 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Collection, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Sequence
 
+from pytest_swarm.analysis.audits.release.observations import (
+    LOST,
+    UNSERVED,
+    Aspect,
+    Cell,
+    Example,
+    Visitor,
+)
 from pytest_swarm.analysis.audits.release.skew import CODES
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.audits.release.sweeps import ServiceError, SweepProblem, TaskFailure, Visitor
+from pytest_swarm.analysis.audits.release.sweeps import ServiceError, SweepProblem, TaskFailure
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.log_errors import shows_wrong_schema
 from swarm_loadgen.sweep.messages import START
@@ -18,36 +27,102 @@ class _Group:
     states: set[State] = dataclasses.field(default_factory=set)
     failures: list[TaskFailure] = dataclasses.field(default_factory=list)
     errors: list[ServiceError] = dataclasses.field(default_factory=list)
+    crashes: list[str] = dataclasses.field(default_factory=list)
+    seen: list[str] = dataclasses.field(default_factory=list)
 
 
-def problems_of(
-    failures: Mapping[TaskFailure, Sequence[State]], errors: Sequence[ServiceError], workers: Collection[str]
-) -> list[SweepProblem]:
-    """Group the symptoms by cause. Each has its states in the order of their sweeps."""
-    groups: dict[SkewCause, _Group] = {}
+def problems_of(failed: Sequence[Cell], suspect: Sequence[Cell]) -> list[SweepProblem]:
+    """Group the failed cells by cause. A suspect one may be the evidence for a cause."""
+    groups: dict[SkewCause, _Group] = defaultdict(_Group)
     firsts: dict[State, SkewCause] = {}
     causes: dict[tuple[str, int], SkewCause] = {}
+    failures = _task_failures(failed)
+    errors = _service_errors(failed, suspect)
     # A route that fails in one way has one cause, whichever users meet it later.
-    for failure in sorted(failures, key=lambda failure: _order(failure, failures[failure][0])):
-        states = failures[failure]
-        beside = [other for other in failures if states[0] in failures[other]]
-        cause = _cause_of_failure(failure, states, beside)
+    for failure in sorted(failures, key=lambda failure: _order(failure, failures[failure][0].state)):
+        first = failures[failure][0]
+        states = [cell.state for cell in failures[failure]]
+        beside = [other for other in failures if any(cell.state is first.state for cell in failures[other])]
+        cause, seen = _by_evidence(_cause_of_failure(failure, states, beside), first, [*failed, *suspect])
         if cause is SkewCause.NEW_SESSIONS and SkewCause.OLD_SESSIONS in groups:  # one change breaks both directions
             cause = SkewCause.OLD_SESSIONS
         if not failure.is_denied:
             cause = causes.setdefault((failure.route or failure.task, failure.status), cause)
-        firsts.setdefault(states[0], cause)
-        group = groups.setdefault(cause, _Group())
-        group.states.update(states)
-        group.failures.append(failure)
-    for error in errors:
-        is_of_job = error.service in workers
-        of_request = None if is_of_job else firsts.get(error.states[0])
-        group = groups.setdefault(of_request or _cause_of_error(error, is_of_job=is_of_job), _Group())
+        firsts.setdefault(first.state, cause)
+        groups[cause].states.update(states)
+        groups[cause].failures.append(failure)
+        groups[cause].seen = groups[cause].seen or seen
+    for cell, error in errors:
+        of_request = None if error.is_of_job else firsts.get(cell.state)
+        group = groups[of_request or _cause_of_error(error, is_of_job=error.is_of_job)]
         group.states.update(error.states)
-        group.errors.append(error)
+        if cell.subject.aspect is Aspect.EXIT:
+            group.crashes.append(cell.what)
+        else:
+            group.errors.append(error)
     problems = [_problem(cause, group) for cause, group in groups.items()]
     return sorted(problems, key=lambda problem: list(State).index(problem.states[0]))
+
+
+def service_error(cell: Cell, states: tuple[State, ...]) -> ServiceError:
+    subject = cell.subject
+    example = cell.example
+    return ServiceError(
+        service=subject.name, version=example.version, line=example.text, states=states, is_of_job=subject.is_worker
+    )
+
+
+def _task_failures(failed: Sequence[Cell]) -> dict[TaskFailure, list[Cell]]:
+    failures = defaultdict(list)
+    examples: dict[object, Example] = {}
+    for cell in failed:
+        subject = cell.subject
+        if subject.visitor is not None:
+            example = examples.setdefault(cell.key, cell.example)
+            failure = TaskFailure(
+                task=subject.task,
+                visitor=subject.visitor,
+                route=example.route,
+                status=example.status,
+                detail=example.text,
+                location=example.location,
+                is_denied=example.is_denied,
+                is_of_old_file=subject.is_of_old_file,
+            )
+            failures[failure].append(cell)
+    return failures
+
+
+def _service_errors(failed: Sequence[Cell], suspect: Sequence[Cell]) -> list[tuple[Cell, ServiceError]]:
+    """Return each logged error and each crash, with its first cell."""
+    crashed = {(cell.state, cell.subject.name) for cell in failed if cell.subject.aspect is Aspect.EXIT}
+    # A process that has exited cannot repeat its last error.
+    last_words = [cell for cell in suspect if (cell.state, cell.subject.name) in crashed]
+    kinds = defaultdict(list)
+    for cell in (*failed, *last_words):
+        if cell.subject.aspect in (Aspect.LOG, Aspect.EXIT):
+            kinds[cell.key, cell.example.version].append(cell)
+    return [(cells[0], service_error(cells[0], tuple(cell.state for cell in cells))) for cells in kinds.values()]
+
+
+def _by_evidence(by_pattern: SkewCause, cell: Cell, others: Sequence[Cell]) -> tuple[SkewCause, list[str]]:
+    """Return the cause of a failed request that other observers have seen, or else the pattern's, with the rows."""
+    lost = [other for other in others if other.symptom == LOST]
+    if files := [other.example.text for other in lost if other.subject.name == cell.example.route]:
+        return SkewCause.FILES_LOST, files
+    tables = [other.what for other in lost if other.subject.aspect is Aspect.TABLE]
+    # A URL that fails here is still served by the old version, so its data exists.
+    is_stored = any(other.subject.aspect is Aspect.URL and other.example == cell.example for other in others)
+    if tables and by_pattern is SkewCause.OLD_DATA and not is_stored:
+        return SkewCause.ROWS_LOST, tables
+    has_logged = any(other.example.version and other.state is cell.state for other in others)
+    if cell.symptom == UNSERVED and not has_logged:
+        return SkewCause.UNKNOWN, [f"{cell.what}: {cell.rates}"]
+    # A mix of versions is not the cause of what the new version also fails by itself.
+    alone = [other for other in others if other.key == cell.key and other.state is State.NEW and other.subject.task]
+    if cell.state.is_mix and alone and not cell.example.is_denied:
+        return SkewCause.UNKNOWN, [str(alone[0]), str(cell)]
+    return by_pattern, [f"{cell.what}: {cell.rates}"] if 4 * cell.failures < 3 * cell.attempts else []
 
 
 def _order(failure: TaskFailure, state: State) -> tuple[int, bool, int]:
@@ -115,4 +190,6 @@ def _problem(cause: SkewCause, group: _Group) -> SweepProblem:
         states=tuple(state for state in State if state in group.states),
         failures=tuple(group.failures),
         errors=tuple(group.errors),
+        crashes=tuple(group.crashes),
+        seen=tuple(group.seen),
     )

@@ -6,25 +6,38 @@ import dataclasses
 import itertools
 from collections.abc import Iterator, Sequence
 
-from pytest_swarm.analysis.audits.release.replay import MissingAsset
+from msgspec.structs import replace
+
+from pytest_swarm.analysis.audits.release.observations import (
+    Aspect,
+    Example,
+    Row,
+    Subject,
+    Visitor,
+    Weight,
+    failure,
+    gap,
+)
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.audits.release.sweeps import EarlyFailure, TaskFailure, Visitor
+from pytest_swarm.analysis.audits.release.sweeps import EarlyFailure
 from pytest_swarm.load.sweep_channel import SweepChannel
 from pytest_swarm.stack.client.asset_paths import shown
-from pytest_swarm.stack.sweeps.control import Control, Judged, Symptom, failed_request, judge, lacks_account
-from pytest_swarm.stack.sweeps.latencies import Latencies
+from pytest_swarm.stack.sweeps.control import Control, lacks_account, observe_load, observe_steps
+from pytest_swarm.stack.sweeps.responses import Responses
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.record import ANSWERED, ClientRecord
 from swarm_loadgen.sweep.messages import START, Order, Result, Revisit
+from swarm_loadgen.user_file.accepted import route_of
 
 
-@dataclasses.dataclass(frozen=True)
+@dataclasses.dataclass
 class Revisited:
-    """The numbers of the URLs that were `served`, and what failed."""
+    """`served` and `refusals` are by the numbers of the URLs."""
 
+    rows: list[Row]
     served: set[int]
-    symptoms: dict[Symptom, list[TaskFailure]]
-    missing_assets: dict[int, MissingAsset]
+    refusals: dict[int, Row]
+    has_errors: bool = False
 
 
 class _File:
@@ -45,13 +58,16 @@ class LocustFiles:
         self._old = _File(old, is_old=True) if old else self._new
         self._files = list(dict.fromkeys([self._old, self._new]))
         self._confidential = confidential
+        self._mask = Mask()
         self._names = map(str, itertools.count(1))
         self._returning: dict[str, Visitor] = {}
         self._unstable_urls: set[int] = set()
         self._failed_on_new: set[str] = set()
         self._retired: set[str] = set()
         self._arriving: set[str] = set()
-        self.latencies = Latencies()
+        self.urls: dict[int, tuple[str, str]] = {}
+        """The route and the unmasked path of each URL from before the release, by its number."""
+        self.responses = Responses()
         self.lacks_accounts = False
         """Whether a new user could not log in, because the file had handed out all its accounts."""
         self.early_failures: list[EarlyFailure] = []
@@ -81,8 +97,9 @@ class LocustFiles:
         self._returning[first] = Visitor.FROM_OLD
         return self._run([Order(cohorts=[first])] * len(self._files))
 
-    def learn(self, first: Sequence[Result], of_load: Sequence[ClientRecord], *, status_only: bool) -> set[str]:
-        """Run the second half, and return the tasks that passed."""
+    def learn(self, first: Sequence[Result], of_load: Sequence[ClientRecord], *, status_only: bool) -> list[Row]:
+        """Run the second half, and return the rows of the whole control."""
+        rows = list(observe_load(State.OLD, of_load))
         fresh = next(self._names)
         endless = [[step.task for step in result.steps if step.is_cut] for result in first]
         orders = [Order(cohorts=[*self._returning, fresh], teacher=fresh, skipped=skipped) for skipped in endless]
@@ -90,20 +107,29 @@ class LocustFiles:
             file.tasks = result.tasks
             file.own_loops = result.own_loops
             steps = [*earlier.steps, *result.steps]
-            self.latencies.add(steps, is_new=False)
+            self.responses.add(State.OLD, (record for step in steps for record in step.records))
             file.control = Control(steps, of_load if file is self._new else (), status_only=status_only)
+            rows += self._observe(State.OLD, file, earlier, dict.fromkeys(self._returning, Visitor.NEW))
+            rows += self._observe(State.OLD, file, result, {**self._returning, fresh: Visitor.NEW})
         # A task may move to another class.
         kept = {task.rpartition(".")[2] for task in self._new.tasks}
         self._retired = {task for task in self._old.tasks if task.rpartition(".")[2] not in kept}
         if self._old is not self._new:
             self.early_failures = self._new.control.failures_beyond(self._old.control)
             self._arriving = self._new.control.tasks_with(self.early_failures).difference(self._old.tasks)
-        revisits = self._revisit(State.OLD, "")
-        self._unstable_urls = {revisit.number for revisit in revisits if not self._is_served(revisit)}
-        names = {step.task for result in first for step in result.steps}.union(self.tasks)
-        return {name for name in names if not all(file.control.why_not_judged(name) for file in self._files)}
+        for revisit in self._revisit(State.OLD, ""):
+            if self._is_served(revisit):
+                rows.append(Row(State.OLD, self._subject(revisit), attempts=1))
+                if not revisit.asset:
+                    self.urls[revisit.number] = route_of(revisit.record), revisit.path
+            else:
+                self._unstable_urls.add(revisit.number)
+        for task in self.tasks:
+            if reason := self.why_not_judged(task):
+                rows.append(gap(State.OLD, Subject(Aspect.TASK, task, task), reason))
+        return rows
 
-    def sweep(self, state: State, target: str = "") -> Judged:
+    def sweep(self, state: State, target: str = "") -> list[Row]:
         """Run the tasks as new users and as returning ones. `target` is the address of a copy."""
         fresh = next(self._names)
         visitors = {**self._returning, fresh: Visitor.NEW}
@@ -113,37 +139,39 @@ class LocustFiles:
         # A user who has started on the new version adds nothing to a new one there.
         cohorts = [name for name in visitors if visitors[name] is not Visitor.FROM_NEW or state.has_old_server]
         common = Order(cohorts=cohorts, teacher=fresh if is_first_on_new else "", only_assets=True, target=target)
+        common = dataclasses.replace(common, leaving="" if is_first_on_new else fresh)
         orders = [dataclasses.replace(common, skipped=self._skipped(file, state)) for file in self._files]
-        whole = Judged({}, set())
+        rows = []
         for file, result in zip(self._files, self._run(orders), strict=True):
-            # Only the old version excuses what the new file cannot do there.
-            normal = file.control if state.has_old_server else self._old.control
-            judged = judge(result.steps, visitors, file.control, normal, is_of_old_file=file.is_old)
-            if not state.has_old_server:
-                self.latencies.add(result.steps, is_new=True)
-            whole.symptoms.update({key: found for key, found in judged.symptoms.items() if not self._is_inherited(key)})
-            whole.passed.update(judged.passed)
-        if is_first_on_new:
-            self._failed_on_new = {symptom.task for symptom in whole.symptoms if symptom.visitor is Visitor.NEW}
-        return whole
+            self.responses.add(state, (record for step in result.steps for record in step.records))
+            for row in self._observe(state, file, result, visitors):
+                if is_first_on_new and row.failures and row.subject.visitor is Visitor.NEW and file.control.lacks(row):
+                    self._failed_on_new.add(row.subject.task)
+                if not self._is_early(row):
+                    rows.append(replace(row, weight=Weight.HINT) if self._is_inherited(row.subject) else row)
+        return rows
 
     def revisit(self, state: State, target: str = "") -> Revisited:
         """Request the URLs and the assets again that were stable on the old version, and the new pages' assets."""
-        found = Revisited(set(), {}, {})
+        found = Revisited([], set(), {})
         for revisit in self._revisit(state, target):
             record = revisit.record
-            if self._is_served(revisit):
-                found.served.add(revisit.number)
-            elif revisit.number in self._unstable_urls:
+            is_served = self._is_served(revisit)
+            found.has_errors |= not is_served
+            if revisit.number in self._unstable_urls or (revisit.asset and state is not State.NEW):
                 continue
+            subject = self._subject(revisit)
+            found.rows.append(Row(state, subject, attempts=1))
+            if is_served:
+                found.served.add(revisit.number)
             elif revisit.asset:
-                path = shown(revisit.asset, Mask.of(self._confidential))
-                found.missing_assets[revisit.number] = MissingAsset(path=path, status=record.status or 0)
+                found.rows.append(failure(state, subject, "missing", Example("is missing", status=record.status or 0)))
             elif fault := self._old.control.fault_of(record):
-                is_old = self._old.is_old
-                symptom = Symptom(revisit.task, Visitor.EARLIER_URL, fault.what, is_old, revisit.number)
-                failure = failed_request(revisit.task, Visitor.EARLIER_URL, record, fault, is_of_old_file=is_old)
-                found.symptoms[symptom] = [failure]
+                row = failure(state, subject, fault.what, fault.example(record))
+                if row.example.status >= 500:
+                    found.rows.append(row)
+                else:
+                    found.refusals[revisit.number] = replace(row, weight=Weight.HINT)
         return found
 
     def wait_for_users(self) -> None:
@@ -151,11 +179,28 @@ class LocustFiles:
         self._new.channel.send(Order(follows_load=True))
         self._new.channel.receive()
 
-    def _is_inherited(self, symptom: Symptom) -> bool:
-        """A user who has already failed on the new version, as in its login, says nothing about the old one."""
+    def _observe(self, state: State, file: _File, result: Result, visitors: dict[str, Visitor]) -> Iterator[Row]:
+        return observe_steps(state, result.steps, visitors, file.control, is_of_old_file=file.is_old)
+
+    def _subject(self, revisit: Revisit) -> Subject:
+        if revisit.asset:
+            return Subject(Aspect.ASSET, shown(revisit.asset, self._mask), url=revisit.number)
+        route = route_of(revisit.record)
+        return Subject(Aspect.URL, route, revisit.task, Visitor.EARLIER_URL, revisit.number, self._old.is_old)
+
+    def _is_early(self, row: Row) -> bool:
+        """Whether the new file needs the new version for this, which `early_failures` already reports."""
+        if not row.state.has_old_server or row.subject.is_of_old_file:
+            return False
+        routes = {early.route for early in self.early_failures if early.status}
+        locations = {early.location for early in self.early_failures if early.location}
+        return row.subject.name in routes or row.example.route in routes or row.example.location in locations
+
+    def _is_inherited(self, subject: Subject) -> bool:
+        """Whether this user has already failed on the new version, as in its login, and may fail anywhere since."""
         starts = [task.removesuffix(START) for task in self._failed_on_new if task.endswith(f".{START}")]
-        has_failed = symptom.task in self._failed_on_new or symptom.task.startswith(tuple(starts))
-        return symptom.visitor is Visitor.FROM_NEW and has_failed
+        has_failed = subject.task in self._failed_on_new or subject.task.startswith(tuple(starts))
+        return subject.visitor is Visitor.FROM_NEW and has_failed
 
     def _is_served(self, revisit: Revisit) -> bool:
         record = revisit.record
@@ -169,6 +214,7 @@ class LocustFiles:
         return sorted({*file.control.endless, *retired})
 
     def _revisit(self, state: State, target: str) -> Iterator[Revisit]:
+        self._mask = Mask.of(self._confidential)
         self._old.channel.send(Order(revisits=True, skipped=self._skipped(self._old, state), target=target))
         return iter(self._old.channel.receive().revisits)
 

@@ -7,6 +7,7 @@ import dataclasses
 import time
 from collections.abc import Iterator, Mapping, Sequence
 
+from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.cluster.lifecycle.leftovers import STACK_LABELS
 from pytest_swarm.cluster.local import Cluster
@@ -21,7 +22,7 @@ from pytest_swarm.cluster.services.task_ports import socket_tables
 from pytest_swarm.load.node_targets import published_port
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from pytest_swarm.stack.client.versions import START_SECONDS, CopyFailed, Probe, public_origin
-from pytest_swarm.stack.copies import RequestPath, SwarmCopy, node_of, request_path
+from pytest_swarm.stack.copies import RequestPath, SwarmCopy, exit_error, node_of, request_path
 from pytest_swarm.stack.queues.rabbitmq_consumers import EarlierConsumers
 from pytest_swarm.stack.release import Release
 from pytest_swarm.stack.sweeps.plan import Mix, Tiers, code_of
@@ -54,6 +55,7 @@ class Mixes:
         self._specs: dict[str, Spec] = {}
         """By service, the version that the stack does not run."""
         self._servers: dict[Mix, SwarmCopy] = {}
+        self._spare: SwarmCopy | None = None
         self._workers: dict[str, str] = {}
         self._paused: list[WorkerContainer] = []
         self.left_out: list[str] = []
@@ -61,6 +63,7 @@ class Mixes:
 
     def find_tiers(self, *, is_rolled_back: bool, is_held: bool) -> Tiers:
         release = self._release
+        self._specs = {}
         for name, change in release.changes.items():
             own, other = (change.old_spec, change.new_spec) if is_rolled_back else (change.new_spec, change.old_spec)
             if name not in release.services or code_of(change.service.inspect()["Spec"]) != code_of(own):
@@ -80,6 +83,29 @@ class Mixes:
             workers=tuple(workers),
             overlapping=[name for name in storing if is_held or has_overlap(release.changes[name].new_spec)],
         )
+
+    def start_spare(self) -> None:
+        """Start the old servers before an update that may migrate, after which they may refuse to start."""
+        tiers = self.find_tiers(is_rolled_back=True, is_held=False)  # the stack still runs the old version
+        # Without an overlap, the application may not tolerate a second task.
+        if self._path is not None and tiers.overlapping:
+            self._spare = SwarmCopy(self._path, f"a copy of {tiers.web[0]}", is_new=False)
+            self._spare.start()
+            self._await(self._spare)
+
+    def use_spare(self, mix: Mix) -> bool:
+        """Let the copy from before the update serve this mix. Return whether it can."""
+        if self._spare is None or mix.state is not State.OLD_WEB:
+            return False
+        self._servers[mix] = self._spare
+        self._spare = None
+        return True
+
+    def check(self, mix: Mix) -> None:
+        """Raise CopyFailed if a copy of the running mix has ended."""
+        self._have_workers_started()
+        if mix in self._servers:
+            self._servers[mix].check()
 
     def start_servers(self, mix: Mix) -> None:
         """Create those copies of a mix that may start early, without waiting. A worker would take jobs at once."""
@@ -105,8 +131,7 @@ class Mixes:
             if copy is None:
                 yield ""
                 return
-            origin = public_origin(self._workload, published_port(self._entrance, self._workload.port))
-            copy.ready(Probe.of_origin(origin), START_SECONDS)
+            self._await(copy)
             yield copy.address
             if not copy.was_reached():
                 raise CopyFailed(f"{self._entrance.name} sent no request to the copy of {mix.servers[0]}")
@@ -119,9 +144,16 @@ class Mixes:
             time.sleep(_FETCH_SECONDS)
 
     def close(self) -> None:
+        if self._spare is not None:
+            self._spare.close()
+            self._spare = None
         while self._servers:
             self._servers.popitem()[1].close()
         self._remove_workers()
+
+    def _await(self, copy: SwarmCopy) -> None:
+        origin = public_origin(self._workload, published_port(self._entrance, self._workload.port))
+        copy.ready(Probe.of_origin(origin), START_SECONDS)
 
     def _is_running(self, name: str) -> bool:
         return any(map(is_running, self._release.services[name].tasks()))
@@ -168,8 +200,8 @@ class Mixes:
         """Raises CopyFailed if one has ended."""
         for name, key in self._workers.items():
             tasks = self._cluster.api.tasks(filters={"service": key})
-            if not all(map(is_live, tasks)):
-                raise CopyFailed(f"a copy of {name} has exited: the saved log has its output")
+            if ended := [task for task in tasks if not is_live(task)]:
+                raise exit_error(self._cluster, key, self._specs[name], ended[0])
             if not any(map(is_running, tasks)):
                 return NotYet(f"the copy of {name} has not started")
         return Done(None)

@@ -1,87 +1,167 @@
-"""Finds the exceptions that the services of a stack have logged within a time, and had not logged before a release."""
+"""Observes the logs of a stack: which kinds of errors each service logs in each state."""
 
 from __future__ import annotations
 
-import dataclasses
 import math
-from collections.abc import Callable, Iterator, Mapping
-from typing import Any
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterator, Sequence
+from itertools import groupby
+from typing import NamedTuple
 
-from pytest_swarm.analysis.log_errors import shortened
+from pytest_swarm.analysis.audits.release.observations import Aspect, Example, Row, Subject, Weight, failure, gap
+from pytest_swarm.analysis.audits.release.quotes import LogLine
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.analysis.log_errors import LoggedFailure, failures_in, may_be_handled, shortened, shows_wrong_schema
+from pytest_swarm.analysis.log_templates import Templates, words_in
 from pytest_swarm.analysis.task_lifetimes import lifetimes_of
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.logs.log_files import RawLog
 from pytest_swarm.cluster.logs.log_lines import parse_lines
 from pytest_swarm.measure.saved_logs import read_logs
-from pytest_swarm.skew.core.evidence import Occurrence, Symptom
-from pytest_swarm.skew.core.logged_errors import logged_errors
-from pytest_swarm.stack.client.versions import ServiceLine
 from pytest_swarm.stack.release import Release
 from pytest_swarm.stack.sweeps.plan import code_of
+from pytest_swarm.verdict.drafts import OldOrNew
 
-Errors = dict[Symptom, Occurrence]
-_Filter = Callable[[RawLog, float], bool]
+_RESEMBLANCE = 0.7
 _READ_SECONDS = 20.0
-"""Longer than for a log that is only saved: an unread exception would let the release pass."""
+"""Longer than for a log that is only saved, because an unread log leaves its state untested."""
 
 
-@dataclasses.dataclass(frozen=True)
-class Span:
+class Attempt(NamedTuple):
+    """One sweep of a state, from `since` until the logs are read."""
+
+    state: State
     since: float
-    until: float = math.inf
+    has_failed_requests: bool = False
+    expects_errors: bool = False
+    """Whether we have requested missing pages or assets, for which a server may log errors."""
 
 
 class StackLogs:
-    def __init__(self, release: Release) -> None:
+    """Reads each line once. `state_at` returns the state at a time outside the sweeps, or None between mixes."""
+
+    def __init__(self, release: Release, workers: Collection[str], state_at: Callable[[float], State | None]) -> None:
         self._release = release
-        self.known: set[Symptom] = set()
-        """The errors that are no fault of the release."""
-        self.unread: dict[str, str] = {}
-        """Why the log of a service is incomplete."""
+        self._workers = workers
+        self._state_at = state_at
+        self._of_control: dict[str, Templates] = defaultdict(Templates)
+        self._new: dict[str, Templates] = defaultdict(Templates)
+        self._read_until: dict[str, float] = {}
 
-    def new_errors(self, since: float) -> Errors:
-        """Read the logs now."""
-        read_logs(self._release.swarm, self._release.services[self._release.main], _READ_SECONDS)
-        return self._errors(lambda _, moment: moment >= since)
+    def observe(self, attempt: Attempt) -> list[Row]:
+        """Read the logs, and return the rows of this attempt and of the time before it."""
+        release = self._release
+        earlier = len(release.swarm.log_archive.problems())
+        read_logs(release.swarm, release.services[release.main], _READ_SECONDS)
+        if problems := release.swarm.log_archive.problems()[earlier:]:
+            return [gap(attempt.state, Subject(Aspect.LOG), f"the logs were not read: {problems[0]}")]
+        attempts = [Row(attempt.state, self._subject(name), attempts=1) for name in release.services]
+        return [*attempts, *self.archived(attempt)]
 
-    def while_running(self, span: Span, excluded: list[Span]) -> Errors:
-        """Return the new errors of the stack's own tasks, without those of their stops. This reads nothing."""
+    def archived(self, attempt: Attempt) -> list[Row]:
+        """Return the rows for the new lines of the archive. A kind counts once, however many tasks have logged it."""
+        services = self._release.services
+        names = {service.name: name for name, service in services.items()}
         stops = {
             f"tasks/{lifetime.task}": lifetime.stop_requested - lifetime.near
-            for service in self._release.services.values()
+            for service in services.values()
             for lifetime in lifetimes_of(service.transitions)
         }
-
-        def counts(log: RawLog, moment: float) -> bool:
-            is_running = span.since <= moment < min(span.until, stops.get(log.source.path, math.inf))
-            return is_running and not log.source.role and not any(gap.since <= moment <= gap.until for gap in excluded)
-
-        return self._errors(counts)
-
-    def _errors(self, counts: _Filter) -> Errors:
-        found = logged_errors(self._lines(counts))
-        return {symptom: error for symptom, error in found.items() if symptom not in self.known}
-
-    def _lines(self, counts: _Filter) -> Iterator[ServiceLine]:
-        swarm = self._release.swarm
-        names = {service.name: name for name, service in self._release.services.items()}
-        for log in swarm.log_archive.logs():
+        rows: dict[object, Row] = {}
+        for log in self._release.swarm.log_archive.logs():
             name = names.get(log.source.spec["Name"])
             # The output of a migration or a seed is not that of a service.
-            if name is None or log.source.role not in ("", "copy"):
-                continue
-            redact = OutputFilter(log.source.spec, swarm.confidential)
-            if log.error:
-                self.unread[name] = shortened(log.error, redact)
-            is_new = self._is_new(name, log.source.spec)
-            for line in parse_lines(log.lines):
-                if counts(log, line.time):
-                    yield ServiceLine(*line, redact, name, is_new)
+            if name is not None and log.source.role in ("", "copy"):
+                for row in self._of_task(name, log, attempt, stops.get(log.source.path, math.inf)):
+                    rows.setdefault((row.state, row.subject, row.symptom, row.weight), row)
+        return list(rows.values())
 
-    def _is_new(self, name: str, spec: Mapping[str, Any]) -> bool | None:
+    def unmasked_since(self, moment: float) -> Iterator[str]:
+        """Yield the errors that the changed services have logged since then. No report may show them."""
+        for change in self._release.changes.values():
+            lines = self._release.swarm.log_archive.lines_of(change.service.name)
+            yield from (logged.text for logged in failures_in([line.text for line in lines if line.time >= moment]))
+
+    def _of_task(self, name: str, log: RawLog, attempt: Attempt, stopped: float) -> Iterator[Row]:
+        read_until = self._read_until.get(log.source.path, 0.0)
+        whole = parse_lines(log.lines)
+        lines = [line for line in whole if line.time > read_until]
+        if lines:
+            self._read_until[log.source.path] = lines[-1].time
+        if attempt.state is State.OLD:
+            yield from self._learn(name, lines)
+            return
+        # A removed task has no log any more, and what a stopping one logs is noise.
+        is_running = stopped > attempt.since and not log.source.role
+        if log.error and (is_running or lines or not read_until):
+            reason = shortened(log.error, self._filter(log))
+            yield gap(attempt.state, self._subject(name), f"the log of {name} was not judged whole: {reason}")
+        elif log.is_cut and len(lines) == len(whole):
+            reason = "it grew by more than 5,000 lines or 1 MB between two reads; log less in this test"
+            yield gap(attempt.state, self._subject(name), f"the log of {name} was not judged whole: {reason}")
+        lines = [line for line in lines if line.time < stopped]
+        is_provoked = attempt.expects_errors and name not in self._workers
+        if not is_provoked and (attempt.state.is_mix or not log.source.role):
+            swept = [line for line in lines if line.time >= attempt.since]
+            yield from self._failures(name, log, swept, attempt.state, attempt)
+        if not log.source.role:
+            earlier = [line for line in lines if line.time < attempt.since]
+            for state, own in groupby(earlier, lambda line: self._state_at(line.time)):
+                if state is State.OLD:
+                    yield from self._learn(name, list(own))
+                elif state is not None:
+                    yield from self._failures(name, log, list(own), state, None)
+
+    def _learn(self, name: str, lines: Sequence[LogLine]) -> Iterator[Row]:
+        for logged in failures_in([line.text for line in lines]):
+            number = self._of_control[name].add(words_in(logged.text))
+            yield failure(State.OLD, self._subject(name), f"usual {number}", Example())
+
+    def _failures(
+        self, name: str, log: RawLog, lines: Sequence[LogLine], state: State, attempt: Attempt | None
+    ) -> Iterator[Row]:
+        """Yield a row for each kind of error in these lines. Without an `attempt`, nothing can repeat them."""
+        version = self._version(name, log)
+        kinds: dict[int, tuple[LoggedFailure, Weight]] = {}
+        for logged in failures_in([line.text for line in lines]):
+            words = words_in(logged.text)
+            usual = self._of_control[name].closest(words)
+            if usual and usual.matches(words):
+                yield failure(state, self._subject(name), f"usual {usual.number}", Example(), Weight.HINT)
+            # Proxies and stores complain about the connections of tasks that start and stop.
+            elif logged.is_exception or version or not state.is_step:
+                # A line that resembles one of the control may differ only in a value that has not varied before.
+                may_be_usual = usual is not None and usual.similarity(words) >= _RESEMBLANCE
+                weight = _weight(logged, attempt) if attempt and not may_be_usual else Weight.HINT
+                kinds.setdefault(self._new[name].add(words), (logged, weight))
+        # A framework announces an exception in a line of its own.
+        of_exceptions = {weight for logged, weight in kinds.values() if logged.is_exception}
+        if Weight.PROOF in of_exceptions:
+            of_exceptions.add(Weight.SAMPLE)
+        redact = self._filter(log) if kinds else str
+        for number, (logged, weight) in kinds.items():
+            if logged.is_exception or weight not in of_exceptions:
+                example = Example(shortened(logged.text, redact), version=version)
+                yield failure(state, self._subject(name), f"new {number}", example, weight)
+
+    def _subject(self, name: str) -> Subject:
+        return Subject(Aspect.LOG, name, is_worker=name in self._workers)
+
+    def _filter(self, log: RawLog) -> Callable[[str], str]:
+        return OutputFilter(log.source.spec, self._release.swarm.confidential)
+
+    def _version(self, name: str, log: RawLog) -> OldOrNew:
         if name in self._release.added:
-            return True
+            return "new"
         change = self._release.changes.get(name)
         if change is None or code_of(change.old_spec) == code_of(change.new_spec):
-            return None
-        return code_of(spec) != code_of(change.old_spec)
+            return ""
+        return "old" if code_of(log.source.spec) == code_of(change.old_spec) else "new"
+
+
+def _weight(logged: LoggedFailure, attempt: Attempt) -> Weight:
+    if shows_wrong_schema(logged.text):
+        return Weight.PROOF
+    if may_be_handled(logged.text) and not attempt.has_failed_requests:
+        return Weight.HINT
+    return Weight.SAMPLE

@@ -3,13 +3,31 @@
 from __future__ import annotations
 
 import contextlib
-import dataclasses
+import functools
 import math
-from collections.abc import Iterator
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from http import HTTPStatus
 from typing import cast
 
+from msgspec.structs import replace
+
+from pytest_swarm.analysis.audits.release.judge import judge
+from pytest_swarm.analysis.audits.release.observations import (
+    CANNOT_START,
+    CRASHED,
+    LOST,
+    Aspect,
+    Example,
+    Judgment,
+    Row,
+    Subject,
+    Weight,
+    failure,
+    gap,
+)
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.audits.release.sweeps import SweepAudit
+from pytest_swarm.analysis.audits.release.sweeps import NO_BUDGET, SweepAudit
 from pytest_swarm.analysis.responses.changes import format_paths
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
@@ -28,14 +46,21 @@ from pytest_swarm.stack.queues.rabbitmq_consumers import EarlierConsumers
 from pytest_swarm.stack.queues.watch import Brokers
 from pytest_swarm.stack.release import Release
 from pytest_swarm.stack.sweeps.background import BackgroundWork
+from pytest_swarm.stack.sweeps.container_files import ContainerFiles
+from pytest_swarm.stack.sweeps.control import observe_load
 from pytest_swarm.stack.sweeps.files import LocustFiles
 from pytest_swarm.stack.sweeps.mixes import Mixes, listens
 from pytest_swarm.stack.sweeps.plan import Mix, plan_mixes
-from pytest_swarm.stack.sweeps.stack_logs import Span, StackLogs
+from pytest_swarm.stack.sweeps.stack_logs import Attempt, StackLogs
 from pytest_swarm.stack.sweeps.tables import TableGrowth
-from pytest_swarm.stack.sweeps.tally import service_error
+from pytest_swarm.stack.sweeps.timeline import state_at
 from pytest_swarm.stack.sweeps.trials import Setting, Trials
+from pytest_swarm.stack.sweeps.views import audit_from
 from pytest_swarm.stack.sweeps.workers import WorkerContainer, containers_of
+from swarm_loadgen.masking import Mask
+from swarm_loadgen.user_file.accepted import route_of
+
+_GONE = (HTTPStatus.NOT_FOUND, HTTPStatus.GONE)
 
 
 def _failures() -> tuple[type[Exception], ...]:
@@ -55,6 +80,7 @@ class LoadSweeps:
         self._release: Release | None = None
         self._sweeps: _ReleaseSweeps | None = None
         self._not_swept = ""
+        self._interruption = ""
 
     def prepare(self) -> None:
         """Start the old version's Locust file before the load, because its listeners may reset the application."""
@@ -75,6 +101,7 @@ class LoadSweeps:
     def sweep(self, release: Release, state: State) -> None:
         """Sweep the state that the stack has just reached."""
         if not self._is_wanted:
+            self._not_swept = NO_BUDGET if self._load.workload.sweep else ""
             return
         if self._release is None:
             self._release = release
@@ -98,12 +125,18 @@ class LoadSweeps:
         if self._sweeps is not None:
             return self._sweeps.audit(list(dict.fromkeys(self._limits)))
         if self._not_swept:
-            return SweepAudit(not_swept=self._not_swept)
+            return SweepAudit(not_swept=self._not_swept, interruption=self._interruption)
         if self._load.workload.assets:
             return SweepAudit(not_swept="their assets are tested only in the release of a stack, under a loss budget")
         return None
 
+    def rows(self) -> Sequence[Row]:
+        """Return the table, which `audit` has completed."""
+        return self._sweeps.rows if self._sweeps else ()
+
     def close(self) -> None:
+        if self._sweeps is not None:
+            self._sweeps.close()
         old_file = self._old_file
         self._old_file = None
         if old_file is not None:
@@ -125,7 +158,7 @@ class LoadSweeps:
                 sweeps = _ReleaseSweeps(swarm, release, self._load, files, TableGrowth(self._schemas))
                 sweeps.control()
         except _failures() as error:
-            self._not_swept = one_line(error)
+            self._not_swept = self._interruption = one_line(error)
             return
         self._sweeps = sweeps
 
@@ -140,26 +173,42 @@ class _ReleaseSweeps:
         self._files = files
         self._tables = tables
         self._workers = {name for name, service in release.services.items() if not listens(cluster, service)}
-        self._logs = StackLogs(release)
+        self._logs = StackLogs(release, self._workers, self._state_at)
         self._brokers = Brokers(cluster, load.service.deployment.labels.get(NAMESPACE_LABEL, ""))
         self._background = BackgroundWork(self._brokers, self._worker_containers)
-        self._trials = Trials(files, self._logs, self._background, self._workers)
+        self._trials = Trials(files, self._logs, self._background)
+        self._mixes = Mixes(cluster, release, load.service, load.entrance, load.workload)
+        self._written = ContainerFiles(
+            {name: containers_of(cluster, [release.services[name].id]) for name in release.changes}
+        )
+        self.rows = self._trials.rows
         self._reached: list[State] = []
-        self._untested: dict[State, str] = {}
         self._limits: list[str] = []
-        self._under_load = Span(math.inf)
+        self._interruption = ""
+        self._earlier_operations = len(cluster.operations)
+        self._mixes_began = math.inf
 
     def control(self) -> None:
-        """Raises SweepFailed if no task can show a fault."""
+        """Sweep the old version. Raises SweepFailed if no task can show a fault."""
         load = self._load
+
+        def between_sweeps() -> None:
+            self._tables.begin()
+            self._written.begin()
+
         with self._step(State.OLD.description):
-            status_only = load.workload.status_only
-            self._trials.control(load.generator.reader.records(), self._tables.begin, status_only=status_only)
+            self._trials.control(load.generator.reader.records(), between_sweeps, status_only=load.workload.status_only)
             self._tables.end(State.OLD)
-        self._under_load = Span(clock.now())
-        if not self._trials.tally.passed[State.OLD]:
+            self._written.end()
+        if not self._trials.successful_tasks(State.OLD):
             files = self._files
             raise SweepFailed(files.why_not_judged(files.tasks[0]) if files.tasks else _own_loops(files))
+        # With a database but no migration step, the application probably migrates as it starts.
+        if self._tables.control and not self._release.migrations:
+            try:
+                self._mixes.start_spare()
+            except _failures():  # the mix reports it, if its own copy does not start either
+                self._mixes.close()
 
     def sweep(self, state: State) -> None:
         self._reached.append(state)
@@ -170,79 +219,149 @@ class _ReleaseSweeps:
                 self._workers.update(name for name in added if not listens(self._cluster, self._release.services[name]))
                 self._tables.begin()
             self._trials.sweep(state, since)
+            if self._why_untested(state):
+                return
+            if state is State.ROLLED_BACK:
+                self._trials.try_refusals_on_old(state)
+            revisited = clock.now()
             self._trials.revisit(state)
-            # A version that served no task says nothing about its tables.
-            if state is State.NEW and self._trials.tally.passed[state]:
-                self._tables.end(state)
+            if state is State.NEW:
+                self._find_lost_files(revisited)
+                self.rows += self._tables.end(state)
 
     def has_passed(self, state: State) -> bool:
-        files = self._files
-        tasks = [task for task in files.tasks if files.applies(task, state)]
-        return not files.own_loops and self._trials.tally.has_passed(state, tasks)
+        judgments = {cell.judgment for cell in self._trials.cells(state)}
+        return judgments == {Judgment.PASSED} and not self._files.own_loops
 
     def sweep_mixes(self) -> None:
-        """The load's users are ending, so no copy changes what they see."""
-        self._under_load = dataclasses.replace(self._under_load, until=clock.now())
+        """Sweep the mixes of versions. The load's users are ending, so no copy changes what they see."""
         if State.NEW not in self._reached:
             if self._release.changes or self._release.added:
-                self._untested[State.NEW] = "the update did not complete"
+                self._leave_untested(State.NEW, "the update did not complete")
             return
-        load = self._load
-        mixes = Mixes(self._cluster, self._release, load.service, load.entrance, load.workload)
-        with contextlib.closing(mixes), self._step("in mixes of old and new services"):
-            try:
-                planned = self._prepare(mixes)
-            except _failures() as error:
-                if self._workers.intersection(self._release.changes):
-                    self._untested[State.OLD_WORKERS] = one_line(error)
-                self._untested[State.OLD_WEB] = one_line(error)
-                return
+        with contextlib.closing(self._mixes), self._step("in mixes of old and new services"):
+            planned = []
+            has_workers = not self._workers.isdisjoint(self._release.changes)
+            with self._attempt(*([State.OLD_WORKERS] if has_workers else []), State.OLD_WEB):
+                planned = self._prepare(self._mixes)
             for mix in planned:
-                consumers = list(map(EarlierConsumers, self._brokers.pushing.values()))
-                with self._attempt(mix.state), mixes.running(mix, consumers) as target:
-                    self._trials.sweep(mix.state, clock.now(), Setting(target, mix.has_overlap, mixes.release_locks))
-                    if mix.state is State.OLD_WEB and self._trials.refused_urls:
-                        self._trials.revisit(mix.state, target)
-                self._limits += [
-                    f"some jobs may not have run {mix.state.description}: {earlier.service} could not be kept from "
-                    f"delivering them to the paused workers ({earlier.problem})"
-                    for earlier in consumers
-                    if earlier.problem
-                ]
+                with self._attempt(mix.state):
+                    self._sweep_mix(mix)
+
+    def close(self) -> None:
+        self._mixes.close()
 
     def audit(self, limits: list[str]) -> SweepAudit:
+        """Complete the table, and judge it. `limits` say what else was planned, but not swept."""
         files = self._files
-        trials = self._trials
-        tally = trials.tally
-        others = self._logs.while_running(self._under_load, trials.revisit_spans)
-        return SweepAudit(
-            states=tuple(state for state in State if state in tally.passed),
-            untested=self._untested,
-            tasks=tally.rows(files.tasks, files.applies, files.why_not_judged),
-            problems=tally.problems(self._workers),
-            without_overlap=tally.without_overlap(),
-            other_errors=tuple(service_error(error) for key, error in others.items() if not tally.knows(key)),
+        last = self._reached[-1] if self._reached else State.UPDATE
+        self.rows += self._logs.archived(Attempt(last, math.inf))
+        self.rows += self._observe_load()
+        self.rows += files.responses.rows(status_only=self._load.workload.status_only)
+        self.rows += self._background.rows()
+        self.rows += [gap(State.NEW, Subject(Aspect.SET_UP), limit) for limit in (*limits, *self._own_limits())]
+        audit = audit_from(judge(self.rows), self._load.config.budget.limits)
+        return replace(
+            audit,
             stalled_queues=tuple(self._background.stalled.values()),
             new_queues=tuple(self._background.unconsumed.values()),
-            still_tables=self._tables.stopped,
-            slower_routes=files.latencies.slower(),
-            missing_assets=tuple(trials.missing_assets.values()),
+            slower_routes=files.responses.slower(),
             fails_on_assets=self._load.workload.assets,
             early_failures=tuple(files.early_failures),
-            limits=(*limits, *self._own_limits()),
-            seconds=round(trials.seconds, 3),
+            limits=(*audit.limits, *self._limits, *self._background.limits),
+            interruption=self._interruption,
+            seconds=round(self._trials.seconds, 3),
         )
+
+    def _sweep_mix(self, mix: Mix) -> None:
+        mixes = self._mixes
+        consumers = list(map(EarlierConsumers, self._brokers.pushing.values()))
+        has_started = False
+        try:
+            with mixes.running(mix, consumers) as target:
+                has_started = True
+                setting = Setting(target, mix.has_overlap, mixes.release_locks, functools.partial(mixes.check, mix))
+                self._trials.sweep(mix.state, clock.now(), setting)
+                if mix.state is State.OLD_WEB:
+                    self._trials.try_refusals_on_old(mix.state, target)
+        except CopyFailed as error:
+            self._on_exit(mix, error, has_started=has_started)
+        for earlier in consumers:
+            if earlier.problem:
+                reason = (
+                    f"some jobs may not have run {mix.state.description}: {earlier.service} could not be kept from "
+                    f"delivering them to the paused workers ({earlier.problem})"
+                )
+                self.rows.append(gap(mix.state, Subject(Aspect.QUEUE, earlier.service), reason))
+
+    def _on_exit(self, mix: Mix, error: CopyFailed, *, has_started: bool) -> None:
+        """Record the exit of a copied version as a result. Raises the error if it is a failure of our set-up."""
+        copied = {self._release.services[name].name: name for name in (*mix.servers, *mix.workers)}
+        name = copied.get(error.crashed)
+        is_old = self._reached[-1] is not State.ROLLED_BACK
+        if name is None or not (has_started or is_old):
+            raise error
+        is_worker = name in mix.workers
+        subject = Subject(Aspect.EXIT, name, is_worker=is_worker, lacks_overlap=not (mix.has_overlap or is_worker))
+        if has_started:
+            example = Example(f"crashed: {error}", version="old" if is_old else "new")
+            self.rows.append(failure(mix.state, subject, CRASHED, example, Weight.PROOF))
+            return
+        example = Example(f"cannot start after the release: {error}", version="old")
+        self.rows.append(failure(State.ROLLBACK, subject, CANNOT_START, example, Weight.HINT))
+        if self._mixes.use_spare(mix):
+            self._sweep_mix(mix)
+        else:
+            self._leave_untested(mix.state, f"the old version of {name} did not start")
+
+    def _find_lost_files(self, revisited: float) -> None:
+        """Confirm the failed URLs whose files were in an old container."""
+        cells = self._trials.cells(State.NEW)
+        crashing = {cell.subject.url for cell in cells if cell.judgment is Judgment.FAILED}
+        refused = {number for number, row in self._trials.refusals.items() if row.example.status in _GONE}
+        for number, (route, path) in self._files.urls.items():
+            if number not in crashing | refused:
+                continue
+            if not (found := self._written.folder_of(path, self._logs.unmasked_since(revisited))):
+                continue
+            service, folder = found
+            text = f"old {service} stored the files of {route} in {folder}, which is in no volume"
+            example = Example(self._redact(text))
+            self.rows.append(failure(State.NEW, Subject(Aspect.FILE, route), LOST, example, Weight.PROOF))
+            if number in refused:
+                self._trials.confirm_refusal(number)
+
+    def _observe_load(self) -> Iterator[Row]:
+        early = {(early.route, early.status) for early in self._files.early_failures}
+        by_state = defaultdict(list)
+        for record in self._load.generator.reader.records():
+            began = self._state_at(record.scheduled)
+            ended = self._state_at(record.finished)
+            # A request that has met a step belongs to it, even if it waited beyond its end.
+            state = began if began is not State.OLD and not (ended and ended.is_step) else ended
+            if state is not None and not (state.has_old_server and (route_of(record), record.status) in early):
+                by_state[state].append(record)
+        for state, records in by_state.items():
+            self._files.responses.add(state, records)
+            if state is not State.OLD:  # the control has those
+                yield from observe_load(state, records)
+
+    def _state_at(self, moment: float) -> State | None:
+        operations = self._cluster.operations[self._earlier_operations :]
+        return state_at(moment, operations) if moment < self._mixes_began else None
 
     def _own_limits(self) -> Iterator[str]:
         if self._files.own_loops:
             yield _own_loops(self._files)
         if self._files.lacks_accounts:
             yield "not every state was tested with new users, because the Locust file ran out of accounts"
-        if routes := list(dict.fromkeys(failures[0].route for _, failures in self._trials.refused_urls.values())):
-            yield f"URLs of {format_paths(routes)} from before the release are gone, but a task may have deleted them"
-        yield from self._limits
-        yield from self._background.limits
-        yield from (f"the log of {name} was not judged whole: {why}" for name, why in self._logs.unread.items())
+        if routes := list(dict.fromkeys(row.subject.name for row in self._trials.refusals.values())):
+            gone = f"URLs of {format_paths(routes)} from before the release are gone, but a task may have deleted them"
+            folders = self._redact(format_paths(self._written.folders))
+            yield f"{gone}; the update has also deleted files outside any volume, in {folders}" if folders else gone
+
+    def _redact(self, text: str) -> str:
+        return Mask.of(self._cluster.confidential).redact(text)
 
     def _prepare(self, mixes: Mixes) -> list[Mix]:
         """Start the first copies, and repeat the control meanwhile."""
@@ -252,18 +371,19 @@ class _ReleaseSweeps:
         tiers = mixes.find_tiers(is_rolled_back=is_rolled_back, is_held=release.is_held)
         if mixes.left_out:
             self._limits.append(f"only HTTP servers and workers were mixed, not {format_paths(mixes.left_out)}")
-        planned = plan_mixes(tiers, is_rolled_back=is_rolled_back, needs_old_web=bool(self._trials.refused_urls))
+        planned = plan_mixes(tiers, is_rolled_back=is_rolled_back, needs_old_web=bool(self._trials.refusals))
         if not planned:
             return []
         if is_rolled_back and release.added:
             raise CopyFailed(f"the rollback has removed {format_paths(list(release.added))}")
-        if live in self._untested:
-            raise CopyFailed(self._untested[live])
+        if reason := self._why_untested(live):
+            raise CopyFailed(reason)
         self._cluster.progress("mixing old and new services")
         self._files.wait_for_users()
         for mix in planned[:2]:
             mixes.start_servers(mix)
         self._trials.control_again(live)
+        self._mixes_began = clock.now()
         return planned
 
     def _worker_containers(self) -> list[WorkerContainer]:
@@ -278,12 +398,22 @@ class _ReleaseSweeps:
             yield
 
     @contextlib.contextmanager
-    def _attempt(self, state: State) -> Iterator[None]:
+    def _attempt(self, *states: State) -> Iterator[None]:
+        """Leave these states untested if the block fails."""
         try:
             yield
         except _failures() as error:
-            self._untested[state] = one_line(error)
-            self._trials.tally.passed.pop(state, None)
+            if isinstance(error, SweepFailed):
+                self._interruption = self._interruption or one_line(error)
+            for state in states:
+                self._leave_untested(state, one_line(error))
+
+    def _leave_untested(self, state: State, reason: str) -> None:
+        self.rows.append(gap(state, Subject(Aspect.STATE), reason))
+
+    def _why_untested(self, state: State) -> str:
+        reasons = (row.example.text for row in self.rows if row.state is state and row.subject.aspect is Aspect.STATE)
+        return next(reasons, "")
 
 
 def _own_loops(files: LocustFiles) -> str:

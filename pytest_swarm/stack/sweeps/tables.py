@@ -1,11 +1,16 @@
-"""Finds the tables that gain rows in the sweeps of the old version, but not in those of the new one."""
+"""Observes the tables of a stack across the release: those that lose rows, and those that stop gaining any."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
+from pytest_swarm.analysis.audits.release.observations import LOST, Aspect, Example, Row, Subject, Weight, failure
 from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.analysis.audits.release.sweeps import STILL
 from pytest_swarm.measure.stack_watch import SchemaWatch
+
+_MIN_LOST_ROWS = 5
+"""A queue, or a table from which tasks delete, varies by a few rows between two counts."""
 
 
 class TableGrowth:
@@ -14,22 +19,31 @@ class TableGrowth:
     def __init__(self, schemas: SchemaWatch | None) -> None:
         self._schemas = schemas
         self._counts: Mapping[str, int] = {}
-        self._growing: Mapping[str, int] = {}
-        """With their rows after the sweeps of the old version."""
-        self.stopped: tuple[str, ...] = ()
+        self.control: Mapping[str, tuple[int, int]] = {}
+        """The rows of each table before and after a sweep of the old version."""
 
     def begin(self) -> None:
         self._counts = self._count()
 
-    def end(self, state: State) -> None:
+    def end(self, state: State) -> list[Row]:
         counts = self._count()
-        growth = {table: counts[table] - before for table, before in self._counts.items() if table in counts}
+        sizes = {table: (before, counts[table]) for table, before in self._counts.items() if table in counts}
         if state is State.OLD:
-            self._growing = {table: counts[table] for table, rows in growth.items() if rows > 0}
+            self.control = sizes
+            return []
+        return [row for table in sizes if table in self.control for row in self._compare(state, table, *sizes[table])]
+
+    def _compare(self, state: State, table: str, before: int, after: int) -> Iterator[Row]:
+        subject = Subject(Aspect.TABLE, table)
+        old_before, old_after = self.control[table]
+        shrinks_anyway = old_after < old_before or after < before
+        if before <= old_before - _MIN_LOST_ROWS and not shrinks_anyway:
+            yield failure(state, subject, LOST, Example(f"went from {old_after} rows to {before}"), Weight.HINT)
+        # A table that has shrunk since is a queue, whose rows come and go.
+        elif old_before < old_after <= before == after:
+            yield failure(state, subject, STILL, Example("gains no rows"), Weight.HINT)
         else:
-            still = [table for table in self._growing if growth.get(table) == 0]
-            # A table that has shrunk since is a queue, whose rows come and go.
-            self.stopped = tuple(table for table in still if counts[table] >= self._growing[table])
+            yield Row(state, subject, attempts=1)
 
     def _count(self) -> Mapping[str, int]:
         return self._schemas.row_counts() if self._schemas else {}

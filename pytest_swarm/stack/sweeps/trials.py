@@ -1,30 +1,45 @@
-"""Sweeps one state of a release at a time, and repeats what fails there."""
+"""Sweeps one state of a release at a time into the table, and repeats it while the judge needs more attempts."""
 
 from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from pytest_swarm.analysis.audits.release.replay import MissingAsset
+from msgspec.structs import replace
+
+from pytest_swarm.analysis.audits.release.judge import judge
+from pytest_swarm.analysis.audits.release.observations import (
+    UNSERVED,
+    Aspect,
+    Cell,
+    Judgment,
+    Row,
+    Subject,
+    Weight,
+    gap,
+)
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.audits.release.sweeps import TaskFailure
 from pytest_swarm.load.sweep_channel import SweepFailed
 from pytest_swarm.runtime import clock
+from pytest_swarm.stack.client.versions import LOG_DELAY_SECONDS
 from pytest_swarm.stack.sweeps.background import BackgroundWork
-from pytest_swarm.stack.sweeps.control import Judged, Symptom, recurring
 from pytest_swarm.stack.sweeps.files import LocustFiles
-from pytest_swarm.stack.sweeps.stack_logs import Errors, Span, StackLogs
-from pytest_swarm.stack.sweeps.tally import Tally
+from pytest_swarm.stack.sweeps.stack_logs import Attempt, StackLogs
 from swarm_loadgen.record import ClientRecord
 
 MAX_SECONDS = 600.0
 """No further sweep of a release begins after they have taken this long."""
-_REPETITIONS = 3
+_MAX_REPETITIONS = 20
+_REPEAT_SECONDS = 45.0
+_ASSURED_REPETITIONS = 4
+"""These confirm a constant failure, so they run however long they take."""
 _PAUSE_SECONDS = 0.3
 """Between repetitions, so that one hiccup does not fail them all."""
 _ROUTE_SECONDS = 1.0
+_OF_A_SWEEP = (Aspect.STATUS, Aspect.TASK, Aspect.LOG)
+_OF_A_REVISIT = (Aspect.URL, Aspect.ASSET)
 
 
 class Setting(NamedTuple):
@@ -33,30 +48,24 @@ class Setting(NamedTuple):
     target: str = ""
     """The address of the copy that receives the requests."""
     has_overlap: bool = True
-    before_repeating: Callable[[], None] = lambda: None
+    release_locks: Callable[[], None] = lambda: None
+    check_copies: Callable[[], None] = lambda: None
 
 
 _LIVE = Setting()
 
 
 class Trials:
-    """The methods raise SweepFailed. `workers` are the services that take jobs."""
+    """The methods raise SweepFailed."""
 
-    def __init__(
-        self, files: LocustFiles, logs: StackLogs, background: BackgroundWork, workers: Collection[str]
-    ) -> None:
-        self.tally = Tally()
+    def __init__(self, files: LocustFiles, logs: StackLogs, background: BackgroundWork) -> None:
+        self.rows: list[Row] = []
         self.seconds = 0.0
-        self.missing_assets: dict[int, MissingAsset] = {}
-        self.refused_urls: dict[Symptom, tuple[State, Sequence[TaskFailure]]] = {}
+        self.refusals: dict[int, Row] = {}
         """URLs from before the release that now get a client error. A task may have deleted what they name."""
-        self.revisit_spans: list[Span] = []
-        """A server may log an exception for a missing page or asset."""
         self._files = files
         self._logs = logs
         self._background = background
-        self._workers = workers
-        self._after_users: set[Symptom] = set()
         self._began = 0.0
 
     @contextlib.contextmanager
@@ -67,112 +76,121 @@ class Trials:
         finally:
             self.seconds += time.monotonic() - self._began
 
+    def cells(self, state: State) -> list[Cell]:
+        return [cell for cell in judge(self.rows) if cell.state is state]
+
+    def successful_tasks(self, state: State) -> set[str]:
+        cells = self.cells(state)
+        return {cell.subject.task for cell in cells if cell.subject.aspect is Aspect.STATUS and not cell.symptom} - {""}
+
     def control(self, of_load: Sequence[ClientRecord], between: Callable[[], None], *, status_only: bool) -> None:
-        """Learn what is normal from two sweeps of the old version."""
+        """Learn what is normal from two sweeps of the old version, and from the load so far."""
         with self._background.watching():
             first = self._files.warm_up()
             between()
-            self.tally.passed[State.OLD] = self._files.learn(first, of_load, status_only=status_only)
+            self.rows += self._files.learn(first, of_load, status_only=status_only)
             self._background.settle(State.OLD)
-        self._logs.known.update(self._logs.new_errors(0.0))
+        self.rows += self._logs.observe(Attempt(State.OLD, 0.0))
 
     def control_again(self, state: State) -> None:
-        """The `on_stop` of the load's users may have ended shared sessions, or deleted shared data."""
+        """Sweep the stack once more: the `on_stop` of the load's users may have ended sessions, or deleted data."""
         since = clock.now()
-        symptoms = self._files.sweep(state).symptoms
-        self._after_users = {symptom for symptom in symptoms if not self.tally.knows(symptom)}
-        if self._after_users:
-            errors = self._logs.new_errors(since)
-            self._logs.known.update(key for key, error in errors.items() if error.service not in self._workers)
+        rows = self._files.sweep(state)
+        # A server error or a failed job is no consequence of that, so it excuses nothing in the mixes.
+        rejected = {row for row in rows if row.failures and row.example.status < 500 and row.symptom != UNSERVED}
+        logged = self._logs.observe(Attempt(state, since))
+        if rejected:
+            rejected.update(row for row in logged if row.failures and not row.subject.is_worker)
+        for row in (*rows, *logged):
+            self.rows.append(replace(row, state=State.AFTER_LOAD, weight=Weight.HINT) if row in rejected else row)
 
     def sweep(self, state: State, since: float, setting: Setting = _LIVE) -> None:
-        """`since` is when the state began."""
+        """Sweep a state that began at `since`. Whole users repeat, because a task may depend on earlier ones."""
         with self._background.watching():
-            first = self._sweep(state, setting.target)
-            self._background.settle(state)
-            errors = self._logs.new_errors(since)
-            symptoms, repeated = self._repeat(state, setting, first, errors)
-        if not first.passed and symptoms and all(symptom.is_unserved for symptom in symptoms):
-            # The load's losses have the cause.
-            raise SweepFailed(f"no request reached the application: {first.symptoms[min(symptoms)][0]}")
-        self.tally.passed[state] = first.passed
-        found = {symptom: failures for symptom, failures in first.symptoms.items() if symptom in symptoms}
-        self.tally.add_failures(state, found, has_overlap=setting.has_overlap)
-        # A statement that the application has handled fails nothing.
-        repeated = {key: error for key, error in repeated.items() if found or not error.may_be_handled}
-        of_jobs = {key: error for key, error in repeated.items() if error.service in self._workers}
-        self.tally.add_errors(state, of_jobs)
-        others = {key: error for key, error in repeated.items() if key not in of_jobs}
-        self.tally.add_errors(state, others, has_overlap=setting.has_overlap)
+            self._attempt(state, since, setting, awaits_jobs=True)
+            for open_cells in self._repetitions(state, _OF_A_SWEEP):
+                if any(cell.subject.task and cell.failures == cell.attempts for cell in open_cells):
+                    setting.release_locks()
+                # The last attempt may have left jobs, but the first one has shown how those end.
+                awaits_jobs = any(cell.subject.is_worker for cell in open_cells)
+                self._attempt(state, clock.now(), setting, awaits_jobs=awaits_jobs)
+        self._append(self._gaps(state), setting)
 
-    def revisit(self, state: State, target: str = "") -> None:
+    def revisit(self, state: State) -> None:
         """Request the control's URLs and assets again."""
-        since = clock.now()
-        try:
-            self._revisit(state, target, since)
-        finally:
-            self.revisit_spans.append(Span(since, clock.now() + _PAUSE_SECONDS))
+        refused = self._revisit(state)
+        if refused:  # one refusal may be a hiccup
+            time.sleep(_PAUSE_SECONDS)
+            again = self._revisit(state)
+            self.refusals = {number: refused[number] for number in refused if number in again} | self.refusals
+            self.rows += [refusal for number, refusal in (refused | again).items() if number not in self.refusals]
+        for _ in self._repetitions(state, _OF_A_REVISIT):
+            self._revisit(state)
 
-    def _sweep(self, state: State, target: str) -> Judged:
+    def try_refusals_on_old(self, state: State, target: str = "") -> None:
+        """If the old version still serves a refused URL, the data is there, and the new version is at fault."""
+        served = self._files.revisit(state, target).served if self.refusals else ()
+        for number, refusal in list(self.refusals.items()):
+            if refusal.state is State.NEW and number in served:
+                self.confirm_refusal(number)
+
+    def confirm_refusal(self, number: int) -> None:
+        self.rows.append(replace(self.refusals.pop(number), weight=Weight.PROOF))
+
+    def _repetitions(self, state: State, aspects: Collection[Aspect]) -> Iterator[list[Cell]]:
+        """Yield the undecided cells before each further attempt."""
+        deadline = time.monotonic() + _REPEAT_SECONDS
+        for count in range(_MAX_REPETITIONS):
+            open_cells = [cell for cell in self.cells(state) if cell.is_open and cell.subject.aspect in aspects]
+            if not open_cells or (count >= _ASSURED_REPETITIONS and time.monotonic() > deadline):
+                return
+            time.sleep(_ROUTE_SECONDS if any(cell.symptom == UNSERVED for cell in open_cells) else _PAUSE_SECONDS)
+            yield open_cells
+
+    def _attempt(self, state: State, since: float, setting: Setting, *, awaits_jobs: bool) -> None:
         if self.seconds + time.monotonic() - self._began > MAX_SECONDS:
             raise SweepFailed(f"the sweeps had taken {MAX_SECONDS:g} s")
-        judged = self._files.sweep(state, target)
-        # A user's role does not matter: the load's end may have broken the task for any of them.
-        broken = {(symptom.task, symptom.what) for symptom in self._after_users}
-        symptoms = {key: found for key, found in judged.symptoms.items() if (key.task, key.what) not in broken}
-        return Judged(symptoms, judged.passed)
+        rows = self._files.sweep(state, setting.target)
+        # Unserved requests that come and go belong to a start or a stop, which the load counts.
+        if any(cell.symptom == UNSERVED and cell.failures < cell.attempts for cell in self.cells(state)):
+            rows = [replace(row, weight=Weight.HINT) if row.symptom == UNSERVED else row for row in rows]
+        self._append(rows, setting)
+        if awaits_jobs:
+            self._background.settle(state)
+        else:
+            time.sleep(LOG_DELAY_SECONDS)
+        self._append(self._logs.observe(Attempt(state, since, any(row.failures for row in rows))), setting)
+        setting.check_copies()
 
-    def _repeat(self, state: State, setting: Setting, first: Judged, errors: Errors) -> tuple[set[Symptom], Errors]:
-        """Return what recurs every time. Whole users run again, because a task may depend on earlier ones."""
-        rounds = [set(first.symptoms)]
-        certain = {key: error for key, error in errors.items() if error.is_certain or self.tally.knows(key)}
-        doubtful = {key: error for key, error in errors.items() if key not in certain}
-        for _ in range(_REPETITIONS):
-            suspects = [symptom for symptom in recurring(rounds) if not self.tally.knows(symptom)]
-            if not (suspects or doubtful):
-                break
-            if suspects:
-                setting.before_repeating()
-            time.sleep(_ROUTE_SECONDS if any(symptom.is_unserved for symptom in suspects) else _PAUSE_SECONDS)
-            since = clock.now()
-            rounds.append(set(self._sweep(state, setting.target).symptoms))
-            if doubtful:
-                self._background.settle(state)
-                again = self._logs.new_errors(since)
-                doubtful = {key: error for key, error in doubtful.items() if key in again}
-        return recurring(rounds), {**certain, **doubtful}
+    def _revisit(self, state: State) -> dict[int, Row]:
+        since = clock.now()
+        found = self._files.revisit(state)
+        self.rows += found.rows
+        failed = {row.subject.aspect for row in found.rows if row.failures}
+        if found.has_errors:
+            time.sleep(LOG_DELAY_SECONDS)
+            has_crashes = Aspect.URL in failed
+            self.rows += self._logs.observe(Attempt(state, since, has_crashes, expects_errors=not has_crashes))
+        return found.refusals
 
-    def _revisit(self, state: State, target: str, since: float) -> None:
-        first = self._files.revisit(state, target)
-        if state in (State.OLD_WEB, State.ROLLED_BACK):
-            self._confirm_refusals(first.served)
-        if state is State.OLD_WEB:
+    def _append(self, rows: Iterable[Row], setting: Setting) -> None:
+        for row in rows:
+            # Jobs wait in their queue, so they meet the other version even if the servers never overlap.
+            if not setting.has_overlap and row.state.is_mix and not row.subject.is_worker:
+                row = replace(row, subject=replace(row.subject, lacks_overlap=True))
+            self.rows.append(row)
+
+    def _gaps(self, state: State) -> Iterator[Row]:
+        """Yield a row for each planned task that has neither succeeded nor failed."""
+        files = self._files
+        successful = self.successful_tasks(state)
+        failed = [cell for cell in self.cells(state) if cell.judgment is Judgment.FAILED and cell.subject.task]
+        if failed and not successful and all(cell.symptom == UNSERVED for cell in failed):
+            # The load's losses have the cause.
+            yield gap(state, Subject(Aspect.STATE), f"no request reached the application: {failed[0].what}")
             return
-        rounds = [set(first.symptoms)]
-        missing = first.missing_assets if state is State.NEW else {}
-        for _ in range(_REPETITIONS):
-            if not (missing or recurring(rounds)):
-                break
-            time.sleep(_PAUSE_SECONDS)
-            again = self._files.revisit(state, target)
-            rounds.append(set(again.symptoms))
-            missing = {number: asset for number, asset in missing.items() if number in again.missing_assets}
-        self.missing_assets |= missing
-        crashes = {}
-        for symptom in sorted(recurring(rounds)):
-            failures = first.symptoms[symptom]
-            if failures[0].status >= 500:
-                crashes[symptom] = failures
-            else:
-                self.refused_urls.setdefault(symptom, (state, failures))
-        is_unexplained = bool(crashes) and not self.tally.has_failures(state)
-        self.tally.add_failures(state, crashes)
-        if is_unexplained:
-            self.tally.add_errors(state, self._logs.new_errors(since))
-
-    def _confirm_refusals(self, served: Collection[int]) -> None:
-        """If the old version still serves a URL, the data is there, and the new version is at fault."""
-        for symptom, (state, failures) in list(self.refused_urls.items()):
-            if state is State.NEW and symptom.url in served:
-                del self.refused_urls[symptom]
-                self.tally.add_failures(state, {symptom: failures})
+        judged = successful.union(cell.subject.task for cell in failed)
+        for task in files.tasks:
+            if files.applies(task, state) and task not in judged:
+                reason = files.why_not_judged(task) or f"none of its requests succeeded {state.description}"
+                yield gap(state, Subject(Aspect.TASK, task, task), reason)

@@ -11,6 +11,7 @@ from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.analysis.phases import ROLLBACK, is_named
 from pytest_swarm.stack.verdict.accepted import has_accepted
 from pytest_swarm.stack.verdict.skew_problems import step_of
+from pytest_swarm.stack.verdict.sweep_problems import suspect_cells, untested_cells
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Topic
 from pytest_swarm.verdict.model import Problem, Safety, Step
 from pytest_swarm.verdict.outcome import Measured, Status
@@ -61,10 +62,15 @@ def _safety(step: Step, run: Measured, problems: Sequence[Problem]) -> Safety:
         return Safety.UNSAFE
     if step is Step.ROLLBACK and audits.acceptance and audits.acceptance.covers_restart:
         return Safety.ACCEPTED
+    is_suspect = bool(suspect_cells(run, step))
     if not _is_tested(step, run):
-        return Safety.NOT_TESTED
+        return Safety.SUSPECT if is_suspect else Safety.NOT_TESTED
     if _is_in_doubt(run, problems):
         return Safety.UNPROVEN
+    if is_suspect:
+        return Safety.SUSPECT
+    if untested_cells(run, step) or (audits.sweeps and audits.sweeps.not_swept):
+        return Safety.PARTLY_TESTED
     if audits.statements:
         return Safety.ACCEPTED if has_accepted(step, audits) else Safety.PARTLY_TESTED
     if audits.skew and _has_gaps(step, audits.skew):

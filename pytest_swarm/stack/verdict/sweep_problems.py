@@ -2,29 +2,41 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.locustfile import TASK_ERRORS_KEY
+from pytest_swarm.analysis.audits.release.observations import (
+    Aspect,
+    Cell,
+    Judgment,
+    Visitor,
+)
 from pytest_swarm.analysis.audits.release.skew import CODES
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.audits.release.sweeps import GrowingQueue, SweepAudit, SweepProblem, TaskFailure, Visitor
+from pytest_swarm.analysis.audits.release.sweeps import KEY_OF, GrowingQueue, SweepAudit, SweepProblem, TaskFailure
 from pytest_swarm.analysis.budget import QUEUES_KEY
-from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
-from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
+from pytest_swarm.analysis.log_errors import shows_missing_schema
 from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict.drafts import Draft, LoggedLine, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Topic
 from pytest_swarm.verdict.loss_problems import route_of_loss
 from pytest_swarm.verdict.model import Step
-from pytest_swarm.verdict.outcome import Measured
+from pytest_swarm.verdict.outcome import Measured, Status
 from pytest_swarm.verdict.scope import tested_by_load
 from pytest_swarm.verdict.wording import capitalized, listed, sentence
 
 _FAILURES_SHOWN = 4
 _ERRORS_SHOWN = 4
 _OF_A_ROLLBACK = (State.ROLLED_BACK, State.OLD_WEB, State.OLD_WORKERS)
-_OF_A_ROUTE = {cause.code for cause in (Cause.PROXY, Cause.STALE_ADDRESS, Cause.PORT_CHANGED, Cause.MARKED_DOWN)}
+_OF_CHANGES = {
+    Aspect.SHAPE: ("Responses have a shape that they never had before", sentence(SkewCause.CHANGED_RESPONSE.fix)),
+    Aspect.LATENCY: (
+        "Requests take much longer than before the release",
+        "Warm new tasks up before their healthcheck passes. If a route stays slow, compare both versions of its code.",
+    ),
+}
+_WITHOUT_A_CAUSE = capitalized(SkewCause.UNKNOWN.message)
 _QUEUE_FIX = (
     "Let a worker of the new version consume this queue. To retire a queue, stop sending to it one release before its "
     "consumer goes."
@@ -49,25 +61,30 @@ class SweepExplainer(Explainer):
             draft.steps = {Step.ROLLOUT}
             draft.keys = {"assets_missing"}
             yield draft
+        for aspect, (title, fix) in _OF_CHANGES.items():
+            if audit.changed(aspect) and any(verdict.key == KEY_OF[aspect] for verdict in run.verdicts):
+                key = KEY_OF[aspect]
+                draft = Draft(Rank.RELEASE, key.replace("_", "-"), title, fix, steps={Step.ROLLOUT}, keys={key})
+                draft.add("seen", *map(str, audit.changed(aspect)[:_FAILURES_SHOWN]))
+                yield draft
 
     def diagnose(self, run: ExplainedRun, drafts: list[Draft]) -> list[Draft]:
-        """What fails in a steady state is no fault of a start or a stop, so the load's same failures belong to it."""
-        for problem in _audit_of(run).problems:
-            routes = set(_routes_of(problem.failures))
-            own = next((draft for draft in drafts if "routes_failed" in draft.keys and routes & draft.routes), None)
-            if own is None:
-                continue
-            if broken_route := _broken_route_behind(own, drafts):
-                broken_route.keys |= own.keys
-                broken_route.losses += own.losses
-                drafts = [draft for draft in drafts if draft is not own]
-            else:
-                drafts = [draft for draft in drafts if draft is own or not _yields_all(draft, own)]
-        _keep_codes_of_load(run, drafts)
-        return drafts
+        for own in [draft for draft in drafts if "routes_failed" in draft.keys]:
+            drafts = _join_losses(run, own, drafts)
+        crashes = {crash for problem in _audit_of(run).problems for crash in problem.crashes}
+        for draft in drafts:
+            # Only now: the crash of a copy has caused none of the load's losses, and no failed step.
+            if any(evidence.text in crashes for evidence in draft.evidence):
+                draft.keys.add("services_failed")
+        return _with_missing_schema(run, drafts)
 
     def coverage(self, run: ExplainedRun) -> str:
-        return f"{tested_by_load(run)} Swept {_audit_of(run).coverage()}."
+        sentences = [tested_by_load(run), f"Swept {_audit_of(run).coverage()}."]
+        if run.status is Status.PASSED:
+            for label, find in (("Suspect", suspect_cells), ("Not tested", untested_cells)):
+                if names := dict.fromkeys(_name(cell) for step in Step for cell in find(run, step)):
+                    sentences.append(f"{label}: {listed(names)}.")
+        return " ".join(sentences)
 
     def warnings(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
         audit = _audit_of(run)
@@ -84,31 +101,88 @@ def _audit_of(run: Measured) -> SweepAudit:
     return run.audits.sweeps
 
 
-def _broken_route_behind(own: Draft, drafts: Sequence[Draft]) -> Draft | None:
-    """A proxy that has lost its tasks fails in a steady state too. Only the load's diagnosis reads its log."""
-    if "errors_logged" in own.keys or any(status not in GATEWAY_STATUSES for _, _, status in own.routes):
-        return None
+def suspect_cells(run: Measured, step: Step) -> list[Cell]:
+    """Return the cells that only warn about this step."""
+    audit = run.audits.sweeps or SweepAudit()
+    cells = list(audit.suspects)
+    for cell in audit.cells:
+        is_uncounted = cell.subject.lacks_overlap or (cell.subject.aspect is Aspect.ASSET and not _counts_assets(run))
+        if cell.judgment is Judgment.FAILED and is_uncounted:
+            cells.append(cell)
+    return [cell for cell in cells if _step(cell) is step]
+
+
+def untested_cells(run: Measured, step: Step) -> list[Cell]:
+    cells = run.audits.sweeps.cells if run.audits.sweeps else ()
+    return [cell for cell in cells if cell.judgment is Judgment.UNTESTED and _step(cell) is step]
+
+
+def _step(cell: Cell) -> Step:
+    is_of_rollback = cell.subject.lacks_overlap or cell.state in (State.ROLLBACK, State.ROLLED_BACK)
+    return Step.ROLLBACK if is_of_rollback else Step.ROLLOUT
+
+
+def _name(cell: Cell) -> str:
+    """Return a few words for the headline. A warning or a note has the details."""
+    subject = cell.subject
+    match subject.aspect:
+        case Aspect.STATE:
+            return f"the state {cell.state}"
+        case Aspect.SET_UP:
+            return "some users or URLs"
+        case Aspect.LOG | Aspect.EXIT | Aspect.LATENCY | Aspect.SHAPE:
+            return f"the {subject.aspect} of {subject.name or 'the stack'}"
+        case Aspect.TABLE | Aspect.QUEUE:
+            return f"the {subject.aspect} {subject.name}"
+    return cell.example.route or subject.name
+
+
+def _join_losses(run: Measured, own: Draft, drafts: Sequence[Draft]) -> list[Draft]:
+    """Make one problem of a route that fails in a steady state, and of the load's same failures."""
+    kept = list(drafts)
     for draft in drafts:
-        if draft.code in _OF_A_ROUTE and not own.routes.isdisjoint(map(route_of_loss, draft.losses)):
-            return draft
-    return None
+        same = [entry for entry in draft.losses if route_of_loss(entry) in own.routes]
+        if not same or draft.keys or draft.rank is Rank.STEADY:
+            continue
+        # The load's diagnosis also reads the proxy's log and the tasks' ports.
+        if own.title == _WITHOUT_A_CAUSE:
+            draft.keys |= own.keys
+            draft.losses += own.losses
+            kept.remove(own)
+            return kept
+        own.losses += same
+        draft.losses = [entry for entry in draft.losses if route_of_loss(entry) not in own.routes]
+        if not draft.losses:
+            kept.remove(draft)
+    losses = set(map(id, own.losses))
+    for found in run.causes:
+        if found.cause.skew and not losses.isdisjoint(map(id, found.losses)):
+            # Codes are stable, so a cause that the load finds too keeps the code that it has without sweeps. The load
+            # alone cannot tell which version stored the data that the other one fails on.
+            agreeing = [CODES[found.cause.skew]] if found.cause.skew in CODES else ["old-data", "new-data"]
+            own.code = found.code if own.code in agreeing else own.code
+    return kept
 
 
-def _keep_codes_of_load(run: Measured, drafts: Sequence[Draft]) -> None:
-    """Codes are stable, so a cause that the load finds too keeps the code that it has without sweeps."""
-    swept = {problem.cause for problem in _audit_of(run).problems}
+def _with_missing_schema(run: Measured, drafts: list[Draft]) -> list[Draft]:
+    """Make one problem of those in which the new version has missed a table or a column that no migration removed."""
+    early = []
     for draft in drafts:
-        if draft.code in swept:
-            losses = set(map(id, draft.losses))
-            own = [found.cause for found in run.causes if not losses.isdisjoint(map(id, found.losses))]
-            draft.code = next((cause.code for cause in own if draft.code in _codes_of_sweeps(cause)), draft.code)
-
-
-def _codes_of_sweeps(cause: Cause) -> Collection[str]:
-    """The load alone cannot tell which version stored the data, or issued the session, that the other one fails on."""
-    if cause.skew is None:
-        return ()
-    return [CODES[cause.skew]] if cause.skew in CODES else ["old-data", "new-data"]
+        has_missed = any(
+            logged.source.startswith("new") and shows_missing_schema(logged.line) for logged in draft.logged
+        )
+        is_removed = bool(draft.schema_changes(run.audits.schema_changes()))
+        if has_missed and not is_removed and draft.age != "old" and draft.rank in (Rank.RELEASE, Rank.LOSSES):
+            early.append(draft)
+    if not early:
+        return drafts
+    first, *others = early
+    first.title = capitalized(SkewCause.SCHEMA_MISSING.message)
+    first.fix = sentence(SkewCause.SCHEMA_MISSING.fix)
+    first.fixes = ()
+    for other in others:
+        first.absorb(other)
+    return [draft for draft in drafts if draft not in others]
 
 
 def _counts_assets(run: Measured) -> bool:
@@ -124,6 +198,8 @@ def _of_problem(problem: SweepProblem) -> Draft:
     draft = Draft(Rank.RELEASE, problem.cause, capitalized(problem.message), sentence(problem.fix), age=problem.version)
     failures = problem.failures
     draft.add("fails", *_failure_lines(failures))
+    draft.add("service", *problem.crashes)
+    draft.add("seen", *problem.seen[:_FAILURES_SHOWN])
     draft.routes = set(_routes_of(failures))
     draft.logged = [LoggedLine(error.source, error.line) for error in problem.errors[:_ERRORS_SHOWN]]
     first, *later = problem.states
@@ -171,13 +247,3 @@ def _of_queue(queue: GrowingQueue) -> Draft:
     draft.add("fails", f"{counted(queue.waiting, 'job')} waited in {queue.service}, and nothing tried to take one")
     draft.add("when", f"{queue.state.description}; before the release, a worker took them")
     return draft
-
-
-def _yields_all(draft: Draft, own: Draft) -> bool:
-    """Move the losses of `own`'s routes to it. Return whether nothing is left of the draft."""
-    if draft.keys or draft.rank is Rank.STEADY:
-        return False
-    same = [entry for entry in draft.losses if route_of_loss(entry) in own.routes]
-    own.losses += same
-    draft.losses = [entry for entry in draft.losses if route_of_loss(entry) not in own.routes]
-    return bool(same) and not draft.losses

@@ -37,7 +37,7 @@ CAUSES_BY_CODE: Mapping[CauseCode, Collection[SkewCause]] = {
         *(SkewCause.MIGRATION, SkewCause.MIGRATION_OF_BOTH, SkewCause.STARTUP),
         *(SkewCause.CACHED_SCHEMA, SkewCause.SCHEMA_REFUSED),
     },
-    "data-lost": {SkewCause.DATA_LOST},
+    "data-lost": {SkewCause.DATA_LOST, SkewCause.ROWS_LOST, SkewCause.FILES_LOST},
     "workers": {SkewCause.WORKERS},
     "restart": {SkewCause.RESTART},
     "new-data": {SkewCause.NEW_DATA, SkewCause.NEW_SESSIONS},
@@ -47,6 +47,8 @@ CAUSES_BY_CODE: Mapping[CauseCode, Collection[SkewCause]] = {
     "new-requests": {SkewCause.NEW_REQUEST},
     "new-version": {
         SkewCause.NEW_VERSION,
+        SkewCause.SCHEMA_MISSING,
+        SkewCause.UNKNOWN,
         SkewCause.NEW_LOGIN,
         SkewCause.CHANGED_REQUEST,
         SkewCause.CRASHING_REQUEST,

@@ -1,4 +1,4 @@
-"""The states of a release in which the tasks of a Locust file are swept. Pure."""
+"""The states of a release in which it is observed. Pure."""
 
 from __future__ import annotations
 
@@ -14,12 +14,16 @@ class _Versions(NamedTuple):
 
 
 class State(enum.StrEnum):
-    """In the order of their sweeps. Those after `rolled-back` follow the load, and need private copies of services."""
+    """In the order of a release. Those after `after-load` are mixes, which need private copies of services."""
 
     OLD = "old"
+    MIGRATION = "migration"
     MIGRATED = "migrated"
+    UPDATE = "update"
     NEW = "new"
+    ROLLBACK = "rollback"
     ROLLED_BACK = "rolled-back"
+    AFTER_LOAD = "after-load"
     OLD_WORKERS = "old-workers"
     OLD_WEB = "old-web"
     OLD_BACK_ENDS = "old-back-ends"
@@ -35,6 +39,15 @@ class State(enum.StrEnum):
         return self.versions.description
 
     @property
+    def is_step(self) -> bool:
+        """Whether the stack is changing, so that only the load can observe it."""
+        return self in (State.MIGRATION, State.UPDATE, State.ROLLBACK)
+
+    @property
+    def is_mix(self) -> bool:
+        return self in (State.OLD_WORKERS, State.OLD_WEB, State.OLD_BACK_ENDS, State.NEW_BACK_ENDS)
+
+    @property
     def has_old_server(self) -> bool:
         return not (self.versions.is_web_new and self.versions.are_back_ends_new)
 
@@ -48,6 +61,10 @@ _VERSIONS = {
     State.MIGRATED: _Versions(False, False, False, "on the old version after the migration"),
     State.NEW: _Versions(True, True, True, "on the new version"),
     State.ROLLED_BACK: _Versions(False, False, False, "on the old version after the rollback"),
+    State.MIGRATION: _Versions(False, False, False, "during the migration"),
+    State.UPDATE: _Versions(True, False, False, "during the update"),
+    State.ROLLBACK: _Versions(False, True, True, "during the rollback"),
+    State.AFTER_LOAD: _Versions(True, True, True, "after the load's users had ended"),
     State.OLD_WORKERS: _Versions(True, True, False, "on the new web service with the old workers"),
     State.OLD_WEB: _Versions(False, False, True, "on the old web service beside the new version"),
     State.OLD_BACK_ENDS: _Versions(True, False, True, "on the new web service with the old back ends"),

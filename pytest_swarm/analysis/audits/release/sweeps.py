@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import enum
+from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Annotated, Literal
 
@@ -11,6 +11,13 @@ from msgspec import Meta, Struct, field
 from pytest_swarm.analysis.audits.base import Audit
 from pytest_swarm.analysis.audits.locustfile import TASK_ERRORS_KEY
 from pytest_swarm.analysis.audits.release.combinations import Outcome
+from pytest_swarm.analysis.audits.release.observations import (
+    CRASHED,
+    Aspect,
+    Cell,
+    Judgment,
+    Visitor,
+)
 from pytest_swarm.analysis.audits.release.replay import MissingAsset
 from pytest_swarm.analysis.audits.release.skew import CauseCode
 from pytest_swarm.analysis.audits.release.states import State
@@ -22,11 +29,25 @@ from pytest_swarm.analysis.responses.changes import format_paths
 from pytest_swarm.runtime.messages import counted
 from swarm_loadgen.sweep.messages import START
 
-_WARNINGS_SHOWN = 2
+SLOWER = "slower"
+STILL = "still"
+"""The symptom of a table that has stopped gaining rows."""
+NO_BUDGET = "the test has no loss budget: add one, such as loss_budget(lost=0)"
+KEY_OF = {Aspect.SHAPE: "routes_changed", Aspect.LATENCY: "routes_slower", Aspect.ASSET: "assets_missing"}
+"""These aspects are only suspect, unless the budget names their key."""
+_CAUSE_IN = {
+    State.MIGRATED: Cause.OLD_VERSION_MIGRATED,
+    State.NEW: Cause.NEW_VERSION_BROKEN,
+    State.ROLLED_BACK: Cause.NO_WAY_BACK,
+}
 
 
 class SweepFinding(FindingKind):
     NOT_SWEPT = Severity.CAVEAT, "the tasks were not swept, so only the load tested the release: {reason}"
+    SWEEPS_MISSING = (
+        Severity.UNPROVEN,
+        "the sweeps did not run to their end: {reason}; correct that, or use {use.sweep:False}",
+    )
     STATE_NOT_SWEPT = Severity.CAVEAT, "the tasks were not swept {states}: {reason}"
     TASKS_NOT_SWEPT = Severity.NOTE, "the sweeps did not test {tasks}: {reason}"
     SWEEP_LIMITED = Severity.NOTE, "{limit}"
@@ -38,7 +59,15 @@ class SweepFinding(FindingKind):
         Severity.CAVEAT,
         "this update never runs both versions at once, but a rollback or start-first would fail: {symptom}",
     )
-    ERROR_NOT_REPEATED = Severity.CAVEAT, "a new exception did not recur in the sweeps, or failed nothing: {error}"
+    ERROR_NOT_REPEATED = Severity.CAVEAT, "a new error was logged, but did not recur or failed no request: {error}"
+    FAILURE_NOT_CONFIRMED = Severity.CAVEAT, "a new failure was too rare to fail the test: {cell}"
+    SHAPE_CHANGED = (
+        Severity.CAVEAT,
+        "a response has a new shape: {cell}; the budget key routes_changed accepts or fails this",
+    )
+    USERS_WAITED = Severity.CAVEAT, "requests were slow: {cell}; warm new tasks up, or set the budget key routes_slower"
+    ROWS_LOST = Severity.CAVEAT, "the release has lost rows: {cell}; check that this is intended"
+    OLD_CANNOT_START = Severity.CAVEAT, "a rollback is unsafe, because {cell}; let it start on the new schema first"
     ROUTE_SLOWER = Severity.CAVEAT, "the new version is slower: {route}"
     QUEUE_NOT_CONSUMED = Severity.CAVEAT, "nothing consumes the new queue {queue}"
     TABLES_STOPPED_GROWING = (
@@ -47,13 +76,33 @@ class SweepFinding(FindingKind):
     )
 
 
-class Visitor(enum.StrEnum):
-    """Who sends a request."""
+_WARNINGS: Mapping[str, SweepFinding] = {
+    SLOWER: SweepFinding.ROUTE_SLOWER,
+    STILL: SweepFinding.TABLES_STOPPED_GROWING,
+    Aspect.LOG: SweepFinding.ERROR_NOT_REPEATED,
+    Aspect.SHAPE: SweepFinding.SHAPE_CHANGED,
+    Aspect.LATENCY: SweepFinding.USERS_WAITED,
+    Aspect.TABLE: SweepFinding.ROWS_LOST,
+    Aspect.EXIT: SweepFinding.OLD_CANNOT_START,
+}
+"""By a suspect cell's symptom, or else by its aspect."""
 
-    NEW = "new users"
-    FROM_OLD = "users who started on the old version"
-    FROM_NEW = "users who started on the new version"
-    EARLIER_URL = "URLs from before the release"
+
+def _warning(kind: SweepFinding, cells: Sequence[Cell]) -> RunFinding:
+    """Return one warning, which quotes the first cell or the longest wait, and names the subjects of the others."""
+    first = max(cells, key=lambda cell: cell.example.seconds)
+    names = list(dict.fromkeys(cell.example.route or cell.subject.name for cell in (first, *cells)))
+    others = f"; likewise {format_paths(names[1:])}" if names[1:] else ""
+    match kind:
+        case SweepFinding.TABLES_STOPPED_GROWING:
+            return kind(tables=format_paths(names))
+        case SweepFinding.ROUTE_SLOWER:
+            return kind(route=f"{first.what}{others}")
+        case SweepFinding.ERROR_NOT_REPEATED:
+            return kind(error=f"{first}{others}")
+        case SweepFinding.ROWS_LOST | SweepFinding.OLD_CANNOT_START:
+            return kind(cell=f"{first.what}{others}")
+    return kind(cell=f"{first}{others}")
 
 
 class _SweepPart(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
@@ -73,7 +122,7 @@ class SweptTask(_SweepPart, frozen=True, kw_only=True):
 
 
 class TaskFailure(_SweepPart, frozen=True, kw_only=True):
-    """A failed request or an exception of a task, which recurred in every repetition."""
+    """A failed request or an exception of a task, which recurred more often than chance explains."""
 
     task: str
     visitor: Visitor
@@ -89,12 +138,13 @@ class TaskFailure(_SweepPart, frozen=True, kw_only=True):
 
 
 class ServiceError(_SweepPart, frozen=True, kw_only=True):
-    """An exception or SQL error that no service had logged before the release."""
+    """An error that its service had not logged before the release."""
 
     service: str
     version: Annotated[Literal["old", "new", ""], Meta(description="Empty if the release keeps its code.")]
     line: Annotated[str, Meta(description="With secrets masked.")]
     states: tuple[State, ...] = ()
+    is_of_job: Annotated[bool, Meta(description="Whether the service is a worker.")] = False
 
     @property
     def source(self) -> str:
@@ -114,17 +164,8 @@ class SweepProblem(_SweepPart, frozen=True, kw_only=True):
     states: tuple[State, ...]
     failures: tuple[TaskFailure, ...] = ()
     errors: tuple[ServiceError, ...] = ()
-
-    def cause_of_loss(self, failure: TaskFailure) -> Cause:
-        """Return the closest among the causes of a load."""
-        first = self.states[0]
-        if first is State.MIGRATED:
-            return Cause.OLD_VERSION_MIGRATED if self.version == "old" else Cause.BOTH_VERSIONS_BROKEN
-        if failure.is_denied and self.cause in ("old-data", "new-data"):
-            return Cause.SESSION_UNKNOWN
-        if first is State.ROLLED_BACK:
-            return Cause.NO_WAY_BACK
-        return Cause.NEW_VERSION_BROKEN if first is State.NEW else Cause.VERSIONS_CLASH
+    crashes: Annotated[tuple[str, ...], Meta(description="The copies of services that exited during a sweep.")] = ()
+    seen: Annotated[tuple[str, ...], Meta(description="The observations behind the cause, or the rates.")] = ()
 
 
 class GrowingQueue(_SweepPart, frozen=True, kw_only=True):
@@ -181,14 +222,33 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
     early_failures: tuple[EarlyFailure, ...] = ()
     limits: Annotated[tuple[str, ...], Meta(description="What else was not observed, and why.")] = ()
     seconds: Annotated[float, Meta(description="How long the sweeps took, with their copies and waits.")] = 0.0
+    cells: Annotated[tuple[Cell, ...], Meta(description="Every judgment other than `passed`.")] = ()
+    suspects: Annotated[
+        tuple[Cell, ...], Meta(description="The suspect cells that belong to no problem, and that no budget key names.")
+    ] = ()
+    interruption: Annotated[str, Meta(description="Why sweeps that should have run did not.")] = ""
 
     def background_cells(self) -> dict[State, Outcome]:
-        """Return the grid's row for the logs and the queues, whose failures belong to no task."""
-        cells = dict.fromkeys(self.states, Outcome.PASSED)
+        """Return the grid's row for the logs, the exits and the queues, whose failures belong to no task."""
+        outcomes = dict.fromkeys(self.states, Outcome.PASSED)
+        aspects = (Aspect.LOG, Aspect.EXIT, Aspect.QUEUE)
+        untested = [cell for cell in self.cells if cell.judgment is Judgment.UNTESTED]
+        for cells, outcome in ((untested, Outcome.SKIPPED), (self.suspects, Outcome.CHANGED)):
+            outcomes |= {cell.state: outcome for cell in cells if cell.subject.aspect in aspects}
         for problems, outcome in ((self.without_overlap, Outcome.CHANGED), (self.problems, Outcome.FAILED)):
             errors = [error for problem in problems for error in problem.errors]
-            cells |= {state: outcome for error in errors for state in error.states}
-        return cells | {queue.state: Outcome.FAILED for queue in self.stalled_queues}
+            outcomes |= {state: outcome for error in errors for state in error.states}
+        outcomes |= {cell.state: Outcome.FAILED for cell in self.cells if cell.symptom == CRASHED}
+        outcomes |= {queue.state: Outcome.FAILED for queue in self.stalled_queues}
+        return {state: outcomes[state] for state in self.states}
+
+    def changed(self, aspect: Aspect) -> list[Cell]:
+        """Return the first cell of each route whose shape or latency has changed."""
+        by_route: dict[str, Cell] = {}
+        for cell in self.cells:
+            if cell.subject.aspect is aspect:
+                by_route.setdefault(cell.subject.name, cell)
+        return list(by_route.values())
 
     def metrics(self) -> Mapping[str, float]:
         if self.not_swept:
@@ -200,12 +260,15 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
             "errors_logged": sum(len(problem.errors) for problem in self.problems),
             "assets_missing": len(self.missing_assets),
             QUEUES_KEY: len(self.stalled_queues),
+            "services_failed": sum(len(problem.crashes) for problem in self.problems),
+            **{KEY_OF[aspect]: len(self.changed(aspect)) for aspect in (Aspect.SHAPE, Aspect.LATENCY)},
         }
 
     def covered(self) -> set[str]:
         """Return the keys without an implied limit. A failed route also logs an error."""
         keys = set() if self.fails_on_assets else {"assets_missing"}
-        if all(problem.failures for problem in self.problems):
+        has_failed_jobs = any(error.is_of_job for problem in self.problems for error in problem.errors)
+        if all(problem.failures for problem in self.problems) and not has_failed_jobs:
             keys.add("errors_logged")
         return keys
 
@@ -216,10 +279,14 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
         """
         found: dict[tuple[str, str, int | None], Cause] = {}
         for problem in self.problems:
+            cause = _CAUSE_IN.get(problem.states[0], Cause.VERSIONS_CLASH)
+            if cause is Cause.OLD_VERSION_MIGRATED and problem.version != "old":
+                cause = Cause.BOTH_VERSIONS_BROKEN
             for failure in problem.failures:
                 method, _, path = failure.route.partition(" ")
                 if failure.status and failure.status not in GATEWAY_STATUSES:
-                    found.setdefault((method, path, failure.status), problem.cause_of_loss(failure))
+                    is_of_session = failure.is_denied and problem.cause in ("old-data", "new-data")
+                    found.setdefault((method, path, failure.status), Cause.SESSION_UNKNOWN if is_of_session else cause)
         return found
 
     def coverage(self) -> str:
@@ -228,7 +295,13 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
         judged = [task for task in tasks if not task.not_judged]
         return f"{len(judged)} of {counted(len(tasks), 'task')} in {counted(len(self.states), 'state')}"
 
+    def doubts(self) -> list[RunFinding]:
+        """Return why a run that would pass is unproven."""
+        return [SweepFinding.SWEEPS_MISSING(reason=self.interruption)] if self.interruption else []
+
     def findings(self) -> Sequence[RunFinding]:
+        if self.not_swept == NO_BUDGET:
+            return [SweepFinding.SWEEP_LIMITED(limit=f"the tasks were not swept, because {NO_BUDGET}")]
         if self.not_swept:
             return [SweepFinding.NOT_SWEPT(reason=self.not_swept)]
         return [*self._warnings(), *self._gaps()]
@@ -238,18 +311,17 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
             routes = dict.fromkeys(failure.route for failure in self.early_failures)
             yield SweepFinding.NEEDS_NEW_VERSION(routes=format_paths(list(routes)))
         for problem in self.without_overlap:
-            first = (*problem.failures, *problem.errors)[0]
+            first = (*problem.failures, *problem.errors, *problem.crashes)[0]
             yield SweepFinding.UNSAFE_OVERLAP(symptom=f"{problem.states[0].description}, {first}")
-        # Otherwise they are mostly the consequences of a problem, or of a failed step.
-        if not self.problems and State.NEW not in self.untested:
-            for error in self.other_errors[:_WARNINGS_SHOWN]:
-                yield SweepFinding.ERROR_NOT_REPEATED(error=str(error))
-        for slower in self.slower_routes[:_WARNINGS_SHOWN]:
-            yield SweepFinding.ROUTE_SLOWER(route=str(slower))
         for queue in self.new_queues:
             yield SweepFinding.QUEUE_NOT_CONSUMED(queue=str(queue))
-        if self.still_tables and not (self.problems or self.stalled_queues):
-            yield SweepFinding.TABLES_STOPPED_GROWING(tables=format_paths(self.still_tables))
+        kinds: dict[SweepFinding, list[Cell]] = defaultdict(list)
+        for cell in self.suspects:
+            if cell.subject.aspect is not Aspect.QUEUE:
+                kind = _WARNINGS.get(cell.symptom) or _WARNINGS.get(cell.subject.aspect)
+                kinds[kind or SweepFinding.FAILURE_NOT_CONFIRMED].append(cell)
+        for kind, cells in kinds.items():
+            yield _warning(kind, cells)
 
     def _gaps(self) -> Iterator[RunFinding]:
         for reason in dict.fromkeys(self.untested.values()):

@@ -73,6 +73,8 @@ class Revisit:
     asset: str
     """The unmasked path of a script or a stylesheet; empty for any other URL."""
     record: ClientRecord
+    path: str = dataclasses.field(default="", repr=False)
+    """The unmasked path, which may name a stored file."""
 
 
 @dataclasses.dataclass(frozen=True)

@@ -71,7 +71,9 @@ class Revisits:
                     session.cookies.clear()
                     # FastHttpUser accepts any certificate, and these requests stay in a disposable cluster.
                     session.get(url, name=read.name, headers=dict(read.headers), verify=False)
-                    self.results.append(Revisit(number, read.task, read.asset, record(events.pop())))
+                    self.results.append(
+                        Revisit(number, read.task, read.asset, record(events.pop()), urlsplit(url).path)
+                    )
             close_connections(session)
 
     def _learn_assets(self, task: str, url: str, page: str, headers: Mapping[str, str]) -> None:

@@ -58,7 +58,7 @@ class _UserStopped(Exception):
     """Ends the visit of a user whose session may have ended."""
 
 
-class _UserGroup(Group):
+class _UserGroup(Group):  # type: ignore[misc]
     """Lets `User.stop(force=True)` end the task instead of the sweep's greenlet."""
 
     def killone(self, greenlet: Any, *arguments: Any, **keywords: Any) -> None:

@@ -46,7 +46,7 @@ def _user_class(name: str, tests: Sequence[Any]) -> type:
 def _fixture_value(user: Any, fixture: Any) -> object:
     """Return a test's argument. The user's client stands for Locust's fixtures, because it has the load's timeouts."""
     if isinstance(user, _BASES_BY_FIXTURE.get(fixture.argname, ())):
-        return user.client
+        return user.client  # type: ignore[attr-defined]
     return next(fixture.func(user))
 
 

@@ -63,7 +63,7 @@ MISSED = {
 @pytest.mark.parametrize("file", sorted(RECORDINGS.iterdir()), ids=lambda file: file.name)
 def test_a_recorded_run_gets_its_true_causes_and_no_other(file, request):
     name = file.name.removesuffix(".json.gz")
-    causes = read_recording(file).causes()
+    causes = read_recording(file)[0].causes()
     if name in MISSED:
         request.applymarker(pytest.mark.xfail(reason=MISSED[name], strict=True))
 
@@ -72,6 +72,6 @@ def test_a_recorded_run_gets_its_true_causes_and_no_other(file, request):
 
 
 def test_restarted_stores_get_their_changed_setting_instead_of_a_second_task():
-    causes = read_recording(RECORDINGS / "helpdesk-13-logging-restarts-data.json.gz").causes()
+    causes = read_recording(RECORDINGS / "helpdesk-13-logging-restarts-data.json.gz")[0].causes()
 
     assert [(cause.config, "restarted it (logging)" in cause.advice) for cause in causes] == [("", True)] * 2

@@ -7,8 +7,11 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.analysis.audits.release.sweeps import EarlyFailure, Visitor
-from pytest_swarm.stack.sweeps.control import Control, Judged, Symptom, judge, recurring
+from pytest_swarm.analysis.audits.release.judge import judge
+from pytest_swarm.analysis.audits.release.observations import Visitor
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.analysis.audits.release.sweeps import EarlyFailure
+from pytest_swarm.stack.sweeps.control import Control, observe_load, observe_steps
 from swarm_loadgen.record import ACCEPTED, ANSWERED, HTTP_ERROR, REFUSED, SIGNED_OUT, ClientRecord, Shape
 from swarm_loadgen.sweep.messages import Step
 from swarm_loadgen.user_file.reports import TaskError
@@ -32,15 +35,28 @@ def step(*records: ClientRecord, task: str = TASK, cohort: str = "new", **fields
 
 
 def control(*steps: Step, of_load: Sequence[ClientRecord] = (), status_only: bool = False) -> Control:
-    return Control(steps, of_load, status_only=status_only)
+    normal = Control(steps, of_load, status_only=status_only)
+    normal.rows = [
+        *observe_load(State.OLD, of_load),
+        *observe_steps(State.OLD, steps, VISITORS, normal, is_of_old_file=False),
+    ]
+    return normal
 
 
-def judged(normal: Control, *steps: Step) -> Judged:
-    return judge(steps, VISITORS, normal, normal, is_of_old_file=False)
+def judged(normal: Control, *steps: Step):
+    """Return the examples of the new failures, by task, visitor and symptom, and the tasks with a success."""
+    rows = observe_steps(State.NEW, steps, VISITORS, normal, is_of_old_file=False)
+    cells = [cell for cell in judge([*normal.rows, *rows]) if cell.state is State.NEW]
+    new = {
+        (cell.subject.task, cell.subject.visitor, cell.symptom): cell.example
+        for cell in cells
+        if cell.judgment == "suspect"
+    }
+    return new, {cell.subject.task for cell in cells if cell.subject.aspect == "status" and not cell.symptom}
 
 
 def symptoms(normal: Control, *steps: Step) -> list[str]:
-    return [symptom.what for symptom in judged(normal, *steps).symptoms]
+    return [symptom for _, _, symptom in judged(normal, *steps)[0]]
 
 
 HEALTHY = control(step(request()))
@@ -63,10 +79,10 @@ def test_a_successful_request_passes_its_task() -> None:
     ],
 )
 def test_a_new_failure_is_one_symptom(later: Step, what: str, detail: str) -> None:
-    ((symptom, (failure,)),) = judged(HEALTHY, later).symptoms.items()
+    ((symptom, failure),) = judged(HEALTHY, later)[0].items()
 
-    assert symptom == Symptom(TASK, Visitor.NEW, what)
-    assert failure.detail.startswith(detail)
+    assert symptom == (TASK, Visitor.NEW, what)
+    assert failure.text.startswith(detail)
 
 
 def test_an_exception_without_a_request_is_no_fault_of_the_release() -> None:
@@ -100,10 +116,10 @@ def test_a_failure_of_a_task_excuses_its_random_routes_but_not_those_that_succee
 def test_a_failed_login_hides_the_tasks_of_that_user_only() -> None:
     steps = [step(request(500, "/login"), task=START), step(request(401)), step(request(401), cohort="old")]
 
-    found = judged(HEALTHY, *steps).symptoms
+    found = judged(HEALTHY, *steps)[0]
 
-    assert list(found) == [Symptom(START, Visitor.NEW, "500"), Symptom(TASK, Visitor.FROM_OLD, "401")]
-    assert [failures[0].is_denied for failures in found.values()] == [False, True]
+    assert list(found) == [(START, Visitor.NEW, "500"), (TASK, Visitor.FROM_OLD, "401")]
+    assert [failure.is_denied for failure in found.values()] == [False, True]
 
 
 def test_nothing_counts_after_a_rate_limit() -> None:
@@ -158,11 +174,3 @@ def test_what_only_the_new_file_cannot_do_on_the_old_version() -> None:
 
     assert failures == [EarlyFailure(route="GET /export", status=404)]
     assert new.tasks_with(failures) == {"Buyer.export"}
-
-
-def test_a_symptom_must_recur_and_an_unserved_one_only_if_no_other_comes_and_goes() -> None:
-    crash, rare, unserved = (Symptom(TASK, Visitor.NEW, what) for what in ("500", "409", "unserved"))
-    passing = unserved._replace(task="Buyer.pay")
-
-    assert recurring([{crash, rare, unserved}, {crash, unserved}]) == {crash, unserved}
-    assert recurring([{crash, unserved, passing}, {crash, unserved}]) == {crash}

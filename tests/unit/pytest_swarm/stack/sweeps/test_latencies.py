@@ -2,9 +2,9 @@
 
 import pytest
 
-from pytest_swarm.stack.sweeps.latencies import Latencies
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.stack.sweeps.responses import Responses
 from swarm_loadgen.record import ClientRecord
-from swarm_loadgen.sweep.messages import Step
 
 
 @pytest.mark.parametrize(
@@ -19,9 +19,9 @@ from swarm_loadgen.sweep.messages import Step
     ],
 )
 def test_a_route_is_slower_if_all_its_requests_are(old, new, warnings):
-    latencies = Latencies()
+    latencies = Responses()
     for seconds in (old, new):
         records = [ClientRecord("", "", 0, 0, request_class="answered", finished_monotonic=each) for each in seconds]
-        latencies.add([Step("1", "Agent.list", records)], is_new=seconds is new)
+        latencies.add(State.NEW if seconds is new else State.OLD, records)
 
     assert list(map(str, latencies.slower())) == warnings

@@ -60,7 +60,7 @@ def test_a_backlog_and_an_unread_broker_are_named():
     work = released({MAIL: EMPTY}, {MAIL: BEHIND})
 
     assert work.stalled == {}
-    assert work.limits == [
+    assert [*work.limits, *(row.example.text for row in work.rows())] == [
         "the queues of kafka were not read: it runs Kafka",
         "the queue mail had a backlog, so jobs of the sweeps may not have run",
     ]
@@ -73,6 +73,6 @@ def test_only_a_table_that_grew_before_can_stop_growing():
 
     for state in (State.OLD, State.NEW):
         tables.begin()
-        tables.end(state)
+        rows = tables.end(state)
 
-    assert tables.stopped == ("mails",)
+    assert [row.subject.name for row in rows if row.failures] == ["mails"]

@@ -11,6 +11,6 @@ def test_a_table_that_stops_gaining_rows_is_named_unless_it_is_a_queue():
 
     for state in (State.OLD, State.NEW):
         growth.begin()
-        growth.end(state)
+        rows = growth.end(state)
 
-    assert growth.stopped == ("mails",)
+    assert [row.subject.name for row in rows if row.failures] == ["mails"]

@@ -17,8 +17,8 @@ from pytest_swarm.analysis.audits.release.sweeps import (
     Visitor,
 )
 from pytest_swarm.analysis.causes.advice import VERSION_SKEW_CAUSES, Cause
+from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.runtime.messages import KEYWORDS
-from pytest_swarm.stack.sweeps.diagnosis import problems_of
 from pytest_swarm.verdict.conclusion import verdict_of
 from tests.unit.pytest_swarm.verdict.releases import DROPPED, MISSING, release
 
@@ -72,22 +72,6 @@ def test_a_failed_rollback_keeps_its_code():
     (only,) = verdict_of(swept((Cause.NO_WAY_BACK, range(160, 170)), problems=(found,)), KEYWORDS)[1]
 
     assert (only.code, only.lost) == ("rollback-failed", 10)
-
-
-def test_an_old_worker_that_misses_a_column_is_a_fault_of_the_migration():
-    error = ServiceError(service="worker", version="old", line=MISSING, states=(State.OLD_WORKERS,))
-
-    (only,) = problems_of({GRANTS: [State.MIGRATED]}, [error], workers={"worker"})
-
-    assert (only.cause, only.errors) == ("migration", (error,))
-
-
-def test_a_new_worker_that_misses_a_column_is_no_second_problem():
-    error = ServiceError(service="worker", version="new", line=MISSING, states=(State.OLD_WEB,))
-
-    (only,) = problems_of({GRANTS: [State.NEW]}, [error], workers={"worker"})
-
-    assert (only.cause, only.errors) == ("new-version", (error,))
 
 
 def test_other_losses_keep_their_own_cause():
@@ -155,6 +139,8 @@ def test_the_grid_shows_a_state_in_which_only_a_job_failed():
 @pytest.mark.parametrize(("status", "code"), [(502, "stale-upstream"), (500, "old-data")])
 def test_gateway_errors_of_a_sweep_belong_to_the_stale_route_that_the_load_shows(status, code):
     found = problem("old-data", State.NEW, structs.replace(GRANTS, status=status), version="new")
+    if status == 502:
+        found = structs.replace(found, message=SkewCause.UNKNOWN.message)
     run = swept((Cause.PROXY, range(160, 170)), problems=(found,))
     for entry in run.ledger.losses:
         entry.record.status = status

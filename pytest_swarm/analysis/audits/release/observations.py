@@ -1,0 +1,151 @@
+"""The table of what was observed in each state of a release. Observers append rows, and nothing removes one. Pure."""
+
+from __future__ import annotations
+
+import enum
+from typing import Annotated, Literal
+
+from msgspec import Meta, Struct
+
+from pytest_swarm.analysis.audits.release.states import State
+
+UNSERVED = "unserved"
+"""The symptom of a request that the application did not respond to. A start, a stop or a stale route causes it too."""
+LOST = "lost"
+"""The symptom of a table that has lost rows, and of a URL whose file has gone with its container."""
+CRASHED = "crashed"
+CANNOT_START = "cannot-start"
+_Count = Annotated[int, Meta(ge=0, le=10**9)]
+
+
+class Visitor(enum.StrEnum):
+    """Who sends a request."""
+
+    NEW = "new users"
+    FROM_OLD = "users who started on the old version"
+    FROM_NEW = "users who started on the new version"
+    EARLIER_URL = "URLs from before the release"
+
+
+class Aspect(enum.StrEnum):
+    """What an observer looks at."""
+
+    STATUS = "status"
+    TASK = "task"
+    URL = "url"
+    SHAPE = "shape"
+    LATENCY = "latency"
+    LOG = "log"
+    EXIT = "exit"
+    TABLE = "table"
+    FILE = "file"
+    ASSET = "asset"
+    QUEUE = "queue"
+    STATE = "state"
+    SET_UP = "set-up"
+
+
+class Weight(enum.StrEnum):
+    """What a row can show."""
+
+    SAMPLE = "sample"
+    """An attempt that can be repeated, so its rate decides."""
+    PROOF = "proof"
+    """A failure that never happens by chance, such as a crash."""
+    HINT = "hint"
+    """A change that may be intended, or that cannot be repeated."""
+    GAP = "gap"
+    """A planned observation that was not made. The example says why."""
+
+
+class Subject(Struct, frozen=True, omit_defaults=True):
+    """What was observed, and by which user."""
+
+    aspect: Aspect
+    name: Annotated[str, Meta(description="A route, task, service, table, asset or queue.")] = ""
+    task: str = ""
+    visitor: Annotated[Visitor | None, Meta(description="Absent for the load's users.")] = None
+    url: Annotated[int | None, Meta(description="The number of a URL from before the release.")] = None
+    is_of_old_file: bool = False
+    is_worker: bool = False
+    lacks_overlap: Annotated[bool, Meta(description="Whether only a rollback would bring about its state.")] = False
+
+
+class Example(Struct, frozen=True, omit_defaults=True):
+    """One failure, with secrets masked."""
+
+    text: str = ""
+    route: str = ""
+    status: int = 0
+    location: Annotated[str, Meta(description="The file and the line of a task's exception.")] = ""
+    is_denied: bool = False
+    version: Literal["old", "new", ""] = ""
+    seconds: Annotated[float, Meta(description="The longest wait.")] = 0.0
+
+
+class Row(Struct, frozen=True, omit_defaults=True):
+    """Some attempts on a subject, or failures among its earlier attempts. An attempt may fail in several ways."""
+
+    state: State
+    subject: Subject
+    attempts: _Count = 0
+    failures: _Count = 0
+    symptom: str = ""
+    """Equal for failures of one kind, such as "500"."""
+    example: Example = Example()
+    weight: Weight = Weight.SAMPLE
+
+
+def failure(state: State, subject: Subject, symptom: str, example: Example, weight: Weight = Weight.SAMPLE) -> Row:
+    """Return the row for one failure."""
+    return Row(state, subject, failures=1, symptom=symptom, example=example, weight=weight)
+
+
+def gap(state: State, subject: Subject, reason: str) -> Row:
+    """Return the row for a planned observation that is missing."""
+    return Row(state, subject, symptom=reason, example=Example(reason), weight=Weight.GAP)
+
+
+class Judgment(enum.StrEnum):
+    FAILED = "failed"
+    SUSPECT = "suspect"
+    PASSED = "passed"
+    UNTESTED = "untested"
+
+
+class Cell(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The judgment on one symptom of a subject in one state. Without a symptom, it stands for the successes."""
+
+    state: State
+    subject: Subject
+    judgment: Judgment
+    attempts: int = 0
+    failures: int = 0
+    symptom: str = ""
+    example: Example = Example()
+    control_attempts: int = 0
+    control_failures: int = 0
+    is_open: Annotated[bool, Meta(description="Whether more attempts could change the judgment.")] = False
+
+    @property
+    def key(self) -> tuple[Aspect, str, str]:
+        """What the cells of one failure share, in all states and for all users."""
+        return self.subject.aspect, self.subject.name, self.symptom
+
+    @property
+    def what(self) -> str:
+        """The example with its subject, such as "GET /orders returns 500"."""
+        name = self.example.route or self.subject.name
+        verb = "logged:" if self.subject.aspect is Aspect.LOG else ""
+        return " ".join(filter(None, [self.example.version, name, verb, self.example.text]))
+
+    @property
+    def rates(self) -> str:
+        before = f"{self.control_failures} of {self.control_attempts} before the release"
+        return f"{self.failures} of {self.attempts} times, and {before}"
+
+    def __str__(self) -> str:
+        if not self.failures:
+            return f"{self.state.description}, {self.example.text}"
+        has_rates = self.attempts and self.subject.aspect is not Aspect.LOG
+        return f"{self.state.description}, {self.what}" + (f" ({self.rates})" if has_rates else "")

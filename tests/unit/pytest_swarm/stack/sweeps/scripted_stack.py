@@ -1,0 +1,247 @@
+"""Runs the real sweeps, log archive, judge, budget and verdict on a scripted web service and worker.
+
+The cluster, the copies of servers, Locust and the clock are fakes.
+"""
+
+import contextlib
+import dataclasses
+import datetime
+import itertools
+import time
+from pathlib import Path
+from types import SimpleNamespace as Fake
+
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.release.release import ReleaseAudit, ReleasedService
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.analysis.ledger import balance
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.analysis.phases import Operation, split_into_phases
+from pytest_swarm.cluster.logs.log_archive import LogArchive, bounded_log
+from pytest_swarm.cluster.logs.log_files import LogSource
+from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, evaluate
+from pytest_swarm.runtime import clock
+from pytest_swarm.runtime.messages import KEYWORDS
+from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.stack import copies
+from pytest_swarm.stack.client.versions import CopyFailed
+from pytest_swarm.stack.sweeps import mixes, stack_logs, sweeps
+from pytest_swarm.stack.sweeps.container_files import ContainerFiles
+from pytest_swarm.stack.verdict.explainers import RELEASE_EXPLAINERS
+from pytest_swarm.verdict.conclusion import verdict_of
+from pytest_swarm.verdict.model import Step as ReleaseStep
+from swarm_loadgen.json_shape import json_shape
+from swarm_loadgen.masking import Mask
+from swarm_loadgen.record import ClientRecord, Shape
+from swarm_loadgen.sweep.messages import Result, Revisit, Step
+
+TASKS = ("list", "export")
+
+
+def nothing(*_, **__):
+    pass
+
+
+def record(path, response=200, at=0.0, seconds=0.01):
+    """`response` is a status, or the JSON body of a success."""
+    status = response if isinstance(response, int) else 200
+    shape, values = (Shape(), "") if isinstance(response, int) else json_shape(response, Mask())
+    fields = {
+        "status": status,
+        "shape": shape,
+        "values": values,
+        "finished": at + seconds,
+        "finished_monotonic": seconds,
+    }
+    return ClientRecord(
+        str(at), "", at, 0.0, path=path, request_class="answered" if status < 400 else "http-error", **fields
+    )
+
+
+class Locust:
+    def __init__(self, site, tasks):
+        self.site = site
+        self.tasks = [f"Agent.{task}" for task in tasks]
+        self.started = {}
+
+    def send(self, order):
+        self.order = order
+
+    def receive(self):
+        site = self.site
+        state = State.OLD_WEB if self.order.target else State.OLD_WORKERS if site.has_worker_copy else site.live
+        steps = []
+        for cohort, task in itertools.product(self.order.cohorts, self.tasks):
+            if task not in self.order.skipped:
+                path = site.path(task.partition(".")[2])
+                steps.append(
+                    Step(
+                        cohort, task, [record(path, site.respond(state, path, self.started.setdefault(cohort, state)))]
+                    )
+                )
+        if steps:
+            site.write_logs(state)
+        revisits = []
+        for number, path in enumerate(["/tickets/7", "/app.js"] if self.order.revisits else []):
+            revisits.append(
+                Revisit(
+                    number, "Agent.list", path if number else "", record(path, site.respond(state, path, None)), path
+                )
+            )
+        return Result(1, self.tasks, steps=steps, revisits=revisits)
+
+
+@dataclasses.dataclass
+class Site:
+    patch: object
+    respond: object = lambda *_: 200
+    """Gets the state, the path, and the state in which the user has started."""
+    log: object = lambda _: ()
+    """Returns the services and the lines that they log in one sweep of a state, or during the update."""
+    path: object = lambda task: f"/{task}"
+    tasks: tuple = TASKS
+    old_tasks: tuple = ()
+    mode: dict = dataclasses.field(default_factory=lambda: {"Replicated": {"Replicas": 2}})
+    table: object = lambda _: 50
+    written: str = ""
+    """A file that the old web service writes in its container."""
+    has_migration: bool = True
+    old_starts_again: bool = True
+    worker_copy_state: str = "running"
+    slowest_in_update: float = 0.01
+
+    def __post_init__(self):
+        self.time = 1.8e9
+        self.live = State.OLD
+        self.has_worker_copy = False
+        self.lines = {}
+        self.services = {name: self._service(name) for name in ("web", "worker")}
+        self.cluster = Fake(
+            progress=Progress(None),
+            operations=[],
+            confidential=set(),
+            log_archive=LogArchive(),
+            create_service=lambda _: setattr(self, "has_worker_copy", True),
+            api=Fake(
+                tasks=lambda filters: [_task(self.worker_copy_state)],
+                remove_service=lambda _: setattr(self, "has_worker_copy", False),
+            ),
+        )
+
+    def release(self, budget="lost=0", after_users=nothing):
+        self._replace_the_cluster()
+        limits = Budget.parse(budget) if budget else Budget()
+        config = MeasureConfig("test_release", Path(), limits, explainers=RELEASE_EXPLAINERS)
+        settings = LoadSettings(locustfile=Path("locustfile.py"))
+        records = [record("/", at=self.advance(0.1)) for _ in range(5)]
+        generator = Fake(
+            sweeps=Locust(self, self.tasks), outside_duration=contextlib.nullcontext, reader=Fake(records=records.copy)
+        )
+        web = self.services["web"]
+        load = Fake(
+            swarm=self.cluster, service=web, entrance=web, workload=settings, config=config, generator=generator
+        )
+        changes = {
+            name: Fake(service=service, old_spec=self._spec(name, "old"), new_spec=self._spec(name, "new"))
+            for name, service in self.services.items()
+        }
+        release = Fake(
+            swarm=self.cluster,
+            services=self.services,
+            main="web",
+            changes=changes,
+            added={},
+            is_held=False,
+            migrations=self.has_migration,
+        )
+        self.sweeps = sweeps.LoadSweeps(load, Fake(row_counts=lambda: {"tickets": self.table(self.live)}))
+        if self.old_tasks:
+            self.sweeps._old_file = Fake(channel=Locust(self, self.old_tasks))
+        operations = self.cluster.operations
+
+        self.sweeps.sweep(release, State.OLD)
+        if self.has_migration:
+            operations.append(Operation("migration", self.advance(1), self.advance(1)))
+            self.live = State.MIGRATED
+            self.sweeps.sweep(release, self.live)
+        began = self.advance(1)
+        records.append(record("/", at=self.advance(), seconds=self.slowest_in_update))
+        self.write_logs(State.UPDATE)
+        operations.append(Operation("update", began, self.advance(5)))
+        self.live = State.NEW
+        self.sweeps.sweep(release, self.live)
+        after_users()
+        self.sweeps.after_users()
+        self.audit = self.sweeps.audit()
+
+        ledger = balance(records, [], split_into_phases(1.8e9, self.time + 60, operations), len(records))
+        released = ReleaseAudit(services=tuple(ReleasedService(name, "shop:old", "shop:new") for name in changes))
+        observed = Observation(settings, ledger, operations, None, audits=Audits(release=released, sweeps=self.audit))
+        self.result = dataclasses.replace(evaluate(observed, config, ChangeOutcome()), measures_update=True)
+        self.conclusion, self.problems = verdict_of(self.result, KEYWORDS)
+        self.rollout, self.rollback = (self.conclusion.safety[step] for step in ReleaseStep)
+        self.messages = [problem.message for problem in self.audit.problems]
+        return self
+
+    def grid(self):
+        return {row.name: (" ".join(row.cells.values()), row.not_judged) for row in self.audit.tasks}
+
+    def advance(self, seconds=0.001):
+        self.time += seconds
+        return self.time
+
+    def write_logs(self, state):
+        for service, line in self.log(state):
+            is_new = state.versions.is_web_new if service == "web" else state.versions.are_workers_new
+            source = service, "new" if is_new else "old", "copy" if state.is_mix and not is_new else ""
+            stamp = datetime.datetime.fromtimestamp(self.advance(), datetime.UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+            self.lines.setdefault(source, []).append(f"{stamp} {line}")
+
+    def _replace_the_cluster(self):
+        replace = self.patch.setattr
+        brokers = Fake(problems={}, pushing={}, watching=lambda: contextlib.nullcontext(Fake(queues=lambda **_: {})))
+        written = iter([{}, {self.written: "web"} if self.written else {}])
+        replace(time, "sleep", self.advance)
+        replace(clock, "now", self.advance)
+        for module in (sweeps, mixes):
+            replace(module, "listens", lambda _, service: service.name == "web")
+            replace(module, "containers_of", lambda *_: [])
+        replace(sweeps, "has_local_network", lambda _: True)
+        replace(sweeps, "Brokers", lambda *_: brokers)
+        replace(mixes, "SwarmCopy", self._copy)
+        replace(mixes, "request_path", lambda *_: mixes.RequestPath(self.cluster, [self.services["web"]], {}, {}, None))
+        replace(mixes, "published_port", lambda *_: 80)
+        replace(mixes, "keep_log", self._read_logs)
+        replace(stack_logs, "read_logs", self._read_logs)
+        replace(copies, "read_lines", lambda *_: [])
+        replace(ContainerFiles, "_added", lambda _: next(written))
+
+    def _copy(self, *_, **__):
+        def refuse(*_):
+            raise CopyFailed("Can't locate revision", has_exited=True, crashed="web")
+
+        ready = nothing if self.old_starts_again or self.live is State.OLD else refuse
+        return Fake(
+            start=nothing, ready=ready, check=nothing, close=nothing, was_reached=lambda: True, address="copy:80"
+        )
+
+    def _spec(self, name, version):
+        return {"Name": name, "Mode": self.mode, "TaskTemplate": {"ContainerSpec": {"Image": f"shop:{version}"}}}
+
+    def _service(self, name):
+        def inspect():
+            return {"Spec": self._spec(name, "new" if self.live is State.NEW else "old")}
+
+        return Fake(
+            name=name, id=name, transitions=[], deployment=Fake(labels={}), tasks=lambda: [_task()], inspect=inspect
+        )
+
+    def _read_logs(self, *_):
+        for (name, version, role), lines in self.lines.items():
+            source = LogSource(name, name, f"tasks/{name}{version}{role}", self._spec(name, version), role)
+            self.cluster.log_archive.add([bounded_log(source, lines)])
+
+
+def _task(state="running"):
+    return {"NodeID": "n1", "DesiredState": "running" if state == "running" else "shutdown", "Status": {"State": state}}
