@@ -14,6 +14,7 @@ from pytest_swarm.analysis.budget import ABANDONED_KEY
 from pytest_swarm.analysis.single_instances import STORE_PORTS
 from pytest_swarm.analysis.task_lifetimes import lifetimes_of
 from pytest_swarm.analysis.tool_services import is_dashboard, short_name
+from pytest_swarm.cluster.services.callers import RecentConnections
 from pytest_swarm.cluster.services.conditions import is_running
 from pytest_swarm.cluster.services.listening_ports import listening_ports
 from pytest_swarm.cluster.services.service import Service
@@ -26,6 +27,7 @@ from pytest_swarm.measure.result import Result
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from pytest_swarm.shutdown.check import ShutdownCheck, check_errors
+from pytest_swarm.shutdown.reach import Clients, clients_of
 from pytest_swarm.shutdown.tasks import CheckedVersion
 from pytest_swarm.shutdown.traffic import CandidateRequests, traffic_of_load
 
@@ -35,6 +37,8 @@ _REPLACEMENT_SECONDS = 30.0
 _WORKER = "it accepts no connections"
 _STORE = "it is a database or a broker"
 _DASHBOARD = "it is a dashboard or a tool, and not the load's target"
+_UNUSED = "it got none of the load's requests"
+_NO_SERVER = (_WORKER, _STORE, _DASHBOARD, _UNUSED)
 _REMOVED = "the service was removed before the end of the test"
 
 
@@ -57,6 +61,7 @@ class ShutdownAfterLoads:
     lasting: Collection[Service] = ()
     """The services that are still used afterwards, whose tasks must keep running."""
     _audits: list[tuple[Spec, CandidateRequests, ShutdownAudit]] = dataclasses.field(default_factory=list)
+    _clients: dict[Service, Clients] = dataclasses.field(default_factory=dict)
 
     def audit_of(
         self,
@@ -86,12 +91,11 @@ class ShutdownAfterLoads:
             service: self._obstacle_for(service, is_required=is_required) or obstacle
             for service in (measured, *changed)
         }
+        self._observe_clients([service for service in obstacles if not obstacles[service]], entrance)
         for service in changed:
-            if service is measured or obstacles[service]:
-                continue
-            gets_load = service is entrance or any(read.port in service.published_ports for read in result.reads)
-            obstacles[service] = _DASHBOARD if not gets_load and _is_dashboard(service) else self._why_no_http(service)
-        if is_required and all(obstacles[service] in (_WORKER, _STORE, _DASHBOARD) for service in changed):
+            if service is not measured and not obstacles[service]:
+                obstacles[service] = self._why_no_server(service, entrance, result)
+        if is_required and all(obstacles[service] in _NO_SERVER for service in changed):
             changed.append(measured)  # the budget needs evidence
         audits = []
         stopped: list[Service] = []
@@ -124,6 +128,20 @@ class ShutdownAfterLoads:
             if not (_is_dashboard(service) or self._why_no_http(service)):
                 return service
         return removed
+
+    def _observe_clients(self, services: Sequence[Service], entrance: Service) -> None:
+        """The first observation lasts, because the check of an earlier load has replaced tasks."""
+        connections = RecentConnections(self.swarm)
+        for service in services:
+            if service not in self._clients or service is entrance:
+                self._clients[service] = clients_of(self.swarm, connections, service, entrance)
+
+    def _why_no_server(self, service: Service, entrance: Service, result: Result) -> str:
+        if service is entrance or any(read.port in service.published_ports for read in result.reads):
+            return self._why_no_http(service)
+        if _is_dashboard(service):
+            return _DASHBOARD
+        return self._why_no_http(service) or (_UNUSED if self._clients[service] is Clients.NONE else "")
 
     def _why_no_http(self, service: Service) -> str:
         with contextlib.suppress(*api_errors()):  # the check reports that
@@ -164,6 +182,8 @@ class ShutdownAfterLoads:
             is_measured=service in (measured, entrance) or bool(direct or (reads and entrance is not measured)),
             reads=reads,
         )
+        if self._clients[service] is Clients.WITHOUT_KEEP_ALIVE:
+            traffic = dataclasses.replace(traffic, lacks_keep_alive=True)
         subject = CheckedVersion(
             service,
             spec,

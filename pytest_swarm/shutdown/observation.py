@@ -5,7 +5,7 @@ from __future__ import annotations
 import http
 from collections.abc import Mapping, Sequence
 
-from msgspec import Struct, field
+from msgspec import Struct, field, structs
 
 from pytest_swarm.shutdown.processes import ProcessTree
 
@@ -122,6 +122,8 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
     """The longest request that must survive, if the test names one."""
     path_reuses_connections: bool = False
     """Whether the tested clients keep connections to the task open, and so would go on using them during a pause."""
+    path_lacks_keep_alive: bool = False
+    """Whether it is known that no keep-alive client reaches the task."""
 
     @property
     def abandoned(self) -> int:
@@ -217,7 +219,12 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
     @property
     def dropped(self) -> list[FailedRequest]:
         """The busy clients' cut requests that count."""
-        return [failure for failure in self._cut if self._could_be_sent(failure)]
+        return [failure for failure in self._cut if self._could_be_sent(failure) and self._has_real_client(failure)]
+
+    @property
+    def lost_by_keep_alive(self) -> int:
+        """The losses that would count if keep-alive clients reached the task."""
+        return structs.replace(self, path_lacks_keep_alive=False).abandoned - self.abandoned
 
     @property
     def cut_after_pause(self) -> list[FailedRequest]:
@@ -236,6 +243,8 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
 
     @property
     def trapped_clients(self) -> dict[str, int]:
+        if self.path_lacks_keep_alive:
+            return {}
         return {
             client: status
             for client, status in self.trapped.items()
@@ -310,6 +319,11 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
     def _could_be_sent(self, failure: FailedRequest) -> bool:
         """A pause outlasts the orchestrator's or a proxy's routes to the task, but not a client's connection."""
         return failure.sent <= 0 or not self.has_paused or self.path_reuses_connections
+
+    def _has_real_client(self, failure: FailedRequest) -> bool:
+        """Until the listener closes, the same request could have come on a new connection."""
+        needs_keep_alive = failure.previous is not None and failure.sent > max(0.0, self.first_closed)
+        return not (needs_keep_alive and self.path_lacks_keep_alive)
 
     def _may_be_health_signal(self, status: int) -> bool:
         """A health route should return 503 during a shutdown. Once the listener is closed, no other path can tell."""

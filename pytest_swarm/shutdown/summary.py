@@ -27,6 +27,7 @@ def summarize(stop: ObservedStop) -> TaskStop:
         waited_seconds=stop.waited_seconds,
         listening_seconds=stop.last_listening,
         cut_after_pause=len(stop.cut_after_pause),
+        lost_by_keep_alive=stop.lost_by_keep_alive,
         hidden_cut_seconds=stop.hidden_cut_seconds,
         is_hidden_cut_certain=stop.hidden_cut_seconds > 0 and stop.is_hidden_cut_certain,
         dependency_obstacle=_OWN_TIMEOUT if stop.has_failed_control else stop.dependency_obstacle,

@@ -8,6 +8,8 @@ import secrets
 from collections.abc import Iterator
 from typing import Any, cast
 
+from msgspec import structs
+
 from pytest_swarm.analysis.causes.fixes import Form
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services.conditions import AT_REST, is_running
@@ -83,7 +85,7 @@ class TaskStopper:
         self.container_config = task.container["Config"]
         observation = stop(task, self.traffic, attempt)
         self.traffic = dataclasses.replace(self.traffic, port=observation.port)
-        return observation
+        return structs.replace(observation, path_lacks_keep_alive=self.traffic.lacks_keep_alive)
 
     def _own_task(self) -> tuple[str, RunningTask] | None:
         """Return a running task of this version, with its ID."""

@@ -39,6 +39,8 @@ class CandidateRequests:
     """How long a request must survive after the signal; 0 if the test does not say."""
     reuses_connections: bool = False
     """Whether the load's clients kept connections open straight to the tasks."""
+    lacks_keep_alive: bool = False
+    """Whether every caller of the service is known to open a new connection for each request."""
 
 
 def traffic_of_keywords(keywords: Mapping[str, Any], publish: Mapping[int, int], address: str) -> CandidateRequests:

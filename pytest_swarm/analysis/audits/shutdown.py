@@ -62,6 +62,7 @@ class TaskStop(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     waited_seconds: Annotated[float, Meta(description="How long the server was seen to wait for a request.")] = 0.0
     listening_seconds: Annotated[float, Meta(description="From the signal until the listener closed.")] = 0.0
     cut_after_pause: Annotated[int, Meta(description="Requests from during a pause that its end cut.")] = 0
+    lost_by_keep_alive: Annotated[int, Meta(description="Not counted: no keep-alive client reaches the task.")] = 0
     hidden_cut_seconds: Annotated[float, Meta(description="When the server cut requests after a pause, or 0.")] = 0.0
     is_hidden_cut_certain: Annotated[bool, Meta(description="False if it may have cut only slow clients.")] = False
     dependency_obstacle: Annotated[str, Meta(description="Why no request could be suspended at a dependency.")] = ""
@@ -194,7 +195,13 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
             )
         if last.hidden_cut_seconds:
             caveats.append(_hidden_cut(last))
-        if last.was_killed:
+        if lost := max(stop.lost_by_keep_alive for stop in self.stops):
+            caveats.append(
+                f"the stop lost requests of keep-alive clients ({lost}), but the proxy keeps no connections to this "
+                "service. Before it does, make the server send `Connection: close` while it stops"
+            )
+        # A keep-alive client may have kept the task running.
+        if last.was_killed and not last.lost_by_keep_alive:
             caveats.append(
                 f"the task did not exit on {last.signal}, so each stop takes its whole grace period: make all of its "
                 f"processes exit ({self._process_list()})"

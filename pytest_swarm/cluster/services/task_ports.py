@@ -26,6 +26,7 @@ DEFAULT_PORT = 8080
 _LISTEN_SECONDS = 10.0
 """How long a running task may take to open its ports."""
 _CONNECT = 'timeout 1 nsenter --net --target $1 bash -c "</dev/tcp/127.0.0.1/$2" 2>/dev/null; '
+_CONNTRACK = "nsenter --net --target $1 conntrack -L -p tcp"
 _HEAD = r'exec 3<>/dev/tcp/127.0.0.1/$0 && printf "HEAD / HTTP/1.0\r\n\r\n" >&3 && head -c 5 <&3'
 _RESPONSE_START = 'timeout 2 nsenter --net --target $1 bash -c "$3" $2 2>/dev/null; echo .'
 
@@ -129,6 +130,11 @@ def wait_until_listening(cluster: Swarm, service: Service, timeout: float, *, is
 def socket_tables(cluster: Swarm, task: ApiObject, *, connect_to: int = 0) -> str:
     """Return the task's socket tables, or "" if it has no process. `connect_to` first gets an empty connection."""
     return _run_script(cluster, task, _CONNECT + SOCKET_TABLES if connect_to else SOCKET_TABLES, str(connect_to))
+
+
+def connection_tables(cluster: Swarm, task: ApiObject) -> str:
+    """Return the task's socket tables and its own conntrack table, or "" if one cannot be read."""
+    return _run_script(cluster, task, f"{SOCKET_TABLES} && {_CONNTRACK}")
 
 
 def _speaks_http(cluster: Swarm, task: ApiObject, port: int) -> bool:

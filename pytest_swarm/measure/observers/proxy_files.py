@@ -1,4 +1,4 @@
-"""Prints the program, the arguments and the configuration of a task's proxy as JSON. Runs with a node's Python.
+"""Prints the program, version, arguments and configuration of a task's proxy as JSON. Runs with a node's Python.
 
 The argument is the PID of the task's main process.
 """
@@ -74,6 +74,14 @@ def _proxy_below(main: str) -> str:
     return main
 
 
+def _nginx_version(pid: str) -> list[int]:
+    """An image's tag need not be the version, and `server_tokens off` hides it in the responses."""
+    with contextlib.suppress(OSError):
+        if found := re.search(rb"nginx version: \w+/(\d+)\.(\d+)\.(\d+)", Path(f"/proc/{pid}/exe").read_bytes()):
+            return list(map(int, found.groups()))
+    return []
+
+
 def _main() -> None:
     signal.alarm(_SECONDS)
     pid = _proxy_below(sys.argv[1])
@@ -81,6 +89,7 @@ def _main() -> None:
     words = _words(pid)
     variables = Path(f"/proc/{pid}/environ").read_bytes().decode(errors="replace").split("\0")
     folder = str(Path(f"/proc/{pid}/cwd").readlink())
+    version = _nginx_version(pid) if program == "nginx" else []
     text = ""
     if program in DEFAULT_FILES:
         os.chroot(f"/proc/{pid}/root")  # symbolic links must resolve in the container
@@ -88,7 +97,8 @@ def _main() -> None:
         text = read_config(list(filter(None, named)), folder) or read_config(DEFAULT_FILES[program], folder)
         used = set(re.findall(r"\w+", text))
         variables = [pair for pair in variables if pair.startswith("TRAEFIK_") or pair.partition("=")[0] in used]
-    json.dump({"program": program, "argv": words, "config": "\n".join([*words, *variables, text])}, sys.stdout)
+    config = "\n".join([*words, *variables, text])
+    json.dump({"program": program, "version": version, "argv": words, "config": config}, sys.stdout)
 
 
 if __name__ == "__main__":

@@ -4,19 +4,36 @@ from __future__ import annotations
 
 import dataclasses
 import itertools
-import json
 from collections.abc import Sequence
 from pathlib import Path
+from typing import TYPE_CHECKING
+
+import msgspec
 
 from pytest_swarm.analysis.causes.proxies import VARNISH, Proxy, recognise, version_of
 from pytest_swarm.analysis.causes.upstream_errors import UpstreamError, upstream_errors, varnish_lines
+from pytest_swarm.cluster.services.conditions import ApiObject
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.observers import proxy_files
 from pytest_swarm.measure.observers.service_inspection import container_of, pid_of
 from pytest_swarm.measure.observers.watched_services import WatchedService
 
+if TYPE_CHECKING:
+    from pytest_swarm.cluster.local import Cluster
+
 _VARNISHLOG = ("timeout", "5", "varnishlog", "-d", "-b", "-g", "raw", "-i", "FetchError,Timestamp")
+
+
+@dataclasses.dataclass(frozen=True)
+class ProxyProcess:
+    """A task's known proxy, or else its main process."""
+
+    program: str = ""
+    version: tuple[int, ...] = ()
+    """Known only for nginx."""
+    argv: tuple[str, ...] = dataclasses.field(default=(), repr=False)
+    config: str = dataclasses.field(default="", repr=False)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -29,22 +46,27 @@ class Caller:
 
 def inspect_caller(swarm: Swarm, caller: WatchedService, banners: Sequence[str]) -> Caller:
     """`banners` are the Server and Via headers of its responses."""
-    program, argv, config = _read_process(swarm, caller)
+    process = _read_process(swarm, caller)
     image = caller.service.deployment.image
     # Services may share an image, so its name counts only if the process is unknown.
-    proxy = recognise("" if program else image, [program, *banners])
-    log = _varnish_log(swarm, caller, argv) if proxy is VARNISH else caller.log
-    return Caller(proxy, version_of(image), config, list(upstream_errors(log)))
+    proxy = recognise("" if process.program else image, [process.program, *banners])
+    log = _varnish_log(swarm, caller, process.argv) if proxy is VARNISH else caller.log
+    return Caller(proxy, version_of(image), process.config, list(upstream_errors(log)))
 
 
-def _read_process(swarm: Swarm, caller: WatchedService) -> tuple[str, Sequence[str], str]:
+def read_proxy(cluster: Cluster, task: ApiObject) -> ProxyProcess:
+    """Raises the errors of `inspection_errors`."""
+    source = Path(proxy_files.__file__).read_text("utf-8")
+    output = cluster.node_of(task).read_command(["python3", "-ISc", source, str(pid_of(task))])
+    return msgspec.json.decode(output, type=ProxyProcess)
+
+
+def _read_process(swarm: Swarm, caller: WatchedService) -> ProxyProcess:
     tasks = caller.running
     if tasks and has_local_network(swarm):
-        source = Path(proxy_files.__file__).read_text("utf-8")
         with caller.unobserved.recording("configuration"):
-            found = json.loads(swarm.node_of(tasks[0]).read_command(["python3", "-ISc", source, str(pid_of(tasks[0]))]))
-            return found["program"], found["argv"], found["config"]
-    return "", (), ""
+            return read_proxy(swarm, tasks[0])
+    return ProxyProcess()
 
 
 def _varnish_log(swarm: Swarm, caller: WatchedService, argv: Sequence[str]) -> list[tuple[float, str]]:

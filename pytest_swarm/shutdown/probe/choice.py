@@ -66,6 +66,8 @@ def _choose(plan: Plan, tried: list[Choice]) -> Choice | None:
             break
     # A server that expects TLS responds to plain HTTP with 400.
     usable = [choice for choice in tried if not choice.response.has_failed and choice.response.status != 400]
+    # A route of the load that is unknown here belongs to another service, so the fallback replaces it.
+    usable.sort(key=lambda choice: choice.number < plan["own"] and choice.response.status == 404)
     return usable[0] if usable and plan["accepts_any_status"] else None
 
 

@@ -15,11 +15,13 @@ from pytest_swarm.analysis.causes.causes import Cause, LossCause
 from pytest_swarm.analysis.task_lifetimes import Transition
 from pytest_swarm.cluster.services.service_spec import Deployment
 from pytest_swarm.shutdown import after_loads as shutdown
+from pytest_swarm.shutdown.reach import Clients
 from tests.unit.pytest_swarm.rollouts import STARTED, books, load_run
 
 FAULT = ShutdownFault(code="exits-at-once", title="the server exits", seen="", cost="", fix="Wait.")
 STOP = TaskStop(signal="SIGTERM", exit_seconds=0.1, exit_code=0, was_killed=False, abandoned=0, completed=9, rejected=0)
 BEFORE, DURING, LATER = STARTED - 10, STARTED + 3, STARTED + 60
+CLIENTS = {"metered": Clients.NONE, "proxied": Clients.WITHOUT_KEEP_ALIVE}
 SOCKETS = {"web": "0: 00000000:0050 00000000:0000 0A", "db": "0: 00000000:1538 00000000:0000 0A", "worker": "sl"}
 
 
@@ -59,6 +61,7 @@ def faulty(monkeypatch: pytest.MonkeyPatch) -> set[str]:
         return SimpleNamespace(run=lambda: audit)
 
     monkeypatch.setattr(shutdown, "ShutdownCheck", check)
+    monkeypatch.setattr(shutdown, "clients_of", lambda _, __, service, ___: CLIENTS.get(service.name, Clients.ANY))
     monkeypatch.setattr(shutdown, "listens", lambda *_: True)
     monkeypatch.setattr(shutdown, "is_running", lambda _: True)
     monkeypatch.setattr(shutdown, "socket_tables", lambda _, task: SOCKETS.get(task["ServiceID"], SOCKETS["web"]))
@@ -167,7 +170,7 @@ def test_each_changed_server_is_tested_and_a_worker_is_named(faulty: set[str], n
         assert "shutdown of worker was not tested: it accepts no connections" in " ".join(result.explain().split())
 
 
-@pytest.mark.parametrize("name", ["worker", "db", "flower"])
+@pytest.mark.parametrize("name", ["worker", "db", "flower", "metered"])
 def test_if_no_server_changes_the_measured_service_meets_the_budget(faulty: set[str], name: str) -> None:
     result = checked(under_budget(), FakeService("web", ("web:1", BEFORE)), updated(name))
 
@@ -225,3 +228,26 @@ def test_after_a_blue_green_switch_the_successor_decides(faulty: set[str], green
     audit = shutdown.ShutdownAfterLoads(swarm).audit_of(under_budget(), blue, proxy)
 
     assert audit.metrics().get("abandoned") == abandoned
+
+
+def test_a_service_without_clients_decides_only_if_it_is_measured(faulty: set[str]) -> None:
+    faulty.add("metered:2")
+
+    result = checked(under_budget(), updated("web"), updated("metered"))
+
+    assert (result.broken, result.audits.shutdown.others[0].not_tested) == ([], "it got none of the load's requests")
+    assert checked(under_budget(), updated("metered"), updated("web")).broken
+
+
+def test_the_check_knows_which_service_has_no_keep_alive_clients(faulty: set[str], monkeypatch) -> None:
+    lacks_keep_alive = {}
+    fabricated = shutdown.ShutdownCheck
+
+    def check(swarm: object, subject, traffic) -> SimpleNamespace:
+        lacks_keep_alive[subject.service.name] = traffic.lacks_keep_alive
+        return fabricated(swarm, subject, traffic)
+
+    monkeypatch.setattr(shutdown, "ShutdownCheck", check)
+    checked(update(), updated("web"), updated("proxied"))
+
+    assert lacks_keep_alive == {"web": False, "proxied": True}

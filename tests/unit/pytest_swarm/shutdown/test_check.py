@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 from collections.abc import Callable, Iterator
 from types import SimpleNamespace
 
@@ -12,10 +13,18 @@ from pytest_swarm import ShutdownAudit, ShutdownNotTested
 from pytest_swarm.cluster.services.service_spec import with_container
 from pytest_swarm.shutdown import check, tasks
 from pytest_swarm.shutdown.confirmation import Attempt
-from pytest_swarm.shutdown.observation import HeldRequest, ObservedStop
+from pytest_swarm.shutdown.observation import FailedRequest, HeldRequest, ObservedStop
 from pytest_swarm.shutdown.traffic import traffic_of_keywords
 from tests.unit.pytest_swarm.memory_swarm import MemorySwarm
-from tests.unit.pytest_swarm.shutdown.observations import NODE, at_dependency, clean, cut, cutting_holds, tree
+from tests.unit.pytest_swarm.shutdown.observations import (
+    NODE,
+    at_dependency,
+    clean,
+    cut,
+    cutting_holds,
+    serving_until_killed,
+    tree,
+)
 
 Check = Callable[..., tuple[ShutdownAudit, list[str]]]
 
@@ -25,7 +34,11 @@ def checked(monkeypatch: pytest.MonkeyPatch) -> Iterator[Check]:
     """Run a check whose stops have these outcomes. Return its result, and which kind of task each stop used."""
 
     def run(
-        *outcomes: ObservedStop | Exception, replicas: int = 3, has_old: bool = False, **rights: bool
+        *outcomes: ObservedStop | Exception,
+        replicas: int = 3,
+        has_old: bool = False,
+        lacks_keep_alive: bool = False,
+        **rights: bool,
     ) -> tuple[ShutdownAudit, list[str]]:
         used: list[str] = []
         config = {"Env": ["DB_PASSWORD=of$the-image"]}
@@ -52,7 +65,8 @@ def checked(monkeypatch: pytest.MonkeyPatch) -> Iterator[Check]:
         spec = web.inspect()["Spec"]
         old_spec = with_container(spec, Image="web:0") if has_old else None
         subject = tasks.CheckedVersion(web, spec, old_spec=old_spec, **rights)
-        one_check = check.ShutdownCheck(swarm, subject, traffic_of_keywords({"path": "/a?key=1"}, {}, "n1"))
+        traffic = traffic_of_keywords({"path": "/a?key=1"}, {}, "n1")
+        one_check = check.ShutdownCheck(swarm, subject, dataclasses.replace(traffic, lacks_keep_alive=lacks_keep_alive))
         audit = one_check.run()
         stopped = [kind for kind, outcome in zip(used, outcomes, strict=False) if not isinstance(outcome, Exception)]
         assert len(one_check.stopper.stopped_tasks) == sum(kind.startswith("own") for kind in stopped)
@@ -225,3 +239,21 @@ def test_a_pass_says_if_it_could_not_look_past_a_pause(checked: Check, later: tu
     audit, _ = checked(clean(exit_seconds=6.0, last_listening=5.0, last_new=1.0, holds_past_pause=later))
 
     assert ("if that is a pause" in " ".join(audit.limits())) == (not later)
+
+
+@pytest.mark.parametrize("stop", [serving_until_killed(listens=False), clean(trapped={"keep-alive client 1": 500})])
+def test_a_loss_that_needs_keep_alive_only_warns_behind_a_proxy_without_it(checked: Check, stop: ObservedStop) -> None:
+    audit, _ = checked(stop, lacks_keep_alive=True)
+
+    (warning,) = audit.caveats()
+    assert (stop.abandoned, audit.metrics()) == (1, {"abandoned": 0})
+    assert "keep-alive clients (1)" in warning
+
+
+@pytest.mark.parametrize(
+    "stop",
+    [serving_until_killed(), cutting_holds(), cut(failures=(FailedRequest(-0.1, -0.1, 0.01, 0, False, previous=-1),))],
+    ids=["still listening", "held", "in flight at the signal"],
+)
+def test_a_loss_that_any_client_can_meet_fails_behind_that_proxy_too(checked: Check, stop: ObservedStop) -> None:
+    assert checked(stop, stop, stop, lacks_keep_alive=True)[0].abandoned

@@ -1,0 +1,111 @@
+"""Reads from the kernel whether a service gets requests, and from which tasks. Local clusters only.
+
+A socket table keeps a closed connection only at the end that closed it. A task's own conntrack table keeps it at both
+ends, for two minutes, so it can be read during a load and just after it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import functools
+import ipaddress
+from collections.abc import Iterator, Set
+
+from pytest_swarm.analysis.connection_tracking import parse_track
+from pytest_swarm.analysis.tool_services import is_dashboard
+from pytest_swarm.cluster.inspection_errors import inspection_errors
+from pytest_swarm.cluster.services.conditions import ApiObject, is_running, task_addresses
+from pytest_swarm.cluster.services.listening_ports import client_addresses, listening_ports
+from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.cluster.services.task_ports import connection_tables
+from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.runtime.nested import lookup
+
+
+def gets_requests(swarm: Swarm, service: Service) -> bool:
+    """Whether another container has lately connected to a port of the service. True if that cannot be read.
+
+    Healthchecks do not count, nor does a known monitor such as Prometheus. The protocol need not be HTTP.
+    """
+    return RecentConnections(swarm).reach(service)
+
+
+@dataclasses.dataclass(frozen=True)
+class _TaskConnections:
+    ports: Set[int]
+    """Those on which the task listens."""
+    inbound: Set[tuple[str, int]]
+    """The client's address and the requested port of each."""
+    outbound: Set[tuple[str, int]]
+    """The destination of each."""
+    connected: Set[str]
+    """The clients whose connections are open."""
+
+
+class RecentConnections:
+    """The connections of a swarm's running tasks. Each task is read once, when it is first needed."""
+
+    def __init__(self, swarm: Swarm) -> None:
+        self._swarm = swarm
+        self._by_task: dict[str, _TaskConnections] = {}
+
+    def reach(self, service: Service) -> bool:
+        """See `gets_requests`."""
+        with contextlib.suppress(*inspection_errors()):
+            if own := self._tasks_of(service):
+                # A new task may have had no request yet, but the callers remember those to its predecessor.
+                return any(self._has_clients(task, service) for task in own) or any(self.callers_of(service))
+        return True
+
+    def callers_of(self, service: Service) -> Iterator[ApiObject]:
+        """Yield the running tasks that have connected to the service. Raises the errors of `inspection_errors`."""
+        ports = {port for task in self._tasks_of(service) for port in self._read(task).ports}
+        if not ports:
+            return
+        virtual_ips = lookup(service.inspect(), "Endpoint.VirtualIPs") or ()
+        addresses = {address for task in service.tasks() for address in task_addresses(task)}
+        addresses |= {ip["Addr"].partition("/")[0] for ip in virtual_ips if ip.get("Addr")}
+        for task in self._running:
+            # A healthcheck may use the task's own address.
+            destinations = {(address, port) for address in addresses - task_addresses(task) for port in ports}
+            if not _is_monitor(task) and destinations & self._read(task).outbound:
+                yield task
+
+    @functools.cached_property
+    def _running(self) -> list[ApiObject]:
+        return list(filter(is_running, self._swarm.api.tasks()))
+
+    def _tasks_of(self, service: Service) -> list[ApiObject]:
+        return [task for task in self._running if task["ServiceID"] == service.id]
+
+    def _has_clients(self, task: ApiObject, service: Service) -> bool:
+        connections = self._read(task)
+        # Docker's routing mesh may translate a published port only inside the task.
+        ports = {*connections.ports, *service.published_ports}
+        clients = {client for client, port in connections.inbound if port in ports}.union(connections.connected)
+        monitors = {address for other in filter(_is_monitor, self._running) for address in task_addresses(other)}
+        return bool(clients - monitors - task_addresses(task))
+
+    def _read(self, task: ApiObject) -> _TaskConnections:
+        if task["ID"] not in self._by_task:
+            tables = connection_tables(self._swarm, task)
+            if not tables:
+                raise RuntimeError(f"the connections of task {task['ID']} cannot be read")
+            self._by_task[task["ID"]] = _parse(tables, task_addresses(task))
+        return self._by_task[task["ID"]]
+
+
+def _parse(tables: str, own_addresses: Set[str]) -> _TaskConnections:
+    inbound = set()
+    outbound = set()
+    for track in filter(None, map(parse_track, tables.splitlines())):
+        if track.client in own_addresses:
+            outbound.add((track.asked, track.asked_port))
+        elif track.client != track.asked and not ipaddress.ip_address(track.client).is_loopback:
+            inbound.add((track.client, track.asked_port))
+    return _TaskConnections(listening_ports(tables), inbound, outbound, set(client_addresses(tables)))
+
+
+def _is_monitor(task: ApiObject) -> bool:
+    return is_dashboard("", task["Spec"]["ContainerSpec"]["Image"], ())
