@@ -47,7 +47,7 @@ class Control:
     """The `steps` of a file on the old version. `of_load` are the load's requests until then."""
 
     def __init__(self, steps: Sequence[Step], of_load: Sequence[ClientRecord], *, status_only: bool) -> None:
-        steps = [step for step in steps if not lacks_account(step)]
+        steps = [step for step in steps if not (lacks_account(step) or step.may_need_sleeps)]
         self._steps = steps
         records = [record for step in steps for record in step.records]
         successes = {} if status_only else baselines_of(records, math.inf)
@@ -116,6 +116,9 @@ def observe_steps(
     """Yield an attempt for each task and each of its routes, and their failures. `visitors` is by cohort."""
     stopped: set[tuple[str, str]] = set()
     for step in steps:
+        # The task keeps its sleeps from now on, so this failure must not excuse a later one.
+        if state is State.OLD and step.may_need_sleeps:
+            continue
         user = step.cohort, class_of(step.task)
         # After a rate limit, anything may fail.
         if any(record.status == HTTPStatus.TOO_MANY_REQUESTS for record in step.records):

@@ -58,6 +58,8 @@ class Step:
     """Whether it reached its time limit."""
     lacks_login: bool = False
     """Whether its user's `on_start` sent nothing, unlike an earlier user's: the file may have run out of accounts."""
+    may_need_sleeps: bool = False
+    """Whether it failed only after a shortened sleep. The task then runs again with its own."""
 
     @property
     def is_start(self) -> bool:

@@ -8,7 +8,7 @@ from typing import Any
 
 import gevent
 
-from swarm_loadgen.record import ClientRecord
+from swarm_loadgen.record import ANSWERED, ClientRecord
 from swarm_loadgen.sweep.context import current_sweep
 
 _SHORT_SECONDS = 0.01
@@ -22,10 +22,13 @@ class ThinkTime:
 
     def __init__(self, *, is_needed: bool) -> None:
         self.shortened = 0
+        self.has_earlier_failure = False
+        """Whether a request failed before any sleep was shortened."""
         self._is_needed = is_needed
 
     def on_request(self, record: ClientRecord) -> None:
         self._is_needed |= is_write(record)
+        self.has_earlier_failure |= record.request_class != ANSWERED and not self.shortened
 
     def length_of(self, seconds: float) -> float:
         if self._is_needed or seconds <= _SHORT_SECONDS or self.shortened >= _MAX_SHORTENED:

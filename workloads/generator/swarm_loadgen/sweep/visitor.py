@@ -6,6 +6,7 @@ import dataclasses
 import functools
 import time
 from collections.abc import Callable, Collection, Mapping
+from http import HTTPStatus
 from typing import Any
 
 import gevent
@@ -46,6 +47,8 @@ class Habits:
     """The starts that have sent a request."""
     sleepers: set[str] = dataclasses.field(default_factory=set)
     """The tasks that have failed with shortened sleeps."""
+    sleepless: set[str] = dataclasses.field(default_factory=set)
+    """The tasks that have passed with shortened sleeps."""
     stoppers: set[str] = dataclasses.field(default_factory=set)
     """The tasks that stop their user, such as a logout."""
     senders: set[str] = dataclasses.field(default_factory=set)
@@ -225,8 +228,9 @@ class Visitor:
         return True
 
     def _is_idle(self, node: Node, child: Node, parent: Any) -> bool:
-        """Run a task, and return whether it is worth another try. Only its last try is reported."""
-        self.steps[self._first_live_step :] = [step for step in self.live_steps if step.task != child.name]
+        """Run a task, and return whether it is worth another try. Of its silent tries, only the last is reported."""
+        kept = [step for step in self.live_steps if step.task != child.name or (step.records and _has_failed(step))]
+        self.steps[self._first_live_step :] = kept
         began = time.monotonic()
         step = self._run_child(node, child, parent)
         is_silent = step is not None and not step.records and not self._think_time.shortened
@@ -256,11 +260,20 @@ class Visitor:
         needs_sleeps = self._think_time.shortened and _has_failed(step)
         if needs_sleeps:
             self._habits.sleepers.add(child.name)
-            self.steps.pop()
+            step.may_need_sleeps = not self._think_time.has_earlier_failure
+            if step.may_need_sleeps and self._is_explained_by_pace(step):
+                self.steps.pop()
+        elif self._think_time.shortened and step.records:
+            self._habits.sleepless.add(child.name)
         if is_stopper:
             self._habits.stoppers.add(child.name)
             raise _UserStopped
         return self._run_child(node, child, parent) if needs_sleeps else step
+
+    def _is_explained_by_pace(self, step: Step) -> bool:
+        """If the task has passed at this pace before, the release may be at fault."""
+        is_rate_limited = any(record.status == HTTPStatus.TOO_MANY_REQUESTS for record in step.records)
+        return is_rate_limited or step.task not in self._habits.sleepless
 
     def _is_stopper(self, child: Node, step: Step) -> bool:
         """Whether a task that has just stopped its user does so as a rule."""

@@ -174,3 +174,11 @@ def test_what_only_the_new_file_cannot_do_on_the_old_version() -> None:
 
     assert failures == [EarlyFailure(route="GET /export", status=404)]
     assert new.tasks_with(failures) == {"Buyer.export"}
+
+
+def test_a_failure_with_shortened_sleeps_is_suspect_but_no_part_of_the_control() -> None:
+    steps = step(request(500), may_need_sleeps=True), step(request())
+
+    assert symptoms(HEALTHY, *steps) == ["500"]
+    assert symptoms(control(*steps), step(request())) == []
+    assert symptoms(control(*steps), step(request(500))) == ["500"]

@@ -167,6 +167,17 @@ class Nested(Member):
     tasks = [Exit, orders]
 class Twice(Member):
     tasks = [close, kill, orders]
+class Flaky(Member):
+    def on_start(self):
+        self.paths = {name: iter(["/fine", "/early"]) for name in ("think", "back_off")}
+    @task
+    def think(self):
+        sleep(0.02)
+        self.client.get(next(self.paths["think"], "/fine"))
+    @task
+    def back_off(self):
+        if not self.client.get(next(self.paths["back_off"], "/fine")).ok:
+            sleep(0.02)
 class Never(Member):
     tasks = [read, orders]
 for number, tasks in enumerate(itertools.permutations([read, create, delete])):
@@ -432,6 +443,12 @@ def test_no_task_and_no_revisit_uses_a_session_after_its_logout(orderings) -> No
 
 def test_a_user_who_gives_up_at_a_new_fault_can_repeat_it(orderings) -> None:
     assert [paths_of(result, "Last") for result in orderings.broken] == [["/orders"], ["/orders"]]
+
+
+@pytest.mark.parametrize(("task", "may_need_sleeps"), [("Flaky.think", True), ("Flaky.back_off", False)])
+def test_a_new_failure_is_kept_although_the_task_passes_with_its_own_sleeps(orderings, task, may_need_sleeps) -> None:
+    assert paths_of(orderings.later, task) == ["/early", "/fine"]
+    assert steps_of(orderings.later, task)[0].may_need_sleeps is may_need_sleeps
 
 
 def test_a_guarded_task_is_reached_in_any_order_of_definition(orderings) -> None:
