@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Iterable, Iterator, Mapping
 
+from pytest_swarm.analysis.audits.release.observations import Aspect
 from pytest_swarm.analysis.budget import format_figure
 from pytest_swarm.analysis.findings import Code, FindingKind, Severity
 from pytest_swarm.analysis.resolution import resolution_line
+from pytest_swarm.analysis.responses.changes import Change
 from pytest_swarm.runtime.messages import Dialect, Message, counted
 from pytest_swarm.verdict import clients
 from pytest_swarm.verdict.drafts import Draft
@@ -20,6 +23,7 @@ from pytest_swarm.verdict.shutdown_problems import ShutdownExplainer
 from pytest_swarm.verdict.stack_problems import ServicesExplainer
 from pytest_swarm.verdict.wording import Versions
 from pytest_swarm.verdict.write_problems import WritesExplainer
+from swarm_loadgen.ids import path_without_ids
 
 COMMON_LIMITS = (Code.NO_REQUEST_LOG, Code.NO_VERSION_HEADER)
 """Most services have these limits, so only a pass states them, and last."""
@@ -71,7 +75,16 @@ class ChangedResponsesExplainer(Explainer):
     topic = Topic.RESPONSES
 
     def warnings(self, run: ExplainedRun, dialect: Dialect) -> Iterable[str]:
-        return run.ledger.change_lines()
+        changes = tuple(change for change in run.ledger.changes if not _is_reported_by_sweeps(run, change))
+        return dataclasses.replace(run.ledger, changes=changes).change_lines()
+
+
+def _is_reported_by_sweeps(run: Measured, change: Change) -> bool:
+    """The sweeps compare the JSON shapes of the load's responses too."""
+    if run.audits.sweeps is None or not change.difference.is_of_json_shape:
+        return False
+    paths = [cell.subject.name.partition(" ")[2] for cell in run.audits.sweeps.changed(Aspect.SHAPE)]
+    return path_without_ids(change.path) in paths
 
 
 class ConnectionsExplainer(Explainer):

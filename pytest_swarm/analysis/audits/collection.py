@@ -10,6 +10,7 @@ from pytest_swarm.analysis.audits.base import Audit
 from pytest_swarm.analysis.audits.locustfile import LocustfileAudit, LocustfileFinding
 from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit
 from pytest_swarm.analysis.audits.release.acceptance import AcceptanceAudit
+from pytest_swarm.analysis.audits.release.observations import Aspect
 from pytest_swarm.analysis.audits.release.proof import hidden_code, missing_evidence, missing_of_release
 from pytest_swarm.analysis.audits.release.release import ReleaseAudit, VersionNames
 from pytest_swarm.analysis.audits.release.replay import ReplayAudit
@@ -21,7 +22,7 @@ from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import SweepAudit
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.audits.writes import WritesAudit
-from pytest_swarm.analysis.findings import RunFinding
+from pytest_swarm.analysis.findings import Code, RunFinding
 
 
 class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
@@ -66,7 +67,10 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
 
     def findings(self, of_load: Sequence[RunFinding]) -> list[RunFinding]:
         """Return the load's findings, as far as the audits do not explain them, followed by those of the audits."""
-        findings = [*of_load, *(finding for audit in self.present().values() for finding in audit.findings())]
+        audits = self.present()
+        if self.sweeps and any(finding.kind is Code.STALLED_DURING_MIGRATION for finding in of_load):
+            audits["sweeps"] = _without_migration_waits(self.sweeps)
+        findings = [*of_load, *(finding for audit in audits.values() for finding in audit.findings())]
         if self.sweeps and State.NEW in self.sweeps.states:  # its new users have run `on_start` there
             findings = [finding for finding in findings if finding.kind is not LocustfileFinding.ONLY_AT_START]
         if self.release is None:
@@ -100,3 +104,10 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
             for key, value in audit.metrics().items():
                 metrics[key] = metrics.get(key, 0) + value
         return metrics
+
+
+def _without_migration_waits(sweeps: SweepAudit) -> SweepAudit:
+    """The load's own warning has the advice that fits a migration."""
+    waits = State.MIGRATION, Aspect.LATENCY
+    others = tuple(cell for cell in sweeps.suspects if (cell.state, cell.subject.aspect) != waits)
+    return structs.replace(sweeps, suspects=others)

@@ -53,6 +53,11 @@ class Difference(NamedTuple):
     error: str = ""
     """Set if the response counts as lost, whatever its status."""
 
+    @property
+    def is_of_json_shape(self) -> bool:
+        is_null = self.code is DifferenceCode.VALUE and self.arguments[0].partition(" ")[0] == "null"
+        return is_null or self.code in (DifferenceCode.MISSING_KEYS, DifferenceCode.VALUE_TYPE)
+
     def __str__(self) -> str:
         return self.code.value.format(*self.arguments)
 
