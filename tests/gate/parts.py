@@ -8,6 +8,8 @@ import tomllib
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
+from tests.support.prefixes import group_of
+
 ROOT = Path(__file__).parents[2]
 _PLUGIN = "tests/unit/pytest_swarm"
 
@@ -86,11 +88,9 @@ def cluster_parts(nodes: int, report: Path) -> list[Part]:
 
 def divide(files: Iterable[str], parts: Mapping[str, Sequence[str]]) -> dict[str, list[str]]:
     """Give each file to exactly one part."""
-    owners = {start: name for name, starts in parts.items() for start in starts}
     divided: dict[str, list[str]] = {name: [] for name in parts}
     for file in files:
-        longest = max(filter(file.startswith, owners), key=len)
-        divided[owners[longest]].append(file)
+        divided[group_of(file, parts)].append(file)
     return {name: own for name, own in divided.items() if own}
 
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from tests.support.prefixes import group_of
+
 _PLUGIN = "tests/unit/pytest_swarm/"
 _GENERATOR = "tests/unit/workloads/generator/swarm_loadgen/"
 _REASONS = {
@@ -32,8 +34,7 @@ _REASONS = {
 
 def why_linux(path: str) -> str:
     """Return why a test file needs Linux, or ""."""
-    reasons = {start: reason for reason, starts in _REASONS.items() for start in starts}
-    return reasons[max(filter(path.startswith, reasons), key=len)]
+    return group_of(path, _REASONS)
 
 
 class LinuxModule(pytest.Module):
