@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import re
+import sys
 import time
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
@@ -25,6 +26,8 @@ QUICK = {"BLOCK_SECONDS": "0.2"}
 
 # A sample user project, which test_fresh_project.py runs in a separate pytest process.
 collect_ignore = ["fresh_project"]
+if sys.platform != "linux":
+    collect_ignore.append("orchestrator/network")  # its conftest.py imports swarmd's data plane
 
 
 def command_of(server: str) -> list[str]:

@@ -54,6 +54,12 @@ def silent_socket(tmp_path: Path) -> Iterator[Path]:
         yield path
 
 
+@pytest.fixture
+def on_linux(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The advice depends on the platform."""
+    monkeypatch.setattr(engine_client, "sys", SimpleNamespace(platform="linux"))
+
+
 def install(engine: Engine, monkeypatch: pytest.MonkeyPatch) -> Engine:
     monkeypatch.setattr(engine_client, "connect_endpoint", lambda endpoint: (engine, engine.version()))
     return engine
@@ -74,6 +80,7 @@ def test_an_engine_of_the_oldest_version_is_accepted(monkeypatch: pytest.MonkeyP
     assert not engine.closed
 
 
+@pytest.mark.usefixtures("on_linux")
 def test_no_engine_is_installed(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/none.sock")
 
@@ -83,6 +90,7 @@ def test_no_engine_is_installed(monkeypatch: pytest.MonkeyPatch, tmp_path: Path)
     )
 
 
+@pytest.mark.usefixtures("on_linux")
 def test_the_engine_is_not_running(monkeypatch: pytest.MonkeyPatch, silent_socket: Path) -> None:
     monkeypatch.setenv("DOCKER_HOST", f"unix://{silent_socket}")
 
@@ -92,6 +100,7 @@ def test_the_engine_is_not_running(monkeypatch: pytest.MonkeyPatch, silent_socke
     )
 
 
+@pytest.mark.usefixtures("on_linux")
 def test_the_port_refuses_connections(monkeypatch: pytest.MonkeyPatch) -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
