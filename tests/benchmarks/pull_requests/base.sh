@@ -62,7 +62,7 @@ END
 python)
   begin usr/bin/python3 usr/bin/python3.11 usr/lib/python3.11 usr/share/zoneinfo/{UTC,Etc}
   site=$root/usr/local/lib/python3.11/dist-packages; mkdir -p "${site%/*}"; cp -a "$debian/pip" "$site"
-  for tool in gunicorn celery; do
+  for tool in $(ls "$site/bin"); do
     sed '1c#!/usr/bin/python3' "$site/bin/$tool" >"$root/usr/local/bin/$tool"; chmod +x "$root/usr/local/bin/$tool"
   done
   rm -rf "$site"/{bin,tzdata,prompt_toolkit/contrib} "$root"/usr/lib/python3.11/{test,pydoc_data,sitecustomize.py} \
@@ -79,5 +79,26 @@ ruby)
     "$root"/usr/share/rubygems-integration/all/{gems,specifications}/{concurrent-ruby-edge,webrick,xmlrpc}-* \
     "$root"/usr/share/rubygems-integration/all/gems/{sidekiq-*/web,activerecord-*/lib/rails}
   finish 'ENV LANG=C.UTF-8 RUBYOPT=-Eutf-8' 'WORKDIR /app'
+  ;;
+node)
+  begin usr/bin/node
+  mkdir -p "$root/data/files"
+  # Only the packages that the application loads, and those that Debian's node needs itself.
+  chroot "$debian" /usr/bin/node -e '
+    ["express", "pg", "redis", "winston", "cookie", "cookie-signature"].forEach(require);
+    const { format, transports } = require("winston");
+    require("express").json(); format.combine(format.timestamp(), format.json()); new transports.Console();
+    console.log(Object.keys(require.cache).join("\n"))' | sed -E 's,^/(.*/nodejs/(@[^/]+/)?[^/]+).*,\1,' | sort -u |
+    (cd "$debian"; xargs cp -aL --parents -t "$root" usr/share/nodejs/{acorn,acorn-walk,cjs-module-lexer,undici})
+  find "$root/usr" -type f \( -name '*.ts' -o -name '*.map' -o -name '*.md' \) -delete
+  finish 'WORKDIR /app'
+  ;;
+rabbitmq)
+  begin usr/bin/{erl,escript,epmd} usr/lib/{erlang,rabbitmq}
+  rm -rf "$root"/usr/lib/rabbitmq/lib/*/escript/rabbitmq-{plugins,queues,streams,tanzu,upgrade}
+  mkdir -p "$root"/{etc,var/lib,var/log}/rabbitmq
+  printf 'loopback_users = none\nlog.console = true\n' >"$root/etc/rabbitmq/rabbitmq.conf"
+  finish 'ENV PATH=/usr/lib/rabbitmq/bin:$PATH HOME=/root LANG=C.UTF-8 ERL_FLAGS=+fnu RABBITMQ_NODENAME=rabbit@localhost' \
+    'EXPOSE 5672' 'CMD ["rabbitmq-server"]'
   ;;
 esac

@@ -11,9 +11,9 @@ from pathlib import Path
 from tests.benchmarks.releases.programs import run
 
 FOLDER = Path(__file__).parent
-STACKS = ("helpdesk", "bookshop")
+STACKS = ("helpdesk", "bookshop", "invoices")
 # Your own settings, such as signing or hooks, must not apply to the temporary repository.
-_GIT = (
+GIT = (
     *("env", "GIT_CONFIG_GLOBAL=/dev/null", "GIT_CONFIG_NOSYSTEM=1"),
     *("git", "-c", "user.name=team", "-c", "user.email=team@example.invalid"),
 )
@@ -59,9 +59,15 @@ def select(stack: str | None = None, names: Sequence[str] = ()) -> list[Case]:
     return list(dict.fromkeys(selected))
 
 
+def commit_all(folder: Path, message: str) -> None:
+    run(*GIT, "add", "--all", folder=folder)
+    run(*GIT, "commit", "--message", message, folder=folder)
+
+
 def create_repository(case: Case, folder: Path, replicas: int = 2, *, is_unique: bool = False) -> None:
     """Commit the stack to `main`, and the patch to a branch, which stays checked out.
 
+    A patch that is `Merged` goes to `main` too, and the branch gets a harmless change.
     If the application `is_unique`, no earlier build of it is in the engine's cache.
     """
     shutil.copytree(case.source, folder)
@@ -73,13 +79,18 @@ def create_repository(case: Case, folder: Path, replicas: int = 2, *, is_unique:
         # The patch's context has the original number, so only the commit gets the other one.
         original = compose.read_text()
         compose.write_text(original.replace("replicas: 2", f"replicas: {replicas}"))
-        run(*_GIT, "add", "--all", folder=folder)
-        run(*_GIT, "commit", "--message", message, folder=folder)
+        commit_all(folder, message)
         compose.write_text(original)
 
-    run(*_GIT, "init", "--initial-branch=main", folder=folder)
+    run(*GIT, "init", "--initial-branch=main", folder=folder)
     commit("Add the stack")
-    run(*_GIT, "checkout", "-b", "change", folder=folder)
-    run(*_GIT, "apply", case.patch, folder=folder)
+    run(*GIT, "checkout", "-b", "change", folder=folder)
+    run(*GIT, "apply", case.patch, folder=folder)
     commit("Apply the pull request")
-    run(*_GIT, "reset", "--hard", folder=folder)
+    if case.header("Merged") == ["yes"]:
+        run(*GIT, "branch", "--force", "main", folder=folder)
+        (folder / "app/public").mkdir(exist_ok=True)
+        with (folder / "app/public/app.js").open("a") as script:
+            script.write('document.title = "Your invoices";\n')
+        commit("Change the title")
+    run(*GIT, "reset", "--hard", folder=folder)

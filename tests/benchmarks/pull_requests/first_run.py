@@ -22,6 +22,7 @@ from tests.benchmarks.pull_requests import images
 from tests.benchmarks.pull_requests.__main__ import run_case
 from tests.benchmarks.pull_requests.cases import FOLDER, select
 from tests.benchmarks.pull_requests.outcomes import mistake
+from tests.benchmarks.pull_requests.runner import new_folder
 from tests.benchmarks.releases.programs import exit_status_of, run, say
 
 CASE = "helpdesk/17"
@@ -78,7 +79,7 @@ def measure(options: argparse.Namespace, scratch: Path) -> bool:
     pythons = {commit: install(commit, scratch / str(number)) for number, commit in enumerate(commits)}
     for python in pythons.values():
         run(python, "-m", "pytest_swarm.cluster.lifecycle.preflight", folder=scratch)  # builds its node image
-    folder = options.output.absolute() / time.strftime("%Y%m%d-%H%M%S")
+    folder = new_folder(options.output)
     columns: dict[str, list[Seconds]] = defaultdict(list)
     mistakes = []
     for turn, nodes, name in itertools.product(range(1, options.times + 1), options.nodes, pythons):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 import tempfile
+from collections.abc import Sequence
 from pathlib import Path
 
 from tests.benchmarks.releases import debian
@@ -14,6 +15,8 @@ DEBIAN_PACKAGES = {
     "redis": ("redis-server",),
     "postgres": ("postgresql-15", "tzdata"),
     "python": ("python3", "tzdata"),
+    "node": ("nodejs", "node-express", "node-pg", "node-redis", "node-winston"),
+    "rabbitmq": ("rabbitmq-server",),
     "ruby": ("ruby", "puma", "ruby-sinatra", "ruby-erubi", "ruby-activerecord", "ruby-pg", "ruby-sidekiq", "tzdata"),
 }
 PYTHON_PACKAGES = (
@@ -26,14 +29,18 @@ def missing(stack: Path) -> dict[str, str]:
     """Return the base images that a stack names and the engine lacks, by their program."""
     text = (stack / "compose.yml").read_text() + (stack / "app/Dockerfile").read_text()
     named = {name: image for name in DEBIAN_PACKAGES if (image := f"pr-{name}:1") in text}
-    return {name: image for name, image in named.items() if not run("docker", "images", "--quiet", image).strip()}
+    return {name: image for name, image in named.items() if not exists(image)}
 
 
-def build(name: str, image: str) -> None:
+def exists(image: str) -> bool:
+    return bool(run("docker", "images", "--quiet", image).strip())
+
+
+def build(name: str, image: str, python_packages: Sequence[str] = PYTHON_PACKAGES) -> None:
     with tempfile.TemporaryDirectory() as folder:
         root = Path(folder)
         debian.unpack(("busybox", "dash", *DEBIAN_PACKAGES[name]), root, dependencies=True)
         if name == "python":
             options = ("--no-compile", "--python-version=3.11", "--only-binary=:all:", f"--target={root / 'pip'}")
-            run(sys.executable, "-m", "pip", "install", *options, *PYTHON_PACKAGES)
+            run(sys.executable, "-m", "pip", "install", *options, *python_packages)
         run("bash", Path(__file__).with_name("base.sh"), name, root, image)

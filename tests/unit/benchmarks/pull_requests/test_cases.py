@@ -29,11 +29,17 @@ def test_both_versions_get_the_replicas(name: str, tmp_path: Path) -> None:
     assert not run("git", "status", "--porcelain", folder=folder)
 
 
+def test_merged_patch_is_in_both_versions(tmp_path: Path) -> None:
+    create_repository(*select(names=["invoices/11"]), tmp_path / "stack")
+
+    assert run("git", "diff", "--name-only", "main", folder=tmp_path / "stack").split() == ["app/public/app.js"]
+
+
 def test_selection(tmp_path: Path) -> None:
     patch = tmp_path / "own.patch"
     patch.touch()
 
-    assert [case.stack for case in select(names=["06", "bookshop/06"])] == ["helpdesk", "bookshop"]
+    assert [case.stack for case in select(names=["06", "bookshop/06"])] == ["helpdesk", "bookshop", "invoices"]
     assert [case.name for case in select("helpdesk", ["06", str(patch)])] == [
         "helpdesk/06-job-argument",
         "helpdesk/own",
