@@ -55,10 +55,15 @@ bench-deploys: images
 bench-releases: images browser
 	.venv/bin/python -m tests.benchmarks.releases $(PAIR) --times $(TIMES) --remark '$(REMARK)'
 
-## Run the README's release test on 40 harmful and ordinary pull requests. Takes two hours, and needs root.
+## Run the README's release test on 49 harmful and ordinary pull requests. Takes two hours, and needs root.
 # OPTIONS='--stack bookshop 03' runs only that case.
 bench-pull-requests: images
 	.venv/bin/python -m tests.benchmarks.pull_requests --output $(BENCH_REPORT)/pull-requests $(OPTIONS)
+
+## Run the README's release test on correct and faulty releases with real job libraries. Needs root.
+# OPTIONS='rq arq/correct' runs only those cases.
+bench-jobs: images
+	.venv/bin/python -m tests.benchmarks.jobs --output $(BENCH_REPORT)/jobs $(OPTIONS)
 
 ## Rewrite the tables of docs/benchmarks/shutdown.md. Takes three hours, and needs root and micromamba.
 bench-shutdown: images
@@ -105,4 +110,4 @@ mesh-latency:
 	$(call LATENCY,$(BENCH_REPORT),-k "mesh and quiet")
 
 .PHONY: bench-publish bench-latency bench-parts bench-proxies bench-deploys bench-releases bench-pull-requests \
-  bench-shutdown bench-mesh mesh-article mesh-changes mesh-proxies mesh-names mesh-latency
+  bench-jobs bench-shutdown bench-mesh mesh-article mesh-changes mesh-proxies mesh-names mesh-latency

@@ -1,0 +1,3 @@
+"""The stacks' tests run only in the repositories that the benchmark creates."""
+
+collect_ignore = ["libraries", "stack"]

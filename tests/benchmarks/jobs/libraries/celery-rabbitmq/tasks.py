@@ -1,0 +1,13 @@
+import store
+from celery import Celery
+
+app = Celery("tasks", broker="amqp://broker")
+
+
+@app.task
+def send_mail(order):
+    store.work(order)
+
+
+def enqueue(order):
+    send_mail.delay(order)
