@@ -49,12 +49,14 @@ nav:
       - reference-rules.md
   - Explanation:
       - sweeps.md
+      - jobs.md
       - shutdown.md
       - version-skew.md
       - orchestrator.md
       - measurements.md
   - Benchmarks:
       - benchmarks/sweeps.md
+      - benchmarks/jobs.md
       - benchmarks/causes.md
       - benchmarks/teams.md
       - benchmarks/locust-files.md

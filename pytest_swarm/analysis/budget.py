@@ -62,11 +62,14 @@ LOCK_SECONDS = 10.0
 """The implied limit of that wait."""
 ABANDONED_KEY = "abandoned"
 QUEUES_KEY = "queues_stalled"
+JOBS_FAILED_KEY = "jobs_failed"
+JOBS_LOST_KEY = "jobs_lost"
 AUDIT_KEYS = {
     ABANDONED_KEY: "only the fixture `load` and `check` test the shutdown",
     "routes_failed": "no visit was replayed, and no Locust file swept",
     "assets_missing": "no visit was replayed, and no Locust file swept",
     **dict.fromkeys((QUEUES_KEY, "routes_changed", "routes_slower"), "no Locust file was swept"),
+    **dict.fromkeys((JOBS_FAILED_KEY, JOBS_LOST_KEY), "no swept Locust file caused a job in Redis or RabbitMQ"),
     "tests_failed": "no tests were rerun",
     "statements_failed": "no SQL of the tests was replayed",
     "errors_logged": "no version combination was tested",
@@ -102,9 +105,12 @@ _METRICS: Mapping[str, _Metric] = {
         for key, missing in AUDIT_KEYS.items()
     },
 }
-_IMPLIED = dict.fromkeys(
-    ("routes_failed", "tests_failed", "errors_logged", "assets_missing", "services_failed", "writes_lost"), 0
-) | {"statements_failed": 0, "task_errors": 0, "routes_rejected": 0, QUEUES_KEY: 0, LOCK_KEY: LOCK_SECONDS}
+_IMPLIED = {
+    **dict.fromkeys(("routes_failed", "tests_failed", "errors_logged", "assets_missing", "services_failed"), 0),
+    **dict.fromkeys(("writes_lost", "statements_failed", "task_errors", "routes_rejected"), 0),
+    **dict.fromkeys((QUEUES_KEY, JOBS_FAILED_KEY, JOBS_LOST_KEY), 0),
+    LOCK_KEY: LOCK_SECONDS,
+}
 """Limits that every budget includes, unless it is empty or names the key. They apply only if the run exceeds them."""
 
 

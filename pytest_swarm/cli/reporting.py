@@ -82,6 +82,7 @@ class Reporter:
             names=self.names,
             tests_shutdown=tests_shutdown,
             explainers=explainers,
+            stops_workers=not self.session.options.no_shutdown_check,
         )
 
     def record(self, result: Result, status: int) -> int:

@@ -55,6 +55,8 @@ class MeasureConfig:
     """What the optional checks contribute to the verdict."""
     expect_change: bool = False
     """Whether a run on a service that meets a budget is unproven if nothing changed."""
+    stops_workers: bool = True
+    """Whether the sweeps of a release test the stop of its workers."""
 
 
 @dataclasses.dataclass(frozen=True)

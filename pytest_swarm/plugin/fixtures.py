@@ -278,6 +278,7 @@ def _configure(request: pytest.FixtureRequest, root: Path, name: str, *, tests_s
         location_of(item),
         tests_shutdown=tests_shutdown,
         explainers=explainers,
+        stops_workers=not session_of(request.config).options.no_shutdown_check,
     )
 
 
@@ -288,7 +289,7 @@ def _stack_schemas(swarm: Swarm, namespace: str) -> SchemaWatch:
 
 
 def _load_sweeps(load: ServiceLoad, schemas: SchemaWatch | None) -> Sweeps:
-    from pytest_swarm.stack.sweeps.sweeps import LoadSweeps
+    from pytest_swarm.stack.sweeps.load_sweeps import LoadSweeps
 
     return LoadSweeps(load, schemas)
 

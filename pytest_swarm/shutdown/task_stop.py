@@ -5,17 +5,16 @@ from __future__ import annotations
 import base64
 import contextlib
 import dataclasses
-import functools
 import json
 from collections.abc import Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 from typing import Any
 
 import msgspec
 
 from pytest_swarm.analysis.load_settings.settings import MAX_STOP_SECONDS
 from pytest_swarm.cluster.node import Node
+from pytest_swarm.cluster.node_program import invocation
 from pytest_swarm.cluster.services.service_spec import stop_grace_seconds
 from pytest_swarm.cluster.swarm import ShutdownNotTested
 from pytest_swarm.runtime.host.engine_client import engine_errors, using_stream
@@ -47,14 +46,6 @@ _REMEDIES = {
     "protocol": "Set the port and the scheme on which it speaks HTTP/1.1. If it has none, remove the key abandoned.",
     "limit": "Set the path to a route without a rate limit, such as the health route.",
 }
-_LOADER = """\
-import json, os, sys, types
-for name, source in json.loads(os.environ["PROBE"]):
-    module = sys.modules[name] = types.ModuleType(name)
-    exec(source, vars(module))
-module.main(json.loads(os.environ["PLAN"]))
-"""
-"""The plan is in the environment, because command lines are logged, and its headers may hold secrets."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -155,8 +146,11 @@ def _plan(task: RunningTask, traffic: CandidateRequests, attempt: Attempt) -> di
 def _run_probe(task: RunningTask, plan: Mapping[str, Any]) -> ObservedStop:
     if not plan["pid"]:
         raise ShutdownNotTested("the task exited before it was stopped")
-    command = ["nsenter", f"--net=/proc/{plan['pid']}/ns/net", "python3", "-ISc", _LOADER]
-    environment = {"PROBE": _probe_source(), "PLAN": json.dumps(plan)}
+    modules = [strict_response.__name__, *(f"{__package__}.probe.{name}" for name in _PROBE_MODULES)]
+    arguments, environment = invocation(modules)
+    command = ["nsenter", f"--net=/proc/{plan['pid']}/ns/net", "python3", *arguments]
+    # Command lines are logged, and the plan's headers may hold secrets.
+    environment["PLAN"] = json.dumps(plan)
     status, output = task.node.container.exec_run(command, environment=environment)
     last_line = output.decode(errors="replace").strip().rpartition("\n")[2]
     if status != 0 or not last_line.startswith("{"):
@@ -165,12 +159,3 @@ def _run_probe(task: RunningTask, plan: Mapping[str, Any]) -> ObservedStop:
     if "reason" in result:
         raise ShutdownNotTested(result["reason"], remedy=_REMEDIES.get(result["remedy"], ""))
     return msgspec.convert(result["observation"], ObservedStop)
-
-
-@functools.cache
-def _probe_source() -> str:
-    """Return the name and the source of each module, in the order of their imports."""
-    folder = Path(__file__).with_name("probe")
-    files = {strict_response.__name__: Path(strict_response.__file__)}
-    files |= {f"{__package__}.probe.{name}": folder / f"{name}.py" for name in _PROBE_MODULES}
-    return json.dumps([(name, path.read_text("utf-8")) for name, path in files.items()])

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 from collections.abc import Collection, Mapping, MutableMapping, Sequence
+from typing import Literal
 
 from pytest_swarm.analysis.audits.release.release import (
     KeptService,
@@ -22,6 +23,7 @@ from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_log
 from pytest_swarm.cluster.services.conditions import OperationFailed, has_run_once, is_live
 from pytest_swarm.cluster.services.one_shot import run_once
 from pytest_swarm.cluster.services.service import CONVERGE_SECONDS, Service
+from pytest_swarm.cluster.services.service_copy import code_of
 from pytest_swarm.cluster.services.service_spec import (
     NAMESPACE_LABEL,
     Spec,
@@ -328,3 +330,17 @@ def _step(change: ServiceChange, target: Spec, tasks: Collection[str]) -> Servic
         return ServiceStep(change.service, lambda spec: with_image(spec, image), image)
     superseded = tasks if replaces_tasks(change.old_spec, change.new_spec) else ()
     return ServiceStep(change.service, lambda _: target, image, superseded)
+
+
+def new_spec_of(release: Release, name: str) -> Spec:
+    return release.added[name] if name in release.added else release.changes[name].new_spec
+
+
+def version_of(release: Release, name: str, spec: Spec) -> Literal["old", "new", ""]:
+    """Return which version of a service this specification has, or "" if the release keeps its code."""
+    if name in release.added:
+        return "new"
+    change = release.changes.get(name)
+    if change is None or code_of(change.old_spec) == code_of(change.new_spec):
+        return ""
+    return "old" if code_of(spec) == code_of(change.old_spec) else "new"

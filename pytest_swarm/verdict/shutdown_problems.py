@@ -44,9 +44,11 @@ class ShutdownExplainer(Explainer):
                 yield audit.headline
 
     def notes(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
+        jobs = run.audits.sweeps.jobs if run.audits.sweeps else None
+        stopped = {stop.service for stop in jobs.stops} if jobs else set()
         for number, audit in enumerate(_audits(run)):
             fails_budget = number == 0 and _is_limited(run)
-            if audit.not_tested and not fails_budget:
+            if audit.not_tested and not fails_budget and _name_in_stack(run, audit.service) not in stopped:
                 yield f"{audit.headline}. {audit.remedy}" if audit.remedy else audit.headline
             yield from _named(run, audit, audit.limits(dialect))
 

@@ -25,6 +25,7 @@ PLUGIN_LAYERS = (
     ("measure",),
     ("shutdown", "bench", "report", "watch", "stack.database", "stack.verdict"),
     ("stack", "stack.queues"),
+    ("stack.jobs",),
     ("skew.replay", "stack.sweeps"),
     ("skew.core",),
     ("skew.compose", "skew.swarm"),

@@ -14,6 +14,7 @@ _REASONS = {
     "they run a node's programs": (
         f"{_PLUGIN}shutdown/probe/",
         f"{_PLUGIN}shutdown/test_task_stop",
+        f"{_PLUGIN}stack/jobs/test_stop_probe",
         "tests/unit/workloads/blocking/",
     ),
     "they use /proc or /dev/full": (

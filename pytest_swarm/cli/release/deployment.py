@@ -38,7 +38,7 @@ from pytest_swarm.stack.preparation import prepare
 from pytest_swarm.stack.project import observed_roles
 from pytest_swarm.stack.release import MIGRATION_SECONDS, Release
 from pytest_swarm.stack.stack import caveats_of, find_stack, starting
-from pytest_swarm.stack.sweeps.sweeps import LoadSweeps
+from pytest_swarm.stack.sweeps.load_sweeps import LoadSweeps
 
 
 @dataclasses.dataclass

@@ -28,7 +28,7 @@ from pytest_swarm.stack.port_discovery import discover_port
 from pytest_swarm.stack.preparation import prepare
 from pytest_swarm.stack.release import Release, update_timeout
 from pytest_swarm.stack.release_plan import repository_of
-from pytest_swarm.stack.sweeps.sweeps import LoadSweeps
+from pytest_swarm.stack.sweeps.load_sweeps import LoadSweeps
 
 
 @contextlib.contextmanager

@@ -29,6 +29,12 @@ def client_addresses(tables: str) -> list[str]:
     ]
 
 
+def source_ports(tables: str) -> set[int]:
+    """Return the local port of each connection that the container has opened to another."""
+    ports = {int(port, 16) for port, peer in _ESTABLISHED.findall(tables) if not _LOOPBACK.fullmatch(peer)}
+    return ports - listening_ports(tables)
+
+
 def loopback_ports(tables: str) -> set[int]:
     """Return the ports to which only the container itself can connect."""
     ports = {int(port, 16) for address, port, _ in _LISTENING.findall(tables) if address != _DOCKER_RESOLVER}

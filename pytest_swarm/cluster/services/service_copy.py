@@ -8,6 +8,7 @@ from pytest_swarm.cluster.services.service_spec import Spec, update_policy
 
 COPY_LABEL = "pytest-swarm.replay-copy"
 _MAX_NAME_LENGTH = 63
+_OF_CODE = ("Image", "Command", "Args", "Env", "Dir", "Mounts", "Configs", "Secrets")
 _GRACE_NANOSECONDS = 2_000_000_000
 
 
@@ -54,3 +55,9 @@ def has_overlap(spec: Spec) -> bool:
     """Whether old and new tasks run at once during an update. Those of a global service do, on several nodes."""
     replicas = (spec["Mode"].get("Replicated") or {}).get("Replicas", 1)
     return "Global" in spec["Mode"] or replicas > 1 or (replicas == 1 and update_policy(spec).order == "start-first")
+
+
+def code_of(spec: Spec) -> list[object]:
+    """Return the parts of a service's specification that can change what its program does."""
+    container = spec["TaskTemplate"]["ContainerSpec"]
+    return [container.get(key) or None for key in _OF_CODE]

@@ -11,10 +11,11 @@ import os
 import socket
 import struct
 import subprocess
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
 
 from pytest_swarm.shutdown.probe.processes import copy_socket, processes_of
-from pytest_swarm.shutdown.probe.sockets import listening_ports, waiting_clients
+from pytest_swarm.shutdown.probe.sockets import Address, listening_ports, waiting_clients
 
 _TABLE = "inet swarm_rollout_hold"
 # Only packets with data are refused, so connections still open and reset.
@@ -23,7 +24,7 @@ table {table} {{
     set held {{ type inet_service; flags interval, timeout; timeout {seconds}s; }}
     chain output {{
         type filter hook output priority -300;
-        oifname != "lo" tcp sport != {{ {listening} }} tcp sport @held tcp flags & psh != 0 drop
+        oifname != "lo" {selection} tcp sport @held tcp flags & psh != 0 drop
     }}
 }}
 """
@@ -40,28 +41,44 @@ def has_own_network(pid: int) -> bool:
         return False
 
 
+class Destinations(NamedTuple):
+    """These ports of any host but the excluded ones."""
+
+    ports: Sequence[int]
+    excluded: Sequence[str]
+
+    def has(self, address: Address) -> bool:
+        return address[1] in self.ports and address[0] not in self.excluded
+
+    def as_rule(self) -> str:
+        hosts = "".join(f"ip daddr != {host} " for host in self.excluded)
+        return f"{hosts}tcp dport {{ {_listed(self.ports)} }}"
+
+
 class Dependencies:
     """The connections that a task opens. A hold expires after `seconds`, even if the probe is killed.
 
     The methods raise OSError.
     """
 
-    def __init__(self, pid: int, seconds: float) -> None:
+    def __init__(self, pid: int, seconds: float, only: Destinations | None = None) -> None:
+        self._only = only
         self._pid = pid
         self._seconds = math.ceil(seconds)
         self._listening = listening_ports(pid)
         self._lingers: dict[int, bytes] = {}
         """The earlier SO_LINGER of each held socket, by inode."""
-        self._is_holding = False
+        self.is_holding = False
 
     def hold_all(self) -> None:
-        rules = _RULES.format(table=_TABLE, seconds=self._seconds, listening=_listed(self._listening))
+        selection = self._only.as_rule() if self._only else f"tcp sport != {{ {_listed(self._listening)} }}"
+        rules = _RULES.format(table=_TABLE, seconds=self._seconds, selection=selection)
         _nft(f"add table {_TABLE}", f"flush table {_TABLE}", rules, f"add element {_TABLE} held {{ {_ALL_PORTS} }}")
-        self._is_holding = True
+        self.is_holding = True
 
     def waiting(self) -> dict[int, int]:
         """Return the local port of each connection that has data to send, by inode."""
-        return waiting_clients(self._pid, self._listening)
+        return waiting_clients(self._pid, self._listening, self._only.has if self._only else None)
 
     def hold_only(self, waiting: dict[int, int]) -> None:
         """Let further connections pass, as beside one slow query."""
@@ -75,10 +92,10 @@ class Dependencies:
         _nft(f"flush set {_TABLE} held", f"add element {_TABLE} held {{ {_listed(waiting.values())} }}")
 
     def release(self) -> None:
-        if not self._is_holding:
+        if not self.is_holding:
             return
         _nft(f"flush set {_TABLE} held")
-        self._is_holding = False
+        self.is_holding = False
         for inode in {*self._lingers, *self.waiting()}:
             # TCP's own timer sends the data too, only later.
             with contextlib.suppress(OSError):

@@ -37,9 +37,7 @@ class TaskProcess:
     handles_sigint: bool
 
 
-def processes_of(
-    root: int, signal_number: int = signal.SIGTERM, listeners: Iterable[Listener] = ()
-) -> list[TaskProcess]:
+def processes_of(root: int, stop_signal: int = signal.SIGTERM, listeners: Iterable[Listener] = ()) -> list[TaskProcess]:
     """Return a process and its descendants, parents first. A healthcheck's processes are not among them."""
     sockets = {f"socket:[{listener.inode}]" for listener in listeners}
     statuses = dict(_statuses())
@@ -48,7 +46,7 @@ def processes_of(
     while pending and len(processes) < _MAX_PROCESSES:
         node_pid, parent = pending.popleft()
         with contextlib.suppress(OSError):  # it has exited
-            process = _describe(node_pid, parent, statuses[node_pid], sockets, signal_number)
+            process = _describe(node_pid, parent, statuses[node_pid], sockets, stop_signal)
             processes.append(process)
             children = sorted(pid for pid, status in statuses.items() if int(status["PPid"]) == node_pid)
             pending.extend((child, process.pid) for child in children)
@@ -74,7 +72,7 @@ def _statuses() -> Iterator[tuple[int, dict[str, str]]]:
                 yield int(name), status
 
 
-def _describe(node_pid: int, parent: int, status: dict[str, str], sockets: set[str], signal_number: int) -> TaskProcess:
+def _describe(node_pid: int, parent: int, status: dict[str, str], sockets: set[str], stop_signal: int) -> TaskProcess:
     command = Path(f"/proc/{node_pid}/cmdline").read_text("utf-8", "replace")
     # A process that reads the signal with sigwait or signalfd blocks it instead of catching it.
     handled = int(status["SigCgt"], 16) | int(status["SigBlk"], 16)
@@ -84,7 +82,7 @@ def _describe(node_pid: int, parent: int, status: dict[str, str], sockets: set[s
         node_pid=node_pid,
         argv=command.rstrip("\0 ").split("\0"),
         listens=bool(sockets) and any(name in sockets for _, name in _open_files(node_pid)),
-        handles_signal=bool(handled >> (signal_number - 1) & 1),
+        handles_signal=bool(handled >> (stop_signal - 1) & 1),
         handles_sigint=bool(handled >> (signal.SIGINT - 1) & 1),
     )
 
@@ -160,3 +158,17 @@ def _copy_descriptor(pid: int, descriptor: int) -> socket.socket:
         raise OSError(ctypes.get_errno(), f"pidfd_getfd: {os.strerror(ctypes.get_errno())}")
     # The server shares the blocking mode. Without a default timeout, Python leaves it as it is.
     return socket.socket(fileno=copy)
+
+
+def signal_number(given: str) -> int:
+    """Docker accepts `SIGQUIT`, `quit`, `3` and `RTMIN+3`."""
+    if given.isdecimal():
+        return int(given)
+    name = given.upper().removeprefix("SIG")
+    if name.startswith(("RTMIN", "RTMAX")):
+        return signal.Signals[f"SIG{name[:5]}"] + int(name[5:] or 0)
+    return signal.Signals[f"SIG{name}"]
+
+
+def signal_name(number: int) -> str:
+    return signal.Signals(number).name if number <= signal.SIGRTMIN else f"SIGRTMIN+{number - signal.SIGRTMIN}"

@@ -8,7 +8,7 @@ import dataclasses
 import errno
 import socket
 import struct
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 from pathlib import Path
 
 Address = tuple[str, int]
@@ -123,11 +123,13 @@ def listening_ports(pid: int) -> set[int]:
     return {_parse_address(local)[1] for local, _, state, _, _ in _tcp_sockets(pid) if state == _LISTEN}
 
 
-def waiting_clients(pid: int, listening: Collection[int]) -> dict[int, int]:
+def waiting_clients(
+    pid: int, listening: Collection[int], selects: Callable[[Address], bool] | None = None
+) -> dict[int, int]:
     """Return the local port of each connection to another host that has data to send, by inode."""
     waiting = {}
     for local, remote, state, inode, unsent in _tcp_sockets(pid):
-        if state != _ESTABLISHED or not unsent:
+        if state != _ESTABLISHED or not unsent or (selects and not selects(_parse_address(remote))):
             continue
         port = _parse_address(local)[1]
         if port not in listening and local.partition(":")[0] != remote.partition(":")[0]:

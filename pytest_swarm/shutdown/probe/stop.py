@@ -21,7 +21,14 @@ from pytest_swarm.shutdown.probe.exchange import NotTested, ProbeExchange
 from pytest_swarm.shutdown.probe.holds import Hold, HoldMaker
 from pytest_swarm.shutdown.probe.pause import PauseWatch
 from pytest_swarm.shutdown.probe.placement import Placement
-from pytest_swarm.shutdown.probe.processes import TaskProcess, opened_process, processes_of, shell_of
+from pytest_swarm.shutdown.probe.processes import (
+    TaskProcess,
+    opened_process,
+    processes_of,
+    shell_of,
+    signal_name,
+    signal_number,
+)
 from pytest_swarm.shutdown.probe.sockets import SocketLookup, listeners_of
 from swarm_loadgen.strict_response import lift_header_limits
 
@@ -55,7 +62,7 @@ class Stop:
         if self._choice.number != choice.number:
             self._latency = lowest_latency(self._choice)
         self._sockets = sockets
-        self._signal = _signal_number(plan["signal"])
+        self._signal = signal_number(plan["signal"])
         self._grace: float = plan["grace"]
         self._route = dataclasses.replace(self._choice.route, timeout=plan["timeout"] + self._grace)
         self._processes = processes_of(plan["pid"], self._signal, listeners_of(plan["pid"], self._route.address[1]))
@@ -98,7 +105,7 @@ class Stop:
             "latency": min(self._latency, clients.lowest_latency),
             "is_close_delimited": self._choice.response.is_close_delimited,
             "server_header": self._choice.response.server_header,
-            "signal": _signal_name(self._signal),
+            "signal": signal_name(self._signal),
             "processes": [dataclasses.asdict(process) for process in self._processes],
             "later_processes": [dataclasses.asdict(process) for process in self._later_processes],
             "shell": shell,
@@ -306,22 +313,9 @@ def _failure(client: str, exchange: ProbeExchange, signalled: float) -> dict[str
     }
 
 
-def _signal_number(given: str) -> int:
-    """Docker accepts `SIGQUIT`, `quit`, `3` and `RTMIN+3`."""
-    if given.isdecimal():
-        return int(given)
-    name = given.upper().removeprefix("SIG")
-    if name.startswith(("RTMIN", "RTMAX")):
-        return signal.Signals[f"SIG{name[:5]}"] + int(name[5:] or 0)
-    return signal.Signals[f"SIG{name}"]
-
-
-def _signal_name(number: int) -> str:
-    return signal.Signals(number).name if number <= signal.SIGRTMIN else f"SIGRTMIN+{number - signal.SIGRTMIN}"
-
-
-def main(plan: Plan) -> None:
+def main() -> None:
     """Print the observation, or why there is none, as one line of JSON."""
+    plan = json.loads(os.environ["PLAN"])
     signal.alarm(math.ceil(plan["deadline"]))
     lift_header_limits()
     output: dict[str, Any]

@@ -1,32 +1,39 @@
-"""Samples the queues of RabbitMQ with `rabbitmqctl`, in its container."""
+"""Samples the queues of RabbitMQ with `rabbitmqctl`, in its container. A probe follows its jobs."""
 
 from __future__ import annotations
 
 import math
 import time
 
+from pytest_swarm.cluster.node import Node
 from pytest_swarm.stack.database.container_access import Container, Unreadable
+from pytest_swarm.stack.queues.broker_probe import BrokerProbe
 from pytest_swarm.stack.queues.rabbitmq_samples import QUERY, Sample, sample_of, states_of
 from pytest_swarm.stack.queues.states import QueueState
 
 SAMPLE_SECONDS = 3.0
 """The pause between two samples, each of which costs the broker's node about a second of CPU."""
 _RUN_SECONDS = 25
+_PORT = 5672
 
 
 class RabbitWatch:
-    """`start` and `read` raise what `read_errors` lists."""
+    """The methods raise what `read_errors` lists."""
 
-    def __init__(self, container: Container) -> None:
+    def __init__(self, container: Container, node: Node) -> None:
         self._container = container
         self._samples: list[Sample] = []
         self._states: list[tuple[str, QueueState]] = []
         self._sampled_at = -math.inf
         self.passwords: list[str] = []
-        self.caveat = ""
+        self.probe = BrokerProbe(container, node, ("amqp_frames", "amqp_jobs", "amqp_capture"))
 
     def start(self) -> None:
-        self.read()
+        self.probe.start({"port": _PORT})
+
+    def begin_period(self) -> None:
+        self._samples = []
+        self.probe.request({"queues": [name for name, _ in self.read(is_final=True)]})
 
     def read(self, *, is_final: bool = False) -> list[tuple[str, QueueState]]:
         if is_final or time.monotonic() - self._sampled_at >= SAMPLE_SECONDS:
@@ -37,9 +44,6 @@ class RabbitWatch:
                 self._sampled_at = time.monotonic()
             self._states = states_of(self._samples)
         return self._states
-
-    def close(self) -> None:
-        """Nothing runs between the samples."""
 
     def _sample(self) -> Sample:
         if (sample := sample_of(evaluate(self._container, QUERY))) is None:

@@ -35,11 +35,6 @@ def unconsumed(before: Queues, now: Queues) -> list[QueueName]:
     return [name for name in _only_growing(now) if name not in before]
 
 
-def is_drained(now: Queues) -> bool:
-    """Return whether no consumed queue has waiting messages."""
-    return not any(state.is_consumed and state.waiting for state in now.values())
-
-
 def merged(states: Iterable[tuple[QueueName, QueueState]]) -> Queues:
     """Join the queues that share a name: the priorities of one queue, or names that differ only in a masked id."""
     queues: dict[QueueName, QueueState] = {}

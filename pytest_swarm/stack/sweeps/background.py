@@ -1,119 +1,194 @@
-"""Waits for the jobs that a sweep has queued, and finds the queues that only grow."""
+"""Waits for the jobs of each sweep, and says in which states the intended workers have taken none."""
 
 from __future__ import annotations
 
 import contextlib
+import math
 import time
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 
-from pytest_swarm.analysis.audits.release.observations import (
-    Aspect,
-    Example,
-    Row,
-    Subject,
-    Weight,
-    failure,
-    gap,
-)
+from pytest_swarm.analysis.audits.release.jobs import JobsAudit, WorkerStop
+from pytest_swarm.analysis.audits.release.observations import Aspect, Row, Subject, gap
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.audits.release.sweeps import GrowingQueue
+from pytest_swarm.cluster.local import Cluster
+from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from pytest_swarm.stack.client.versions import JOB_SECONDS, LOG_DELAY_SECONDS
-from pytest_swarm.stack.queues.states import QueueName, Queues, abandoned, is_drained, unconsumed
-from pytest_swarm.stack.queues.watch import Brokers, QueueWatch
-from pytest_swarm.stack.sweeps.workers import WorkerContainer, is_any_busy
+from pytest_swarm.stack.jobs import rows
+from pytest_swarm.stack.jobs.containers import is_any_busy
+from pytest_swarm.stack.jobs.job_watch import JobWatch
+from pytest_swarm.stack.jobs.ledger import Delivery, audit_of
+from pytest_swarm.stack.queues.probe.job import Fate
+from pytest_swarm.stack.queues.states import QueueName, Queues
+from pytest_swarm.stack.queues.watch import Brokers
+from pytest_swarm.stack.release import Release
+from pytest_swarm.stack.sweeps.service_roles import Roles
+from pytest_swarm.stack.sweeps.stalled_queues import GrowingQueues
+from pytest_swarm.verdict.wording import listed
 
 _BACKLOG_SECONDS = 10.0
 _CONSUMER_SECONDS = 30.0
 """How long a queue may lack its consumer, unless a worker is still busy with its start."""
 _START_SECONDS = 120.0
-_POLL_SECONDS = 0.25
-_NEW_CONSUMERS = (State.NEW, State.OLD_WEB)
+_POLL_SECONDS = 0.15
 
 
 class BackgroundWork:
-    """`workers` returns the running containers that may take jobs."""
+    """`state_at` returns the state of the stack itself at a time, or None if it has none."""
 
-    def __init__(self, brokers: Brokers, workers: Callable[[], Sequence[WorkerContainer]]) -> None:
+    def __init__(
+        self, cluster: Cluster, release: Release, brokers: Brokers, state_at: Callable[[float], State | None]
+    ) -> None:
+        self._release = release
         self._brokers = brokers
-        self._workers = workers
-        self._before: Queues = {}
-        self._watch: QueueWatch | None = None
-        self.stalled: dict[QueueName, GrowingQueue] = {}
-        self.unconsumed: dict[QueueName, GrowingQueue] = {}
-        self._backlogs: list[tuple[str, State]] = []
-        self._state = State.OLD
+        self._state_of_stack = state_at
+        self._periods: dict[State, tuple[float, float]] = {}
+        self._backlogs: dict[tuple[str, State], None] = {}
+        self._counted: set[int] = set()
+        """The failed jobs that have a row."""
+        self.jobs = JobWatch(release, brokers, self._state_at)
+        self.roles = Roles(cluster, release, self.jobs)
+        self.queues = GrowingQueues()
+        self.stops: dict[str, WorkerStop | str] = {}
+        """The stop of each worker, or why it was not tested."""
 
-    @property
-    def limits(self) -> list[str]:
-        return [f"the queues of {name} were not read: {why}" for name, why in self._brokers.problems.items()]
+    @contextlib.contextmanager
+    def watching(self, state: State) -> Iterator[None]:
+        """Wrap the sweeps of one state."""
+        began = clock.now()
+        self._periods[state] = began, math.inf
+        self._brokers.begin_period()
+        try:
+            yield
+        finally:
+            self._periods[state] = began, clock.now()
+
+    def begin_stops(self) -> None:
+        self._periods[State.WORKER_STOP] = clock.now(), math.inf
+
+    def settle(self, state: State, since: float) -> list[Row]:
+        """Wait until the jobs of a sweep that began at `since` have ended, and return their rows."""
+        ended = clock.now()
+        self.jobs.refresh()
+        self.roles.update()
+        queues = self._wait_for_jobs(state, since, ended)
+        # Only the final sample may show that a queue grows, and its consumer gets its time too.
+        if self.queues.lacking(queues) and clock.now() - ended < _CONSUMER_SECONDS:
+            queues = self._wait_for_jobs(state, since, ended)
+        self.queues.add(state, queues)
+        self.roles.update()
+        own = self._of_sweep(state, since, math.inf)
+        # A job may postpone itself, as behind a rate limit. If it then finishes, its retry only warns.
+        finished = {each.job.origin for each in own if each.fate is Fate.FINISHED}
+        own = [each for each in own if not (each.fate.is_failure and each.job.origin in finished)]
+        self._counted.update(each.job.number for each in own if each.fate.is_failure)
+        flaky = {each.job.queue for each in self.jobs.deliveries if each.state is State.OLD and each.fate.is_failure}
+        return list(rows.of_sweep(state, own, flaky))
+
+    def needs_more_jobs(self, state: State, since: float) -> bool:
+        """Whether a worker has had no job in this state yet, or a paused one has got one of the latest sweep."""
+        latest = [each for each in self.jobs.deliveries if each.job.enqueued >= since]
+        is_diverted = not all(each.is_intended_in(state) for each in latest)
+        is_hopeless = bool(self.queues.stalled) or any(state is other for _, other in self._backlogs)
+        return is_diverted or bool(self._idle_in(state) and not is_hopeless)
+
+    def active_workers(self) -> list[str]:
+        """Return the services that have taken a job."""
+        return sorted({each.service for each in self.jobs.deliveries} - {""})
 
     def rows(self) -> Iterator[Row]:
-        for queues, weight in ((self.stalled, Weight.PROOF), (self.unconsumed, Weight.HINT)):
-            for queue in queues.values():
-                subject = Subject(Aspect.QUEUE, queue.name)
-                yield failure(queue.state, subject, "unconsumed", Example("has no consumer"), weight)
+        """Yield the rows that `settle` has not returned."""
+        yield from self.queues.rows()
+        yield from rows.of_others(each for each in self.jobs.deliveries if each.job.number not in self._counted)
+        for name, stop in self.stops.items():
+            yield from rows.of_stop(stop) if isinstance(stop, WorkerStop) else [rows.untested_stop(name, stop)]
         for name, state in self._backlogs:
             reason = f"the queue {name} had a backlog, so jobs of the sweeps may not have run"
             yield gap(state, Subject(Aspect.QUEUE, name), reason)
+        for name, states, reason in self._untested_jobs():
+            yield from (gap(state, Subject(Aspect.JOB, name), reason) for state in states)
 
-    @contextlib.contextmanager
-    def watching(self) -> Iterator[None]:
-        """Wrap the sweeps of one state."""
-        with self._brokers.watching() as self._watch:
-            yield
+    def audit(self) -> JobsAudit | None:
+        stops = [stop for stop in self.stops.values() if isinstance(stop, WorkerStop)]
+        return audit_of(self.jobs.deliveries, stops) if self.jobs.deliveries else None
 
-    def settle(self, state: State) -> None:
-        """Return when the jobs of the latest sweep have probably run and logged their errors."""
-        self._state = state
-        ended = time.monotonic()
-        queues = self._wait_for_jobs(ended)
-        # Only the final sample may show that a queue grows, and its consumer gets its time too.
-        if self._lacking(queues) and time.monotonic() - ended < _CONSUMER_SECONDS:
-            queues = self._wait_for_jobs(ended)
-        self._judge(state, queues)
+    def close(self) -> None:
+        self._brokers.close()
 
-    def _wait_for_jobs(self, since: float) -> Queues:
+    def _untested_jobs(self) -> Iterator[tuple[str, Sequence[State], str]]:
+        """Yield the services whose jobs were not tested, with the states and the reason."""
+        swept = [state for state in self._periods if state is not State.WORKER_STOP]
+        for name, problem in self._brokers.problems.items():
+            yield name, swept, f"the queues of {name} were not read: {problem}"
+        changed = {*self._release.changes, *self._release.added}
+        producers = {self.jobs.producer_of(each) for each in self.jobs.deliveries}
+        if names := listed(sorted(self.roles.unobserved & changed - producers)):
+            reason = f"{names} took no job from Redis or RabbitMQ: jobs in a database or another broker are not counted"
+            yield names, swept, reason
+        if names := listed(sorted(self.jobs.workers.difference(self.active_workers(), self.roles.both))):
+            yield names, swept, f"the Locust file caused no job for {names}: add a task that does"
+        idle = defaultdict(list)
+        for state in swept[1:] if not self.queues.stalled else ():
+            for name in self._idle_in(state):
+                idle[name].append(state)
+        for name, states in idle.items():
+            yield name, states, f"{name} took no job {', nor '.join(state.description for state in states)}"
+
+    def _idle_in(self, state: State) -> set[str]:
+        """Return the workers that had jobs in the control, and none in this state in its intended version."""
+        deliveries = self.jobs.deliveries
+        # The old web service has no jobs for a worker that only the new one uses.
+        models = (State.OLD,) if state.has_old_server else (State.OLD, State.NEW)
+        expected = {each.service for each in deliveries if each.state in models} & self.roles.workers
+        return expected - {each.service for each in deliveries if each.state is state and each.is_intended_in(state)}
+
+    def _wait_for_jobs(self, state: State, since: float, ended: float) -> Queues:
+        def look() -> Done[None] | NotYet:
+            return self._have_ended(state, since, ended)
+
         with contextlib.suppress(DeadlineExceeded):
-            wait_until(lambda: self._taken(since), what="the workers", timeout=_START_SECONDS, interval=_POLL_SECONDS)
-        # No observation shows a job that waits for a mail server.
-        time.sleep(JOB_SECONDS if self._workers() else LOG_DELAY_SECONDS)
-        return self._queues(is_final=True)
+            wait_until(look, what="the workers", timeout=_START_SECONDS, interval=_POLL_SECONDS)
+        time.sleep(LOG_DELAY_SECONDS)
+        self.jobs.refresh()
+        return self._brokers.queues(is_final=True)
 
-    def _queues(self, *, is_final: bool = False) -> Queues:
-        assert self._watch is not None
-        return self._watch.queues(is_final=is_final)
-
-    def _lacking(self, queues: Queues) -> list[QueueName]:
-        return [name for name in abandoned(self._before, queues) if name not in self.stalled]
-
-    def _taken(self, since: float) -> Done[None] | NotYet:
-        waited = time.monotonic() - since
-        queues = self._queues()
-        lacking = self._lacking(queues)
-        if lacking and (waited < _CONSUMER_SECONDS or is_any_busy(self._workers())):
+    def _have_ended(self, state: State, since: float, ended: float) -> Done[None] | NotYet:
+        waited = clock.now() - ended
+        queues = self._brokers.queues()
+        lacking = self.queues.lacking(queues)
+        if lacking and (waited < _CONSUMER_SECONDS or is_any_busy(self.roles.containers())):
             return NotYet(f"nothing consumes the queue {lacking[0].name}")
-        if not is_drained(queues) and waited < _BACKLOG_SECONDS:
-            return NotYet("jobs are waiting")
-        for key, queue in queues.items():
-            if queue.is_consumed and queue.waiting:
-                self._backlogs.append((key.name, self._state))
+        self.jobs.refresh()
+        own = [each for each in self._of_sweep(state, since, ended) if each.is_due]
+        waiting = {QueueName(each.broker, each.job.queue) for each in own if each.fate is Fate.WAITING}
+        # RabbitMQ shows a single job only when it delivers it.
+        waiting |= {name for name, queue in queues.items() if queue.waiting and name.service in self._brokers.pushing}
+        backlogs = [name.name for name in waiting if name in queues and queues[name].is_consumed]
+        if waited < _BACKLOG_SECONDS and (backlogs or any(map(_may_be_running, own))):
+            return NotYet("jobs are waiting or running")
+        if waited < JOB_SECONDS and self.roles.unobserved:
+            return NotYet("jobs that no broker shows may be running")
+        self._backlogs |= dict.fromkeys((name, state) for name in backlogs)
         return Done(None)
 
-    def _judge(self, state: State, queues: Queues) -> None:
-        def growing(name: QueueName) -> GrowingQueue:
-            return GrowingQueue(service=name.service, name=name.name, waiting=queues[name].waiting, state=state)
+    def _of_sweep(self, state: State, since: float, ended: float) -> list[Delivery]:
+        """Return the jobs from the time of a sweep, and those that the workers have enqueued soon after it."""
+        own = []
+        for each in self.jobs.deliveries:
+            follows_job = self.jobs.producer_of(each) in self.roles.workers
+            if since <= each.job.enqueued <= ended + (JOB_SECONDS if follows_job else 0) and each.is_intended_in(state):
+                own.append(each)
+        return own
 
-        if state is State.OLD:
-            self._before = queues
-        if state in _NEW_CONSUMERS:
-            for name in abandoned(self._before, queues):
-                self.stalled.setdefault(name, growing(name))
-        if state is State.NEW:
-            self.unconsumed = {name: growing(name) for name in unconsumed(self._before, queues)}
-        else:  # a new worker may have been slow to start
-            self.unconsumed = {
-                name: queue
-                for name, queue in self.unconsumed.items()
-                if not (name in queues and queues[name].is_consumed)
-            }
+    def _state_at(self, moment: float) -> State:
+        for state, (began, ended) in self._periods.items():
+            if began <= moment <= ended:
+                return state
+        return self._state_of_stack(moment) or State.AFTER_LOAD
+
+
+def _may_be_running(delivery: Delivery) -> bool:
+    if delivery.fate is Fate.UNKNOWN and not delivery.ended:
+        return clock.now() < delivery.job.taken + JOB_SECONDS
+    return delivery.fate is Fate.RUNNING

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import PurePosixPath
 
 from pytest_swarm.cluster.services.submission import api_errors
-from pytest_swarm.stack.sweeps.workers import WorkerContainer
+from pytest_swarm.stack.jobs.containers import WorkerContainer
 from swarm_loadgen.ids import is_id
 
 _ADDED = 1  # a kind of change in the Engine API

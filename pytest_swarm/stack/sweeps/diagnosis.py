@@ -28,6 +28,7 @@ class _Group:
     failures: list[TaskFailure] = dataclasses.field(default_factory=list)
     errors: list[ServiceError] = dataclasses.field(default_factory=list)
     crashes: list[str] = dataclasses.field(default_factory=list)
+    jobs: list[Cell] = dataclasses.field(default_factory=list)
     seen: list[str] = dataclasses.field(default_factory=list)
 
 
@@ -60,6 +61,7 @@ def problems_of(failed: Sequence[Cell], suspect: Sequence[Cell]) -> list[SweepPr
             group.crashes.append(cell.what)
         else:
             group.errors.append(error)
+    _add_jobs(groups, [cell for cell in failed if cell.subject.aspect is Aspect.JOB])
     problems = [_problem(cause, group) for cause, group in groups.items()]
     return sorted(problems, key=lambda problem: list(State).index(problem.states[0]))
 
@@ -70,6 +72,22 @@ def service_error(cell: Cell, states: tuple[State, ...]) -> ServiceError:
     return ServiceError(
         service=subject.name, version=example.version, line=example.text, states=states, is_of_job=subject.is_worker
     )
+
+
+def _add_jobs(groups: dict[SkewCause, _Group], cells: Sequence[Cell]) -> None:
+    """Add each failing queue to the problem of its worker's logged error, or else to one of its own."""
+    causes: dict[str, SkewCause] = {}
+    for cell in cells:
+        queue = cell.subject.name
+        if queue not in causes:
+            logged = (
+                cause
+                for cause, group in groups.items()
+                if any(error.service == cell.example.worker and cell.state in error.states for error in group.errors)
+            )
+            causes[queue] = next(logged, _cause_of_error(service_error(cell, (cell.state,)), is_of_job=True))
+            groups[causes[queue]].jobs.append(cell)
+        groups[causes[queue]].states.add(cell.state)
 
 
 def _task_failures(failed: Sequence[Cell]) -> dict[TaskFailure, list[Cell]]:
@@ -96,7 +114,8 @@ def _task_failures(failed: Sequence[Cell]) -> dict[TaskFailure, list[Cell]]:
 def _service_errors(failed: Sequence[Cell], suspect: Sequence[Cell]) -> list[tuple[Cell, ServiceError]]:
     """Return each logged error and each crash, with its first cell."""
     crashed = {(cell.state, cell.subject.name) for cell in failed if cell.subject.aspect is Aspect.EXIT}
-    # A process that has exited cannot repeat its last error.
+    crashed |= {(cell.state, cell.example.worker) for cell in failed if cell.subject.aspect is Aspect.JOB}
+    # A process that has exited cannot repeat its last error, and a failed job shows that an error was not handled.
     last_words = [cell for cell in suspect if (cell.state, cell.subject.name) in crashed]
     kinds = defaultdict(list)
     for cell in (*failed, *last_words):
@@ -191,5 +210,6 @@ def _problem(cause: SkewCause, group: _Group) -> SweepProblem:
         failures=tuple(group.failures),
         errors=tuple(group.errors),
         crashes=tuple(group.crashes),
+        jobs=tuple(group.jobs),
         seen=tuple(group.seen),
     )

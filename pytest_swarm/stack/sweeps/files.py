@@ -151,6 +151,11 @@ class LocustFiles:
                     rows.append(replace(row, weight=Weight.HINT) if self._is_inherited(row.subject) else row)
         return rows
 
+    def cause_jobs(self) -> None:
+        """Run the tasks only for their jobs, as users who need no further account."""
+        self._new.channel.send(Order(cohorts=list(self._returning), skipped=self._skipped(self._new, State.NEW)))
+        self._confidential.update(self._new.channel.receive().secrets)
+
     def revisit(self, state: State, target: str = "") -> Revisited:
         """Request the URLs and the assets again that were stable on the old version, and the new pages' assets."""
         found = Revisited([], set(), {})

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Collection, Mapping
-from typing import Any, NamedTuple
+from collections.abc import Collection
+from typing import NamedTuple
 
 from pytest_swarm.analysis.audits.release.states import State
-
-_OF_CODE = ("Image", "Command", "Args", "Env", "Dir", "Mounts", "Configs", "Secrets")
 
 
 @dataclasses.dataclass(frozen=True)
@@ -30,12 +28,6 @@ class Mix(NamedTuple):
     workers: tuple[str, ...]
     has_overlap: bool
     """If not, the state's old servers meet the new version's data only here, so their failures are warnings."""
-
-
-def code_of(spec: Mapping[str, Any]) -> list[object]:
-    """Return the parts of a service's specification that can change what its program does."""
-    container = spec["TaskTemplate"]["ContainerSpec"]
-    return [container.get(key) or None for key in _OF_CODE]
 
 
 def plan_mixes(tiers: Tiers, *, is_rolled_back: bool, needs_old_web: bool = False) -> list[Mix]:

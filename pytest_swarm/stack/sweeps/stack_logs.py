@@ -18,9 +18,7 @@ from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.logs.log_files import RawLog
 from pytest_swarm.cluster.logs.log_lines import parse_lines
 from pytest_swarm.measure.saved_logs import read_logs
-from pytest_swarm.stack.release import Release
-from pytest_swarm.stack.sweeps.plan import code_of
-from pytest_swarm.verdict.drafts import OldOrNew
+from pytest_swarm.stack.release import Release, version_of
 
 _RESEMBLANCE = 0.7
 _READ_SECONDS = 20.0
@@ -121,7 +119,7 @@ class StackLogs:
         self, name: str, log: RawLog, lines: Sequence[LogLine], state: State, attempt: Attempt | None
     ) -> Iterator[Row]:
         """Yield a row for each kind of error in these lines. Without an `attempt`, nothing can repeat them."""
-        version = self._version(name, log)
+        version = version_of(self._release, name, dict(log.source.spec))
         kinds: dict[int, tuple[LoggedFailure, Weight]] = {}
         for logged in failures_in([line.text for line in lines]):
             words = words_in(logged.text)
@@ -149,14 +147,6 @@ class StackLogs:
 
     def _filter(self, log: RawLog) -> Callable[[str], str]:
         return OutputFilter(log.source.spec, self._release.swarm.confidential)
-
-    def _version(self, name: str, log: RawLog) -> OldOrNew:
-        if name in self._release.added:
-            return "new"
-        change = self._release.changes.get(name)
-        if change is None or code_of(change.old_spec) == code_of(change.new_spec):
-            return ""
-        return "old" if code_of(log.source.spec) == code_of(change.old_spec) else "new"
 
 
 def _weight(logged: LoggedFailure, attempt: Attempt) -> Weight:

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import contextlib
-import functools
 import math
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from http import HTTPStatus
-from typing import cast
 
 from msgspec.structs import replace
 
@@ -27,143 +25,45 @@ from pytest_swarm.analysis.audits.release.observations import (
     gap,
 )
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.audits.release.sweeps import NO_BUDGET, SweepAudit
+from pytest_swarm.analysis.audits.release.sweeps import SweepAudit
 from pytest_swarm.analysis.responses.changes import format_paths
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.services.submission import api_errors
-from pytest_swarm.load.launcher import has_local_network
-from pytest_swarm.load.old_file import OldFile, old_project
 from pytest_swarm.load.sweep_channel import SweepFailed
-from pytest_swarm.load.user_file import UserFileGenerator
 from pytest_swarm.measure.service_load import ServiceLoad
-from pytest_swarm.measure.stack_watch import SchemaWatch
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 from pytest_swarm.stack.client.versions import CopyFailed
-from pytest_swarm.stack.queues.rabbitmq_consumers import EarlierConsumers
+from pytest_swarm.stack.jobs.containers import containers_of
 from pytest_swarm.stack.queues.watch import Brokers
 from pytest_swarm.stack.release import Release
 from pytest_swarm.stack.sweeps.background import BackgroundWork
 from pytest_swarm.stack.sweeps.container_files import ContainerFiles
 from pytest_swarm.stack.sweeps.control import observe_load
 from pytest_swarm.stack.sweeps.files import LocustFiles
-from pytest_swarm.stack.sweeps.mixes import Mixes, listens
+from pytest_swarm.stack.sweeps.mixes import Mixes
 from pytest_swarm.stack.sweeps.plan import Mix, plan_mixes
 from pytest_swarm.stack.sweeps.stack_logs import Attempt, StackLogs
 from pytest_swarm.stack.sweeps.tables import TableGrowth
 from pytest_swarm.stack.sweeps.timeline import state_at
 from pytest_swarm.stack.sweeps.trials import Setting, Trials
 from pytest_swarm.stack.sweeps.views import audit_from
-from pytest_swarm.stack.sweeps.workers import WorkerContainer, containers_of
+from pytest_swarm.stack.sweeps.worker_copies import WorkerCopies
+from pytest_swarm.stack.sweeps.worker_stops import stop_workers
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.user_file.accepted import route_of
 
 _GONE = (HTTPStatus.NOT_FOUND, HTTPStatus.GONE)
 
 
-def _failures() -> tuple[type[Exception], ...]:
+def sweep_errors() -> tuple[type[Exception], ...]:
     """Return what may end a sweep. The release and its load go on."""
     return api_errors(SweepFailed, CopyFailed, DeadlineExceeded, RuntimeError)
 
 
-class LoadSweeps:
-    """The sweeps of one load with a Locust file. The caller closes it."""
-
-    def __init__(self, load: ServiceLoad, schemas: SchemaWatch | None) -> None:
-        self._load = load
-        self._schemas = schemas
-        self._is_wanted = load.workload.sweep and bool(load.config.budget.limits)
-        self._old_file: OldFile | None = None
-        self._limits: list[str] = []
-        self._release: Release | None = None
-        self._sweeps: _ReleaseSweeps | None = None
-        self._not_swept = ""
-        self._interruption = ""
-
-    def prepare(self) -> None:
-        """Start the old version's Locust file before the load, because its listeners may reset the application."""
-        load = self._load
-        old_tree = load.swarm.old_trees.get(load.service.deployment.labels.get(NAMESPACE_LABEL, ""))
-        if not (self._is_wanted and old_tree and has_local_network(load.swarm)):
-            return
-        if (project := old_project(load.workload, old_tree)) is None:
-            return
-        proxied = load.service.published_ports if load.is_proxied else []
-        self._old_file = OldFile(load.swarm, f"{load.config.name}-old", project, load.workload, load.entrance, proxied)
-        try:
-            self._old_file.start()
-        except _failures() as error:
-            self._limits.append(f"the old version's Locust file did not run, so old clients were not tested: {error}")
-            self.close()
-
-    def sweep(self, release: Release, state: State) -> None:
-        """Sweep the state that the stack has just reached."""
-        if not self._is_wanted:
-            self._not_swept = NO_BUDGET if self._load.workload.sweep else ""
-            return
-        if self._release is None:
-            self._release = release
-            self._begin(release)
-        if release is not self._release:
-            self._limits.append("only the first release of the load was swept")
-        elif self._sweeps is not None and state is not State.OLD:
-            with self._generator.outside_duration():
-                self._sweeps.sweep(state)
-
-    def has_passed(self, state: State) -> bool:
-        """Whether every task has succeeded in this state. A limit means that a file or a release was not swept."""
-        return self._sweeps is not None and not self._limits and self._sweeps.has_passed(state)
-
-    def after_users(self) -> None:
-        if self._sweeps is not None:
-            self._sweeps.sweep_mixes()
-
-    def audit(self) -> SweepAudit | None:
-        """Call this when the logs have been read for the last time."""
-        if self._sweeps is not None:
-            return self._sweeps.audit(list(dict.fromkeys(self._limits)))
-        if self._not_swept:
-            return SweepAudit(not_swept=self._not_swept, interruption=self._interruption)
-        if self._load.workload.assets:
-            return SweepAudit(not_swept="their assets are tested only in the release of a stack, under a loss budget")
-        return None
-
-    def rows(self) -> Sequence[Row]:
-        """Return the table, which `audit` has completed."""
-        return self._sweeps.rows if self._sweeps else ()
-
-    def close(self) -> None:
-        if self._sweeps is not None:
-            self._sweeps.close()
-        old_file = self._old_file
-        self._old_file = None
-        if old_file is not None:
-            old_file.stop()
-
-    @property
-    def _generator(self) -> UserFileGenerator:
-        return cast(UserFileGenerator, self._load.generator)
-
-    def _begin(self, release: Release) -> None:
-        swarm = self._load.swarm
-        if not has_local_network(swarm):
-            self._not_swept = "that is done only on a disposable cluster"
-            return
-        old = self._old_file.channel if self._old_file else None
-        files = LocustFiles(self._generator.sweeps, old, swarm.confidential)
-        try:
-            with self._generator.outside_duration():
-                sweeps = _ReleaseSweeps(swarm, release, self._load, files, TableGrowth(self._schemas))
-                sweeps.control()
-        except _failures() as error:
-            self._not_swept = self._interruption = one_line(error)
-            return
-        self._sweeps = sweeps
-
-
-class _ReleaseSweeps:
+class ReleaseSweeps:
     def __init__(
         self, cluster: Cluster, release: Release, load: ServiceLoad, files: LocustFiles, tables: TableGrowth
     ) -> None:
@@ -172,10 +72,10 @@ class _ReleaseSweeps:
         self._load = load
         self._files = files
         self._tables = tables
-        self._workers = {name for name, service in release.services.items() if not listens(cluster, service)}
+        brokers = Brokers(cluster, load.service.deployment.labels.get(NAMESPACE_LABEL, ""))
+        self._background = BackgroundWork(cluster, release, brokers, self._state_at)
+        self._workers = self._background.roles.workers
         self._logs = StackLogs(release, self._workers, self._state_at)
-        self._brokers = Brokers(cluster, load.service.deployment.labels.get(NAMESPACE_LABEL, ""))
-        self._background = BackgroundWork(self._brokers, self._worker_containers)
         self._trials = Trials(files, self._logs, self._background)
         self._mixes = Mixes(cluster, release, load.service, load.entrance, load.workload)
         self._written = ContainerFiles(
@@ -206,8 +106,8 @@ class _ReleaseSweeps:
         # With a database but no migration step, the application probably migrates as it starts.
         if self._tables.control and not self._release.migrations:
             try:
-                self._mixes.start_spare()
-            except _failures():  # the mix reports it, if its own copy does not start either
+                self._mixes.start_spare(self._workers)
+            except sweep_errors():  # the mix reports it, if its own copy does not start either
                 self._mixes.close()
 
     def sweep(self, state: State) -> None:
@@ -215,8 +115,6 @@ class _ReleaseSweeps:
         since = self._cluster.operations[-1].finished
         with self._attempt(state), self._step(state.description):
             if state is State.NEW:
-                added = self._release.added
-                self._workers.update(name for name in added if not listens(self._cluster, self._release.services[name]))
                 self._tables.begin()
             self._trials.sweep(state, since)
             if self._why_untested(state):
@@ -248,7 +146,28 @@ class _ReleaseSweeps:
                 with self._attempt(mix.state):
                     self._sweep_mix(mix)
 
+    def stop_workers(self) -> None:
+        """Stop a copy of each new worker during a job, and complete the ledger."""
+        release = self._release
+        background = self._background
+        names = []
+        for name in background.active_workers():
+            if name in release.services and (name in release.changes or name in release.added):
+                background.stops[name] = self._obstacle_to_stop(name)
+                names += [] if background.stops[name] else [name]
+        if names:
+            self._cluster.progress(f"stopping {format_paths(names)} during a job")
+            try:
+                with self._trials.timed(), self._cluster.progress.durations.of("stopping workers during a job"):
+                    self._files.wait_for_users()
+                    self._mixes_began = min(self._mixes_began, clock.now())
+                    stop_workers(self._cluster, release, names, self._files, background)
+            except sweep_errors() as error:
+                background.stops |= {name: one_line(error) for name in names if not background.stops[name]}
+        background.jobs.refresh()
+
     def close(self) -> None:
+        self._background.close()
         self._mixes.close()
 
     def audit(self, limits: list[str]) -> SweepAudit:
@@ -263,30 +182,47 @@ class _ReleaseSweeps:
         audit = audit_from(judge(self.rows), self._load.config.budget.limits)
         return replace(
             audit,
-            stalled_queues=tuple(self._background.stalled.values()),
-            new_queues=tuple(self._background.unconsumed.values()),
+            stalled_queues=tuple(self._background.queues.stalled.values()),
+            new_queues=tuple(self._background.queues.unconsumed.values()),
             slower_routes=files.responses.slower(),
             fails_on_assets=self._load.workload.assets,
             early_failures=tuple(files.early_failures),
-            limits=(*audit.limits, *self._limits, *self._background.limits),
+            limits=(*audit.limits, *self._limits),
+            jobs=self._background.audit(),
             interruption=self._interruption,
             seconds=round(self._trials.seconds, 3),
         )
 
+    def _obstacle_to_stop(self, name: str) -> str:
+        if not self._load.config.stops_workers:
+            return "the shutdown check is turned off"
+        if removed := [added for added in self._release.added if added not in self._release.services]:
+            return f"the rollback has removed {format_paths(removed)}"
+        if name in self._background.roles.both:
+            return "it also serves requests, so its tasks cannot be paused"
+        if not any(each.service == name and each.version != "old" for each in self._background.jobs.deliveries):
+            return "its new version took no job"
+        return self._why_untested(State.NEW)
+
     def _sweep_mix(self, mix: Mix) -> None:
         mixes = self._mixes
-        consumers = list(map(EarlierConsumers, self._brokers.pushing.values()))
+        workers = WorkerCopies(self._cluster, self._release, self._background.jobs, mixes.worker_specs(mix))
+
+        def check_copies() -> None:
+            workers.check()
+            mixes.check(mix)
+
         has_started = False
         try:
-            with mixes.running(mix, consumers) as target:
+            with mixes.running(mix) as target, workers.running():
                 has_started = True
-                setting = Setting(target, mix.has_overlap, mixes.release_locks, functools.partial(mixes.check, mix))
+                setting = Setting(target, mix.has_overlap, workers.release_locks, check_copies)
                 self._trials.sweep(mix.state, clock.now(), setting)
                 if mix.state is State.OLD_WEB:
                     self._trials.try_refusals_on_old(mix.state, target)
         except CopyFailed as error:
             self._on_exit(mix, error, has_started=has_started)
-        for earlier in consumers:
+        for earlier in workers.consumers:
             if earlier.problem:
                 reason = (
                     f"some jobs may not have run {mix.state.description}: {earlier.service} could not be kept from "
@@ -368,7 +304,7 @@ class _ReleaseSweeps:
         release = self._release
         live = self._reached[-1]
         is_rolled_back = live is State.ROLLED_BACK
-        tiers = mixes.find_tiers(is_rolled_back=is_rolled_back, is_held=release.is_held)
+        tiers = mixes.find_tiers(self._workers, is_rolled_back=is_rolled_back, is_held=release.is_held)
         if mixes.left_out:
             self._limits.append(f"only HTTP servers and workers were mixed, not {format_paths(mixes.left_out)}")
         planned = plan_mixes(tiers, is_rolled_back=is_rolled_back, needs_old_web=bool(self._trials.refusals))
@@ -386,10 +322,6 @@ class _ReleaseSweeps:
         self._mixes_began = clock.now()
         return planned
 
-    def _worker_containers(self) -> list[WorkerContainer]:
-        services = self._release.services
-        return containers_of(self._cluster, [services[name].id for name in self._workers if name in services])
-
     @contextlib.contextmanager
     def _step(self, where: str) -> Iterator[None]:
         progress = self._cluster.progress
@@ -402,7 +334,7 @@ class _ReleaseSweeps:
         """Leave these states untested if the block fails."""
         try:
             yield
-        except _failures() as error:
+        except sweep_errors() as error:
             if isinstance(error, SweepFailed):
                 self._interruption = self._interruption or one_line(error)
             for state in states:

@@ -38,7 +38,9 @@ _ASSURED_REPETITIONS = 4
 _PAUSE_SECONDS = 0.3
 """Between repetitions, so that one hiccup does not fail them all."""
 _ROUTE_SECONDS = 1.0
-_OF_A_SWEEP = (Aspect.STATUS, Aspect.TASK, Aspect.LOG)
+_SWEEPS_FOR_JOBS = 3
+"""A task may enqueue a job only sometimes, and a paused worker may still get one for each blocked connection."""
+_OF_A_SWEEP = (Aspect.STATUS, Aspect.TASK, Aspect.LOG, Aspect.JOB)
 _OF_A_REVISIT = (Aspect.URL, Aspect.ASSET)
 
 
@@ -85,11 +87,11 @@ class Trials:
 
     def control(self, of_load: Sequence[ClientRecord], between: Callable[[], None], *, status_only: bool) -> None:
         """Learn what is normal from two sweeps of the old version, and from the load so far."""
-        with self._background.watching():
+        with self._background.watching(State.OLD):
             first = self._files.warm_up()
             between()
             self.rows += self._files.learn(first, of_load, status_only=status_only)
-            self._background.settle(State.OLD)
+            self.rows += self._background.settle(State.OLD, 0.0)
         self.rows += self._logs.observe(Attempt(State.OLD, 0.0))
 
     def control_again(self, state: State) -> None:
@@ -106,8 +108,13 @@ class Trials:
 
     def sweep(self, state: State, since: float, setting: Setting = _LIVE) -> None:
         """Sweep a state that began at `since`. Whole users repeat, because a task may depend on earlier ones."""
-        with self._background.watching():
-            self._attempt(state, since, setting, awaits_jobs=True)
+        with self._background.watching(state):
+            for _ in range(_SWEEPS_FOR_JOBS):
+                began = clock.now()
+                self._attempt(state, since, setting, awaits_jobs=True)
+                if not self._background.needs_more_jobs(state, began):
+                    break
+                since = clock.now()
             for open_cells in self._repetitions(state, _OF_A_SWEEP):
                 if any(cell.subject.task and cell.failures == cell.attempts for cell in open_cells):
                     setting.release_locks()
@@ -150,13 +157,14 @@ class Trials:
     def _attempt(self, state: State, since: float, setting: Setting, *, awaits_jobs: bool) -> None:
         if self.seconds + time.monotonic() - self._began > MAX_SECONDS:
             raise SweepFailed(f"the sweeps had taken {MAX_SECONDS:g} s")
+        began = clock.now()
         rows = self._files.sweep(state, setting.target)
         # Unserved requests that come and go belong to a start or a stop, which the load counts.
         if any(cell.symptom == UNSERVED and cell.failures < cell.attempts for cell in self.cells(state)):
             rows = [replace(row, weight=Weight.HINT) if row.symptom == UNSERVED else row for row in rows]
         self._append(rows, setting)
         if awaits_jobs:
-            self._background.settle(state)
+            self.rows += self._background.settle(state, began)
         else:
             time.sleep(LOG_DELAY_SECONDS)
         self._append(self._logs.observe(Attempt(state, since, any(row.failures for row in rows))), setting)

@@ -57,11 +57,18 @@ def _unexplained(cells: Sequence[Cell], diagnosed: Sequence[SweepProblem]) -> It
     with_failed_requests = {cell.state for cell in problems if cell.example.route}
     with_outage = {cell.state for cell in problems if cell.symptom == UNSERVED}
     services = {cell.subject.name for cell in failed if cell.subject.aspect in (Aspect.LOG, Aspect.EXIT)}
+    services |= {cell.example.worker for cell in failed if cell.subject.aspect is Aspect.JOB}
+    losing = {cell.subject.name for cell in failed if cell.subject.aspect is Aspect.STOP}
+    logging = {cell.subject.name for cell in (*failed, *suspect) if cell.subject.aspect is Aspect.LOG}
     for cell in suspect:
         if cell.key in keys or (cell.example.route, cell.symptom) in responses:
             continue
         if cell.subject.aspect is Aspect.LOG:
             is_explained = cell.state in with_failed_requests or cell.subject.name in services
+        elif cell.subject.aspect is Aspect.JOB:
+            is_explained = cell.example.worker in services | logging  # the logged error says more
+        elif cell.subject.aspect is Aspect.STOP:
+            is_explained = cell.subject.name in losing
         elif cell.symptom == STILL:
             is_explained = bool(failed)
         elif cell.symptom == LOST:

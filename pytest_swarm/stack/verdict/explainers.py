@@ -1,6 +1,7 @@
 """The explainers of the release checks. Pure."""
 
 from pytest_swarm.stack.verdict.accepted import AcceptanceExplainer
+from pytest_swarm.stack.verdict.job_problems import JobExplainer
 from pytest_swarm.stack.verdict.safety import ReleaseExplainer
 from pytest_swarm.stack.verdict.schema_problems import SchemaExplainer
 from pytest_swarm.stack.verdict.skew_scope import ChangedRoutesExplainer, SkewExplainer
@@ -11,6 +12,7 @@ RELEASE_EXPLAINERS = (
     StatementsExplainer(),
     SkewExplainer(),
     SweepExplainer(),
+    JobExplainer(),
     SchemaExplainer(),
     ChangedRoutesExplainer(),
     ReleaseExplainer(),

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.locustfile import TASK_ERRORS_KEY
+from pytest_swarm.analysis.audits.release.jobs import JobsAudit
 from pytest_swarm.analysis.audits.release.observations import (
     Aspect,
     Cell,
@@ -14,7 +15,7 @@ from pytest_swarm.analysis.audits.release.observations import (
 from pytest_swarm.analysis.audits.release.skew import CODES
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import KEY_OF, GrowingQueue, SweepAudit, SweepProblem, TaskFailure
-from pytest_swarm.analysis.budget import QUEUES_KEY
+from pytest_swarm.analysis.budget import JOBS_FAILED_KEY, QUEUES_KEY
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.log_errors import shows_missing_schema
 from pytest_swarm.runtime.messages import Dialect, counted
@@ -51,7 +52,7 @@ class SweepExplainer(Explainer):
 
     def symptoms(self, run: ExplainedRun) -> Iterator[Draft]:
         audit = _audit_of(run)
-        yield from map(_of_problem, audit.problems)
+        yield from (_of_problem(problem, audit.jobs) for problem in audit.problems)
         yield from map(_of_queue, audit.stalled_queues)
         if audit.missing_assets and _counts_assets(run):
             cause = SkewCause.ASSETS
@@ -130,7 +131,9 @@ def _name(cell: Cell) -> str:
             return f"the state {cell.state}"
         case Aspect.SET_UP:
             return "some users or URLs"
-        case Aspect.LOG | Aspect.EXIT | Aspect.LATENCY | Aspect.SHAPE:
+        case Aspect.JOB:
+            return f"the jobs of {subject.name}"
+        case Aspect.LOG | Aspect.EXIT | Aspect.STOP | Aspect.LATENCY | Aspect.SHAPE:
             return f"the {subject.aspect} of {subject.name or 'the stack'}"
         case Aspect.TABLE | Aspect.QUEUE:
             return f"the {subject.aspect} {subject.name}"
@@ -194,7 +197,7 @@ def _missing_assets(audit: SweepAudit) -> str:
     return f"{first}, and {counted(len(others), 'more asset')}" if others else str(first)
 
 
-def _of_problem(problem: SweepProblem) -> Draft:
+def _of_problem(problem: SweepProblem, jobs: JobsAudit | None) -> Draft:
     draft = Draft(Rank.RELEASE, problem.cause, capitalized(problem.message), sentence(problem.fix), age=problem.version)
     failures = problem.failures
     draft.add("fails", *_failure_lines(failures))
@@ -213,6 +216,9 @@ def _of_problem(problem: SweepProblem) -> Draft:
     draft.keys = {TASK_ERRORS_KEY if failure.location else "routes_failed" for failure in failures}
     if problem.errors:
         draft.keys.add("errors_logged")
+    for cell in problem.jobs:
+        draft.add("fails", jobs.failures_of(cell.subject.name, cell.state) if jobs else cell.what)
+        draft.keys.add(JOBS_FAILED_KEY)
     return draft
 
 

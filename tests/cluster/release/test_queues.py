@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import contextlib
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -14,8 +15,8 @@ from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from pytest_swarm.stack.database.schemas import stack_containers
 from pytest_swarm.stack.queues.rabbitmq_consumers import EarlierConsumers
-from pytest_swarm.stack.queues.states import QueueName, Queues, QueueState, abandoned, is_drained, unconsumed
-from pytest_swarm.stack.queues.watch import Brokers, QueueWatch
+from pytest_swarm.stack.queues.states import QueueName, Queues, QueueState, abandoned, unconsumed
+from pytest_swarm.stack.queues.watch import Brokers
 from tests.cluster.release.small_stacks import deploy_services
 
 if TYPE_CHECKING:
@@ -61,7 +62,14 @@ def run(swarm: Cluster, name: str, *command: str) -> None:
     assert output.status == 0, output
 
 
-def awaited(watch: QueueWatch, condition: Callable[[Queues], object]) -> Queues:
+@contextlib.contextmanager
+def watching(brokers: Brokers) -> Iterator[Brokers]:
+    with contextlib.closing(brokers):
+        brokers.begin_period()
+        yield brokers
+
+
+def awaited(watch: Brokers, condition: Callable[[Queues], object]) -> Queues:
     def look() -> Done[Queues] | NotYet:
         queues = watch.queues()
         return Done(queues) if condition(queues) else NotYet(str(queues))
@@ -79,15 +87,15 @@ def test_redis_shows_which_queues_lost_their_consumer(swarm: Cluster, tmp_path: 
     pushes = ["LPUSH mail a", "LPUSH kept a", "ZADD ranked 1 a", "XADD events * a 1", "ZADD scores 1 a"]
     pushes += ["LPUSH feed a", "LTRIM feed 0 9", "XADD log MAXLEN ~ 9 * a 1"]
     send("XGROUP CREATE events workers $ MKSTREAM")
-    with brokers.watching() as watch:
+    with watching(brokers) as watch:
         send(*pushes, "BRPOP mail 1", "EVAL \"redis.call('rpop', 'kept')\" 0", "ZPOPMIN ranked")
         send("XREADGROUP GROUP workers one STREAMS events >")
         before = watch.queues()
-    with brokers.watching() as watch:
+    with watching(brokers) as watch:
         send(*pushes, "RPOP kept", "SELECT 2", f"RPUSH new:{TOKEN} a b")
         now = watch.queues()
 
-    assert is_drained(before)
+    assert not any(queue.is_consumed and queue.waiting for queue in before.values())
     assert [queue.name for queue in abandoned(before, now)] == ["events", "mail", "ranked"]
     (new,) = unconsumed(before, now)
     assert new.name.endswith(" (db 2)")
@@ -95,7 +103,7 @@ def test_redis_shows_which_queues_lost_their_consumer(swarm: Cluster, tmp_path: 
     assert now[new] == QueueState(waiting=2, has_grown=True, is_consumed=False)
     assert brokers.problems == {}
     for node in swarm.nodes:
-        probes = ["sh", "-c", "! grep -qs 'queues of a [R]edis' /proc/[0-9]*/cmdline"]
+        probes = ["sh", "-c", "! grep -qs '[r]edis_monitor' /proc/[0-9]*/cmdline"]
         wait_until(
             lambda node=node, probes=probes: NotYet("it runs") if node.container.exec_run(probes)[0] else Done(None),
             what="the end of the probe",
@@ -122,7 +130,7 @@ def test_the_login_of_redis_is_found_or_its_absence_reported(swarm: Cluster, tmp
     stack = deploy_services(swarm, tmp_path, services, **files)
     brokers = Brokers(swarm, "shop")
 
-    with brokers.watching() as watch:
+    with watching(brokers) as watch:
         assert watch.queues() == {}
         assert set(brokers.problems) == {"unknown", "restricted", "events"}, brokers.problems
         stack["url"].scale(0)
@@ -153,10 +161,10 @@ def test_rabbitmq_shows_which_queues_lost_their_consumer(swarm: Cluster, tmp_pat
         run(swarm, "broker", "python3", "-c", f"{CHANNEL.format(host)}; c.confirm_delivery(); {statements}")
 
     mail = QueueName("broker", "mail")
-    with brokers.watching() as watch:
+    with watching(brokers) as watch:
         before = awaited(watch, lambda queues: mail in queues and queues[mail].is_consumed)
     send("/", "c.basic_publish('', 'stop', b'')")
-    with brokers.watching() as watch:
+    with watching(brokers) as watch:
         send("/", "c.basic_publish('', 'mail', b'a')")
         send("eu", "c.queue_declare('new jobs', durable=True); c.basic_publish('', 'new jobs', b'a')")
         now = awaited(watch, lambda queues: sum(state.has_grown for state in queues.values()) == 2)

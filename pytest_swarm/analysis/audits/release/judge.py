@@ -135,8 +135,8 @@ def _judgment(trial: _Trial, confirmed: set[_Key], masked: set[_Key]) -> Judgmen
         # A failure that has recurred for one user needs no repetitions for another, or in a later state.
         is_known = _key(row) in confirmed or (Aspect.TASK, row.subject.task, row.symptom) in confirmed
         return Judgment.FAILED if is_known and trial.samples else Judgment.SUSPECT
-    # A familiar log line hides no other, whereas a request that always fails shows nothing of its route.
-    if _rate(trial.control) >= 1 and row.subject.task:
+    # A familiar log line hides no other, whereas a request or a job that always fails shows nothing.
+    if _rate(trial.control) >= 1 and (row.subject.task or row.subject.aspect is Aspect.JOB):
         return Judgment.UNTESTED
     return Judgment.SUSPECT if trial.has_risen else Judgment.PASSED
 

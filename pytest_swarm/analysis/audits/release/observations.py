@@ -12,7 +12,7 @@ from pytest_swarm.analysis.audits.release.states import State
 UNSERVED = "unserved"
 """The symptom of a request that the application did not respond to. A start, a stop or a stale route causes it too."""
 LOST = "lost"
-"""The symptom of a table that has lost rows, and of a URL whose file has gone with its container."""
+"""The symptom of a table that has lost rows, of a URL whose file has gone with its container, and of a cut job."""
 CRASHED = "crashed"
 CANNOT_START = "cannot-start"
 _Count = Annotated[int, Meta(ge=0, le=10**9)]
@@ -41,6 +41,8 @@ class Aspect(enum.StrEnum):
     FILE = "file"
     ASSET = "asset"
     QUEUE = "queue"
+    JOB = "job"
+    STOP = "stop"
     STATE = "state"
     SET_UP = "set-up"
 
@@ -81,6 +83,7 @@ class Example(Struct, frozen=True, omit_defaults=True):
     is_denied: bool = False
     version: Literal["old", "new", ""] = ""
     seconds: Annotated[float, Meta(description="The longest wait.")] = 0.0
+    worker: Annotated[str, Meta(description="The service that ran a job.")] = ""
 
 
 class Row(Struct, frozen=True, omit_defaults=True):
@@ -135,7 +138,7 @@ class Cell(Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def what(self) -> str:
         """The example with its subject, such as "GET /orders returns 500"."""
-        name = self.example.route or self.subject.name
+        name = self.example.route or self.example.worker or self.subject.name
         verb = "logged:" if self.subject.aspect is Aspect.LOG else ""
         return " ".join(filter(None, [self.example.version, name, verb, self.example.text]))
 
@@ -147,5 +150,5 @@ class Cell(Struct, frozen=True, kw_only=True, omit_defaults=True):
     def __str__(self) -> str:
         if not self.failures:
             return f"{self.state.description}, {self.example.text}"
-        has_rates = self.attempts and self.subject.aspect is not Aspect.LOG
+        has_rates = self.attempts and self.subject.aspect not in (Aspect.LOG, Aspect.JOB)
         return f"{self.state.description}, {self.what}" + (f" ({self.rates})" if has_rates else "")

@@ -14,7 +14,7 @@ class _Versions(NamedTuple):
 
 
 class State(enum.StrEnum):
-    """In the order of a release. Those after `after-load` are mixes, which need private copies of services."""
+    """In the order of a release. Those after `after-load` need private copies of services."""
 
     OLD = "old"
     MIGRATION = "migration"
@@ -28,6 +28,7 @@ class State(enum.StrEnum):
     OLD_WEB = "old-web"
     OLD_BACK_ENDS = "old-back-ends"
     NEW_BACK_ENDS = "new-back-ends"
+    WORKER_STOP = "worker-stop"
 
     @property
     def versions(self) -> _Versions:
@@ -69,4 +70,5 @@ _VERSIONS = {
     State.OLD_WEB: _Versions(False, False, True, "on the old web service beside the new version"),
     State.OLD_BACK_ENDS: _Versions(True, False, True, "on the new web service with the old back ends"),
     State.NEW_BACK_ENDS: _Versions(False, True, True, "on the old web service with the new back ends"),
+    State.WORKER_STOP: _Versions(True, True, True, "at the test's stop of a new worker"),
 }

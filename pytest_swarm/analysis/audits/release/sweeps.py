@@ -11,6 +11,7 @@ from msgspec import Meta, Struct, field
 from pytest_swarm.analysis.audits.base import Audit
 from pytest_swarm.analysis.audits.locustfile import TASK_ERRORS_KEY
 from pytest_swarm.analysis.audits.release.combinations import Outcome
+from pytest_swarm.analysis.audits.release.jobs import JobsAudit
 from pytest_swarm.analysis.audits.release.observations import (
     CRASHED,
     Aspect,
@@ -21,7 +22,7 @@ from pytest_swarm.analysis.audits.release.observations import (
 from pytest_swarm.analysis.audits.release.replay import MissingAsset
 from pytest_swarm.analysis.audits.release.skew import CauseCode
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.budget import QUEUES_KEY
+from pytest_swarm.analysis.budget import JOBS_FAILED_KEY, JOBS_LOST_KEY, QUEUES_KEY
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
 from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
@@ -33,8 +34,14 @@ SLOWER = "slower"
 STILL = "still"
 """The symptom of a table that has stopped gaining rows."""
 NO_BUDGET = "the test has no loss budget: add one, such as loss_budget(lost=0)"
-KEY_OF = {Aspect.SHAPE: "routes_changed", Aspect.LATENCY: "routes_slower", Aspect.ASSET: "assets_missing"}
-"""These aspects are only suspect, unless the budget names their key."""
+KEY_OF = {
+    Aspect.SHAPE: "routes_changed",
+    Aspect.LATENCY: "routes_slower",
+    Aspect.ASSET: "assets_missing",
+    Aspect.JOB: JOBS_FAILED_KEY,
+}
+"""If the budget names an aspect's key, its limit decides on the suspect cells."""
+_OUTCOMES = {Judgment.UNTESTED: Outcome.SKIPPED, Judgment.SUSPECT: Outcome.CHANGED, Judgment.FAILED: Outcome.FAILED}
 _CAUSE_IN = {
     State.MIGRATED: Cause.OLD_VERSION_MIGRATED,
     State.NEW: Cause.NEW_VERSION_BROKEN,
@@ -68,6 +75,10 @@ class SweepFinding(FindingKind):
     USERS_WAITED = Severity.CAVEAT, "requests were slow: {cell}; warm new tasks up, or set the budget key routes_slower"
     ROWS_LOST = Severity.CAVEAT, "the release has lost rows: {cell}; check that this is intended"
     OLD_CANNOT_START = Severity.CAVEAT, "a rollback is unsafe, because {cell}; let it start on the new schema first"
+    WORKER_KILLED = (
+        Severity.CAVEAT,
+        "a stop may lose jobs, because {cell}; let it get the signal and exit, or raise stop_grace_period",
+    )
     ROUTE_SLOWER = Severity.CAVEAT, "the new version is slower: {route}"
     QUEUE_NOT_CONSUMED = Severity.CAVEAT, "nothing consumes the new queue {queue}"
     TABLES_STOPPED_GROWING = (
@@ -84,6 +95,7 @@ _WARNINGS: Mapping[str, SweepFinding] = {
     Aspect.LATENCY: SweepFinding.USERS_WAITED,
     Aspect.TABLE: SweepFinding.ROWS_LOST,
     Aspect.EXIT: SweepFinding.OLD_CANNOT_START,
+    Aspect.STOP: SweepFinding.WORKER_KILLED,
 }
 """By a suspect cell's symptom, or else by its aspect."""
 
@@ -100,7 +112,7 @@ def _warning(kind: SweepFinding, cells: Sequence[Cell]) -> RunFinding:
             return kind(route=f"{first.what}{others}")
         case SweepFinding.ERROR_NOT_REPEATED:
             return kind(error=f"{first}{others}")
-        case SweepFinding.ROWS_LOST | SweepFinding.OLD_CANNOT_START:
+        case SweepFinding.ROWS_LOST | SweepFinding.OLD_CANNOT_START | SweepFinding.WORKER_KILLED:
             return kind(cell=f"{first.what}{others}")
     return kind(cell=f"{first}{others}")
 
@@ -165,6 +177,7 @@ class SweepProblem(_SweepPart, frozen=True, kw_only=True):
     failures: tuple[TaskFailure, ...] = ()
     errors: tuple[ServiceError, ...] = ()
     crashes: Annotated[tuple[str, ...], Meta(description="The copies of services that exited during a sweep.")] = ()
+    jobs: Annotated[tuple[Cell, ...], Meta(description="The first cell of each queue whose jobs fail.")] = ()
     seen: Annotated[tuple[str, ...], Meta(description="The observations behind the cause, or the rates.")] = ()
 
 
@@ -227,6 +240,7 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
         tuple[Cell, ...], Meta(description="The suspect cells that belong to no problem, and that no budget key names.")
     ] = ()
     interruption: Annotated[str, Meta(description="Why sweeps that should have run did not.")] = ""
+    jobs: Annotated[JobsAudit | None, Meta(description="Absent if no broker has shown a job.")] = None
 
     def background_cells(self) -> dict[State, Outcome]:
         """Return the grid's row for the logs, the exits and the queues, whose failures belong to no task."""
@@ -241,6 +255,14 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
         outcomes |= {cell.state: Outcome.FAILED for cell in self.cells if cell.symptom == CRASHED}
         outcomes |= {queue.state: Outcome.FAILED for queue in self.stalled_queues}
         return {state: outcomes[state] for state in self.states}
+
+    def job_cells(self) -> dict[State, Outcome]:
+        """Return the grid's row for the jobs, which is empty for a stack without workers."""
+        outcomes = {counts.state: Outcome.PASSED for counts in (self.jobs.counts if self.jobs else ()) if counts.worker}
+        cells = [cell for cell in self.cells if cell.subject.aspect is Aspect.JOB]
+        for judgment, outcome in _OUTCOMES.items():
+            outcomes |= {cell.state: outcome for cell in cells if cell.judgment is judgment}
+        return outcomes
 
     def changed(self, aspect: Aspect) -> list[Cell]:
         """Return the first cell of each route whose shape or latency has changed."""
@@ -262,6 +284,7 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
             QUEUES_KEY: len(self.stalled_queues),
             "services_failed": sum(len(problem.crashes) for problem in self.problems),
             **{KEY_OF[aspect]: len(self.changed(aspect)) for aspect in (Aspect.SHAPE, Aspect.LATENCY)},
+            **({JOBS_FAILED_KEY: self.jobs.failed, JOBS_LOST_KEY: self.jobs.lost} if self.jobs else {}),
         }
 
     def covered(self) -> set[str]:
@@ -270,6 +293,8 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
         has_failed_jobs = any(error.is_of_job for problem in self.problems for error in problem.errors)
         if all(problem.failures for problem in self.problems) and not has_failed_jobs:
             keys.add("errors_logged")
+        if not any(problem.jobs for problem in self.problems):  # rare failures, or those that the control has too
+            keys.add(JOBS_FAILED_KEY)
         return keys
 
     def causes(self) -> dict[tuple[str, str, int | None], Cause]:

@@ -4,20 +4,22 @@ from __future__ import annotations
 
 import contextlib
 import json
+import os
 import shlex
 import socketserver
 import subprocess
 import sys
 import threading
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
 
-from pytest_swarm.stack.queues import redis_probe
-from pytest_swarm.stack.queues.redis_probe import Tally
-from pytest_swarm.stack.queues.redis_watch import queue_name
+from pytest_swarm.cluster.node_program import invocation
+from pytest_swarm.stack.queues.broker_probe import probe_modules
+from pytest_swarm.stack.queues.probe.redis_commands import Parser, queue_name
+from pytest_swarm.stack.queues.probe.redis_keys import KeyUses
+from pytest_swarm.stack.queues.redis_watch import MODULES
 
 GROWING = (2, True, False)
 BUSY = (2, True, True)
@@ -32,10 +34,10 @@ def line_of(command: str, source: str = "0 [::1]:5") -> bytes:
 
 def states_after(commands: str, known: tuple[tuple[int, str, str], ...] = ()) -> dict[bytes, tuple[int, bool, bool]]:
     """Each key has two waiting elements."""
-    tally = Tally(known)
+    keys = KeyUses(known)
     for command in commands.split(";"):
-        tally.add(line_of(command))
-    return {key: use.state(2) for (_, key), use in tally.uses.items()}
+        keys.add(Parser().parse(line_of(command)))
+    return {key.encode("latin-1"): use.state(2) for (_, key), use in keys.uses.items()}
 
 
 @pytest.mark.parametrize(
@@ -67,14 +69,14 @@ def test_a_sorted_set_of_an_earlier_watch_is_still_a_queue() -> None:
 
 
 def test_many_lists_leave_room_for_a_consumed_one() -> None:
-    tally = Tally([])
+    keys = KeyUses([])
     for number in range(1500):
-        tally.add(line_of(f"LPUSH {number} x"))
-    tally.add(line_of("RPOP jobs", "3 lua"))
+        keys.add(Parser().parse(line_of(f"LPUSH {number} x")))
+    keys.add(Parser().parse(line_of("RPOP jobs", "3 lua")))
 
-    assert tally.is_full
-    assert len(tally.uses) == 1001
-    assert tally.uses[3, b"jobs"].is_popped
+    assert keys.is_full
+    assert len(keys.uses) == 1001
+    assert keys.uses[3, "jobs"].is_popped
 
 
 def test_a_name_has_its_database_but_no_priority() -> None:
@@ -98,7 +100,7 @@ class FakeRedis(socketserver.StreamRequestHandler):
             if name == "MONITOR":
                 self.server.monitor = self.wfile
             if name == "ECHO":
-                self.server.monitor.write(line_of(f"ECHO {arguments[0]}") + b"\r\n")
+                self.server.monitor.write(line_of(f"ECHO {arguments[0]}", "0 [::1]:6") + b"\r\n")
             replies = {
                 "LLEN": b":2\r\n",
                 "XINFO": b"*1\r\n*4\r\n$3\r\nlag\r\n$-1\r\n$17\r\nlast-delivered-id\r\n$3\r\n1-0\r\n",
@@ -115,10 +117,15 @@ def probing(*passwords: str) -> Iterator[tuple[Any, subprocess.Popen[str]]]:
     with socketserver.ThreadingTCPServer(("127.0.0.1", 0), FakeRedis) as server:
         threading.Thread(target=server.serve_forever, args=[0.01]).start()
         plan = {"host": "127.0.0.1", "port": server.server_address[1], "known": []}
-        command = [sys.executable, "-ISc", Path(redis_probe.__file__).read_text("utf-8")]
+        arguments, variables = invocation(probe_modules(MODULES))
         try:
             with subprocess.Popen(
-                command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1
+                [sys.executable, *arguments],
+                env=os.environ | variables,
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                text=True,
+                bufsize=1,
             ) as probe:
                 probe.stdin.write(json.dumps({**plan, "logins": [[each] for each in passwords]}) + "\n")
                 yield server, probe
@@ -129,13 +136,14 @@ def probing(*passwords: str) -> Iterator[tuple[Any, subprocess.Popen[str]]]:
 def test_the_probe_reports_no_values_and_ends_with_its_input() -> None:
     with probing("wrong", "right") as (server, probe):
         assert json.loads(probe.stdout.readline())["queues"] == []
-        for command in ("LPUSH mail private", "XADD events MAXLEN 9 * key private"):
+        for command in ("RPOP mail", "LPUSH mail private", "XADD events MAXLEN 9 * key private"):
             server.monitor.write(line_of(command) + b"\r\n")
-        probe.stdin.write("\n")
+        probe.stdin.write("{}\n")
         report = json.loads(probe.stdout.readline())
 
-    queues = [[0, "mail", "list", [2, True, False]], [0, "events", "stream", [1, True, False]]]
-    assert report == {"queues": queues, "is_full": False}
+    queues = [[0, "mail", "list", [2, True, True]], [0, "events", "stream", [1, True, False]]]
+    assert (report["queues"], len(report["jobs"])) == (queues, 1)
+    assert "private" not in str(report)
     assert probe.returncode == 0
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_swarm.stack.queues.states import QueueName, QueueState, abandoned, is_drained, merged, unconsumed
+from pytest_swarm.stack.queues.states import QueueName, QueueState, abandoned, merged, unconsumed
 
 MAIL = QueueName("redis", "mail")
 IDLE = QueueState(waiting=0, has_grown=False, is_consumed=True)
@@ -30,10 +30,6 @@ def test_a_growing_queue_is_judged_by_its_past(
     earlier = {MAIL: before} if before else {}
     assert abandoned(earlier, {MAIL: now}) == [MAIL] * is_abandoned
     assert unconsumed(earlier, {MAIL: now}) == [MAIL] * is_unconsumed
-
-
-def test_only_consumed_queues_can_drain() -> None:
-    assert [is_drained({MAIL: state}) for state in (IDLE, GROWING, BUSY)] == [True, True, False]
 
 
 def test_queues_of_one_name_are_merged() -> None:

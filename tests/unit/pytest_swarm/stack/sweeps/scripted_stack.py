@@ -1,17 +1,19 @@
 """Runs the real sweeps, log archive, judge, budget and verdict on a scripted web service and worker.
 
-The cluster, the copies of servers, Locust and the clock are fakes.
+The cluster, the broker, the copies, Locust and the clock are fakes.
 """
 
 import contextlib
 import dataclasses
 import datetime
+import functools
 import itertools
 import time
 from pathlib import Path
 from types import SimpleNamespace as Fake
 
 from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.release.jobs import WorkerStop
 from pytest_swarm.analysis.audits.release.release import ReleaseAudit, ReleasedService
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.budget import Budget
@@ -26,7 +28,10 @@ from pytest_swarm.runtime.messages import KEYWORDS
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.stack import copies
 from pytest_swarm.stack.client.versions import CopyFailed
-from pytest_swarm.stack.sweeps import mixes, stack_logs, sweeps
+from pytest_swarm.stack.jobs import job_watch
+from pytest_swarm.stack.jobs.ledger import StackTask
+from pytest_swarm.stack.queues.probe.job import Fate, Job
+from pytest_swarm.stack.sweeps import background, load_sweeps, mixes, service_roles, stack_logs, sweeps, worker_copies
 from pytest_swarm.stack.sweeps.container_files import ContainerFiles
 from pytest_swarm.stack.verdict.explainers import RELEASE_EXPLAINERS
 from pytest_swarm.verdict.conclusion import verdict_of
@@ -82,6 +87,7 @@ class Locust:
                 )
         if steps:
             site.write_logs(state)
+            site.enqueue(state, site.jobs(state))
         revisits = []
         for number, path in enumerate(["/tickets/7", "/app.js"] if self.order.revisits else []):
             revisits.append(
@@ -110,8 +116,18 @@ class Site:
     old_starts_again: bool = True
     worker_copy_state: str = "running"
     slowest_in_update: float = 0.01
+    jobs: object = lambda _: ["finished"]
+    """Returns the fates of the jobs of one sweep of a state."""
+    queues: object = lambda _: {}
+    unread: dict = dataclasses.field(default_factory=dict)
+    listening: tuple = ("web",)
+    paused_worker_takes: int = 0
+    cut_by_update: int = 0
+    stop: dict = dataclasses.field(default_factory=dict)
 
     def __post_init__(self):
+        self.enqueued = []
+        self.workers = {version: StackTask(version, "worker", version) for version in ("old", "new")}
         self.time = 1.8e9
         self.live = State.OLD
         self.has_worker_copy = False
@@ -155,7 +171,7 @@ class Site:
             is_held=False,
             migrations=self.has_migration,
         )
-        self.sweeps = sweeps.LoadSweeps(load, Fake(row_counts=lambda: {"tickets": self.table(self.live)}))
+        self.sweeps = load_sweeps.LoadSweeps(load, Fake(row_counts=lambda: {"tickets": self.table(self.live)}))
         if self.old_tasks:
             self.sweeps._old_file = Fake(channel=Locust(self, self.old_tasks))
         operations = self.cluster.operations
@@ -168,6 +184,8 @@ class Site:
         began = self.advance(1)
         records.append(record("/", at=self.advance(), seconds=self.slowest_in_update))
         self.write_logs(State.UPDATE)
+        self.enqueue(State.UPDATE, ["running"] * self.cut_by_update)
+        self.workers["old"].ended = self.advance()
         operations.append(Operation("update", began, self.advance(5)))
         self.live = State.NEW
         self.sweeps.sweep(release, self.live)
@@ -191,6 +209,19 @@ class Site:
         self.time += seconds
         return self.time
 
+    def enqueue(self, state, fates):
+        for fate in fates:
+            is_diverted = state is State.OLD_WORKERS and self.paused_worker_takes > 0
+            self.paused_worker_takes -= is_diverted
+            worker = "new" if state.versions.are_workers_new or is_diverted else "old"
+            number, now = len(self.enqueued) + 1, self.advance()
+            self.enqueued.append(("redis", Job(number, number, "mail", Fate(fate), now, now, now, consumer=worker)))
+
+    def _stop_workers(self, *arguments):
+        seen = {"signal": "SIGTERM", "grace_seconds": 10, "exit_seconds": 2, "handles_signal": True}
+        seen |= {"program": "celery", "was_killed": False, "outcome": "finished"}
+        arguments[-1].stops["worker"] = WorkerStop(service="worker", **(seen | self.stop))
+
     def write_logs(self, state):
         for service, line in self.log(state):
             is_new = state.versions.is_web_new if service == "web" else state.versions.are_workers_new
@@ -200,19 +231,30 @@ class Site:
 
     def _replace_the_cluster(self):
         replace = self.patch.setattr
-        brokers = Fake(problems={}, pushing={}, watching=lambda: contextlib.nullcontext(Fake(queues=lambda **_: {})))
+        brokers = Fake(problems=self.unread, pushing={}, begin_period=nothing, withhold_jobs=nothing, close=nothing)
+        brokers.queues = lambda **_: self.queues(self.live)
+        brokers.jobs = self.enqueued.copy
+        brokers.consumers = lambda: {"old": 0.0}
+        tasks = Fake(
+            tasks=self.workers, clients=self.workers, mentions={}, copies={}, refresh=nothing, identify=nothing
+        )
         written = iter([{}, {self.written: "web"} if self.written else {}])
         replace(time, "sleep", self.advance)
+        replace(background, "wait_until", functools.partial(background.wait_until, sleep=self.advance))
         replace(clock, "now", self.advance)
-        for module in (sweeps, mixes):
-            replace(module, "listens", lambda _, service: service.name == "web")
+        for module in (service_roles, mixes):
+            replace(module, "listens", lambda _, service: service.name in self.listening)
+        for module in (service_roles, sweeps, worker_copies):
             replace(module, "containers_of", lambda *_: [])
-        replace(sweeps, "has_local_network", lambda _: True)
+        replace(service_roles, "gets_requests", lambda _, service: service.name == "web")
+        replace(job_watch, "StackTasks", lambda _: tasks)
+        replace(sweeps, "stop_workers", self._stop_workers)
+        replace(load_sweeps, "has_local_network", lambda _: True)
         replace(sweeps, "Brokers", lambda *_: brokers)
         replace(mixes, "SwarmCopy", self._copy)
         replace(mixes, "request_path", lambda *_: mixes.RequestPath(self.cluster, [self.services["web"]], {}, {}, None))
         replace(mixes, "published_port", lambda *_: 80)
-        replace(mixes, "keep_log", self._read_logs)
+        replace(worker_copies, "keep_log", self._read_logs)
         replace(stack_logs, "read_logs", self._read_logs)
         replace(copies, "read_lines", lambda *_: [])
         replace(ContainerFiles, "_added", lambda _: next(written))

@@ -2,7 +2,8 @@
 
 import pytest
 
-from pytest_swarm.stack.sweeps.plan import Tiers, code_of, plan_mixes
+from pytest_swarm.cluster.services.service_copy import code_of
+from pytest_swarm.stack.sweeps.plan import Tiers, plan_mixes
 
 WEB = ("web",)
 WORKER = ("worker",)

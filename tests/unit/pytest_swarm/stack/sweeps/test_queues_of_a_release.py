@@ -1,13 +1,11 @@
 """A queue fails a release only if it was consumed before, and its consumer stays away."""
 
-import contextlib
 from types import SimpleNamespace
 
 import pytest
 
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.stack.queues.states import QueueName, QueueState
-from pytest_swarm.stack.sweeps import background
 from pytest_swarm.stack.sweeps.tables import TableGrowth
 
 MAIL = QueueName("redis", "mail")
@@ -16,54 +14,33 @@ GROWING = QueueState(3, has_grown=True, is_consumed=False)
 BEHIND = QueueState(9, has_grown=True, is_consumed=True)
 
 
-@pytest.fixture(autouse=True)
-def short_waits(monkeypatch):
-    for name in ("_BACKLOG_SECONDS", "_CONSUMER_SECONDS"):
-        monkeypatch.setattr(background, name, 0.05)
-    for name in ("_POLL_SECONDS", "LOG_DELAY_SECONDS"):
-        monkeypatch.setattr(background, name, 0.0)
-
-
-def released(before, *samples, state=State.NEW):
+def queues(before, *samples):
     """The last sample stays."""
-    pending = [before]
-    watch = SimpleNamespace(queues=lambda is_final: pending.pop(0) if pending[1:] else pending[0])
-    brokers = SimpleNamespace(watching=lambda: contextlib.nullcontext(watch), problems={"kafka": "it runs Kafka"})
-    work = background.BackgroundWork(brokers, list)
-    with work.watching():
-        work.settle(State.OLD)
-        pending[:] = samples
-        work.settle(state)
-    return work
+    pending = list(samples)
+    return lambda state: before if state is not State.NEW else {MAIL: pending.pop(0) if pending[1:] else pending[0]}
 
 
-def test_a_queue_without_its_consumer_has_stalled():
-    assert list(map(str, released({MAIL: EMPTY}, {MAIL: GROWING}).stalled.values())) == [
-        "mail in redis, where 3 messages waited"
-    ]
+def test_a_queue_without_its_consumer_has_stalled(stack):
+    audit = stack(queues=queues({MAIL: EMPTY}, GROWING)).release().audit
+
+    assert list(map(str, audit.stalled_queues)) == ["mail in redis, where 3 messages waited"]
 
 
 @pytest.mark.parametrize("first", [GROWING, EMPTY])
-def test_a_worker_may_start_late(monkeypatch, first):
-    monkeypatch.setattr(background, "_CONSUMER_SECONDS", 60.0)
-
-    assert released({MAIL: EMPTY}, {MAIL: first}, {MAIL: GROWING}, {MAIL: GROWING}, {MAIL: EMPTY}).stalled == {}
+def test_a_worker_may_start_late(stack, first):
+    assert stack(queues=queues({MAIL: EMPTY}, first, GROWING, GROWING, EMPTY)).release().rollout == "safe"
 
 
-def test_a_new_queue_is_only_a_warning():
-    work = released({}, {MAIL: GROWING})
+def test_a_new_queue_is_only_a_warning(stack):
+    run = stack(queues=queues({}, GROWING)).release()
 
-    assert (work.stalled, list(work.unconsumed)) == ({}, [MAIL])
+    assert (run.rollout, [queue.name for queue in run.audit.new_queues]) == ("suspect", ["mail"])
 
 
-def test_a_backlog_and_an_unread_broker_are_named():
-    work = released({MAIL: EMPTY}, {MAIL: BEHIND})
+def test_a_backlog_is_named(stack):
+    run = stack(queues=queues({MAIL: EMPTY}, BEHIND), jobs=lambda _: ["waiting"]).release()
 
-    assert work.stalled == {}
-    assert [*work.limits, *(row.example.text for row in work.rows())] == [
-        "the queues of kafka were not read: it runs Kafka",
-        "the queue mail had a backlog, so jobs of the sweeps may not have run",
-    ]
+    assert run.audit.limits == ("the queue mail had a backlog, so jobs of the sweeps may not have run",)
 
 
 def test_only_a_table_that_grew_before_can_stop_growing():

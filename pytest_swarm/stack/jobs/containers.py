@@ -20,6 +20,7 @@ _BUSY_SHARE = 0.1
 class WorkerContainer(NamedTuple):
     node: Node
     id: str
+    task: str
 
     def cpu_seconds(self) -> float:
         stats = self.node.client.api.stats(self.id, stream=False, one_shot=True)
@@ -34,7 +35,9 @@ class WorkerContainer(NamedTuple):
 def containers_of(cluster: Cluster, service_ids: Iterable[str]) -> list[WorkerContainer]:
     tasks = [task for key in service_ids for task in cluster.api.tasks(filters={"service": key}) if is_running(task)]
     return [
-        WorkerContainer(cluster.node(cluster.node_of(task).name), task["Status"]["ContainerStatus"]["ContainerID"])
+        WorkerContainer(
+            cluster.node(cluster.node_of(task).name), task["Status"]["ContainerStatus"]["ContainerID"], task["ID"]
+        )
         for task in tasks
     ]
 

@@ -1,0 +1,102 @@
+"""What became of the background jobs during a release, and at the stop of a new worker. Pure."""
+
+from __future__ import annotations
+
+import enum
+from typing import Annotated, Literal
+
+from msgspec import Meta, Struct
+
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.runtime.messages import counted
+
+FAILED_JOB = "failed"
+"""The symptom of a job that failed, or had to be retried."""
+_AT_ONCE_SECONDS = 0.9
+
+
+class _JobPart(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
+    pass
+
+
+class JobCounts(_JobPart, frozen=True, kw_only=True):
+    """The deliveries of one queue in one state, to one version of a worker. A retry is a further delivery."""
+
+    queue: str
+    state: Annotated[State, Meta(description="The state in which they were enqueued.")]
+    worker: Annotated[str, Meta(description="Absent if none took them, or if it was not identified.")] = ""
+    version: Annotated[Literal["old", "new", ""], Meta(description="Absent if the release keeps its code.")] = ""
+    enqueued: int = 0
+    finished: int = 0
+    returned: Annotated[int, Meta(description="Put back into the queue unfinished.")] = 0
+    retried: int = 0
+    failed: int = 0
+    lost: Annotated[int, Meta(description="Unfinished when their worker exited, and not put back.")] = 0
+    waiting: int = 0
+    running: int = 0
+    unknown: Annotated[int, Meta(description="Taken, but neither the broker nor a log shows their end.")] = 0
+
+
+class StopCause(enum.StrEnum):
+    """Why a worker's stop loses a job."""
+
+    SIGNAL_NOT_RECEIVED = "job-signal-not-received"
+    GRACE_TOO_SHORT = "job-grace-too-short"
+    OWN_TIMEOUT = "job-own-timeout"
+    EXITS_AT_ONCE = "job-exits-at-once"
+
+
+class WorkerStop(_JobPart, frozen=True, kw_only=True):
+    """The stop of a private copy of a new worker, just after it had taken a job."""
+
+    service: str
+    signal: str
+    grace_seconds: float
+    exit_seconds: Annotated[float, Meta(description="From the signal until the exit, or until SIGKILL.")]
+    program: Annotated[str, Meta(description="The name of PID 1.")]
+    handles_signal: Annotated[bool, Meta(description="If not, the kernel discards it, and SIGKILL follows early.")]
+    was_killed: bool
+    held: Annotated[int, Meta(description="The connections to databases whose queries were suspended.")] = 0
+    held_seconds: Annotated[float, Meta(description="For how long after the signal.")] = 0.0
+    has_cut_hold: Annotated[bool, Meta(description="Whether the task ended while those queries were waiting.")] = False
+    longest_job_seconds: Annotated[float, Meta(description="Of the jobs that this service has finished.")] = 0.0
+    outcome: Annotated[
+        Literal["finished", "returned", "lost", "waited", "unknown", "no job"],
+        Meta(
+            description="The worst of its jobs. `waited`: the task outlasted a suspended job, whose end does not "
+            "show. `no job`: all had ended before the signal."
+        ),
+    ]
+
+    @property
+    def cause(self) -> StopCause:
+        """Why this stop would lose a job."""
+        if not self.handles_signal:
+            return StopCause.SIGNAL_NOT_RECEIVED
+        if self.was_killed:
+            return StopCause.GRACE_TOO_SHORT
+        return StopCause.EXITS_AT_ONCE if self.exit_seconds < _AT_ONCE_SECONDS else StopCause.OWN_TIMEOUT
+
+    def __str__(self) -> str:
+        if not self.handles_signal:
+            return f"PID 1 (`{self.program}`) has no handler for {self.signal}, so only SIGKILL stops the task"
+        return f"{self.signal}, then {'SIGKILL' if self.was_killed else 'exit'} after {self.exit_seconds:.2f} s"
+
+
+class JobsAudit(_JobPart, frozen=True, kw_only=True):
+    """The ledger of a release's background jobs."""
+
+    summary: Annotated[str, Meta(description="The verdict's line, which counts a retried job once.")]
+    failed: Annotated[int, Meta(description="The jobs that failed or were retried since the release began.")] = 0
+    lost: int = 0
+    counts: tuple[JobCounts, ...] = ()
+    stops: tuple[WorkerStop, ...] = ()
+
+    def failures_of(self, queue: str, state: State) -> str:
+        """Return a text such as "3 of 4 jobs from mail failed on old worker"."""
+        own = [counts for counts in self.counts if (counts.queue, counts.state) == (queue, state)]
+        failing = [counts for counts in own if counts.failed or counts.retried]
+        failures = sum(counts.failed + counts.retried for counts in own)
+        workers = dict.fromkeys(f"{counts.version} {counts.worker or 'a worker'}".strip() for counts in failing)
+        runs = counted(failures + sum(counts.finished + counts.unknown for counts in own), "job")
+        return f"{failures} of {runs} from {queue} failed on {' and '.join(workers)}"

@@ -1,0 +1,76 @@
+"""Runs modules of this package with a node's Python, in a container's network namespace, and exchanges JSON lines."""
+
+from __future__ import annotations
+
+import contextlib
+import importlib.resources
+import json
+import struct
+from collections.abc import Mapping, Sequence
+
+from pytest_swarm.cluster.node import Node
+from pytest_swarm.runtime.one_line import failure_line
+
+_FRAME = struct.Struct(">BxxxL")
+_STDOUT = 1
+_LOADER = """\
+import json, os, sys, types
+for name, source in json.loads(os.environ["MODULES"]):
+    module = sys.modules[name] = types.ModuleType(name)
+    exec(source, vars(module))
+module.main()
+"""
+
+
+def invocation(modules: Sequence[str]) -> tuple[list[str], dict[str, str]]:
+    """Return Python's arguments and variables that load the modules in this order, and call `main` of the last."""
+    sources = []
+    for name in modules:
+        package, _, module = name.rpartition(".")
+        sources.append((name, importlib.resources.files(package).joinpath(f"{module}.py").read_text("utf-8")))
+    return ["-ISc", _LOADER, modules[-1]], {"MODULES": json.dumps(sources)}
+
+
+class NodeProgram:
+    """A running program, which must end with its input. The methods raise RuntimeError and the engine's errors."""
+
+    def __init__(self, node: Node, pid: int, modules: Sequence[str]) -> None:
+        self._node = node
+        arguments, variables = invocation(modules)
+        command = ["nsenter", f"--net=/proc/{pid}/ns/net", "python3", *arguments]
+        api = node.container.client.api
+        run = api.exec_create(node.container.id, command, environment=variables, stdin=True)
+        stream = api.exec_start(run["Id"], socket=True)
+        self._connection = getattr(stream, "_sock", stream)
+        self._cleanup = contextlib.ExitStack()
+        for each in (self._connection, stream, stream._response):
+            self._cleanup.callback(each.close)
+
+    def send(self, request: Mapping[str, object]) -> None:
+        """Write one line to its input. Unlike a command line, that is not logged, so it may have passwords."""
+        self._connection.sendall(f"{json.dumps(request)}\n".encode())
+
+    def receive(self, timeout: float) -> bytes:
+        """Return the next line of its output."""
+        self._connection.settimeout(timeout)
+        output = b""
+        errors = b""
+        while not output.endswith(b"\n"):
+            header = self._read(_FRAME.size)
+            if len(header) < _FRAME.size:
+                raise RuntimeError(f"the probe on {self._node.name} ended: {failure_line(errors)}")
+            stream, size = _FRAME.unpack(header)
+            if stream == _STDOUT:
+                output += self._read(size)
+            else:
+                errors += self._read(size)
+        return output
+
+    def close(self) -> None:
+        self._cleanup.close()
+
+    def _read(self, size: int) -> bytes:
+        data = b""
+        while len(data) < size and (chunk := self._connection.recv(size - len(data))):
+            data += chunk
+        return data

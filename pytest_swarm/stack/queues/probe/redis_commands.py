@@ -1,0 +1,132 @@
+"""Parses the lines of Redis's MONITOR, and says which commands push to a queue or pop from one. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+import math
+import re
+from collections.abc import Sequence
+
+LIST = "list"
+STREAM = "stream"
+SORTED_SET = "zset"
+SCHEDULE = "schedule"
+"""A queue of arq: a sorted set whose scores are due times in milliseconds. Its workers poll it instead of popping."""
+
+PUSHES = {"lpush": LIST, "rpush": LIST, "lpushx": LIST, "rpushx": LIST, "xadd": STREAM, "zadd": SORTED_SET}
+MOVES = ("rpoplpush", "brpoplpush", "lmove", "blmove")
+_POPS = {
+    **dict.fromkeys(("lpop", "rpop", "blpop", "brpop", "lmpop", "blmpop", *MOVES), LIST),
+    **dict.fromkeys(("zpopmin", "zpopmax", "bzpopmin", "bzpopmax", "zmpop", "bzmpop"), SORTED_SET),
+    **dict.fromkeys(("xread", "xreadgroup"), STREAM),
+}
+_LINE = re.compile(r'\+?([\d.]+) \[(\d+) (.*?)\] "(\w+)" (?=")')
+_ARGUMENT = re.compile(r'"([^"\\]*(?:\\.[^"\\]*)*)"')
+_NUMBER = re.compile(r"\d+(?:\.\d+)?")
+_CELERY_PRIORITY = re.compile("\x06\x16\\d+$")
+
+Key = tuple[int, str]
+"""A database and a key. Here, every text from the server has one character for each byte."""
+
+
+@dataclasses.dataclass
+class Command:
+    time: float
+    database: int
+    client: str
+    name: str
+    text: str
+    """The quoted arguments. Most commands carry cached values, which are never parsed."""
+
+    @functools.cached_property
+    def arguments(self) -> list[str]:
+        return list(map(_unescaped, _ARGUMENT.findall(self.text)))
+
+    @functools.cached_property
+    def key(self) -> Key:
+        found = _ARGUMENT.match(self.text)
+        return self.database, _unescaped(found[1]) if found else ""
+
+    @property
+    def popped_kind(self) -> str:
+        """The kind of queue that this command consumes, or ""."""
+        # Other libraries poll their timers with the same command.
+        if self.name == "zrangebyscore" and self.key[1].startswith("arq:"):
+            return SCHEDULE
+        return _POPS.get(self.name, "")
+
+    @property
+    def popped_keys(self) -> list[Key]:
+        return [(self.database, key) for key in _popped_keys(self.name, self.arguments)]
+
+    @property
+    def pops_last(self) -> bool:
+        """Whether it takes from the right end of a list."""
+        sides = [word.lower() for word in self.arguments[1:] if word.lower() in ("left", "right")]
+        return "rpop" in self.name or sides[:1] == ["right"]
+
+    @property
+    def pop_count(self) -> float:
+        if self.name in ("lpop", "rpop"):
+            return number_in(self.arguments[1:], 1)
+        return number_in(self._after("count"), math.inf if self.popped_kind == STREAM else 1)
+
+    @property
+    def block_seconds(self) -> float:
+        """How long this pop waits for an element."""
+        if self.popped_kind == STREAM and self._after("block"):
+            return number_in(self._after("block"), 0) / 1000 or math.inf
+        if not self.name.startswith("b"):
+            return 0.0
+        return number_in(self.arguments if self.name.endswith("mpop") else self.arguments[-1:], 0) or math.inf
+
+    def _after(self, option: str) -> Sequence[str]:
+        words = [argument.lower() for argument in self.arguments]
+        return words[words.index(option) + 1 :] if option in words else ()
+
+
+class Parser:
+    """Gives each command of a Lua script the client that has called the script."""
+
+    def __init__(self) -> None:
+        self._caller = ""
+
+    def parse(self, line: bytes) -> Command | None:
+        """Return None for a command without arguments."""
+        text = line.decode("latin-1")
+        if not (found := _LINE.match(text)):
+            return None
+        if found[3] != "lua":
+            self._caller = found[3]
+        return Command(float(found[1]), int(found[2]), self._caller, found[4].lower(), text[found.end() :])
+
+
+def number_in(words: Sequence[str], default: float) -> float:
+    """Return the number at the start of the first word. MONITOR also shows commands with invalid arguments."""
+    found = _NUMBER.match(words[0]) if words else None
+    return float(found[0]) if found else default
+
+
+def queue_name(database: int, key: str) -> str:
+    """Return the name to show. Celery keeps a further list for each priority."""
+    name = _CELERY_PRIORITY.sub("", key).encode("latin-1").decode(errors="replace")
+    return f"{name} (db {database})" if database else name
+
+
+def _unescaped(text: str) -> str:
+    return text.encode("latin-1").decode("unicode_escape")
+
+
+def _popped_keys(command: str, arguments: Sequence[str]) -> Sequence[str]:
+    if command in ("blpop", "brpop", "bzpopmin", "bzpopmax"):
+        return arguments[:-1]
+    if command.endswith("mpop"):
+        counted = arguments[1:] if command.startswith("b") else arguments
+        return counted[1 : 1 + int(number_in(counted, 0))]
+    if command.startswith("xread"):
+        words = [argument.lower() for argument in arguments]
+        start = 3 if command == "xreadgroup" else 0  # a group may have any name
+        keys_and_ids = arguments[words.index("streams", start) + 1 :] if "streams" in words[start:] else []
+        return keys_and_ids[: len(keys_and_ids) // 2]
+    return arguments[:1]

@@ -1,0 +1,62 @@
+"""Tests the stop of each new worker after the load, with a sweep as the source of its jobs."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Sequence
+
+from pytest_swarm.cluster.local import Cluster
+from pytest_swarm.cluster.services.submission import api_errors
+from pytest_swarm.runtime.background import in_background
+from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.stack.jobs.job_watch import JobWatch
+from pytest_swarm.stack.jobs.worker_stop import StopTrial
+from pytest_swarm.stack.release import Release, new_spec_of
+from pytest_swarm.stack.sweeps.background import BackgroundWork
+from pytest_swarm.stack.sweeps.files import LocustFiles
+from pytest_swarm.stack.sweeps.worker_copies import WorkerCopies
+
+_SWEEPS = 4
+_POLL_SECONDS = 0.05
+_FETCH_SECONDS = 1.5
+"""A worker that polls its queue takes a job up to this long after the sweep."""
+
+
+def stop_workers(
+    cluster: Cluster, release: Release, names: Sequence[str], files: LocustFiles, background: BackgroundWork
+) -> None:
+    """Add a stop, or the reason against it, to `background` for each of these services. Raises what a mix raises."""
+    jobs = background.jobs
+    copies = WorkerCopies(cluster, release, jobs, {name: new_spec_of(release, name) for name in names}, "stop")
+    with copies.running(), contextlib.ExitStack() as cleanup:
+        trials = []
+        for name, container in copies.containers.items():
+            trials.append(cleanup.enter_context(contextlib.closing(StopTrial(release, name, container, jobs))))
+            trials[-1].suspend_queries()
+        background.begin_stops()
+        for _ in range(_SWEEPS):
+            if not all(trial.is_stopping for trial in trials):
+                _sweep_and_stop(files, jobs, trials)
+        copies.resume()
+        for trial in trials:
+            try:
+                background.stops[trial.service] = trial.result() if trial.is_stopping else "its copy took no job"
+            except api_errors(RuntimeError, OSError) as error:
+                background.stops[trial.service] = one_line(error)
+
+
+def _sweep_and_stop(files: LocustFiles, jobs: JobWatch, trials: Sequence[StopTrial]) -> None:
+    """A task may wait for its job's result, so the stops begin during the sweep, which has its own time limit."""
+    sweep = in_background(files.cause_jobs, "jobs")
+    deadline = time.monotonic() + _FETCH_SECONDS
+    try:
+        while time.monotonic() < deadline and not all(trial.is_stopping for trial in trials):
+            time.sleep(_POLL_SECONDS)
+            jobs.refresh()
+            for trial in trials:
+                trial.stop_if_busy()
+            if not sweep.done():
+                deadline = time.monotonic() + _FETCH_SECONDS
+    finally:
+        sweep.result()

@@ -1,0 +1,106 @@
+"""From the jobs in a broker to the verdict."""
+
+import itertools
+
+import pytest
+
+from pytest_swarm.analysis.audits.release.states import State
+
+
+def failing_in(state):
+    return lambda now: ["finished"] * 9 + ["failed" if now is state else "finished"]
+
+
+def test_a_correct_release_has_one_line_on_its_jobs(stack):
+    run = stack().release()
+
+    assert run.rollout == "safe"
+    assert "7 jobs: 7 finished; the stop of worker finished its job" in run.conclusion.facts
+
+
+def test_one_failing_kind_of_job_fails_the_release_without_a_log(stack):
+    run = stack(jobs=failing_in(State.OLD_WORKERS)).release()
+
+    (problem,) = run.problems
+    assert (run.rollout, problem.code) == ("unsafe", "services")
+    assert problem.evidence[0].text.endswith("from mail failed on old worker")
+    assert [verdict.key for verdict in run.result.broken] == ["jobs_failed"]
+    assert run.audit.job_cells()[State.OLD_WORKERS] == "failed"
+
+
+def test_the_budget_accepts_failed_jobs(stack):
+    assert stack(jobs=failing_in(State.NEW)).release("lost=0,jobs_failed=9").rollout == "within budget"
+
+
+def test_failures_that_the_control_has_too_count_only_if_they_rise(stack):
+    usual = ["finished"] * 9 + ["failed"]
+
+    assert stack(jobs=lambda _: usual).release().rollout == "safe"
+    assert stack(jobs=lambda state: ["failed"] * 10 if state is State.NEW else usual).release().rollout == "unsafe"
+
+
+def test_a_single_failed_job_only_warns(stack):
+    fates = itertools.chain(["retried"], itertools.repeat("finished"))
+    run = stack(jobs=lambda state: [next(fates) if state is State.NEW else "finished"]).release()
+
+    assert run.rollout == "suspect"
+    assert "new worker failed a job from mail" in run.conclusion.warnings[0]
+
+
+def test_a_worker_with_a_port_is_still_a_worker(stack):
+    assert stack(listening=("web", "worker"), jobs=failing_in(State.OLD_WORKERS)).release().rollout == "unsafe"
+
+
+@pytest.mark.parametrize(
+    ("settings", "note"),
+    [
+        ({"jobs": lambda _: []}, "the Locust file caused no job for worker: add a task that does"),
+        ({"paused_worker_takes": 99}, "worker took no job on the new web service with the old workers"),
+        ({"jobs": lambda _: ["failed"]}, "the sweeps did not test what also fails in their control"),
+        ({"unread": {"kafka": "it runs Kafka"}}, "the queues of kafka were not read: it runs Kafka"),
+        ({"stop": {"outcome": "no job"}}, "the stop of worker during a job was not tested"),
+    ],
+)
+def test_without_evidence_on_jobs_a_release_is_partly_tested(stack, settings, note):
+    run = stack(**settings).release()
+
+    assert run.rollout == "partly tested"
+    assert sum(each.startswith(note) for each in run.conclusion.notes) == 1
+
+
+def test_a_sweep_is_repeated_if_a_paused_worker_took_its_job(stack):
+    assert stack(paused_worker_takes=2).release().rollout == "safe"
+
+
+@pytest.mark.parametrize(
+    ("stop", "code", "fix"),
+    [
+        ({"handles_signal": False, "was_killed": True, "program": "sh"}, "job-signal-not-received", "with `exec`"),
+        ({"was_killed": True}, "job-grace-too-short", "stop_grace_period: 30s"),
+        ({}, "job-own-timeout", "the worker's shutdown timeout"),
+        ({"exit_seconds": 0.1}, "job-exits-at-once", "stop taking jobs"),
+        ({"exit_seconds": 0.1, "signal": "SIGQUIT"}, "job-exits-at-once", "stop_signal: SIGTERM"),
+        ({"outcome": "finished"}, "jobs-lost", "If this release fixes the stop"),
+    ],
+)
+def test_a_lost_job_has_its_cause_and_a_way_to_green(stack, stop, code, fix):
+    settings = {"cut_by_update": 2, "stop": {"outcome": "lost"} | stop}
+    (problem,) = stack(**settings).release().problems
+
+    assert (problem.code, problem.is_allowed) == (code, False)
+    assert fix in problem.fix + problem.config
+    assert "jobs_lost=4" in problem.fix
+    assert stack(**settings).release("lost=0,jobs_lost=4").rollout == "within budget"
+
+
+def test_a_worker_that_has_to_be_killed_gets_a_warning(stack):
+    run = stack(stop={"was_killed": True, "outcome": "unknown"}).release()
+
+    assert run.rollout == "suspect"
+    assert run.conclusion.warnings[0].startswith("a stop may lose jobs")
+
+
+def test_a_worker_that_keeps_putting_a_job_back_fails_it(stack):
+    run = stack(jobs=lambda state: ["returned" if state is State.OLD_WORKERS else "finished"]).release()
+
+    assert [verdict.key for verdict in run.result.broken] == ["jobs_failed"]
