@@ -25,7 +25,7 @@ from pytest_swarm.analysis.audits.release.observations import (
     gap,
 )
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.audits.release.sweeps import SweepAudit
+from pytest_swarm.analysis.audits.release.sweeps import NOT_UPDATED, SweepAudit
 from pytest_swarm.analysis.responses.changes import format_paths
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
@@ -135,7 +135,7 @@ class ReleaseSweeps:
         """Sweep the mixes of versions. The load's users are ending, so no copy changes what they see."""
         if State.NEW not in self._reached:
             if self._release.changes or self._release.added:
-                self._leave_untested(State.NEW, "the update did not complete")
+                self._leave_untested(State.NEW, NOT_UPDATED)
             return
         with contextlib.closing(self._mixes), self._step("in mixes of old and new services"):
             planned = []

@@ -6,12 +6,13 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 
 from pytest_swarm.analysis.audits.release.combinations import Outcome, worst
-from pytest_swarm.analysis.audits.release.observations import LOST, UNSERVED, Aspect, Cell, Judgment
+from pytest_swarm.analysis.audits.release.observations import LOST, UNSERVED, Aspect, Cell, Judgment, Visitor
 from pytest_swarm.analysis.audits.release.replay import MissingAsset
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.audits.release.sweeps import KEY_OF, STILL, SweepAudit, SweepProblem, SweptTask
+from pytest_swarm.analysis.audits.release.sweeps import KEY_OF, NOT_UPDATED, STILL, SweepAudit, SweepProblem, SweptTask
 from pytest_swarm.analysis.responses.changes import format_paths
 from pytest_swarm.stack.sweeps.diagnosis import problems_of, service_error
+from swarm_loadgen.sweep.messages import START
 
 
 def audit_from(cells: Sequence[Cell], budget_keys: Collection[str] = ()) -> SweepAudit:
@@ -60,11 +61,16 @@ def _unexplained(cells: Sequence[Cell], diagnosed: Sequence[SweepProblem]) -> It
     services |= {cell.example.worker for cell in failed if cell.subject.aspect is Aspect.JOB}
     losing = {cell.subject.name for cell in failed if cell.subject.aspect is Aspect.STOP}
     logging = {cell.subject.name for cell in (*failed, *suspect) if cell.subject.aspect is Aspect.LOG}
+    failed_steps = _failed_steps(cells)
+    has_failed_login = any(cell.state is State.NEW and cell.subject.task.endswith(f".{START}") for cell in failed)
     for cell in suspect:
         if cell.key in keys or (cell.example.route, cell.symptom) in responses:
             continue
         if cell.subject.aspect is Aspect.LOG:
             is_explained = cell.state in with_failed_requests or cell.subject.name in services
+            is_explained |= cell.state in failed_steps
+        elif cell.subject.visitor is Visitor.FROM_NEW and has_failed_login:
+            is_explained = True
         elif cell.subject.aspect is Aspect.JOB:
             is_explained = cell.example.worker in services | logging  # the logged error says more
         elif cell.subject.aspect is Aspect.STOP:
@@ -79,6 +85,14 @@ def _unexplained(cells: Sequence[Cell], diagnosed: Sequence[SweepProblem]) -> It
             )
         if not is_explained:
             yield cell
+
+
+def _failed_steps(cells: Sequence[Cell]) -> set[State]:
+    """Return the steps that have not reached their next state. Such a step is a problem with its own log."""
+    if not any(cell.symptom == NOT_UPDATED for cell in cells):
+        return set()
+    has_migrated = any(cell.state is State.MIGRATED for cell in cells)
+    return {State.UPDATE} if has_migrated else {State.MIGRATION, State.UPDATE}
 
 
 def _limits(cells: Sequence[Cell]) -> Iterator[str]:

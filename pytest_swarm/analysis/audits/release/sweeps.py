@@ -33,6 +33,7 @@ from swarm_loadgen.sweep.messages import START
 SLOWER = "slower"
 STILL = "still"
 """The symptom of a table that has stopped gaining rows."""
+NOT_UPDATED = "the update did not complete"
 NO_BUDGET = "the test has no loss budget: add one, such as loss_budget(lost=0)"
 KEY_OF = {
     Aspect.SHAPE: "routes_changed",

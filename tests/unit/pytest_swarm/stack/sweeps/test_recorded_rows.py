@@ -9,6 +9,9 @@ from pytest_swarm.measure.recording_file import read_recording
 from pytest_swarm.stack.sweeps.views import audit_from
 
 TRUTHS = {
+    "bookshop-constraint-on-old-rows": ([], set()),
+    "bookshop-login-uses-staging": (["new-version"], set()),
+    "bookshop-worker-cannot-start": ([], set()),
     "helpdesk-job-argument": (["services"], set()),
     "helpdesk-new-route-and-task": ([], set()),
     "helpdesk-nullable-column": ([], set()),
@@ -18,6 +21,7 @@ TRUTHS = {
     "invoices-files-in-container": (["data-lost"], set()),
 }
 """The codes of the problems, and the aspects that are only suspect."""
+WITH_A_FAILED_STEP = ("bookshop-constraint", "bookshop-worker")
 
 
 @pytest.mark.parametrize("file", sorted(Path(__file__).with_name("recordings").iterdir()), ids=lambda file: file.name)
@@ -28,4 +32,4 @@ def test_a_recorded_release_keeps_its_judgment(file):
 
     found = [problem.cause for problem in audit.problems], {cell.subject.aspect for cell in audit.suspects}
     assert found == TRUTHS[file.name.removesuffix(".json.gz")]
-    assert [cell for cell in audit.cells if cell.judgment == "untested"] == []
+    assert any(cell.judgment == "untested" for cell in audit.cells) == file.name.startswith(WITH_A_FAILED_STEP)
