@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 import math
 from collections import Counter, defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 
 from pytest_swarm.analysis.audits.release.jobs import JobCounts, JobsAudit, WorkerStop
 from pytest_swarm.analysis.audits.release.states import State
@@ -153,6 +153,20 @@ def _after_exit(delivery: Delivery, witnesses: Witnesses) -> Delivery:
     state = witnesses.state_at(worker.ended)
     is_by_test = worker.is_copy or state.is_mix or state in (State.AFTER_LOAD, State.WORKER_STOP)
     return dataclasses.replace(delivery, fate=Fate.UNKNOWN if is_by_test else Fate.LOST)
+
+
+def with_doubts(deliveries: Sequence[Delivery], erring: Collection[tuple[State, str]]) -> list[Delivery]:
+    """Make a job's outcome unknown if its worker has logged new errors in that state, and its queue shows no failure.
+
+    Some libraries end a failed job like any other.
+    """
+    telling = {each.job.queue for each in deliveries if each.fate.is_failure}
+    judged = []
+    for each in deliveries:
+        has_witness = each.is_logged or each.job.place or each.job.queue in telling
+        is_in_doubt = each.fate is Fate.FINISHED and not has_witness and (each.state, each.service) in erring
+        judged.append(dataclasses.replace(each, fate=Fate.UNKNOWN) if is_in_doubt else each)
+    return judged
 
 
 def audit_of(deliveries: Sequence[Delivery], stops: Sequence[WorkerStop]) -> JobsAudit:

@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 
 from pytest_swarm.analysis.audits.release.jobs import JobsAudit, WorkerStop
-from pytest_swarm.analysis.audits.release.observations import Aspect, Row, Subject, gap
+from pytest_swarm.analysis.audits.release.observations import Aspect, Cell, Row, Subject, gap
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.runtime import clock
@@ -18,7 +18,7 @@ from pytest_swarm.stack.client.versions import JOB_SECONDS, LOG_DELAY_SECONDS
 from pytest_swarm.stack.jobs import rows
 from pytest_swarm.stack.jobs.containers import is_any_busy
 from pytest_swarm.stack.jobs.job_watch import JobWatch
-from pytest_swarm.stack.jobs.ledger import Delivery, audit_of
+from pytest_swarm.stack.jobs.ledger import Delivery, audit_of, with_doubts
 from pytest_swarm.stack.queues.probe.job import Fate
 from pytest_swarm.stack.queues.states import QueueName, Queues
 from pytest_swarm.stack.queues.watch import Brokers
@@ -27,6 +27,10 @@ from pytest_swarm.stack.sweeps.service_roles import Roles
 from pytest_swarm.stack.sweeps.stalled_queues import GrowingQueues
 from pytest_swarm.verdict.wording import listed
 
+SWEEPS_FOR_A_JOB = 3
+"""A task may enqueue a job only sometimes."""
+SWEEPS_BESIDE_PAUSED = 15
+"""A paused worker still gets one job for each connection that blocks without a timeout."""
 _BACKLOG_SECONDS = 10.0
 _CONSUMER_SECONDS = 30.0
 """How long a queue may lack its consumer, unless a worker is still busy with its start."""
@@ -86,12 +90,18 @@ class BackgroundWork:
         flaky = {each.job.queue for each in self.jobs.deliveries if each.state is State.OLD and each.fate.is_failure}
         return list(rows.of_sweep(state, own, flaky))
 
-    def needs_more_jobs(self, state: State, since: float) -> bool:
-        """Whether a worker has had no job in this state yet, or a paused one has got one of the latest sweep."""
+    def needs_more_jobs(self, state: State, since: float, sweeps: int) -> bool:
+        """Whether a paused worker has got a job of the latest sweep, or another has had none in this state yet."""
         latest = [each for each in self.jobs.deliveries if each.job.enqueued >= since]
-        is_diverted = not all(each.is_intended_in(state) for each in latest)
+        if not all(each.is_intended_in(state) for each in latest):
+            return True
         is_hopeless = bool(self.queues.stalled) or any(state is other for _, other in self._backlogs)
-        return is_diverted or bool(self._idle_in(state) and not is_hopeless)
+        return sweeps < SWEEPS_FOR_A_JOB and bool(self._idle_in(state)) and not is_hopeless
+
+    def last_jobs(self) -> dict[str, float]:
+        """Return when each task took its last job, by its id."""
+        in_order = sorted(self.jobs.deliveries, key=lambda each: each.job.taken)
+        return {each.worker.id: each.job.taken for each in in_order if each.worker}
 
     def active_workers(self) -> list[str]:
         """Return the services that have taken a job."""
@@ -109,9 +119,13 @@ class BackgroundWork:
         for name, states, reason in self._untested_jobs():
             yield from (gap(state, Subject(Aspect.JOB, name), reason) for state in states)
 
-    def audit(self) -> JobsAudit | None:
+    def audit(self, cells: Sequence[Cell]) -> JobsAudit | None:
+        """`cells` are those that have not passed."""
+        erring = {
+            (cell.state, cell.subject.name) for cell in cells if cell.subject.aspect is Aspect.LOG and cell.failures
+        }
         stops = [stop for stop in self.stops.values() if isinstance(stop, WorkerStop)]
-        return audit_of(self.jobs.deliveries, stops) if self.jobs.deliveries else None
+        return audit_of(with_doubts(self.jobs.deliveries, erring), stops) if self.jobs.deliveries else None
 
     def close(self) -> None:
         self._brokers.close()

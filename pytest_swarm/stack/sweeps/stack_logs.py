@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from itertools import groupby
 from typing import NamedTuple
 
@@ -18,6 +18,7 @@ from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.logs.log_files import RawLog
 from pytest_swarm.cluster.logs.log_lines import parse_lines
 from pytest_swarm.measure.saved_logs import read_logs
+from pytest_swarm.stack.client.versions import LOG_DELAY_SECONDS
 from pytest_swarm.stack.release import Release, version_of
 
 _RESEMBLANCE = 0.7
@@ -38,7 +39,14 @@ class Attempt(NamedTuple):
 class StackLogs:
     """Reads each line once. `state_at` returns the state at a time outside the sweeps, or None between mixes."""
 
-    def __init__(self, release: Release, workers: Collection[str], state_at: Callable[[float], State | None]) -> None:
+    def __init__(
+        self,
+        release: Release,
+        workers: Collection[str],
+        state_at: Callable[[float], State | None],
+        last_jobs: Callable[[], Mapping[str, float]],
+    ) -> None:
+        self._last_jobs = last_jobs
         self._release = release
         self._workers = workers
         self._state_at = state_at
@@ -65,6 +73,10 @@ class StackLogs:
             for service in services.values()
             for lifetime in lifetimes_of(service.transitions)
         }
+        # A worker may go on taking jobs after its signal, and their errors are no noise of the stop.
+        for task, taken in self._last_jobs().items():
+            path = f"tasks/{task}"
+            stops[path] = max(stops.get(path, math.inf), taken + LOG_DELAY_SECONDS)
         rows: dict[object, Row] = {}
         for log in self._release.swarm.log_archive.logs():
             name = names.get(log.source.spec["Name"])

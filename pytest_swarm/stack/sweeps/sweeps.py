@@ -75,7 +75,7 @@ class ReleaseSweeps:
         brokers = Brokers(cluster, load.service.deployment.labels.get(NAMESPACE_LABEL, ""))
         self._background = BackgroundWork(cluster, release, brokers, self._state_at)
         self._workers = self._background.roles.workers
-        self._logs = StackLogs(release, self._workers, self._state_at)
+        self._logs = StackLogs(release, self._workers, self._state_at, self._background.last_jobs)
         self._trials = Trials(files, self._logs, self._background)
         self._mixes = Mixes(cluster, release, load.service, load.entrance, load.workload)
         self._written = ContainerFiles(
@@ -188,7 +188,7 @@ class ReleaseSweeps:
             fails_on_assets=self._load.workload.assets,
             early_failures=tuple(files.early_failures),
             limits=(*audit.limits, *self._limits),
-            jobs=self._background.audit(),
+            jobs=self._background.audit(audit.cells),
             interruption=self._interruption,
             seconds=round(self._trials.seconds, 3),
         )

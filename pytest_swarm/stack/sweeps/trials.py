@@ -24,7 +24,7 @@ from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.load.sweep_channel import SweepFailed
 from pytest_swarm.runtime import clock
 from pytest_swarm.stack.client.versions import LOG_DELAY_SECONDS
-from pytest_swarm.stack.sweeps.background import BackgroundWork
+from pytest_swarm.stack.sweeps.background import SWEEPS_BESIDE_PAUSED, BackgroundWork
 from pytest_swarm.stack.sweeps.files import LocustFiles
 from pytest_swarm.stack.sweeps.stack_logs import Attempt, StackLogs
 from swarm_loadgen.record import ClientRecord
@@ -38,8 +38,6 @@ _ASSURED_REPETITIONS = 4
 _PAUSE_SECONDS = 0.3
 """Between repetitions, so that one hiccup does not fail them all."""
 _ROUTE_SECONDS = 1.0
-_SWEEPS_FOR_JOBS = 3
-"""A task may enqueue a job only sometimes, and a paused worker may still get one for each blocked connection."""
 _OF_A_SWEEP = (Aspect.STATUS, Aspect.TASK, Aspect.LOG, Aspect.JOB)
 _OF_A_REVISIT = (Aspect.URL, Aspect.ASSET)
 
@@ -109,10 +107,10 @@ class Trials:
     def sweep(self, state: State, since: float, setting: Setting = _LIVE) -> None:
         """Sweep a state that began at `since`. Whole users repeat, because a task may depend on earlier ones."""
         with self._background.watching(state):
-            for _ in range(_SWEEPS_FOR_JOBS):
+            for count in range(1, SWEEPS_BESIDE_PAUSED + 1):
                 began = clock.now()
                 self._attempt(state, since, setting, awaits_jobs=True)
-                if not self._background.needs_more_jobs(state, began):
+                if not self._background.needs_more_jobs(state, began, count):
                     break
                 since = clock.now()
             for open_cells in self._repetitions(state, _OF_A_SWEEP):

@@ -13,11 +13,10 @@ from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.stack.jobs.job_watch import JobWatch
 from pytest_swarm.stack.jobs.worker_stop import StopTrial
 from pytest_swarm.stack.release import Release, new_spec_of
-from pytest_swarm.stack.sweeps.background import BackgroundWork
+from pytest_swarm.stack.sweeps.background import SWEEPS_BESIDE_PAUSED, SWEEPS_FOR_A_JOB, BackgroundWork
 from pytest_swarm.stack.sweeps.files import LocustFiles
 from pytest_swarm.stack.sweeps.worker_copies import WorkerCopies
 
-_SWEEPS = 4
 _POLL_SECONDS = 0.05
 _FETCH_SECONDS = 1.5
 """A worker that polls its queue takes a job up to this long after the sweep."""
@@ -35,15 +34,23 @@ def stop_workers(
             trials.append(cleanup.enter_context(contextlib.closing(StopTrial(release, name, container, jobs))))
             trials[-1].suspend_queries()
         background.begin_stops()
-        for _ in range(_SWEEPS):
-            if not all(trial.is_stopping for trial in trials):
-                _sweep_and_stop(files, jobs, trials)
+        for count in range(1, SWEEPS_BESIDE_PAUSED + 1):
+            earlier = _count_taken(jobs, trials)
+            _sweep_and_stop(files, jobs, trials)
+            is_diverted = _count_taken(jobs, trials) > earlier
+            if all(trial.is_stopping for trial in trials) or (count >= SWEEPS_FOR_A_JOB and not is_diverted):
+                break
         copies.resume()
         for trial in trials:
             try:
                 background.stops[trial.service] = trial.result() if trial.is_stopping else "its copy took no job"
             except api_errors(RuntimeError, OSError) as error:
                 background.stops[trial.service] = one_line(error)
+
+
+def _count_taken(jobs: JobWatch, trials: Sequence[StopTrial]) -> int:
+    services = {trial.service for trial in trials}
+    return sum(each.service in services for each in jobs.deliveries)
 
 
 def _sweep_and_stop(files: LocustFiles, jobs: JobWatch, trials: Sequence[StopTrial]) -> None:

@@ -5,6 +5,7 @@ import itertools
 import pytest
 
 from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.analysis.task_lifetimes import Transition
 
 
 def failing_in(state):
@@ -69,7 +70,7 @@ def test_without_evidence_on_jobs_a_release_is_partly_tested(stack, settings, no
 
 
 def test_a_sweep_is_repeated_if_a_paused_worker_took_its_job(stack):
-    assert stack(paused_worker_takes=2).release().rollout == "safe"
+    assert stack(paused_worker_takes=10).release().rollout == "safe"
 
 
 @pytest.mark.parametrize(
@@ -104,3 +105,18 @@ def test_a_worker_that_keeps_putting_a_job_back_fails_it(stack):
     run = stack(jobs=lambda state: ["returned" if state is State.OLD_WORKERS else "finished"]).release()
 
     assert [verdict.key for verdict in run.result.broken] == ["jobs_failed"]
+
+
+def test_the_errors_of_a_stopping_worker_count_while_it_takes_jobs(stack):
+    site = stack(log=lambda state: [("worker", "TypeError: unknown argument")] if state is State.UPDATE else [])
+    site.workers["old"].id = "workerold"
+    site.cut_by_update = 1
+    site.services["worker"].transitions = [Transition(site.time, "workerold", 1, "n1", "running", "shutdown")]
+
+    assert "TypeError: unknown argument" in site.release().conclusion.warnings[0]
+
+
+def test_jobs_that_the_broker_saw_end_are_unknown_where_their_worker_logs_errors(stack):
+    run = stack(log=lambda state: [("worker", "TypeError: a")] if state is State.OLD_WORKERS else []).release()
+
+    assert {counts.state for counts in run.audit.jobs.counts if counts.unknown} == {State.OLD_WORKERS}
