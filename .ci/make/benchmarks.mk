@@ -93,7 +93,18 @@ bench-mesh: images
 	  [ $$status != $(INTERRUPTED) ] || break; \
 	done; echo "after $$((SECONDS / 60)) minutes, docs/benchmarks/mesh.md has what was measured"; exit $$status
 
+## Rewrite the stand-in's section of docs/benchmarks/mesh.md: the planned changes with IPVS and with nftables.
+# Both run on the guest kernel, which takes 40 minutes. Fails if they disagree on more than one change.
+bench-stand-in: images
+	@rm -rf $(MESH_REPORT)/ipvs $(MESH_REPORT)/nftables
+	$(GUEST) $(MESH_REPORT)/ipvs make --no-print-directory mesh-docker BENCH_REPORT=$(MESH_REPORT)/ipvs
+	$(GUEST) --without-ipvs $(MESH_REPORT)/nftables make --no-print-directory mesh-docker BENCH_REPORT=$(MESH_REPORT)/nftables
+	.venv/bin/python -m tests.benchmarks.mesh.stand_in $(MESH_REPORT)
+
 # These run in the guest.
+mesh-docker:
+	BENCH=planned $(BOTH) --swarm-engine=docker tests/benchmarks/test_matrix.py
+
 mesh-article:
 	$(BOTH) --swarm-repeat=$(TIMES) tests/benchmarks/mesh
 
@@ -110,4 +121,4 @@ mesh-latency:
 	$(call LATENCY,$(BENCH_REPORT),-k "mesh and quiet")
 
 .PHONY: bench-publish bench-latency bench-parts bench-proxies bench-deploys bench-releases bench-pull-requests \
-  bench-jobs bench-shutdown bench-mesh mesh-article mesh-changes mesh-proxies mesh-names mesh-latency
+  bench-jobs bench-shutdown bench-mesh bench-stand-in mesh-docker mesh-article mesh-changes mesh-proxies mesh-names mesh-latency

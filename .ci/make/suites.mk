@@ -13,10 +13,13 @@ MARKED = $(shell grep -rl --include='test_*.py' 'pytest.mark.$(1)' $(2) | sort)
 
 ## Run the gate's cluster tests with Docker 28, under both orchestrators. Needs root.
 # The host engine is a temporary one, beside the machine's, with the containerd image store. CI runs it once a week.
-# Without IPVS, Docker's swarm mode needs a node for each replica, so three nodes are too few.
 clusters-current: environment
 	@SWARM_DOCKER_VERSION=$(CURRENT_DOCKER) SWARM_ENGINE=swarmd,docker .ci/with-private-engine $(CURRENT_DOCKER) \
-	  make --no-print-directory --keep-going $(GATE_CLUSTERS) GATE_NODES=4
+	  make --no-print-directory --keep-going $(GATE_CLUSTERS) clusters-stand-in
+
+clusters-stand-in: WITHIN_REPORT := /stand-in
+clusters-stand-in: images
+	$(CLUSTER) tests/cluster/test_stand_in.py
 
 ## Run `pytest --swarm-nodes=4`: updates, scaling, DNS, leader failover and loss budgets.
 article: images
@@ -48,7 +51,8 @@ clusters-network: environment
 ## Run the demo and an overlay network on nodes whose nft refuses what the kernels of WSL and LinuxKit lack.
 clusters-limited: WITHIN_REPORT := /limited
 clusters-limited: images
-	$(CLUSTER) -p tests.limited_kernel.plugin $(DEMO) tests/cluster/orchestrator/test_limited_kernel.py
+	$(CLUSTER) -p tests.limited_kernel.plugin $(DEMO) tests/cluster/orchestrator/test_limited_kernel.py \
+	  tests/cluster/test_stand_in.py
 
 ## Run ten times the gate's simulation and fuzz cases, and all tests marked `weekly`.
 weekly: images
@@ -95,4 +99,4 @@ soak-lasting: images
 	$(CLUSTER) -m soak tests/benchmarks/test_lasting.py
 
 .PHONY: clusters-current article clusters-all clusters-core clusters-orchestrator clusters-release clusters-network \
-  clusters-limited weekly soak soak-parts soak-updates soak-changes soak-faults soak-clusters soak-kernel soak-lasting
+  clusters-limited clusters-stand-in weekly soak soak-parts soak-updates soak-changes soak-faults soak-clusters soak-kernel soak-lasting

@@ -54,7 +54,7 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: ${{ matrix.python }}
-      # Docker's routing mesh needs IPVS.
+      # Without this module, Docker's routing mesh would be measured with a stand-in.
       - run: sudo modprobe ip_vs
       - if: matrix.versions == 'locked'
         run: make test PYTHON=python${{ matrix.python }}

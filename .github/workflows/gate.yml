@@ -102,7 +102,7 @@ jobs:
           if ! { sh -c "$unshallow" && git submodule --quiet foreach --recursive "$unshallow"; }; then
             echo "::warning::the history could not be fetched: if a test uses from_ref, check out with fetch-depth: 0"
           fi
-      # Without this module, Docker's swarm mode has no routing mesh, and would be measured in host mode.
+      # Without this module, Docker's routing mesh would be measured with a stand-in.
       - name: Load IPVS
         if: contains(inputs.engine, 'docker')
         run: sudo modprobe ip_vs

@@ -50,6 +50,17 @@ class Code(FindingKind):
         "the control target on the same network failed {failed} of {sent} times (first: {first}): the host was "
         "overloaded, so losses cannot be attributed to the service",
     )
+    NODE_WENT_DOWN = (
+        _INVALID,
+        "the managers declared {nodes} down, although the test injected no fault: the host was probably overloaded; "
+        "repeat the test with fewer nodes or on a quieter machine",
+    )
+    STAND_IN_LAGGED = (
+        _INVALID,
+        "the stand-in for IPVS applied a decision of Docker {lag:.2f} s late (limit: {limit:g} s), which can hide or "
+        "cause losses: repeat the test on a quieter machine, or load the kernel module ip_vs",
+    )
+    STAND_IN_UNREAD = _INVALID, "the stand-in for IPVS may have lagged: the engine's log on {nodes} could not be read"
     LOG_INCOMPLETE = _INVALID, "{missing} of {total} successful requests are missing from the service's log{reason}"
     LOG_UNREADABLE = _INVALID, "the service's log could not be read{reason}"
     RATE_MISSED_PHASE = _INVALID, "no request in phase {phase!r}: raise the request rate"
@@ -80,11 +91,8 @@ class Code(FindingKind):
         "the proxy still sends requests to stopped tasks of {service}, whose addresses will soon be unreachable: "
         "configure it to resolve the name again, or to use the service's virtual IP",
     )
-    NO_IPVS = (
-        _UNPROVEN,
-        "this kernel has no IPVS, so {service} has no virtual IP here: a proxy that resolves its name once loses "
-        "requests that it would not lose with a virtual IP",
-    )
+    # Programs may match on this published code, so it stays.
+    NO_IPVS = _UNPROVEN, "not reported by this version, whose services have virtual IPs on every kernel"
     LOST_ONLY_BEFORE = (
         _UNPROVEN,
         "requests were lost only before the change began: the service was not ready, or fails without any change",
@@ -122,6 +130,10 @@ class Code(FindingKind):
         "`slowest` fails such a run)",
     )
 
+    IPVS_STAND_IN = (
+        _NOTE,
+        "this kernel has no IPVS, so nftables balanced Docker's mesh, at most {lag:.3f} s behind its decisions",
+    )
     ALL_FAILED = _NOTE, "no request succeeded: {reason}"
     REDIRECT_FOLLOWED = _NOTE, "/ redirects, so the requests went to {path}: choose another page with {use.path}"
     LOCUSTFILE_ERROR = _NOTE, "a task of the locustfile failed, so its later requests were not sent: {error}"

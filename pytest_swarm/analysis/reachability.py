@@ -40,8 +40,6 @@ class ServiceRoute:
     """None if packets could not be counted."""
     has_stale_upstreams: bool | None = False
     """Whether the proxy still sent requests to stopped tasks at the end; None if unknown."""
-    lacks_virtual_ip: bool = False
-    """Whether requests went to stopped tasks because the service's name, without IPVS, has no virtual IP."""
     has_locustfile: bool = False
     reads_back: bool = False
     """Whether writes are read back, which tests a worker that no request reaches."""
@@ -66,8 +64,6 @@ def route_findings(ledger: Ledger, operations: Iterable[Operation], route: Servi
         yield Code.SERVICE_NOT_REACHED(service=service, advice=own if route.has_locustfile else advice)
     if route.has_stale_upstreams and not ledger.lost:
         yield Code.STALE_UPSTREAMS(service=service)
-    if route.proxy and route.lacks_virtual_ip and ledger.lost:
-        yield Code.NO_IPVS(service=service)
     if ledger.lost_before >= ledger.lost > 0 and not all(entry.fails_anyway for entry in ledger.losses):
         yield Code.LOST_ONLY_BEFORE()
     if reached is None:

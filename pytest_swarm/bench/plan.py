@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.bench.scenarios import Scenario, obstacle
@@ -18,13 +18,13 @@ class Plan:
 
     scenarios: Mapping[str, Scenario]
     options: Options
-    missing_ipvs: str = ""
-    """Why Docker's routing mesh does not work on this machine; empty if it does."""
+    has_mesh: bool = True
+    """False only for a comparison with a baseline that was measured in host mode."""
     drains: bool = True
 
-    @property
-    def has_mesh(self) -> bool:
-        return not (self.missing_ipvs and "docker" in self.options.engines)
+    def matching(self, baseline_runs: Iterable[str]) -> Plan:
+        """Return the plan that publishes ports as these runs of a baseline did."""
+        return dataclasses.replace(self, has_mesh=not any("-host-run" in run for run in baseline_runs))
 
     def scenario(self, name: str) -> Scenario:
         """Without a mesh, a node serves only its own task, so the load cannot stay on one node."""
@@ -58,7 +58,10 @@ class Plan:
         options = self.options
         scenarios = self.scenarios.values()
         if not self.has_mesh:
-            yield f"Docker's routing mesh was not measured, because {self.missing_ipvs}. {_host_mode(options)}"
+            yield (
+                "Ports were published in host mode, as for the baseline, so Docker loses less than in its routing "
+                "mesh. To measure the mesh, save a new baseline without --compare."
+            )
         if not self.drains:
             yield "swarmd ran without draining: it did not wait for a task's requests or DNS records to end."
         if "docker" in options.engines and any(scenario.watches_dns for scenario in scenarios):
@@ -70,10 +73,3 @@ class Plan:
             yield "Each row is one run, and one sample: --repeat 10 shows rarer losses."
         else:
             yield f"Counts are totals of {options.repeat} runs, and times are medians."
-
-
-def _host_mode(options: Options) -> str:
-    note = "Ports were published in host mode, and the load followed the tasks, so Docker loses less than in its mesh."
-    if "orchestrator" not in options.engines:
-        return note
-    return f"{note} In this mode, swarmd keeps each old task 1 s longer: --engine swarmd measures its mesh."

@@ -141,7 +141,7 @@ MATRIX: Mapping[str, Scenario] = {
     "ten-replicas": Scenario(replicas=10, parallelism=3, issue="41896"),
     "slow-requests": Scenario(responds_after=15.0, order="start-first", replicas=1),
 }
-"""Every value of every dimension, and every upstream issue that can be reproduced without IPVS."""
+"""Every value of every dimension, and the upstream issues that they reproduce."""
 
 SCENARIOS: Mapping[str, Scenario] = {**DEFAULT, **MATRIX}
 
@@ -158,4 +158,4 @@ def obstacle(scenario: Scenario, nodes: int, managers: int, *, has_mesh: bool) -
     needed = loses_node + (1 if has_mesh else scenario.peak_replicas + (scenario.order == "start-first"))
     if needed <= nodes:
         return ""
-    return ("" if has_mesh else "without IPVS each task needs its own node, so ") + f"it needs {needed} nodes"
+    return ("" if has_mesh else "in host mode each task needs its own node, so ") + f"it needs {needed} nodes"

@@ -148,7 +148,7 @@ def prepare_stage(cluster: Cluster, scenario: Scenario, labels: Mapping[str, str
         labels={**drain_timeout, **(labels or {})},
         constraints=[f"node.hostname!={leader}"] if scenario.event is Event.FAILOVER else [],
         networks=[_NETWORK] if scenario.watches_dns else [],
-        # Docker's virtual IPs need IPVS, as its mesh does.
+        # A baseline in host mode had no virtual IPs.
         endpoint_mode="dnsrr" if scenario.watches_dns and cluster.engine.publish_mode() == "host" else "vip",
         env={
             "BOOT_SECONDS": str(scenario.listens_after),

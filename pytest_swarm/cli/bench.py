@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import dataclasses
 import fcntl
 import itertools
 import os
@@ -21,8 +20,7 @@ from pytest_swarm.bench.scenarios import Scenario
 from pytest_swarm.bench.stage import prepare_stage
 from pytest_swarm.bench.table import NAMES, ScenarioRow, cells, failures
 from pytest_swarm.cli.reporting import FAILED, PASSED, add_result
-from pytest_swarm.cluster import engines
-from pytest_swarm.cluster.engines import docker_named
+from pytest_swarm.cluster.engines import STAND_IN, docker_named
 from pytest_swarm.cluster.images.node import ensure_service_images
 from pytest_swarm.cluster.images.services import Found, find_images
 from pytest_swarm.cluster.lifecycle.preflight import usable_node_image
@@ -53,9 +51,11 @@ _FORMAT = 1
 
 def bench(plan: Plan, console: Console, dialect: Dialect) -> int:
     """Run the plan, report, and return the exit status. Raises UsageError before a cluster boots."""
-    _require_runnable(plan)
     session = Session(plan.options, console.progress, dialect)
     load_baseline(session)
+    plan = plan.matching(session.baseline or ())
+    if obstacle := next(plan.obstacles(), None):
+        raise UsageError(obstacle)
     assert session.report_dir is not None
     with _exclusive(session.report_dir):
         return _run(plan, session, console)
@@ -81,9 +81,6 @@ def _run(plan: Plan, session: Session, console: Console) -> int:
         node_image = usable_node_image(
             host, console.progress, plan.options.docker_version, plan.options.engines, console.notes
         )
-        if "docker" in plan.options.engines and not engines.has_ipvs(host, node_image):
-            plan = dataclasses.replace(plan, missing_ipvs=engines.NO_IPVS)
-            _require_runnable(plan)
         benchmark = Benchmark(plan, session, console, _machine_of(host))
         images = find_images(ensure_service_images(host, progress=console.progress), host, console.progress)
         _remove_reports(benchmark.folder)
@@ -95,11 +92,6 @@ def _run(plan: Plan, session: Session, console: Console) -> int:
             benchmark.report(is_complete=False)
             return INTERRUPTED
     return benchmark.report()
-
-
-def _require_runnable(plan: Plan) -> None:
-    if obstacle := next(plan.obstacles(), None):
-        raise UsageError(obstacle)
 
 
 def _machine_of(host: docker.DockerClient) -> str:
@@ -195,10 +187,16 @@ class Benchmark:
         """A tolerance for DNS or failover applies only to the scenarios that measure them."""
         return self._scenario_of[run].measures(key)
 
+    @property
+    def _has_stand_in(self) -> bool:
+        return any(cluster.engine.has_stand_in for cluster in self._session.clusters.values())
+
     def _setup(self) -> str:
         options = self._plan.options
         versions = {cluster.docker_version for cluster in self._session.clusters.values()}
         ports = "routing mesh" if self._plan.has_mesh else "host-mode ports"
+        if self._plan.has_mesh and self._has_stand_in:
+            ports += f" (Docker's with {STAND_IN})"
         parts = [f"{options.nodes} nodes", *map(docker_named, versions), ports, self._machine]
         return ", ".join(parts)
 
@@ -209,6 +207,7 @@ class Benchmark:
             "complete": is_complete,
             "setup": overview.title,
             "mesh": self._plan.has_mesh,
+            "stand_in": self._has_stand_in,
             "drain": self._plan.drains,
             "notes": list(self._plan.notes()),
             "rows": rows,

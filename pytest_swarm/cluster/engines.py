@@ -5,7 +5,6 @@ from __future__ import annotations
 import dataclasses
 import functools
 import re
-from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from pytest_swarm.cluster.services.service_spec import PublishMode as PublishMode
@@ -16,7 +15,11 @@ if TYPE_CHECKING:
     import docker
 
 API_SOCKET = f"{API_MOUNT}/docker.sock"  # inside a node, in a volume that the relay mounts too
-NO_IPVS = "this kernel has no IPVS"
+STAND_IN = "nftables instead of IPVS"
+HOST_MODE = (
+    "ports are published in host mode, as they were for the baseline; that loses fewer requests than Docker's routing "
+    "mesh: to test the mesh, save a new baseline without comparing"
+)
 # A container has no modules to load. With SYS_MODULE, the kernel itself loads the one named like an unknown interface.
 _FIND_IPVS = "[ -e /proc/net/ip_vs ] || ip link show ip_vs >/dev/null 2>&1; [ ! -e /proc/net/ip_vs ] || echo found"
 
@@ -34,22 +37,25 @@ class Engine:
     boot_command: tuple[str, ...] = ()
     """An idempotent command to run in each node once its API responds."""
     needs_ipvs: bool = False
+    has_stand_in: bool = False
+    """Whether the kernel has no IPVS, so that `cluster/balancer/` does its job in each node."""
     forces_host_mode: bool = False
-    """Whether this orchestrator, or one that it is compared with, has no routing mesh on the engine's kernel."""
+    """Whether all ports are published in host mode, for a comparison with a baseline that was measured so."""
 
     def title_on(self, docker_version: str) -> str:
-        """Return the title, followed by the nodes' Docker version if it is known."""
-        return f"{self.title} ({docker_named(docker_version)})" if docker_version else self.title
+        """Return the title, followed by the nodes' Docker version if it is known, and by the stand-in for IPVS."""
+        details = [docker_named(docker_version)] if docker_version else []
+        if self.has_stand_in:
+            details.append(STAND_IN)
+        return f"{self.title} ({', '.join(details)})" if details else self.title
 
     def publish_mode(self) -> PublishMode:
         """Return where services publish ports: on every node (ingress), or only where a task runs (host)."""
         return "host" if self.forces_host_mode else "ingress"
 
     def header_note(self) -> str | None:
-        """Return a note if the kernel limits the orchestrator."""
-        if self.publish_mode() == "ingress":
-            return None
-        return f"{NO_IPVS}, so Docker's routing mesh does not work: ports are published in host mode"
+        """Return a note if services do not use the routing mesh."""
+        return HOST_MODE if self.forces_host_mode else None
 
 
 Orchestrator = functools.partial(Engine, "orchestrator", "swarmd", "/var/lib/swarm", "SWARM_API_SOCKET")
@@ -73,7 +79,7 @@ def engine_named(name: str) -> Engine:
 def engine_on(name: str, host: docker.DockerClient, node_image: str) -> Engine:
     """As `engine_named`, within the limits of the host's kernel."""
     engine = engine_named(name)
-    engine.forces_host_mode = engine.needs_ipvs and not has_ipvs(host, node_image)
+    engine.has_stand_in = engine.needs_ipvs and not has_ipvs(host, node_image)
     return engine
 
 
@@ -91,12 +97,3 @@ def has_ipvs(host: docker.DockerClient, node_image: str) -> bool:
     options = node_run_options(host)
     capabilities = {name: options[name] for name in ("cap_add", "cap_drop")}
     return b"found" in output_of(host, node_image, ["-c", _FIND_IPVS], entrypoint="sh", **capabilities)
-
-
-def host_mode_note(publishing: Sequence[str]) -> str:
-    """Say how services differ without IPVS. `publishing` are those with a published port."""
-    ports = f": {' and '.join(publishing)} publishes in host mode" if publishing else ""
-    return (
-        f"{NO_IPVS}, so Docker's routing mesh is unavailable{ports}; a proxy that resolves a name only "
-        "once loses requests here that a virtual IP would save"
-    )

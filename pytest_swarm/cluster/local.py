@@ -18,7 +18,6 @@ from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.cluster.access import SwarmNode
 from pytest_swarm.cluster.compose.service_keywords import Translation, translate_options
 from pytest_swarm.cluster.dns.watcher import DnsWatch
-from pytest_swarm.cluster.engines import host_mode_note
 from pytest_swarm.cluster.faults.fault import Fault
 from pytest_swarm.cluster.faults.faults import Faults
 from pytest_swarm.cluster.faults.methods import FaultMethods
@@ -184,7 +183,7 @@ class Cluster(Swarm, FaultMethods):
         (`{}` for none). By default, the service is published on port 8080. Its target is the task's port 8080 if that
         listens, and otherwise the image's lowest exposed port that speaks HTTP. If the first task shows that the target
         was wrong, the service is removed and created again; `publish` avoids that.
-        `endpoint_mode` is `"vip"`, or `"dnsrr"` for Docker without IPVS.
+        `endpoint_mode` is `"vip"` (the default) or `"dnsrr"`.
 
         Raises BadArgument, docker.errors.APIError if the swarm rejects the service, and DeadlineExceeded after
         `timeout` seconds (default: 120 plus the time that the healthcheck allows).
@@ -195,16 +194,9 @@ class Cluster(Swarm, FaultMethods):
         exposed = exposed_ports(self, image) if publish is None else []
         ports = {DEFAULT_PORT: expected_port(exposed)} if publish is None else cast(Mapping[int, int], publish)
         fields = {keyword: value for keyword, value in options.items() if keyword in Deployment.__annotations__}
-        if (
-            endpoint_mode is None
-            and options.get("networks")
-            and self.engine.needs_ipvs
-            and self.engine.forces_host_mode
-        ):
-            endpoint_mode = "dnsrr"
-            fields["lacks_ipvs"] = True
-            self.progress(host_mode_note([name] if ports else []))
         mode = self.engine.publish_mode()
+        if mode == "host" and self.engine.needs_ipvs and options.get("networks"):
+            endpoint_mode = endpoint_mode or "dnsrr"  # as for the baseline
         deployment = Deployment(image, name, replicas, ports, mode, endpoint_mode=endpoint_mode or "vip", **fields)
         with self.progress.durations.of(f"deploying {name}"):
             service = self._create(deployment, options)

@@ -171,6 +171,8 @@ def _define_node(plan: NodePlan) -> DockerContainer:
     container.with_name(cluster.owner.name_of(plan.name))
     container.with_env("SWARM_ENGINE", cluster.engine.name)
     container.with_env(cluster.engine.socket_variable, API_SOCKET)
+    if cluster.engine.has_stand_in:
+        container.with_env("SWARM_BALANCER", "nftables")
     # Hosts load br_netfilter only on demand, a node cannot, and Docker 28 would refuse to create docker_gwbridge.
     container.with_env("DOCKER_IGNORE_BR_NETFILTER_ERROR", "1")
     for path in options.pop("tmpfs"):

@@ -9,7 +9,6 @@ from concurrent.futures import ThreadPoolExecutor
 
 from pytest_swarm.analysis.causes.blame import Replayed
 from pytest_swarm.analysis.causes.causes import LossCause, ServiceFacts, with_unobserved
-from pytest_swarm.analysis.causes.fixes import Form
 from pytest_swarm.analysis.causes.healthchecks import paths_to_check
 from pytest_swarm.analysis.causes.paths import callers_from
 from pytest_swarm.analysis.causes.proxy_config import Routing, may_concern, routing_of
@@ -111,8 +110,6 @@ class LossInspection:
         callees = self._callees[watched.name]
         facts = facts_from_spec(watched.spec, swarm.engine, is_proxied=caller is not None)
         form = form_of(swarm, watched.spec)
-        is_host_mode = has_local_network(swarm) and swarm.engine.forces_host_mode
-        lacks_ipvs = is_host_mode and swarm.engine.needs_ipvs
         rollback_order = lookup(watched.after, "Spec.RollbackConfig.Order") or "stop-first"
         facts = dataclasses.replace(
             facts,
@@ -131,9 +128,6 @@ class LossInspection:
             changed_settings=changed_settings(watched.before["Spec"], watched.spec),
             is_removed=service not in swarm.services,
             rollback_order=rollback_order if watched.was_rolled_back else "",
-            lacks_ipvs=lacks_ipvs,
-            lacks_virtual_ip=service.deployment.lacks_ipvs if form is Form.DEPLOY else lacks_ipvs and facts.is_dnsrr,
-            lacks_spare_node=is_host_mode and bool(service.published_ports) and facts.replicas >= len(swarm.nodes),
         )
         if not facts.is_removed:
             facts = add_container_facts(facts, swarm, service, watched.unobserved)

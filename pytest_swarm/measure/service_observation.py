@@ -15,16 +15,17 @@ from pytest_swarm.analysis.entry import ServerEvent
 from pytest_swarm.analysis.findings import Code, RunFinding
 from pytest_swarm.analysis.guards import Expectations, LoadOutput
 from pytest_swarm.analysis.ledger import Ledger, balance
+from pytest_swarm.analysis.node_failures import unplanned_failures
 from pytest_swarm.analysis.phases import Operation, images_in_service, split_into_phases, with_first_served
 from pytest_swarm.analysis.reachability import ServiceRoute, route_findings
 from pytest_swarm.analysis.user_file.audit import audit_locustfile
 from pytest_swarm.analysis.user_file.early_requests import without_early_failures
 from pytest_swarm.analysis.user_file.steady_failures import with_steady_failures
-from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.load.first_responses import diagnose
 from pytest_swarm.measure.loss_causes import LossInspection
 from pytest_swarm.measure.observers.held_connections import add_disconnects
 from pytest_swarm.measure.observers.server_log import first_served
+from pytest_swarm.measure.observers.stand_in import audit_stand_in
 from pytest_swarm.measure.recording_file import RECORDING_FILE, save_recording
 from pytest_swarm.measure.result import Observation, ServiceInfo
 from pytest_swarm.measure.service_load import ServiceLoad
@@ -66,13 +67,8 @@ def observe(
         recording = inspection.recording(replayed, swept, has_stale_upstreams=bool(route.has_stale_upstreams))
         not_saved = save_recording(recording, load.config.results / RECORDING_FILE, ended.rows)
         causes = inspection.causes(recording)
-        of_change = [found for found in causes if found.cause is not Cause.FAILS_ANYWAY]
-        route = dataclasses.replace(
-            route,
-            has_stale_address=any(found.cause in (Cause.STALE_ADDRESS, Cause.PROXY) for found in causes),
-            # With any other cause, the update also loses requests on a kernel that has IPVS.
-            lacks_virtual_ip=bool(of_change) and all(found.needs_ipvs for found in of_change),
-        )
+        has_stale_address = any(found.cause in (Cause.STALE_ADDRESS, Cause.PROXY) for found in causes)
+        route = dataclasses.replace(route, has_stale_address=has_stale_address)
     elif ended.rows:
         not_saved = save_recording(None, load.config.results / RECORDING_FILE, ended.rows)
     findings = [*route_findings(ledger, operations, route), *load.findings, *early_cuts, *not_saved]
@@ -91,12 +87,16 @@ def observe(
     deployment = load.service.deployment
     engine = load.swarm.engine.name
     version = load.swarm.docker_version
-    title = engine_named(engine).title_on(version)
+    title = load.swarm.engine.title_on(version)
     info = ServiceInfo(engine, deployment.image, deployment.replicas, observers.policy, version, title)
     audits = observers.stack.audits(ledger, ended.warmed_up, operations, observers.logs)
     findings += migration_stalls(ledger, audits.metrics())
     orchestration = load.swarm.orchestration.since(observers.earlier_orchestration)
     audits = audits.merged(Audits(orchestration=orchestration, sweeps=ended.sweeps))
+    # The load's first and last request bound the decisions that can have affected it.
+    stand_in = audit_stand_in(load.swarm, ledger.phases[0].started, ledger.phases[-1].finished, operations)
+    audits = audits.merged(Audits(stand_in=stand_in))
+    findings += unplanned_failures(observers.nodes.failures, load.swarm.operations)
     observed = Observation(workload, ledger, operations, expected, findings, causes=causes, service=info, audits=audits)
     return observed if workload.locustfile is None else _with_users(observed, expected)
 

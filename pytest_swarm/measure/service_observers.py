@@ -13,6 +13,7 @@ from pytest_swarm.cluster.services.service_spec import update_policy
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.observers.connections import ConnectionFollower
 from pytest_swarm.measure.observers.held_connections import STREAMS, WEBSOCKETS, HeldConnections
+from pytest_swarm.measure.observers.node_states import NodeStates
 from pytest_swarm.measure.observers.server_log import LogCollector
 from pytest_swarm.measure.observers.service_inspection import facts_from_spec, form_of
 from pytest_swarm.measure.observers.watched_services import WatchedService, watch_others
@@ -41,6 +42,7 @@ class ServiceObservers:
         self.others = watch_others(swarm, service, load.entrance)
         self.logs = LogCollector(swarm.nodes if has_local_network(swarm) else (), service.id)
         self.stack = StackWatch(swarm, service, spec, schemas)
+        self.nodes = NodeStates(swarm)
         # Behind a proxy, the client's connections end at the proxy.
         ports = [] if load.is_proxied else service.published_ports
         self.connections = ConnectionFollower(swarm, service, load.workload.port or ports[0]) if ports else None
@@ -48,6 +50,9 @@ class ServiceObservers:
     @contextlib.contextmanager
     def starting(self) -> Iterator[None]:
         """Start the observers that call every node during the block, and those of the tasks' states after it."""
+        # On an existing swarm, a test may inject faults that the plugin does not know of.
+        if has_local_network(self._swarm):
+            self._running.enter_context(self.nodes.watching())
         with ThreadPoolExecutor(2, "observers") as threads:
             starts = [threads.submit(self.logs.start)]
             if self.connections is not None:

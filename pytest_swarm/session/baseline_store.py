@@ -17,6 +17,7 @@ FORMAT = 2
 """Runs are keyed by the full node id of their test."""
 SHORT_NAMES_FORMAT = 1
 """Runs are keyed by the node id without its folders, which may be ambiguous."""
+_ALWAYS_MESH = "always_mesh"
 
 
 class BadBaseline(Exception):
@@ -28,10 +29,18 @@ class SavedBaseline(NamedTuple):
     format: int
     docker_version: str
     """The version of Docker in the nodes; empty if the baseline does not record one."""
+    needs_ipvs_for_mesh: bool = False
+    """Whether its runs on Docker were in host mode if the kernel had no IPVS, as before there was a stand-in."""
 
 
 def save(
-    storage: Path, name: str, engines: Sequence[str], runs: Mapping[str, Figures], docker_version: str = ""
+    storage: Path,
+    name: str,
+    engines: Sequence[str],
+    runs: Mapping[str, Figures],
+    docker_version: str = "",
+    *,
+    needs_ipvs_for_mesh: bool = False,
 ) -> Path:
     """Write a baseline and return its path. An earlier one of the same name is replaced."""
     path = storage / f"{name}.json"
@@ -39,6 +48,8 @@ def save(
     content: dict[str, Any] = {"format": FORMAT, "created": time.time(), "engines": list(engines), "runs": dict(runs)}
     if docker_version:
         content["docker_version"] = docker_version
+    if "docker" in engines and not needs_ipvs_for_mesh:
+        content[_ALWAYS_MESH] = True
     write_atomically(path, json.dumps(content, indent=2) + "\n")
     return path
 
@@ -64,7 +75,11 @@ def read(storage: Path, name: str, prefix: str = KEYWORDS.option_prefix) -> Save
         raise BadBaseline(
             f"{path} is not a baseline that this version can read: save it again with {prefix}save={name}"
         )
-    return SavedBaseline(content["runs"], content["format"], str(content.get("docker_version") or ""))
+    engines = content.get("engines")
+    has_docker = isinstance(engines, list) and "docker" in engines
+    docker_version = str(content.get("docker_version") or "")
+    needs_ipvs_for_mesh = has_docker and not content.get(_ALWAYS_MESH)
+    return SavedBaseline(content["runs"], content["format"], docker_version, needs_ipvs_for_mesh)
 
 
 def _are_runs(runs: Any) -> bool:

@@ -17,6 +17,7 @@ from pytest_swarm.cluster.lifecycle.reuse import claimed
 from pytest_swarm.cluster.lifecycle.running import persistent_cluster, reused_cluster, running_cluster
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.runtime.host.folders import cache_directory
+from pytest_swarm.session.comparison import match_baseline
 
 if TYPE_CHECKING:
     import docker
@@ -81,6 +82,7 @@ def session_cluster(
             cluster = stack.enter_context(booting)
         session.clusters[engine] = cluster
         try:
+            match_baseline(session, cluster.engine)
             if images:
                 cluster._distribution().load(images, unpacked.ids if unpacked else {})
             if name:

@@ -6,6 +6,7 @@ import dataclasses
 from collections.abc import Callable
 
 from pytest_swarm.analysis.baseline import compare, with_full_names
+from pytest_swarm.cluster.engines import Engine
 from pytest_swarm.runtime.host.entry_point import UsageError
 from pytest_swarm.runtime.host.writable import write_problem
 from pytest_swarm.session import baseline_store
@@ -20,11 +21,26 @@ def load_baseline(session: Session) -> None:
         if folder and (problem := write_problem(folder)):
             raise UsageError(f"{prefix}{name} is {str(folder)!r}: {problem}")
     if options.compare is not None:
-        try:
-            baseline = baseline_store.read(options.storage, options.compare, prefix)
-        except baseline_store.BadBaseline as error:
-            raise UsageError(f"{prefix}compare is {options.compare!r}: {error}") from None
-        session.baseline, session.baseline_format, session.baseline_docker_version = baseline
+        baseline = _read(session, options.compare)
+        session.baseline = baseline.runs
+        session.baseline_format = baseline.format
+        session.baseline_docker_version = baseline.docker_version
+        session.baseline_needs_ipvs = baseline.needs_ipvs_for_mesh
+
+
+def match_baseline(session: Session, engine: Engine) -> None:
+    """Make the engine publish ports in host mode if the session's baseline was measured so. Raises UsageError."""
+    if engine.has_stand_in and session.options.compare is not None:
+        # It is read again, because a worker of pytest-xdist does not have it.
+        engine.forces_host_mode = _read(session, session.options.compare).needs_ipvs_for_mesh
+
+
+def _read(session: Session, name: str) -> baseline_store.SavedBaseline:
+    prefix = session.dialect.option_prefix
+    try:
+        return baseline_store.read(session.options.storage, name, prefix)
+    except baseline_store.BadBaseline as error:
+        raise UsageError(f"{prefix}compare is {name!r}: {error}") from None
 
 
 def has_regressed(session: Session, measures: Callable[[str, str], bool] | None = None) -> bool:

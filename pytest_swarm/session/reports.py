@@ -119,6 +119,10 @@ def _save(session: Session, name: str, docker_version: str) -> str:
     if session.has_failed:
         # Otherwise a retry would be compared with the failure, and pass.
         return f"not saved: only a passing run becomes baseline {name}; to accept these figures, use a wider budget"
-    path = baseline_store.save(session.options.storage, name, session.options.engines, figures, docker_version)
+    options = session.options
+    # A session that is compared with such a baseline has measured in the same way.
+    path = baseline_store.save(
+        options.storage, name, options.engines, figures, docker_version, needs_ipvs_for_mesh=session.baseline_needs_ipvs
+    )
     runs = "1 run" if len(figures) == 1 else f"{len(figures)} runs"
     return f"saved: {path} with {runs}; compare with {session.dialect.option_prefix}compare={name}"

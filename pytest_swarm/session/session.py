@@ -43,6 +43,7 @@ class Session:
     baseline: Mapping[str, Figures] | None = None
     baseline_format: int | None = None
     baseline_docker_version: str = ""
+    baseline_needs_ipvs: bool = False  # whether it was measured in host mode if this kernel has no IPVS
     comparison: Comparison | None = None
     fails_on_baseline: bool = False  # whether the only run of a command has regressed
     any_failed: bool = False  # whether a test or a run has failed so far; decides `--keep on-failure`

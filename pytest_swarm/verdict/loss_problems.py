@@ -10,7 +10,7 @@ from pytest_swarm.analysis.audits.release.release import ReleaseCode
 from pytest_swarm.analysis.causes.advice import START_CAUSES, VERSION_SKEW_CAUSES, Cause
 from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.entry import Entry
-from pytest_swarm.analysis.findings import Code, Severity
+from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.analysis.kinds import MISSING_ASSET, format_times
 from pytest_swarm.analysis.loss_groups import group_losses, groups_with_entries
 from pytest_swarm.analysis.phases import ROLLBACK, describe_moment, is_named
@@ -61,9 +61,8 @@ def draft_of_cause(cause: Cause) -> Draft:
 def loss_drafts(run: Measured, versions: Versions) -> list[Draft]:
     """Return a draft for each cause. Version skew gets one for each route, because its cause may be known by route."""
     # The losses of an unproven run have causes that a real update would not have, unless only a migration is missing.
-    # NO_IPVS itself follows from the causes.
     doubts = [finding.kind for finding in run.findings if finding.severity is Severity.UNPROVEN]
-    is_diagnosed = run.change.failure or all(isinstance(kind, ReleaseCode) or kind is Code.NO_IPVS for kind in doubts)
+    is_diagnosed = run.change.failure or all(isinstance(kind, ReleaseCode) for kind in doubts)
     causes = run.causes if is_diagnosed else [found for found in run.causes if found.cause is Cause.FAILS_ANYWAY]
     drafts = [draft for finding in causes for draft in _of_finding(finding)]
     _add_first_warm_up(drafts, run)
@@ -113,8 +112,6 @@ def _draft_with_fix(finding: LossCause) -> Draft:
     draft.title = capitalized(finding.statement)
     for label, text in finding.evidence:
         draft.add(label, text)
-    if finding.needs_ipvs:
-        draft.add("kernel", "without IPVS, the service has no virtual IP here; one would prevent these losses")
     return draft
 
 

@@ -1,8 +1,6 @@
 """The cost of faults: time to detection and to recovery, lost requests, and downtime.
 
-Docker's swarm mode load-balances published ports with IPVS. Without IPVS, the load goes round-robin to its tasks'
-nodes, including the faulty one until it is marked down, as from an external load balancer that polls the managers. With
-the orchestrator, the load goes through the mesh of the healthy nodes. A row's `asked` records the route.
+The load goes through the mesh of the healthy nodes. A row's `asked` records them.
 
 `FAULT_SECONDS` is the load's duration. The default of 60 lets a slow engine recover; 30 is enough for the orchestrator.
 """
@@ -73,9 +71,8 @@ def under_load(
 ) -> Iterator[tuple[Service, Callable[[FaultTimes], None]]]:
     """Yield a service under load, and store the times that the block reports."""
     web = swarm.deploy(f"{IMAGE}:1", name="web", command=COMMAND, replicas=REPLICAS)
-    has_mesh = swarm.engine.publish_mode() == "ingress"
     left = tuple(node.name for node in swarm.nodes if node not in broken)
-    targets: Targets = left if has_mesh and left else "all-nodes"
+    targets: Targets = left or "all-nodes"
     measured: list[FaultTimes] = []
     run = load(
         web, rate=RATE, duration=SECONDS, targets=targets, connect_timeout=2.0, read_timeout=10.0, late_after=5.0
@@ -94,7 +91,7 @@ def under_load(
         row = {
             "engine": swarm.engine.name,
             "fault": name,
-            "asked": f"{','.join(left) or 'all'} by mesh" if has_mesh else "each task",
+            "asked": f"{','.join(left) or 'all'} by mesh",
             **dataclasses.asdict(times),
             "sent": run.ledger.sent,
             "lost": run.lost,
@@ -173,9 +170,7 @@ def measure_fault(
 
     `addresses` are the mesh addresses of the faulty node's tasks.
     """
-    # With host-mode ports, three nodes cannot run a fourth task.
-    replicas = REPLICAS if swarm.engine.publish_mode() == "ingress" else REPLICAS - 1
-    has_recovered = runs_without(web, broken, replicas)
+    has_recovered = runs_without(web, broken, REPLICAS)
 
     with ThreadPoolExecutor(3) as pool:
         detection = pool.submit(noticed)

@@ -37,8 +37,6 @@ def test_latency_during_an_update(
     route: str,
     machine: str,
 ) -> None:
-    if route == "mesh" and swarm.engine.publish_mode() == "host":
-        pytest.skip("Docker's routing mesh needs IPVS")
     monkeypatch.setattr(swarm.engine, "forces_host_mode", route == "host mode")
     web = deploy(replicas=3, env=SERVICE)
     wait_listening(swarm, web)

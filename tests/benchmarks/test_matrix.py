@@ -6,6 +6,7 @@ BENCH=planned omits the faults, and BENCH=full covers all pairs of settings.
 from __future__ import annotations
 
 import os
+from collections import Counter
 from typing import Any
 
 import pytest
@@ -33,15 +34,14 @@ RUNS = int(os.environ.get("BENCH_RUNS", "3" if FORM == "full" else "1"))
     "scenario", all_pairs() if FORM == "full" else SELECTED, ids=lambda each: each.description.replace(", ", "+")
 )
 def test_what_is_lost(swarm: Cluster, load: Load, result_log: ResultLog, scenario: Scenario, number: int) -> None:
-    has_mesh = swarm.engine.publish_mode() == "ingress"
     row: dict[str, Any] = {
         "engine": swarm.engine.name,
         "scenario": scenario.description,
         "issue": scenario.issue,
         "run": number,
-        "mesh": has_mesh,
+        "mesh": True,
     }
-    if reason := obstacle(scenario, len(swarm.nodes), swarm.managers, has_mesh=has_mesh):
+    if reason := obstacle(scenario, len(swarm.nodes), swarm.managers, has_mesh=True):
         result_log.add("matrix", {**row, "unable": reason})
         pytest.skip(reason)
     stage = prepare_stage(swarm, scenario)
@@ -52,7 +52,18 @@ def test_what_is_lost(swarm: Cluster, load: Load, result_log: ResultLog, scenari
     except InvalidRun:
         if not run.has_ended:  # otherwise the table marks it
             raise
+    row["causes"] = causes_of(run)
+    if stand_in := run.result.audits.stand_in:
+        row["lag"] = {"median": stand_in.median_lag_seconds, "max": stand_in.max_lag_seconds}
     result_log.add("matrix", {**row, **figures(run), "note": run.verdict if run.violations or run.gaps else ""})
+
+
+def causes_of(run: LoadRun) -> dict[str, int]:
+    """Return the number of lost requests by the code of their cause."""
+    counts: Counter[str] = Counter()
+    for found in run.result.causes:
+        counts[found.cause.code] += found.count
+    return dict(counts)
 
 
 def figures(run: LoadRun) -> dict[str, Any]:

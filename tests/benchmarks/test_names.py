@@ -47,7 +47,7 @@ def webnet(request: pytest.FixtureRequest, swarm: Cluster) -> Iterator[str]:
 
 @pytest.fixture
 def web(deploy: Deploy, webnet: str) -> Callable[..., Service]:
-    """Deploys a DNSRR service, because Docker's virtual IPs need IPVS, which not every kernel has."""
+    """Deploys a DNSRR service, whose name resolves to its tasks."""
 
     def deploy_named(replicas: int, **arguments: str | int) -> Service:
         return deploy(replicas=replicas, publish={}, networks=[webnet], endpoint_mode="dnsrr", **arguments)

@@ -39,9 +39,8 @@ def test_published_ports(swarm: Cluster, result_log: ResultLog) -> None:
     routes = {"host port": (worker, 8082)}
     with contextlib.ExitStack() as stack:
         stack.enter_context(service(swarm, "direct", worker, 8082, "host"))
-        if swarm.engine.publish_mode() == "ingress":
-            stack.enter_context(service(swarm, "mesh", worker, 8081, "ingress"))
-            routes |= {"mesh, task on the node": (worker, 8081), "mesh, task on another node": (entry, 8081)}
+        stack.enter_context(service(swarm, "mesh", worker, 8081, "ingress"))
+        routes |= {"mesh, task on the node": (worker, 8081), "mesh, task on another node": (entry, 8081)}
         if swarm.engine.name == "orchestrator":
             stack.enter_context(service(swarm, "http", worker, 8083, "ingress", HTTP))
             stack.enter_context(service(swarm, "safe", worker, 8084, "ingress", HTTP | {"swarm.ingress.retry": "safe"}))

@@ -21,6 +21,7 @@ from pytest_swarm.analysis.audits.release.statements import StatementsAudit
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import SweepAudit
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
+from pytest_swarm.analysis.audits.stand_in import StandInAudit
 from pytest_swarm.analysis.audits.writes import WritesAudit
 from pytest_swarm.analysis.findings import Code, RunFinding
 
@@ -40,6 +41,7 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
     shutdown: ShutdownAudit | None = None
     locustfile: LocustfileAudit | None = None
     sweeps: SweepAudit | None = None
+    stand_in: StandInAudit | None = None
 
     def present(self) -> dict[str, Audit]:
         """Return the audits that ran, by name."""

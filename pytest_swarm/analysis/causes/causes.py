@@ -71,8 +71,6 @@ class LossCause:
     """Observations with their labels, such as the proxy's log line."""
     hidden: tuple[LossCause, ...] = ()
     """The faults of services further along the path, which would have lost the same requests."""
-    needs_ipvs: bool = False
-    """Whether a virtual IP, which the service lacks only on this kernel, would have prevented the losses."""
     alternatives: tuple[LossCause, ...] = ()
     """The causes that explain these losses equally well."""
 
@@ -212,8 +210,6 @@ def _finding(blame: Blame, facts: ServiceFacts, services: Sequence[Circumstances
     if cause in QUOTING_CAUSES and not (replayed and cause is Cause.VERSIONS_CLASH):
         first = describe_first_failure(entries, list(version_changes(run.ledger, run.tasks)))
     # A virtual IP does not help a caller that opens no new connection.
-    reconnects = cause is Cause.PROXY or (cause is Cause.STALE_ADDRESS and bool(facts.stale_addresses))
-    is_stale_name = reconnects and not (facts.routing.finds_tasks or facts.is_removed)
     return LossCause(
         cause=cause,
         count=len(entries),
@@ -227,7 +223,6 @@ def _finding(blame: Blame, facts: ServiceFacts, services: Sequence[Circumstances
         service=service,
         full_name=facts.full_name,
         evidence=_evidence(blame, facts, settings, services),
-        needs_ipvs=is_stale_name and facts.lacks_virtual_ip,
     )
 
 

@@ -71,7 +71,7 @@ def _change_of_proxy(facts: ServiceFacts) -> Advice:
         return "It already resolves the name every second.", []
     if proxy is None or not proxy.lines:
         advice = proxy.advice if proxy else "Make the proxy re-resolve the service's name, and retry on another task."
-        if facts.is_dnsrr and not (facts.lacks_ipvs or facts.routing.finds_tasks):
+        if facts.is_dnsrr and not facts.routing.finds_tasks:
             return f"{advice} A virtual IP needs no new lookup:", [_VIRTUAL_IP]
         return advice, []
     advice = proxy.advice
@@ -93,8 +93,6 @@ def _change_of_traefik(facts: ServiceFacts) -> Advice:
     label = traefik_label(facts.proxy_version, facts.labels)
     if routing.has_usual_fix:
         return "The label that routes to the virtual IP is already set.", []
-    if facts.lacks_ipvs:
-        return f"The label {label} avoids that with a virtual IP, which this kernel lacks (no IPVS).", []
     setting = Fix("deploy.labels", {label: "true"})
     # With this label, Traefik drops a service that has no virtual IP.
     return TRAEFIK.advice, [_VIRTUAL_IP, setting] if facts.is_dnsrr else [setting]

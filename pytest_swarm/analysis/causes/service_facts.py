@@ -164,12 +164,6 @@ class ServiceFacts:
     was_replaced: bool = False
     """Whether it had no task in service for a while, although none had failed."""
     is_removed: bool = False
-    lacks_ipvs: bool = False
-    """Whether the orchestrator has no virtual IPs on this kernel."""
-    lacks_virtual_ip: bool = False
-    """Whether the service uses DNS round robin only for that reason."""
-    lacks_spare_node: bool = False
-    """Whether its ports are in host mode only for that reason, and bound on every node."""
     runs_without_shell: bool = False
     """Whether the tasks at the end were seen to have a main process that is no shell."""
     has_shell: bool = False

@@ -28,8 +28,6 @@ def for_one_replica(context: AdviceContext) -> Advice:
         advice += ", with ports of `mode: ingress`: two tasks cannot bind the same host port"
     if facts.shares_data:
         advice += ", if two tasks can safely share its volumes"
-    if facts.lacks_spare_node:
-        advice += ". Without IPVS, its port is bound on the node, so the test needs one more node"
     return with_healthcheck(context, advice, list(map(fixes.start_first, sections)))
 
 

@@ -28,6 +28,7 @@ from pytest_swarm.measure.service_target import ServiceTarget
 from pytest_swarm.options import Options
 from pytest_swarm.runtime.host.engine_client import connect_host, docker_host_warning, host_route_warning
 from pytest_swarm.session.clusters import session_cluster
+from pytest_swarm.session.comparison import match_baseline
 from pytest_swarm.session.outcome import noting_kept_clusters
 from pytest_swarm.stack.database.schemas import StackSchemas
 from pytest_swarm.stack.entrance_choice import choose_entrance, published_ports, web_ports
@@ -75,6 +76,7 @@ def on_new_cluster(config: DeploymentConfig, reporter: Reporter) -> Iterator[Dep
         files = [find_file(path) for path in config.files]
         node_image = usable_node_image(host, progress, options.docker_version, options.engines[:1], notes)
         engine = engine_on(options.engines[0], host, node_image)
+        match_baseline(session, engine)
         plans = plan_check(config, preflight_of(config, reporter, host, engine.publish_mode()))
         plan = plans.versions.old
         main = plans.request.service

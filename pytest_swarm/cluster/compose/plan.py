@@ -36,7 +36,7 @@ from pytest_swarm.cluster.compose.obstacles import Text, distinct
 from pytest_swarm.cluster.compose.payloads import Given, plan_payloads
 from pytest_swarm.cluster.compose.service_build import ServiceBuild, build_of
 from pytest_swarm.cluster.compose.translation import Dependencies, note, word_set
-from pytest_swarm.cluster.engines import PublishMode, host_mode_note
+from pytest_swarm.cluster.engines import PublishMode
 from pytest_swarm.runtime.messages import Detail
 from pytest_swarm.runtime.nested import lookup
 
@@ -263,7 +263,7 @@ def _publish_on_hosts(services: Mapping[str, Any]) -> list[str]:
         for port in body.get("ports") or ():
             port["mode"] = "host"
         body.setdefault("deploy", {})["endpoint_mode"] = "dnsrr"
-    return [host_mode_note([service for service, body in services.items() if body.get("ports")])]
+    return []
 
 
 def _keep_mounts(

@@ -49,8 +49,6 @@ class Deployment:
     healthcheck: Healthcheck | None = None
     networks: Sequence[str] = ()
     endpoint_mode: EndpointMode = "vip"
-    lacks_ipvs: bool = False
-    """Whether DNS round robin stands in for the virtual IP."""
 
 
 @dataclasses.dataclass(frozen=True)

@@ -60,8 +60,7 @@ def facts_from_spec(spec: Mapping[str, Any], engine: Engine, *, is_proxied: bool
         is_dnsrr=endpoint.get("Mode") == "dnsrr",
         awaits_listening=engine.name == "orchestrator" and labels.get("swarm.readiness") != "off",
         shares_data=any(mount.get("Type") != "tmpfs" and not mount.get("ReadOnly") for mount in mounts),
-        # If the engine supports only host mode, the user did not choose it.
-        has_host_ports=engine.publish_mode() != "host" and any(port.get("PublishMode") == "host" for port in ports),
+        has_host_ports=any(port.get("PublishMode") == "host" for port in ports),
     )
     return _with_healthcheck(facts, spec, {})
 

@@ -1,6 +1,6 @@
 """Runs a command on a kernel that has IPVS, and so Docker's routing mesh, whatever this machine's kernel has.
 
-python -m tests.benchmarks.mesh.guest FOLDER COMMAND...
+python -m tests.benchmarks.mesh.guest [--without-ipvs] FOLDER COMMAND...
 
 The command sees this machine's files at their usual paths, and an engine with the images of the nodes. Only its
 writes to the folder persist. It has no external network.
@@ -35,6 +35,9 @@ LOAD = "SWARM_HOST_LOAD"
 """The variable that names a file with the host's load average, which the guest's own does not reflect."""
 KERNEL = "kernel"
 """The file in the folder that has the version of the guest's kernel."""
+WITHOUT_IPVS = "--without-ipvs"
+IPVS_INITIALIZERS = "ip_vs_init,ip_vs_rr_init,ip_vs_wrr_init,ip_vs_lc_init,ip_vs_sh_init,ipvs_mt_init"
+"""Without these functions, the same kernel has no IPVS."""
 POWER_OFF = b"sysrq: Power Off"
 MAX_MEMORY = 4 << 30
 DIE_WITH_PARENT = ("setpriv", "--pdeathsig", "KILL")
@@ -48,7 +51,7 @@ class GuestError(ExpectedError):
     """The guest cannot run; the message is one line."""
 
 
-def run(folder: Path, command: Sequence[str], progress: Progress) -> int:
+def run(folder: Path, command: Sequence[str], progress: Progress, *, has_ipvs: bool = True) -> int:
     """Run the command in a guest of its own, print what it prints, and return its status."""
     linux = ensure_kernel(progress)
     folder = folder.resolve()
@@ -72,7 +75,9 @@ def run(folder: Path, command: Sequence[str], progress: Progress) -> int:
             "con": "null",
             "con0": "null,fd:1",
         }
-        progress("booting a kernel with IPVS")
+        if not has_ipvs:
+            settings["initcall_blacklist"] = IPVS_INITIALIZERS
+        progress(f"booting a kernel {'with' if has_ipvs else 'without'} IPVS")
         with (folder / "console").open("wb") as console:
             # Its root is this machine's, with /proc and /sys: only the folder is mounted for writing.
             words = [
@@ -137,8 +142,9 @@ def _stop(guest: subprocess.Popen[bytes]) -> None:
 def main(arguments: Sequence[str]) -> int:
     """Entry point of the command."""
     progress = Progress.on_standard_error()
-    folder, *command = arguments
-    return run_command(lambda: run(Path(folder), command, progress), progress)
+    has_ipvs = arguments[0] != WITHOUT_IPVS
+    folder, *command = arguments if has_ipvs else arguments[1:]
+    return run_command(lambda: run(Path(folder), command, progress, has_ipvs=has_ipvs), progress)
 
 
 if __name__ == "__main__":

@@ -122,12 +122,12 @@ def main(folder: Path) -> None:
     for part, (title, explained, table) in PARTS.items():
         if (folder / part / FILE_NAME).exists():
             rows = [row for row in read_rows(folder / part) if "unable" in row or row.get("mesh", True)]
-            measured = _measured(folder / part, docker_of(rows))
+            measured = measured_on(folder / part, docker_of(rows))
             text = replace_section(text, title, f"{explained} {measured}\n\n{table(rows)}\n")
     proxies = read_proxies(folder / PROXIES / "measured")
     if any(proxies.values()):
         docker = docker_of([vars(row) for row in all_rows(proxies)])
-        explained = f"{_PROXIES_EXPLAINED} {_measured(folder / PROXIES, docker)}"
+        explained = f"{_PROXIES_EXPLAINED} {measured_on(folder / PROXIES, docker)}"
         text = replace_section(text, "Behind a real proxy", f"{explained}\n\n{changes_table(proxies)}\n")
     PAGE.write_text(text, encoding="utf-8")
 
@@ -137,7 +137,7 @@ Clients reach the proxy through the mesh, and nginx reaches the service at its v
 same as [without IPVS](results.md#behind-a-real-proxy)."""
 
 
-def _measured(folder: Path, docker: str) -> str:
+def measured_on(folder: Path, docker: str) -> str:
     """Describe the date, the kernel and Docker, followed by the file `remark` if there is one."""
     file, remark = folder / KERNEL, folder / "remark"
     day = time.strftime("%Y-%m-%d", time.gmtime(file.stat().st_mtime))

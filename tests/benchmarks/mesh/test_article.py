@@ -40,7 +40,7 @@ def test_the_article(swarm: Cluster, load: Load, result_log: ResultLog) -> None:
         note = str(error).splitlines()[0]
     row = {
         "engine": swarm.engine.name,
-        "mesh": swarm.engine.publish_mode() == "ingress",
+        "mesh": True,
         "ended": time.time(),
         "load": host_load(),
         "causes": {finding.cause.value: finding.count for finding in run.causes},

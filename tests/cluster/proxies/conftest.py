@@ -69,8 +69,8 @@ def proxy_name(proxy: Proxy) -> str:
 
 
 def on_first_manager(swarm: Cluster) -> tuple[str, ...]:
-    """The options that place a proxy on the first manager and publish its port in the engine's mode."""
-    port = f"mode={swarm.engine.publish_mode()},published={PORT},target={PORT}"
+    """The options that place a proxy on the first manager and publish its port."""
+    port = f"published={PORT},target={PORT}"
     return ("--constraint", f"node.hostname=={swarm.nodes[0].name}", "--publish", port)
 
 

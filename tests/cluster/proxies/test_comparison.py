@@ -55,8 +55,6 @@ def test_a_change_behind_a_proxy(
         publish={},
         env=NO_GRACEFUL_SHUTDOWN,
         labels=traefik.labels if name == "traefik" else {},
-        # Docker's virtual IPs need IPVS, too.
-        endpoint_mode="vip" if swarm.engine.publish_mode() == "ingress" else "dnsrr",
     )
     if name == "traefik":
         start(name, list(traefik.command), options=traefik.options)

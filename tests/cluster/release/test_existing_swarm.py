@@ -87,7 +87,7 @@ def test_an_update_is_tested_and_restored(staging: Path, tmp_path: Path) -> None
 
         assert contents(client.api) == before
     assert "shop_web is updated from docker-swarm-test:1 to docker-swarm-test:2, and back afterwards" in result.stderr
-    # With host-mode ports, some requests hit a starting or stopping task, and the command reports that.
+    # On Docker, some requests may hit a starting task, and the command reports that.
     assert result.returncode in (0, 1), result.stdout + result.stderr
     (report,) = json.loads((tmp_path / "summary.json").read_text())["runs"]
     assert report["valid"]

@@ -76,8 +76,6 @@ def test_a_single_writer_is_not_advised_to_start_first(swarm, load, shop):
 
 
 def test_the_recipe_for_a_swarm_of_one_node_loses_nothing(swarm, tmp_path, request):
-    if swarm.engine.forces_host_mode:
-        pytest.skip("the recipe needs the routing mesh, and this kernel has no IPVS")
     subprocess.run([sys.executable, SHOP / "build_images.py"], check=True)
     swarm.load_images({name: name for name in ("shop:1", "shop:3")})
     (tmp_path / "compose.yml").write_text(COMPOSE + FOR_A_SWARM)

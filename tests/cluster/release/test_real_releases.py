@@ -32,7 +32,6 @@ NEW_COLUMN = ("required-column-added", "oauth2_provider_accesstoken", "token_che
 
 def check(name: str, engine: str, folder: Path, *options: str) -> tuple[int, str, dict[str, Any]]:
     pair = PAIRS[name]
-    # Without IPVS, Docker's start-first update needs a third node for the host port.
     command = [sys.executable, "-m", "pytest_swarm", "check", str(prepare(pair)), "--image", pair.new_image]
     command += ["--nodes", "3", "--engine", engine, *options]
     result = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=900, check=False)

@@ -63,12 +63,6 @@ def broken_combinations(folder: Path, output: str) -> list[str]:
     return [each["combination"] for each in run["audits"]["replay"]["failures"]]
 
 
-@pytest.fixture(autouse=True)
-def _on_one_node(swarm_engine: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Without IPVS, Docker's start-first update needs another node for the port, and that node lacks the volume."""
-    monkeypatch.setenv("ORDER", "stop-first" if swarm_engine == "docker" else "start-first")
-
-
 @pytest.mark.weekly
 def test_a_recording_finds_the_write_that_the_migration_breaks(swarm: Cluster, record: Record) -> None:
     stack = swarm.deploy_stack(COMPOSE)
@@ -103,7 +97,7 @@ def test_the_version_is_chosen_behind_the_stacks_own_proxy(tmp_path: Path, swarm
 
     broken = broken_combinations(tmp_path, result.stdout + result.stderr)
     assert broken == ["old", "old-writes", "alternating-new", "old-restarted", "rolled-back"]
-    assert result.returncode == 1 or (swarm_engine == "docker" and result.returncode == 6)  # if IPVS is missing
+    assert result.returncode == 1
 
 
 def test_the_example_runs_a_test_against_each_combination(tmp_path: Path, swarm_engine: str) -> None:

@@ -62,7 +62,7 @@ class ReleaseCode(FindingKind):
     VOLUMES_NOT_SHARED = (
         Severity.CAVEAT,
         "the tasks of {services} need several nodes, which share no volumes; that can cause or hide failures: "
-        "avoid max_replicas_per_node and host-mode ports (without IPVS, use swarmd)",
+        "avoid max_replicas_per_node and host-mode ports",
     )
     OLD_IMAGE_KEPT = (
         Severity.NOTE,

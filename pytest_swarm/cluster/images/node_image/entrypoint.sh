@@ -4,6 +4,7 @@
 #
 #   SWARM_ENGINE=orchestrator  (default) `swarmd` listens on SWARM_SOCKET, the inner engine on SWARM_ENGINE_SOCKET
 #   SWARM_ENGINE=docker        only the engine runs, on SWARM_SOCKET: Docker's swarm mode, the baseline for comparisons
+#   SWARM_BALANCER=nftables    with Docker's swarm mode, also run the stand-in for IPVS (pytest_swarm/cluster/balancer)
 #
 # `swarmd` writes to the container's log, and the engine to /var/log/dockerd.log.
 #
@@ -25,6 +26,7 @@ readonly engine_log_size=$((20 * 1024 * 1024)) # bytes; one rotated log of this 
 readonly state_disk=/var/lib/swarm-disk state_disk_size=256M # state_disk holds the path of the disk image
 readonly clock_file=/var/lib/swarm-clock # if present, holds an offset for the wall clock of `swarmd`
 readonly containerd_socket=/run/containerd/containerd.sock
+readonly diagnostic_port=7947            # of the engine, on the loopback; beside Docker's port for gossip
 readonly first_delay=0.1 longest_delay=5 # seconds between restarts; doubled at each crash
 readonly healthy_after=10                # a process that ran for this many seconds restarts immediately
 readonly stop_tenths=70                  # stop timeout per process, in tenths of a second
@@ -148,6 +150,18 @@ start_swarmd() {
   { LISTEN_PID=$BASHPID exec "${clock[@]}" python3 -m orchestrator; } &
 }
 
+# The balancer reads Docker's decisions from the debug log and the diagnostic port.
+configure_engine_for_balancer() {
+  mkdir -p /etc/docker
+  echo "{\"log-level\": \"debug\", \"network-diagnostic-port\": $diagnostic_port}" >/etc/docker/daemon.json
+}
+
+# Its lag is a measurement error, so it has a higher priority than the tasks.
+start_balancer() {
+  PYTHONPATH=/opt/balancer nice -n -15 python3 -S -m pytest_swarm.cluster.balancer "$diagnostic_port" "$SWARM_SOCKET" \
+    >>"$engine_log" 2>&1 &
+}
+
 start() { # name
   "start_$1"
   process[$1]=$!
@@ -213,6 +227,10 @@ printf '127.0.0.1 %s\n' "${registries[@]}" >>/etc/hosts
 
 services=(containerd dockerd)
 [ "$SWARM_ENGINE" = docker ] || services=(containerd swarmd dockerd)
+if [ "${SWARM_BALANCER:-}" = nftables ]; then
+  configure_engine_for_balancer
+  services+=(balancer)
+fi
 for name in "${services[@]}"; do
   delay[$name]=$first_delay
   start "$name"

@@ -4,13 +4,14 @@ from pytest_swarm.analysis.findings import Code
 
 STABLE = {
     "invalid": "cut-short in-flight unsent too-few-requests rate-too-low version-missing locustfile-exit-code "
-    "control-unused control-failed log-incomplete log-unreadable rate-missed-phase load-missed-phase",
+    "control-unused control-failed log-incomplete log-unreadable rate-missed-phase load-missed-phase "
+    "node-went-down stand-in-lagged stand-in-unread",
     "unproven": "no-task-replaced service-not-reached stale-upstreams no-ipvs lost-only-before lost-before cut-before "
     "no-change-seen only-cached versions-still-mixed no-change-during-load",
     "caveat": "reach-unknown upstreams-unknown same-version only-bodies-changed only-reconnected rate-lowered "
     "stalled-during-migration",
     "note": "all-failed locustfile-error client-retries client-unknown no-request-ids "
-    "errors-accepted no-request-log no-version-header broken-assets not-checked",
+    "errors-accepted no-request-log no-version-header broken-assets not-checked ipvs-stand-in",
 }
 
 

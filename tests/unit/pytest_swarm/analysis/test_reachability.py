@@ -141,16 +141,6 @@ def test_zero_losses_are_unproven_while_a_proxy_may_have_stale_upstreams(
     assert caveat_of(with_loss, route) == ""
 
 
-def test_losses_that_only_this_kernel_causes_prove_nothing() -> None:
-    route = ServiceRoute("api", proxy="edge", lacks_virtual_ip=True)
-    records = [*NAMELESS, record(11, "reset", at=4.0)]
-
-    (message,) = found(route, records=records)
-
-    assert message.startswith("this kernel has no IPVS, so api has no virtual IP here")
-    assert found(route) == []
-
-
 def test_every_report_says_that_a_run_is_unproven() -> None:
     ledger, update = books(30)
     finding = Code.SERVICE_NOT_REACHED(service="api", advice=UNREACHED.partition("; ")[2])

@@ -18,6 +18,7 @@ from pytest_swarm.cli import bench
 from pytest_swarm.cli.main import main
 from pytest_swarm.cluster import engines
 from pytest_swarm.runtime.waiting import DeadlineExceeded
+from pytest_swarm.session import baseline_store
 from tests.support.printed import unwrapped
 from tests.unit.pytest_swarm.rollouts import books, cluster_of, load_run
 
@@ -31,6 +32,7 @@ class Machine:
         self.events = {}
         self.failovers = [0.5]
         self.actions = []
+        self.has_ipvs = True
 
     @contextlib.contextmanager
     def boot(self, session, engine, *_):
@@ -38,6 +40,7 @@ class Machine:
             raise error
         cluster = session.clusters[engine] = cluster_of(engine)
         cluster.engine, cluster.reset = engines.engine_named(engine), lambda: self.actions.append("reset")
+        cluster.engine.has_stand_in = cluster.engine.needs_ipvs and not self.has_ipvs
         yield cluster
 
     def measure(self, cluster, scenario, labels, configure):
@@ -62,7 +65,6 @@ class Machine:
 @pytest.fixture(autouse=True)
 def machine(monkeypatch: pytest.MonkeyPatch) -> Machine:
     machine = Machine()
-    monkeypatch.setattr(engines, "has_ipvs", lambda *_: True)
     info = {"KernelVersion": "6.12.54-linuxkit", "NCPU": 4}
     monkeypatch.setattr(bench, "connect_host", lambda: SimpleNamespace(close=lambda: None, info=lambda: info))
     for name in ("docker_host_warning", "usable_node_image", "ensure_service_images", "find_images"):
@@ -104,22 +106,27 @@ def test_losses_are_reported_and_fail_nothing_without_a_budget(machine: Machine,
     assert page.count("/load1/locust.html") == 2 * len(DEFAULT)
 
 
-@pytest.mark.parametrize(
-    ("has_ipvs", "engine", "mode"),
-    [
-        (True, "orchestrator,docker", "ingress"),
-        (False, "swarmd,docker", "host"),
-        (False, "orchestrator", "ingress"),
-    ],
-)
-def test_all_orchestrators_publish_ports_alike(machine: Machine, run, monkeypatch, has_ipvs, engine, mode) -> None:
-    monkeypatch.setattr(engines, "has_ipvs", lambda *_: has_ipvs)
+@pytest.mark.parametrize("has_ipvs", [True, False])
+def test_both_orchestrators_use_the_mesh_and_the_table_names_a_stand_in(machine: Machine, run, has_ipvs) -> None:
+    machine.has_ipvs = has_ipvs
 
-    out = run("--scenario", "article", "--engine", engine)
+    out = run("--scenario", "article")
 
-    assert [action[2] for action in machine.actions] == [mode] * len(engine.split(","))
-    assert ("mesh was not measured, because this kernel has no IPVS" in out) == (mode == "host")
-    assert saved()["mesh"] == ("one node" in saved()["rows"][0]["description"]) == (mode == "ingress")
+    assert [action[2] for action in machine.actions] == ["ingress", "ingress"]
+    assert ("nftables instead of IPVS" in out) == saved()["stand_in"] == (not has_ipvs)
+    assert saved()["mesh"]
+
+
+def test_a_baseline_in_host_mode_is_compared_in_host_mode(machine: Machine, run) -> None:
+    names = [f"bench::article[{engine}-host-run1] load1" for engine in ("orchestrator", "docker")]
+    baseline_store.save(Path(".swarm"), "main", ["orchestrator", "docker"], {name: {"lost": 0} for name in names})
+
+    out = run("--scenario", "article", "--compare", "main", "--compare-fail", "lost:0")
+
+    assert [action[2] for action in machine.actions] == ["host", "host"]
+    assert "as for the baseline" in out
+    assert not saved()["mesh"]
+    assert "one node" not in saved()["rows"][0]["description"]
 
 
 @pytest.mark.parametrize(
@@ -190,8 +197,6 @@ def test_a_baseline_finds_a_slower_failover_and_never_meets_another_port_mode(ma
     machine.failovers = [0.8]
 
     assert "failover was 0.5 s, is 0.8 s" in run(*compare, status=1)
-    monkeypatch.setattr(engines, "has_ipvs", lambda *_: False)
-    assert "nothing was compared" in run(*compare, status=1)
 
 
 def test_no_drain_labels_the_service_and_says_so(machine: Machine, run) -> None:

@@ -64,11 +64,8 @@ def pasted(facts: ServiceFacts, lines: str) -> ServiceFacts:
         (Cause.PROXY, {"proxy": CADDY}, ["dynamic a", "sleep 12"]),
         (Cause.PROXY, {"proxy": HAPROXY}, ["server-template", "sleep 12"]),
         (Cause.PROXY, POLLING, ["lbswarm", "sleep 20"]),
-        (Cause.PROXY, POLLING | {"lacks_ipvs": True}, ["sleep 20"]),
-        (Cause.PROXY, POLLING | {"lacks_ipvs": True, "has_shell": False}, []),
         (Cause.PROXY, DOCKER_PROVIDER, ["middlewares: auth,web-retry"]),
         (Cause.PROXY, {"proxy": VARNISH, "is_dnsrr": True, "has_stale_upstreams": True}, ["endpoint_mode: vip"]),
-        (Cause.PROXY, {"proxy": VARNISH, "is_dnsrr": True, "has_stale_upstreams": True, "lacks_ipvs": True}, []),
         (Cause.PROXY, {}, ["sleep 14"]),
     ],
 )

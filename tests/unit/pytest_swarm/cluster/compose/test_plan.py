@@ -227,15 +227,13 @@ def test_settings_that_need_other_machines_are_replaced() -> None:
     )
 
 
-def test_docker_s_engine_without_ipvs_publishes_on_hosts() -> None:
+def test_host_mode_has_neither_a_mesh_nor_virtual_ips() -> None:
     web = {"image": "web:1", "ports": [{"target": 80, "published": 8080, "mode": "ingress"}]}
     found = plan({"services": {"web": web, "db": {"image": "db:1"}}}, mode="host")
 
     services = found.configuration["services"]
     assert services["web"]["ports"][0]["mode"] == "host"
     assert {body["deploy"]["endpoint_mode"] for body in services.values()} == {"dnsrr"}
-    assert found.notes[0].startswith("this kernel has no IPVS, so ")
-    assert "web publishes in host mode" in found.notes[0]
 
 
 def test_a_stack_is_named_after_its_folder() -> None:

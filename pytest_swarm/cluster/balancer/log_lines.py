@@ -1,0 +1,14 @@
+"""The lines of a node's engine log that show Docker's decisions, and when the balancer applied them. Pure.
+
+Docker's are debug lines, and no stable interface: tests/cluster/test_stand_in.py checks each version of the nodes.
+"""
+
+ENGINE_LOG = "/var/log/dockerd.log"
+DECISION = (
+    "rmServiceBinding from [A-Za-z]+ START|addServiceBinding from handleEpTableEvent START|addServiceInfoToCluster END"
+)
+"""Docker has added a task to its endpoint table, or has withdrawn or removed one. It would now change IPVS."""
+NETWORK = r"ServiceBinding from .* nid:([a-z0-9]+)"
+ENGINE_START = "API listen on"
+APPLIED = "balancer applied"
+"""Followed by two times: when the balancer began to read the table, and when the kernel had its content."""
