@@ -154,7 +154,7 @@ def test_a_task_is_killed(swarm: Cluster, result_log: ResultLog, webnet: str, we
 
 
 def test_a_node_is_killed(swarm: Cluster, result_log: ResultLog, webnet: str, web: Deploy) -> None:
-    """Only the other nodes' responses count. The node's containers are taken to stop at the time of the fault."""
+    """Only the other nodes' responses count."""
     service = web(6)
     broken = swarm.nodes[-1]
     lost_tasks = {task["ID"] for task in service.tasks() if swarm.node_of(task) is broken}
@@ -167,13 +167,9 @@ def test_a_node_is_killed(swarm: Cluster, result_log: ResultLog, webnet: str, we
         healed = time.time()
         swarm.heal()
         service.wait_converged()
-    lives = [
-        dataclasses.replace(life, stopped=fault.started) if life.owner.rpartition(".")[2] in lost_tasks else life
-        for life in watch.lives
-    ]
     samples = [sample for sample in watch.samples if sample.watcher != broken.name and sample.answered < healed]
     others = tuple(node.name for node in swarm.nodes if node is not broken)
-    observed = PartialWatch(samples, lives, Span(others, fault.started, healed))
+    observed = PartialWatch(samples, watch.lives, Span(others, fault.started, healed))
     record_row(result_log, swarm, "node killed", observed, fault.started)
 
 

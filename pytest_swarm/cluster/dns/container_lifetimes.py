@@ -9,10 +9,13 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import json
+import math
 import threading
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
+from pytest_swarm.analysis.moments import task_end
+from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.dns.ledger import Life
 from pytest_swarm.cluster.services.conditions import parse_timestamp
 from pytest_swarm.runtime import clock
@@ -32,6 +35,7 @@ class LifetimeRecorder:
         self._nodes = nodes
         self._label = f"{SERVICE_LABEL}={service_id}"
         self._lifetimes: dict[str, tuple[Life, ...]] = {}  # by container ID, one for each address
+        self._node_names: dict[str, str] = {}  # by container ID
         self._lock = threading.Lock()
         self._stopped = threading.Event()
         self._threads: list[threading.Thread] = []
@@ -47,14 +51,21 @@ class LifetimeRecorder:
             thread.start()
             self._threads.append(thread)
 
-    def finish(self) -> tuple[Life, ...]:
-        """Stop polling, record the final state and return all lifetimes. Raises DockerException or OSError."""
+    def finish(self, operations: Sequence[Operation] = ()) -> tuple[Life, ...]:
+        """Stop polling, record the final state and return all lifetimes. Raises DockerException or OSError.
+
+        A container ends when a fault among `operations` kills its node.
+        """
         self.stop()
-        for node in self._nodes:
+        for node in live_nodes(self._nodes, operations):
             self._read_events(node)
             self._record_existing(node)
         with self._lock:
-            return tuple(life for lifetimes in self._lifetimes.values() for life in lifetimes)
+            return tuple(
+                _ended_with_node(life, self._node_names[container], operations)
+                for container, lifetimes in self._lifetimes.items()
+                for life in lifetimes
+            )
 
     def stop(self) -> None:
         self._stopped.set()
@@ -77,11 +88,11 @@ class LifetimeRecorder:
             with self._lock:
                 known = self._lifetimes.get(container, ())
             if event["Action"] == "die":
-                self._record(container, (dataclasses.replace(life, stopped=moment) for life in known))
+                self._record(node, container, (dataclasses.replace(life, stopped=moment) for life in known))
             elif not known:
                 # A container that was created and removed between two polls cannot be inspected.
                 with contextlib.suppress(NotFound):
-                    self._record(container, _lifetimes_of(node.client.api.inspect_container(container)))
+                    self._record(node, container, _lifetimes_of(node.client.api.inspect_container(container)))
 
     def _events(self, node: Node) -> list[dict[str, Any]]:
         """Fetch the retained events. docker-py's `events` would mistake a truncated stream for a complete one."""
@@ -98,11 +109,23 @@ class LifetimeRecorder:
     def _record_existing(self, node: Node) -> None:
         listed = node.client.containers.list(all=True, filters={"label": self._label}, ignore_removed=True)
         for container in listed:
-            self._record(container.id, _lifetimes_of(container.attrs))
+            self._record(node, container.id, _lifetimes_of(container.attrs))
 
-    def _record(self, container: str, lifetimes: Iterator[Life]) -> None:
+    def _record(self, node: Node, container: str, lifetimes: Iterator[Life]) -> None:
         with self._lock:
             self._lifetimes[container] = tuple(lifetimes)
+            self._node_names[container] = node.name
+
+
+def live_nodes(nodes: Sequence[Node], operations: Sequence[Operation]) -> list[Node]:
+    """Return the nodes that were not killed, or have been restarted since."""
+    dead = {name for fault in operations if fault.finished == math.inf for name in fault.killed}
+    return [node for node in nodes if node.name not in dead]
+
+
+def _ended_with_node(life: Life, node: str, operations: Sequence[Operation]) -> Life:
+    stopped = task_end(node, life.started, math.inf if life.stopped is None else life.stopped, operations)
+    return life if stopped == math.inf else dataclasses.replace(life, stopped=stopped)
 
 
 def _lifetimes_of(attrs: Mapping[str, Any]) -> Iterator[Life]:

@@ -126,7 +126,9 @@ class DnsLedger:
     def summary(self) -> str:
         """The results in one line."""
         lead = self.shortest_warning
-        exits = "no container exited" if lead is None else f"address last returned {lead:.3f} s before a container exit"
+        exits = "no container exited"
+        if lead is not None:
+            exits = f"address last returned {abs(lead):.3f} s {'after' if lead < 0 else 'before'} a container exit"
         return (
             f"{self.samples} queries, {self.stale_answers} stale for {self.stale_seconds:.3f} s, "
             f"{self.wrong_answers} wrong, {self.incomplete_answers} incomplete, "
@@ -252,7 +254,9 @@ def _gaps(samples: Sequence[Sample], span: Span) -> Iterator[float]:
         if span.ended is not None:
             yield span.ended - span.began
         return
-    start: float | None = None
+    # After a node's restart, its first watcher may be deleted together with its log.
+    is_late = span.ended is not None and samples[0].asked - span.began > MAX_PAUSE_SECONDS
+    start = span.began if is_late else None
     for before, sample in zip((None, *samples), samples, strict=False):
         if start is None and before is not None and sample.asked - before.answered > MAX_PAUSE_SECONDS:
             start = before.answered

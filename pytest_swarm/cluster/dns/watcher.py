@@ -1,6 +1,6 @@
 """Queries a DNS name on every node while a test changes the service behind it.
 
-    with swarm.dns(web, "tasks.web", network="webnet", image="docker-swarm-test:1") as watch:
+    with swarm.dns(web, "tasks.web", image="docker-swarm-test:1") as watch:
         web.update(image="docker-swarm-test:2")
     assert watch.ledger.stale_seconds == 0, watch.ledger.explain()
 
@@ -19,10 +19,13 @@ from typing import Any
 
 from pytest_swarm.analysis.audits.orchestration import DnsCounts
 from pytest_swarm.cluster.access import ClusterAccess
-from pytest_swarm.cluster.dns.container_lifetimes import LifetimeRecorder
+from pytest_swarm.cluster.dns.container_lifetimes import LifetimeRecorder, live_nodes
 from pytest_swarm.cluster.dns.ledger import DnsLedger, Life, Sample, Serving, Span, check_responses, read_samples
+from pytest_swarm.cluster.dns.networks import choose_network
+from pytest_swarm.cluster.faults.fault import NodeIsDown
 from pytest_swarm.cluster.services.conditions import is_running, parse_timestamp
 from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.services.submission import submit
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.host.engine_client import SERVICE_LABEL
@@ -49,14 +52,14 @@ class DnsWatch:
         self.cluster = cluster
         self.service = service
         self.name = name
-        self.network = network
+        self.network = _network_of(service, network)
         self.image = image
         self.samples: tuple[Sample, ...] = ()
         """Every query with its response."""
         self.lives: tuple[Life, ...] = ()
         """When each of the service's containers ran, and with which address."""
         self._on_end = on_end
-        self._local_name = name.lower().removesuffix(f".{network.lower()}")
+        self._local_name = name.lower().removesuffix(f".{self.network.lower()}")
         self._containers = LifetimeRecorder(cluster.nodes, service.id)
         self._cleanup = contextlib.ExitStack()
         self._probe_id = ""
@@ -71,6 +74,10 @@ class DnsWatch:
         return self._ledger
 
     def __enter__(self) -> DnsWatch:
+        nodes = self.cluster.nodes
+        live = live_nodes(nodes, self.cluster.operations)
+        if dead := [node.name for node in nodes if node not in live]:
+            raise NodeIsDown(f"{dead[0]} is down, but a DNS watch starts on every node: begin it before the fault")
         with contextlib.ExitStack() as cleanup:
             cleanup.callback(self._containers.stop)
             self._containers.start()
@@ -90,7 +97,7 @@ class DnsWatch:
                 network = self.cluster.api.inspect_network(self.network)
                 virtual = self._virtual_addresses()
                 vips = [Life(address, f"the virtual IP on {network_id}", 0.0) for network_id, address in virtual]
-                lives = (*vips, *self._containers.finish())
+                lives = (*vips, *self._containers.finish(self.cluster.operations))
                 self.lives = tuple(life for life in lives if is_within(network, life.address))
                 self._ledger = check_responses(self.samples, self.lives, self._serving(network["Id"]), span)
                 self._on_end(self._counts())
@@ -131,9 +138,9 @@ class DnsWatch:
         wait_until(self._probes_gone, what=what, timeout=START_SECONDS)
 
     def _probes(self) -> Iterator[tuple[str, Any]]:
-        """Yield the node name and the container of each watcher."""
+        """Yield the node name and the container of each watcher. That of a dead node cannot be read."""
         label = f"{SERVICE_LABEL}={self._probe_id}"
-        for node in self.cluster.nodes:
+        for node in live_nodes(self.cluster.nodes, self.cluster.operations):
             for container in node.client.containers.list(all=True, filters={"label": label}, ignore_removed=True):
                 yield node.name, container
 
@@ -170,11 +177,21 @@ class DnsWatch:
         if network_id in virtual:
             yield Serving(virtual[network_id], "the virtual IP", 0.0)
         elif self._local_name.removeprefix("tasks.") in self._names(self.service.inspect()):
+            # The managers list the tasks of a dead node as running until they notice.
+            ended = {life.owner.rpartition(".")[2] for life in self.lives if life.stopped is not None}
             for task in self.service.tasks():
-                if is_running(task):
+                if is_running(task) and task["ID"] not in ended:
                     since = parse_timestamp(task["Status"]["Timestamp"])
                     for address in _addresses_on(network_id, task):
                         yield Serving(address, f"{self.service.name}.{task.get('Slot')}.{task['ID']}", since)
+
+
+def _network_of(service: Service, given: str) -> str:
+    spec = service.inspect()["Spec"]
+    references = spec["TaskTemplate"].get("Networks") or ()
+    found = [service.cluster.api.inspect_network(reference["Target"]) for reference in references]
+    stack = (spec.get("Labels") or {}).get(NAMESPACE_LABEL, "")
+    return choose_network(given, service.name, {network["Id"]: network["Name"] for network in found}, stack)
 
 
 def is_within(network: Any, address: str) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
@@ -10,6 +11,7 @@ from typing import Any
 import pytest
 from docker.errors import APIError, NotFound
 
+from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.dns import container_lifetimes
 from pytest_swarm.cluster.dns.container_lifetimes import LifetimeRecorder
 from pytest_swarm.cluster.dns.ledger import Life
@@ -106,6 +108,33 @@ def test_a_container_that_is_removed_meanwhile_is_recorded_with_its_end(engine: 
     engine.present.clear()
     engine.emit("die", "old", at=1000.25)
     assert lives.finish() == (Life("10.0.1.5", "web.1.old", parse_timestamp(BORN), 1000.25),)
+
+
+@pytest.mark.parametrize(
+    ("node", "after_start", "stopped"),
+    [("n1", 10.0, 10.0), ("n2", 10.0, 59.5), ("n1", -10.0, 59.5), ("n1", 90.0, 59.5)],
+    ids=["its node", "another node", "before its start", "after its exit"],
+)
+def test_a_container_ends_when_its_node_is_killed(
+    engine: Engine, node: str, after_start: float, stopped: float
+) -> None:
+    born = parse_timestamp(BORN)
+    kill = Operation("killed", born + after_start, born + after_start + 5, is_fault=True, killed=(node,))
+    engine.present = {"old": shown("old", "10.0.1.5", died=DIED)}
+
+    (life,) = started(engine).finish([kill])
+
+    assert life.stopped == born + stopped
+
+
+def test_a_node_that_is_still_dead_is_not_read(engine: Engine) -> None:
+    engine.present = {"old": shown("old", "10.0.1.5")}
+    lives = started(engine)
+    lives.stop()
+    engine.refusals = [OSError("dead")]
+    kill = Operation("n1 killed", parse_timestamp(DIED), math.inf, is_fault=True, killed=("n1",))
+
+    assert [life.stopped for life in lives.finish([kill])] == [kill.started]
 
 
 def test_a_short_lived_container_is_recorded(engine: Engine) -> None:

@@ -47,7 +47,7 @@ def test_the_warning_time_lasts_from_the_last_response_with_a_container_to_its_e
     assert check_responses(samples, LIVES).shortest_warning == pytest.approx(4.99)
     late = check_responses([*samples, sample(100.2, OLD)], LIVES)
     assert late.shortest_warning == pytest.approx(-0.21)
-    assert "address last returned -0.210 s before a container exit" in late.summary
+    assert "address last returned 0.210 s after a container exit" in late.summary
     # From then on, the address belongs to another container.
     reused = check_responses([*samples, sample(130, OLD)], (*LIVES, Life(OLD, "web.2.next", 120.0)))
     assert reused.shortest_warning == pytest.approx(4.99)
@@ -156,3 +156,11 @@ def test_the_probe_retries_a_truncated_response_over_tcp(monkeypatch: pytest.Mon
             code, _, addresses = dns_probe.ask("127.0.0.1", 7, "tasks.web")
             serving.result()
     assert (code, sorted(addresses)) == (0, sorted(many))
+
+
+def test_a_watcher_whose_first_queries_are_missing_has_a_gap() -> None:
+    after_restart = Sample("n4", 114.0, 114.5, 0, 1, ("10.0.1.5",))
+
+    ledger = check_responses([after_restart], [Life("10.0.1.5", "web.1", 0.0)], span=Span(("n4",), 100.0, 115.0))
+
+    assert (ledger.gaps, ledger.longest_gap) == (1, 14.5)

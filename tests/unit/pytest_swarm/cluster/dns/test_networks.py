@@ -1,0 +1,35 @@
+"""The network of a DNS watch."""
+
+import pytest
+
+from pytest_swarm.cluster.dns.networks import choose_network
+from pytest_swarm.runtime.values import BadArgument
+
+NETWORKS = {"k3id8": "shop_default", "x9f2a": "shop_backend", "backend7": "proxy"}
+
+
+@pytest.mark.parametrize(
+    ("given", "name"),
+    [("backend", "shop_backend"), ("shop_backend", "shop_backend"), ("proxy", "proxy"), ("k3id8", "shop_default")],
+)
+def test_a_network_is_found_by_its_name_in_the_file_its_full_name_or_its_id(given: str, name: str) -> None:
+    assert choose_network(given, "shop_web", NETWORKS, "shop") == name
+
+
+def test_the_only_network_is_the_default() -> None:
+    assert choose_network("", "web", {"k3id8": "backend"}) == "backend"
+
+
+@pytest.mark.parametrize(
+    ("given", "networks", "message"),
+    [
+        ("", NETWORKS, "is needed, because shop_web has several: proxy, backend, default"),
+        ("{front}", NETWORKS, "must be one of the networks of shop_web (proxy, backend, default), not '{front}'"),
+        ("", {}, "must be one of the networks of shop_web, which has none: deploy it with networks="),
+    ],
+)
+def test_an_error_names_the_choices(given: str, networks: dict[str, str], message: str) -> None:
+    with pytest.raises(BadArgument) as raised:
+        choose_network(given, "shop_web", networks, "shop")
+
+    assert str(raised.value) == f"network {message}"
