@@ -15,6 +15,7 @@ from typing import Generic, Protocol, TypeVar
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.scenario_names import folder_name
 from pytest_swarm.cluster.logs.log_archive import LOGS_FOLDER
+from pytest_swarm.load.locust_report import REPORT_FILE
 from pytest_swarm.measure.override_file import save_override
 from pytest_swarm.measure.recording_file import RECORDING_FILE
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, evaluate
@@ -25,7 +26,7 @@ from swarm_loadgen.write_record import TRIAL_FILE, WRITES_FILE
 
 _RECORD_FILES = (
     *(REQUESTS_FILE, CONTROL_FILE, SUMMARY_FILE, TRIAL_FILE, WRITES_FILE, WEBSOCKETS_FILE, STREAMS_FILE),
-    *(USERS_FILE, TASK_ERRORS_FILE, READS_FILE, SECRETS_FILE, RECORDING_FILE),
+    *(USERS_FILE, TASK_ERRORS_FILE, READS_FILE, SECRETS_FILE, RECORDING_FILE, REPORT_FILE),
 )
 
 

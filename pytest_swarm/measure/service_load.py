@@ -7,10 +7,12 @@ import dataclasses
 import functools
 import math
 import time
+from collections.abc import Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 
 from pytest_swarm.analysis.findings import Code, RunFinding
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.analysis.user_file.steady_failures import server_errors
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
@@ -19,6 +21,7 @@ from pytest_swarm.load import first_responses
 from pytest_swarm.load.first_start import START_SECONDS, FirstStart
 from pytest_swarm.load.generator import LoadGenerator, Overloaded
 from pytest_swarm.load.launcher import Launcher, files_of, has_local_network, launcher_for
+from pytest_swarm.load.locust_report import mark_report
 from pytest_swarm.load.node_targets import NodeTargets, other_targets
 from pytest_swarm.load.proxy_route import discovery_seconds
 from pytest_swarm.load.user_file import UserFileGenerator
@@ -95,12 +98,16 @@ class ServiceLoad:
             # The run goes on, because the change may be the fix.
             self.swarm.progress.note(Mask.of(self.swarm.confidential).clean(errors))
 
-    def stop_in_background(self) -> None:
+    def stop_in_background(self, operations: Sequence[Operation]) -> None:
         """Locust takes seconds to write its own reports, and the verdict needs none of them."""
         self.status.stop()
         threads = ThreadPoolExecutor(1, self.config.name)
-        self._stopping = threads.submit(self.generator.stop)
+        self._stopping = threads.submit(self._stop, operations)
         threads.shutdown(wait=False)
+
+    def _stop(self, operations: Sequence[Operation]) -> None:
+        self.generator.stop()
+        mark_report(self.config.results, operations)
 
     def wait_stopped(self) -> None:
         stopping = self._stopping

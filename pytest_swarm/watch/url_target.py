@@ -20,6 +20,7 @@ from pytest_swarm.analysis.phases import Operation, Replacement, split_into_phas
 from pytest_swarm.load.generator import InvalidRun, LoadFailed, LoadGenerator
 from pytest_swarm.load.host_target import HostTarget
 from pytest_swarm.load.launcher import ProcessLauncher
+from pytest_swarm.load.locust_report import mark_report
 from pytest_swarm.measure.measurement import clear_results
 from pytest_swarm.measure.observers.held_connections import STREAMS, WEBSOCKETS, HeldConnections, add_disconnects
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation
@@ -56,6 +57,7 @@ class UrlTarget:
         self._is_stopping = False
         self._monitor: undo.BudgetMonitor | None = None
         self._monitored = 0
+        self._unmarked: Sequence[Operation] = ()  # for Locust's report, which exists only after `close`
         self._resources = contextlib.ExitStack()
 
     @property
@@ -99,13 +101,18 @@ class UrlTarget:
         output = self.generator.output() if self.generator.has_output else self.generator.partial_output()
         ran = change.undo
         undone = Operation("undo", ran.started, ran.finished, has_failed=bool(ran.failure)) if ran else None
-        return self._observe(output, self._containers.stop(), undone)
+        observed = self._observe(output, self._containers.stop(), undone)
+        self._unmarked = observed.operations
+        return observed
 
     def abort(self, error: BaseException) -> None:
         self.close()
 
     def close(self) -> None:
         self._resources.close()
+        if operations := self._unmarked:
+            self._unmarked = ()
+            mark_report(self._config.results, operations)
 
     def broken_now(self) -> list[Verdict]:
         """Return the limits that are exceeded whatever happens next. Requests after `counted_until` count, too."""

@@ -21,6 +21,7 @@ from swarm_loadgen.distributed.local_workers import Invitation, fork_workers
 from swarm_loadgen.locust_command import local_worker_arguments, locust_arguments
 
 _WAIT_SECONDS = 3600.0
+_HISTORY_SECONDS = 1
 _POLL_SECONDS = 0.02
 _OBJECTS_PER_COLLECTION = 10_000  # by default, a few dozen in-flight requests start a garbage collection
 _UNUSED_MODULES = ("locust.web", "locust.clients")
@@ -58,6 +59,8 @@ def main() -> None:
     locustfiles.CONFIG = config
     locustfiles.USER_FILE = config.workload.path if isinstance(config.workload, UserLocustfile) else ""
     patches.require_names(has_user_file=bool(locustfiles.USER_FILE))
+    # By default, Locust's charts have a point every 5 s, and may begin after the change. This is a documented setting.
+    patches.HISTORY_INTERVAL.replace(lambda _: _HISTORY_SECONDS)
     if isinstance(config.workload, UserLocustfile) and config.workload.ports.is_isolated:
         _open_local_ports(config.workload, config.targets_file)
     sys.argv = ["locust", *_take_role(config)]

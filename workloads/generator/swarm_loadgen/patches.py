@@ -52,6 +52,7 @@ _for_any_load = functools.partial(Patch, only_for_files=False)
 _BLOCKS = "clients.ResponseContextManager contrib.fasthttp.ResponseContextManager"
 
 CSV_INTERVAL = _for_any_load("stats", "CSV_STATS_INTERVAL_SEC", "get the last requests into the CSV files")
+HISTORY_INTERVAL = _for_any_load("stats", "HISTORY_STATS_INTERVAL_SEC", "show a short change in the charts")
 HEARTBEATS = _for_any_load("runners", "HEARTBEAT_LIVENESS", "let a stalled worker keep its users")
 MASTER_MESSAGES = _for_any_load("runners.MasterRunner", "handle_message", "admit workers, and receive their records")
 MASTER_QUIT = _for_any_load("runners.MasterRunner", "quit", "wait for the workers' last requests")

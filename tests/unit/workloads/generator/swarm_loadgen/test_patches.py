@@ -10,7 +10,7 @@ import pytest
 import swarm_loadgen
 
 PATCHES_BY_TEST = {
-    "test_workers_share_one_schedule_and_one_report": "CSV_INTERVAL",
+    "test_workers_share_one_schedule_and_one_report": "CSV_INTERVAL HISTORY_INTERVAL",
     "test_a_worker_that_stalls_keeps_its_share": "HEARTBEATS",
     "test_two_workers_send_and_record_each_request_once": "MASTER_MESSAGES",
     "test_a_users_file_runs_on_all_workers_until_its_last_slow_response": "MASTER_QUIT",

@@ -103,7 +103,8 @@ def test_workers_share_one_schedule_and_one_report(address: str, tmp_path: Path,
     assert len({record.connection for record in records}) == 150
     assert len({record.imprint for record in records if record.imprint}) == 1
     assert reported_requests(tmp_path) == 150
-    assert (tmp_path / "locust.html").exists()
+    # The load takes 3 s, and each point of the charts has a count of users.
+    assert (tmp_path / "locust.html").read_text().count('"user_count": [') >= 3
 
 
 @pytest.mark.soak
