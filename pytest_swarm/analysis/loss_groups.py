@@ -31,13 +31,18 @@ class LossGroup:
     examples: tuple[str, ...]
 
     def line(self, since: float) -> str:
-        # A request that was in flight at `since` was lost after it.
-        began = min(max(self.due, since), self.first)
-        first = f"{began - since:.1f} s"
-        last = f"{self.last - since:.1f} s"
-        when = f"at {first}" if first == last else f"from {first} to {last}"
+        when = when_lost(self.due, self.first, self.last, since)
         method = "GET " if self.what.startswith("/") else ""
         return f"{method}{self.what}, {format_times(self.count)} {when}"
+
+
+def when_lost(due: float, first: float, last: float, since: float) -> str:
+    """Return the times of a `LossGroup` as a phrase, in seconds after `since`."""
+    # A request that was in flight at `since` was lost after it.
+    began = min(max(due, since), first)
+    start = f"{began - since:.1f} s"
+    end = f"{last - since:.1f} s"
+    return f"at {start}" if start == end else f"from {start} to {end}"
 
 
 def group_losses(losses: Iterable[Entry]) -> tuple[LossGroup, ...]:

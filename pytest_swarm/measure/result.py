@@ -19,6 +19,7 @@ from pytest_swarm.analysis.guards import Control, Expectations, blind_spots, not
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.analysis.task_spans import TaskSpan
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.verdict.conclusion import first_text, verdict_of
 from pytest_swarm.verdict.explainer import Explainer
@@ -75,6 +76,7 @@ class Observation:
     service: ServiceInfo | None = None
     address: str = ""
     audits: Audits = dataclasses.field(default_factory=Audits)
+    task_spans: Sequence[TaskSpan] = ()
 
 
 @dataclasses.dataclass(frozen=True, eq=False, repr=False)
@@ -100,6 +102,8 @@ class Result:
     """False for `swarm-rollout skew`, whose ledger has only the requests during the migration."""
     reads: tuple[Read, ...] = ()
     """A successful GET request of each route of a Locust file, with its credentials."""
+    task_spans: tuple[TaskSpan, ...] = ()
+    """Which task of each service ran on which node, and when."""
 
     @property
     def status(self) -> Status:
@@ -208,6 +212,7 @@ def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome
         service=observed.service,
         address=observed.address,
         audits=audits,
+        task_spans=tuple(observed.task_spans),
     )
 
 

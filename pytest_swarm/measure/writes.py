@@ -9,6 +9,7 @@ from pathlib import Path
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.writes import WriteFinding, audit_writes
+from pytest_swarm.analysis.moments import time_origin
 from pytest_swarm.measure.result import Observation
 from swarm_loadgen.record import ANSWERED
 from swarm_loadgen.write_record import WRITES_FILE, WriteRecord
@@ -33,7 +34,7 @@ def with_writes(observed: Observation, results: Path) -> Observation:
     audit = audit_writes(
         writes,
         settings.read_back_timeout,
-        min((operation.started for operation in observed.operations), default=ledger.began),
+        time_origin(observed.operations, ledger.began),
         failed={entry.record.request_id for entry in ledger.losses},
         are_accepted=accepted > 0,
         has_expected_text=settings.read_back_contains is not None,

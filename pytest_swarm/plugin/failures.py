@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from pytest_swarm.plugin.markers import LOADS_KEY
 from pytest_swarm.session.session import Session
 
 SECTION = "swarm: the cluster when it failed"
@@ -16,6 +17,8 @@ def record_failure(session: Session, item: pytest.Item, report: pytest.TestRepor
     """
     session.any_failed = True
     cluster = getattr(item, "funcargs", {}).get("swarm")
+    if cluster is not None or item.stash.get(LOADS_KEY, None):
+        session.failed_tests.append(item.nodeid)
     if cluster is None:
         return
     from pytest_swarm.cluster.local import Cluster

@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 
 from pytest_swarm.analysis.entry import Entry
-from pytest_swarm.report.timeline import FAULT, OPERATION, PART, Bar, Bin, Lane, Timeline
+from pytest_swarm.report.timeline import FAULT, OPERATION, PART, Bar, Bin, Lane, NodeLane, Timeline
 from swarm_loadgen import record as classes
 
 HELD = "held"
@@ -32,6 +32,8 @@ COLOURS: Mapping[str, str] = {
 """Losses have warm colours and the rest cold ones. All are distinguishable on white and on black."""
 
 _BANDS: Mapping[str, str] = {OPERATION: "#8a8f98", PART: "#c08a2d", FAULT: "#e5383b"}
+_EARLIER_TASK = "#8a8f98"
+_NEW_TASK = "#2f9e6e"
 _LATENCY_COLOURS: Mapping[str, str] = {"p50": "#8a8f98", "p99": COLOURS[classes.ANSWERED]}
 _NAME_LENGTH = 22
 _ID_LENGTH = 5
@@ -51,15 +53,17 @@ def figure_of(timeline: Timeline) -> dict[str, Any]:
     if waits := [bar.wait for bar in timeline.bars if bar.entry.record.held_seconds]:
         bars[HELD] = _positions(waits)
     return {
-        "seconds": timeline.seconds,
+        "started": timeline.started,
+        "finished": timeline.finished,
         "rows": timeline.rows,
         "lanes": [
             {"label": lane_label(lane), "first_row": lane.first_row, "rows": lane.rows} for lane in timeline.lanes
         ],
         "bands": [{**vars(band), "is_part": band.kind == PART, "colour": _BANDS[band.kind]} for band in timeline.bands],
+        "nodes": [_node(lane) for lane in timeline.nodes],
         "bars": bars,
         "texts": list(details.texts),
-        "bins": [_bin(interval, timeline.seconds) for interval in timeline.bins],
+        "bins": [_bin(interval, timeline.finished) for interval in timeline.bins],
         "colours": {**{name: COLOURS[name] for name in bars}, **_LATENCY_COLOURS},
     }
 
@@ -84,9 +88,24 @@ def _json_parts(item: object) -> Iterator[bytes]:
 
 def lane_label(lane: Lane) -> str:
     """Return a label that fits the margin: `n1 web.1.k3id8` is slot 1 of service web on node n1."""
-    service, *ids = lane.task.split(".") if lane.node else [lane.task]
-    name = service if len(service) <= _NAME_LENGTH else f"{service[: _NAME_LENGTH - 1]}…"
-    return " ".join(filter(None, [lane.node, ".".join([name, *(identifier[:_ID_LENGTH] for identifier in ids)])]))
+    return f"{lane.node} {_task_label(lane.task)}" if lane.node else _shortened(lane.task)
+
+
+def _task_label(task: str) -> str:
+    service, *ids = task.split(".")
+    return ".".join([_shortened(service), *(identifier[:_ID_LENGTH] for identifier in ids)])
+
+
+def _shortened(name: str) -> str:
+    return name if len(name) <= _NAME_LENGTH else f"{name[: _NAME_LENGTH - 1]}…"
+
+
+def _node(lane: NodeLane) -> dict[str, Any]:
+    tasks = [
+        {**vars(bar), "label": _task_label(bar.task), "colour": _NEW_TASK if bar.is_new else _EARLIER_TASK}
+        for bar in lane.tasks
+    ]
+    return {**vars(lane), "label": _shortened(lane.node), "tasks": tasks, "dead_colour": _BANDS[FAULT]}
 
 
 def _positions(bars: Sequence[Bar]) -> dict[str, Any]:
@@ -97,11 +116,11 @@ def _positions(bars: Sequence[Bar]) -> dict[str, Any]:
     }
 
 
-def _bin(interval: Bin, seconds: float) -> dict[str, Any]:
+def _bin(interval: Bin, end_of_run: float) -> dict[str, Any]:
     return {
         "started": interval.started,
         # The last bin may extend beyond the run.
-        "finished": max(min(interval.started + interval.seconds, seconds), interval.started),
+        "finished": max(min(interval.started + interval.seconds, end_of_run), interval.started),
         "rates": {name: interval.rates[name] for name in _STACKED if name in interval.rates},
         "p50": interval.p50,
         "p99": interval.p99,

@@ -213,6 +213,7 @@ class LossGroupSummary(_Part):
     first: Annotated[float, about("When the first of them ended.")]
     last: Annotated[float, about("When the last of them ended.")]
     examples: Annotated[list[str], about("The details of the first requests.")]
+    due: Annotated[float, about("When the first of them was scheduled.")] | UnsetType = UNSET
 
 
 class RunSummary(_Part, kw_only=True):
@@ -392,6 +393,8 @@ class ProcessOutcome(_Part):
     """One for each run of the summary: lines for the terminal."""
     progress: list[str]
     annotations: list[str]
+    failed_tests: list[str]
+    """The node ids of the failed tests that used a cluster or a load."""
     not_archived: list[str]
     """Why a failure has no archive: lines for the terminal."""
     hints: list[str]

@@ -16,10 +16,12 @@ from typing import TYPE_CHECKING
 
 from jinja2 import Environment, PackageLoader, StrictUndefined, Template
 
+from pytest_swarm.analysis.loss_groups import when_lost
 from pytest_swarm.cluster.engines import docker_named
 from pytest_swarm.cluster.logs.log_archive import LOGS_FOLDER
+from pytest_swarm.load.locust_report import REPORT_FILE
 from pytest_swarm.report.figure import COLOURS, figure_of, packed
-from pytest_swarm.report.model import Drawing, Overview, RunSummary, Summary
+from pytest_swarm.report.model import Drawing, LossGroupSummary, Overview, RunSummary, Summary
 from pytest_swarm.report.stop_chart import stop_chart
 from pytest_swarm.report.timeline import MOST_SUCCESS_BARS, build_timeline
 from pytest_swarm.runtime.host.writable import write_atomically
@@ -61,6 +63,10 @@ class Chapter:
         has_failed = run.concluded.result is Word.FAILED and not run.expected
         return run.valid and not run.is_unproven and not (has_lost or has_failed or run.has_change_failed)
 
+    def when_lost(self, group: LossGroupSummary) -> str:
+        """Return the times of these losses, in the words of the verdict."""
+        return when_lost(group.due or group.first, group.first, group.last, self.drawing.origin)
+
     @property
     def shutdown_problem(self) -> Problem | None:
         """The problem that the shutdown check found. Without the budget key `abandoned`, a fault is only a warning."""
@@ -77,17 +83,21 @@ class Chapter:
 
 
 def write_page(
-    directory: Path, summary: Summary, drawings: Sequence[Drawing], overview: Overview | None = None
+    directory: Path,
+    summary: Summary,
+    drawings: Sequence[Drawing],
+    overview: Overview | None = None,
+    failed_tests: Sequence[str] = (),
 ) -> Path:
     """Write the page and return its path. `drawings` must be in the order of the summary's runs."""
     chapters = [
         Chapter(
-            run, drawing, _find(directory, run, f"{LOGS_FOLDER}/*.log"), "".join(_find(directory, run, "locust.html"))
+            run, drawing, _find(directory, run, f"{LOGS_FOLDER}/*.log"), "".join(_find(directory, run, REPORT_FILE))
         )
         for run, drawing in zip(summary.runs, drawings, strict=True)
     ]
     directory.mkdir(parents=True, exist_ok=True)
-    write_atomically(directory / FILE_NAME, render(summary, chapters, overview))
+    write_atomically(directory / FILE_NAME, render(summary, chapters, overview, failed_tests))
     return directory / FILE_NAME
 
 
@@ -96,17 +106,20 @@ def _find(directory: Path, run: RunSummary, pattern: str) -> list[str]:
 
 
 def draw(run: Result) -> Drawing:
-    timeline = build_timeline(run.ledger, run.operations)
+    timeline = build_timeline(run.ledger, run.operations, run.task_spans)
     return Drawing(origin=timeline.origin, figure=packed(figure_of(timeline)))
 
 
-def render(summary: Summary, chapters: Sequence[Chapter], overview: Overview | None = None) -> str:
+def render(
+    summary: Summary, chapters: Sequence[Chapter], overview: Overview | None = None, failed_tests: Sequence[str] = ()
+) -> str:
     """Render the page. Text from tests, services and the network is escaped."""
     script = "\n".join((_FOLDER / name).read_text(encoding="utf-8") for name in _SCRIPTS)
     return _template().render(
         summary=summary,
         chapters=chapters,
         overview=overview,
+        failed_tests=list(dict.fromkeys(failed_tests)),  # a test may fail in its call and in its teardown
         classes=CLASSES,
         loads_of=Counter(chapter.summary.test for chapter in chapters),
         colours=COLOURS,

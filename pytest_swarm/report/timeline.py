@@ -1,6 +1,6 @@
-"""Lays out the chart of a run: a bar for each request, a band for each operation, and rates over time. Pure.
+"""Lays out the chart of a run: a bar for each request and task, a band for each operation, and rates. Pure.
 
-All times are seconds since the run's `origin`, the time at which its first request was scheduled.
+All times are seconds since the run's `origin`, from which the verdict counts too. The warm-up is negative.
 """
 
 from __future__ import annotations
@@ -14,7 +14,9 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger, nearest_rank
+from pytest_swarm.analysis.moments import time_origin
 from pytest_swarm.analysis.phases import Operation, Replacement
+from pytest_swarm.analysis.task_spans import TaskSpan
 from swarm_loadgen.record import ANSWERED, CLASSES, UNSENT
 
 # Rates use the shortest of these bin widths that needs at most _BINS_MAX bins.
@@ -62,6 +64,30 @@ class Lane:
 
 
 @dataclasses.dataclass(frozen=True)
+class TaskBar:
+    """One task, clipped to the run. `ending` is empty if it outlasted the run."""
+
+    task: str
+    started: float
+    finished: float
+    row: int
+    is_new: bool
+    """Whether it started after the change began."""
+    ending: str
+
+
+@dataclasses.dataclass(frozen=True)
+class NodeLane:
+    """The tasks of one node, and the spans in which it was dead."""
+
+    node: str
+    first_row: int
+    rows: int
+    tasks: tuple[TaskBar, ...]
+    dead: tuple[Span, ...]
+
+
+@dataclasses.dataclass(frozen=True)
 class Band:
     """An OPERATION, a FAULT or a PART (the replacement of one slot) that took place during the run."""
 
@@ -88,24 +114,50 @@ class Timeline:
     """Everything that the chart of a run shows. `origin` is in seconds since the epoch; row 0 is at the top."""
 
     origin: float
-    seconds: float
+    started: float
+    finished: float
     lanes: tuple[Lane, ...]
     bars: tuple[Bar, ...]
     bands: tuple[Band, ...]
     bins: tuple[Bin, ...]
+    nodes: tuple[NodeLane, ...]
 
     @property
     def rows(self) -> int:
         return max((lane.first_row + lane.rows for lane in self.lanes), default=0)
 
 
-def build_timeline(ledger: Ledger, operations: Sequence[Operation]) -> Timeline:
-    """Lay out the requests of a run, and its operations clipped to the run."""
-    origin = ledger.began
-    seconds = max((entry.record.finished for entry in ledger.entries), default=origin) - origin
-    lanes, bars = _lay_out(_drawn(ledger), origin)
-    bins = _bins(ledger.entries, origin, seconds)
-    return Timeline(origin, seconds, lanes, bars, _bands(operations, origin, seconds), bins)
+@dataclasses.dataclass(frozen=True)
+class _Window:
+    """A run's origin, first request and last response, in seconds since the epoch."""
+
+    origin: float
+    began: float
+    ended: float
+
+    def clip(self, interval: Operation | Replacement | TaskSpan) -> Span | None:
+        """Return the part of the interval that is within the run, in seconds since the origin."""
+        started = max(interval.started, self.began)
+        finished = min(interval.finished, self.ended)
+        return (started - self.origin, finished - self.origin) if started < finished else None
+
+
+def build_timeline(ledger: Ledger, operations: Sequence[Operation], tasks: Sequence[TaskSpan] = ()) -> Timeline:
+    """Lay out the requests of a run, and its operations and tasks clipped to the run."""
+    began = ledger.began
+    ended = max((entry.record.finished for entry in ledger.entries), default=began)
+    run = _Window(time_origin(operations, began), began, ended)
+    lanes, bars = _lay_out(_drawn(ledger), run.origin)
+    return Timeline(
+        origin=run.origin,
+        started=began - run.origin,
+        finished=ended - run.origin,
+        lanes=lanes,
+        bars=bars,
+        bands=_bands(operations, run),
+        bins=_bins(ledger.entries, run),
+        nodes=_node_lanes(tasks, operations, run),
+    )
 
 
 def pack(spans: Sequence[Span]) -> list[int]:
@@ -163,37 +215,59 @@ def _lane_of(entry: Entry) -> tuple[str, str]:
         return entry.led_to.node, entry.led_to.task
     if entry.record.task:
         return "", entry.record.task
-    host = entry.record.target.rpartition(":")[0] or entry.record.target
+    address = entry.record.target.rpartition("://")[2]
+    host = address.rpartition(":")[0] or address
     return "", f"reached no task, {host}" if entry.is_logged else f"sent to {host}"
 
 
-def _bands(operations: Sequence[Operation], origin: float, seconds: float) -> tuple[Band, ...]:
-    def clip(interval: Operation | Replacement) -> Span | None:
-        started = max(interval.started - origin, 0.0)
-        finished = min(interval.finished - origin, seconds)
-        return (started, finished) if started < finished else None
+def _node_lanes(tasks: Sequence[TaskSpan], operations: Sequence[Operation], run: _Window) -> tuple[NodeLane, ...]:
+    shown = [(task, span) for task in tasks if (span := run.clip(task))]
+    killed = {node for fault in operations if run.clip(fault) for node in fault.killed}
+    lanes: list[NodeLane] = []
+    first_row = 0
+    for node in sorted({task.node for task, _ in shown} | killed):
+        own = [(task, span) for task, span in shown if task.node == node]
+        rows = pack([span for _, span in own])
+        bars = tuple(_task_bar(task, span, first_row + row, run) for (task, span), row in zip(own, rows, strict=True))
+        dead = tuple(span for fault in operations if node in fault.killed and (span := run.clip(fault)))
+        lanes.append(NodeLane(node, first_row, max(rows, default=0) + 1, bars, dead))
+        first_row += lanes[-1].rows
+    return tuple(lanes)
 
-    within = [(operation, span) for operation in operations if (span := clip(operation))]
+
+def _task_bar(task: TaskSpan, span: Span, row: int, run: _Window) -> TaskBar:
+    ending = task.ending if task.finished <= run.ended else ""
+    # The tasks of a service that was looked up just before the load are first seen during its warm-up.
+    return TaskBar(task.task, *span, row, is_new=task.started > max(run.began, run.origin), ending=ending)
+
+
+def _bands(operations: Sequence[Operation], run: _Window) -> tuple[Band, ...]:
+    within = [(operation, span) for operation in operations if (span := run.clip(operation))]
     wholes = [(operation.name, span, FAULT if operation.is_fault else OPERATION) for operation, span in within]
     rows = pack([span for _, span in within])
     parts = [
-        (part.slot, span, PART) for operation, _ in within for part in operation.replacements if (span := clip(part))
+        (part.slot, span, PART)
+        for operation, _ in within
+        for part in operation.replacements
+        if (span := run.clip(part))
     ]
     first_row = max(rows, default=-1) + 1
     rows += [first_row + row for row in pack([span for _, span, _ in parts])]
     return tuple(Band(name, *span, row, kind) for (name, span, kind), row in zip([*wholes, *parts], rows, strict=True))
 
 
-def _bins(entries: Iterable[Entry], origin: float, seconds: float) -> tuple[Bin, ...]:
+def _bins(entries: Iterable[Entry], run: _Window) -> tuple[Bin, ...]:
+    seconds = run.ended - run.began
     width = next((candidate for candidate in _BIN_SECONDS if seconds <= candidate * _BINS_MAX), _BIN_SECONDS[-1])
     count = max(1, math.ceil(seconds / width))
     # The last request may end exactly at the end of the last bin.
     *ended, at_end = by_bin = [list[Entry]() for _ in range(count + 1)]
     for entry in entries:
         if entry.request_class != UNSENT:
-            by_bin[int((entry.record.finished - origin) / width)].append(entry)
+            by_bin[int((entry.record.finished - run.began) / width)].append(entry)
     ended[-1] += at_end
-    return tuple(_bin(number * width, width, members) for number, members in enumerate(ended))
+    first = run.began - run.origin
+    return tuple(_bin(first + number * width, width, members) for number, members in enumerate(ended))
 
 
 def _bin(started: float, width: float, entries: Sequence[Entry]) -> Bin:

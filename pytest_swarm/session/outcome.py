@@ -52,6 +52,7 @@ def outcome_of(session: Session) -> ProcessOutcome:
         verdicts=[_verdict(session, *run) for run in zip(session.runs, summary.runs, strict=True)],
         progress=[] if session.dialect.is_command else list(session.progress.history),
         annotations=annotations_of(run for run in session.runs if not session.expects(run)),
+        failed_tests=list(session.failed_tests),
         not_archived=list(session.failures_not_archived),
         hints=[*dict.fromkeys(session.notes), *_hints(session)],
     )

@@ -109,7 +109,7 @@ def _write_files(outcome: ProcessOutcome, directory: Path, overview: Overview | 
         # Jinja is imported only if there is a page to write.
         from pytest_swarm.report.page import write_page
 
-        yield write_page(directory, outcome.summary, outcome.drawings, overview)
+        yield write_page(directory, outcome.summary, outcome.drawings, overview, outcome.failed_tests)
 
 
 def _save(session: Session, name: str, docker_version: str) -> str:

@@ -38,6 +38,7 @@ class Session:
     tests_with_loads: set[str] = dataclasses.field(default_factory=set)
     """The node ids of all tests that had a run, valid or not."""
     passed_tests: set[str] = dataclasses.field(default_factory=set)  # the node ids, in this process
+    failed_tests: list[str] = dataclasses.field(default_factory=list)  # only those with a cluster or a load
     explained_runs: set[tuple[str, str]] = dataclasses.field(default_factory=set)
     """The test and the name of each run whose problems pytest prints as the test's failure."""
     baseline: Mapping[str, Figures] | None = None

@@ -1,6 +1,6 @@
 "use strict";
 
-// Draws one run on a shared time axis: operations, requests, request rates and latency.
+// Draws one run on a shared time axis: operations, tasks, requests, request rates and latency.
 // uPlot provides the axes, the cursor and the zoom. It has no chart type for request bars, so they are painted here.
 
 const FONT = "11px system-ui, sans-serif";
@@ -15,13 +15,14 @@ class Figure {
     this.data = data;
     this.isHidden = isHidden;
     // Keep the first and the last bar off the edges.
-    const margin = Math.max(data.seconds, 0.001) * 0.01;
-    this.whole = [-margin, data.seconds + margin];
+    const margin = Math.max(data.finished - data.started, 0.001) * 0.01;
+    this.whole = [data.started - margin, data.finished + margin];
     this.plotArea = root.querySelector(".plots");
-    this.labelWidth = Math.max(70, ...data.lanes.map((lane) => widthOf(lane.label) + 14));
+    this.labelWidth = Math.max(70, ...[...data.lanes, ...data.nodes].map((lane) => widthOf(lane.label) + 14));
     this.tooltip = root.querySelector(".tooltip");
     this.plots = {};
     if (data.bands.length > 0) this.plots.bands = this.bandsPlot();
+    if (data.nodes.length > 0) this.plots.tasks = this.tasksPlot();
     this.plots.requests = this.requestsPlot();
     this.plots.rates = this.ratesPlot();
     this.plots.latency = this.latencyPlot();
@@ -108,24 +109,69 @@ class Figure {
     });
   }
 
+  tasksPlot() {
+    const { nodes } = this.data;
+    const rows = nodes.at(-1).first_row + nodes.at(-1).rows;
+    return this.plot({
+      height: 18 * rows + 8,
+      xAxis: { show: false },
+      yAxis: laneAxis(nodes),
+      yScale: { dir: -1, range: [-0.5, rows - 0.5] },
+      paint: (plot, context) => {
+        for (const node of nodes) {
+          const [top, bottom] = toPixels(plot, "y", node.first_row - 0.5, node.first_row + node.rows - 0.5);
+          for (const span of node.dead) this.paintSpan(plot, context, span, [top, bottom], node.dead_colour, "down");
+          for (const task of node.tasks) {
+            const edges = toPixels(plot, "y", task.row - 0.42, task.row + 0.42);
+            this.paintSpan(plot, context, [task.started, task.finished], edges, task.colour, task.label);
+          }
+        }
+        this.paintBorders(plot, context, nodes);
+      },
+      describe: (plot, second, y) => {
+        const isAt = (task) => task.row === Math.round(y) && task.started <= second && second <= task.finished;
+        const node = nodes.find((each) => each.tasks.some(isAt));
+        return node && taskDetailsOf(node, node.tasks.find(isAt));
+      },
+    });
+  }
+
+  // A labelled box. The label is cut off at its end, where the next one may begin.
+  paintSpan(plot, context, span, [top, bottom], colour, label) {
+    const [left, right] = toPixels(plot, "x", ...span);
+    context.save();
+    context.beginPath();
+    context.rect(left, top, Math.max(right - left - uPlot.pxRatio, 1), bottom - top);
+    context.clip();
+    context.globalAlpha = 0.4;
+    context.fillStyle = colour;
+    context.fill();
+    context.globalAlpha = 1;
+    context.fillStyle = this.colour("--text");
+    context.textAlign = "left";
+    context.textBaseline = "middle";
+    context.fillText(label, Math.max(left, plot.bbox.left) + 4 * uPlot.pxRatio, (top + bottom) / 2);
+    context.restore();
+  }
+
+  paintBorders(plot, context, lanes) {
+    context.fillStyle = this.colour("--line");
+    for (const lane of lanes.slice(1)) {
+      const border = plot.valToPos(lane.first_row - 0.5, "y", true);
+      context.fillRect(plot.bbox.left, Math.round(border), plot.bbox.width, uPlot.pxRatio);
+    }
+  }
+
   requestsPlot() {
     const { lanes, rows } = this.data;
     return this.plot({
       height: Math.max(150, 18 * lanes.length, Math.min(9 * rows, 700)) + 28,
       xAxis: {},
-      yAxis: {
-        splits: lanes.map((lane) => lane.first_row + (lane.rows - 1) / 2),
-        values: lanes.map((lane) => lane.label),
-        grid: { show: false },
-      },
+      yAxis: laneAxis(lanes),
       yScale: { dir: -1, range: [-0.5, Math.max(rows, 1) - 0.5] },
       shade: true,
       paint: (plot, context) => {
-        context.fillStyle = this.colour("--line");
-        for (const lane of lanes.slice(1)) {
-          const border = plot.valToPos(lane.first_row - 0.5, "y", true);
-          context.fillRect(plot.bbox.left, Math.round(border), plot.bbox.width, uPlot.pxRatio);
-        }
+        this.paintBorders(plot, context, lanes);
         for (const [name, bars] of this.shownBars()) paintBars(plot, context, bars, this.data.colours[name], rows);
         for (const [name, bars] of this.shownBars()) {
           // A short bar among many would be thinner than a pixel.
@@ -171,7 +217,7 @@ class Figure {
     const ofBins = (name) => [null, ...this.data.bins.map((bin) => bin[name]), null];
     return this.plot({
       height: 166,
-      xAxis: { label: "seconds since the first request", labelSize: 18, labelFont: FONT },
+      xAxis: { label: `seconds since ${this.root.dataset.origin}`, labelSize: 18, labelFont: FONT },
       yAxis: { label: "latency, s" },
       columns: [this.rateColumns()[0], ...lines.map(([name]) => ofBins(name))],
       // A value between two gaps has no line.
@@ -317,6 +363,14 @@ class Figure {
   }
 }
 
+function laneAxis(lanes) {
+  return {
+    splits: lanes.map((lane) => lane.first_row + (lane.rows - 1) / 2),
+    values: lanes.map((lane) => lane.label),
+    grid: { show: false },
+  };
+}
+
 function paintBars(plot, context, bars, colour, rows) {
   context.fillStyle = colour;
   const { start, scale } = scaleOf(plot);
@@ -387,6 +441,12 @@ function detailsOf(bars, index, texts) {
     ["service", text("server")],
     ["", `received ${moment(bars.received[index])}, finished ${moment(bars.served[index])}`],
   ];
+}
+
+function taskDetailsOf(node, task) {
+  const start = task.is_new ? `running from ${seconds(task.started)}` : "running before the change";
+  const end = task.ending ? `${task.ending} at ${seconds(task.finished)}` : "outlasted the load";
+  return [["task", `${task.task} on ${node.node}`], ["", `${start}; ${end}`]];
 }
 
 function spanOf(bin) {

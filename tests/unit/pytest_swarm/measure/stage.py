@@ -144,6 +144,7 @@ class Stage:
             confidential=set(),
             is_for_compose_up={},
             services=(),
+            node_ids=lambda: {"n1": "id1"},
             api=SimpleNamespace(services=list),
         )
         service: Any = SimpleNamespace(
@@ -198,6 +199,7 @@ def behind_a_proxy(stage: Stage) -> LoadRun:
         id="proxy", name="front", published_ports=[80], deployment=Deployment("proxy:1", "proxy")
     )
     proxy.inspect, proxy.tasks = stage.run.service.inspect, list
+    proxy.transitions = ()
     proxy.observer = SimpleNamespace(listen=contextlib.nullcontext)
     whole = stage.run
     target = ServiceTarget(whole.cluster, whole.service, "load2", proxy)

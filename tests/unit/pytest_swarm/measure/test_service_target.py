@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import contextlib
 import json
+import math
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -12,6 +14,8 @@ import pytest_swarm.load.generator
 from pytest_swarm import InvalidRun, LoadFailed
 from pytest_swarm.analysis.load_settings.settings import parse_settings
 from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.analysis.task_lifetimes import Transition
+from pytest_swarm.analysis.task_spans import TaskSpan
 from pytest_swarm.load.generator import cooldown_for
 from pytest_swarm.load.launcher import CONFIG_FILE
 from pytest_swarm.measure.service_load import ServiceLoad
@@ -121,6 +125,19 @@ def test_the_load_is_stopped_even_when_the_logs_fail(stage: Stage) -> None:
         raise ValueError("the test's own failure")
 
     assert sorted(stage.actions[-2:]) == ENDED[1:]
+
+
+def test_the_reports_get_the_tasks_and_the_changes(stage: Stage) -> None:
+    stage.end("answered")
+    service: Any = stage.run.service
+    service.transitions = (Transition(1.0, "abc", 1, "id1", "running", "running"),)
+    (stage.results / "locust.html").write_text("<body></body>")
+
+    with stage.run as run:
+        run.cluster.operations.append(Operation("n2 paused", 1.5, math.inf, is_fault=True))
+
+    assert run.result.task_spans == (TaskSpan("n1", "shop.1.abc", 1.0, math.inf),)
+    assert (run.results / "locust.html").read_text().count("n2 paused") == 1
 
 
 def test_locust_s_own_reports_are_not_awaited(stage: Stage) -> None:

@@ -127,6 +127,46 @@ def test_an_invalid_run_is_not_good(tmp_path: Path) -> None:
     assert {"INVALID", "too thin"} <= set(page.text)
 
 
+def test_a_loss_has_the_same_time_in_the_problem_the_chart_and_the_list(tmp_path: Path) -> None:
+    run = a_loss()
+    page = page_of(tmp_path, (run, draw(run)))
+
+    bars = figure_in(page.items[0])["bars"]["reset"]
+    assert (bars["left"], bars["right"]) == ([0.9], [1.85])
+    in_problem, in_list = [line for line in page.text if re.search(r"from 0\.9 s to 1\.[89] s$", line)]
+    assert in_problem.endswith(f"once {in_list}")
+
+
+def test_the_heading_counts_every_failed_test(tmp_path: Path) -> None:
+    ledger, update = books(60)
+    passed = load_run(ledger, [update], scenario="test_own_assertion")
+    lossy = a_loss()
+    failed = [lossy.config.scenario, "test_own_assertion", "test_without_result", "test_without_result"]
+
+    path = write_page(tmp_path, summarize(session_of(passed, lossy)), [any_drawing()] * 2, failed_tests=failed)
+
+    page = Elements(path.read_text(encoding="utf-8"))
+    assert page.text[1:3] == [
+        "3 tests failed. 2 loads: 1 with problems",
+        "1 of 120 requests lost, not counting 1 failed test without a finished load",
+    ]
+    assert page.text.count("the test failed") == 2
+
+
+@pytest.mark.parametrize(("fates", "title"), [({}, "1 test failed. 1 load: all passed"), ({30: "reset"}, "FAILED web")])
+def test_the_only_load_is_the_heading_unless_that_hides_a_failure(
+    tmp_path: Path, fates: dict[int, str], title: str
+) -> None:
+    ledger, update = books(60, fates)
+    session = session_of(run := load_run(ledger, [update]))
+    session.options = dataclasses.replace(session.options, report_dir=tmp_path)
+    session.failed_tests.append(run.config.scenario)
+
+    list(write_reports(session))
+
+    assert Elements((tmp_path / "report.html").read_text(encoding="utf-8")).text[0].startswith(title)
+
+
 def test_a_fault_without_an_end_is_said_to_have_none(tmp_path: Path) -> None:
     ledger, update = books(60)
     fault = Operation("n2 partitioned", update.started, math.inf, is_fault=True)

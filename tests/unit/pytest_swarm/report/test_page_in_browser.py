@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import io
+import math
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -12,13 +13,17 @@ import pytest
 from PIL import Image, ImageColor
 
 from pytest_swarm.analysis.ledger import balance
-from pytest_swarm.analysis.phases import split_into_phases
+from pytest_swarm.analysis.phases import Operation, split_into_phases
+from pytest_swarm.analysis.task_spans import TaskSpan
+from pytest_swarm.load.locust_report import mark_report
 from pytest_swarm.report.figure import COLOURS, HELD
 from pytest_swarm.report.page import draw, write_page
 from pytest_swarm.session.outcome import summarize
 from tests.support.browser import NoBrowser, chrome
 from tests.unit.pytest_swarm.books import record
+from tests.unit.pytest_swarm.locust_runs import run_open
 from tests.unit.pytest_swarm.rollouts import books, load_run, session_of
+from tests.unit.pytest_swarm.scripted_server import scripted_server
 
 if TYPE_CHECKING:  # the gate collects these tests without running them
     from selenium.webdriver import Chrome
@@ -43,6 +48,17 @@ PLACE_OF_LABELS = """
 const { plots } = figures.get(document.querySelector(".run[open]"));
 const [all, frame] = [plots.requests.root, plots.requests.over].map((each) => each.getBoundingClientRect());
 return [all.left, frame.top, frame.left - 2, frame.bottom];
+"""
+MIDDLE_OF_TASKS = """
+const box = figures.get(document.querySelector(".run[open]")).plots.tasks.over.getBoundingClientRect();
+return [box.left + box.width / 2, box.top + box.height / 2];
+"""
+# How much of Locust's first chart is light red.
+SHADED_SHARE = """
+const canvas = document.querySelector("canvas");
+if (!canvas) return 0;
+const { data } = canvas.getContext("2d").getImageData(0, 0, canvas.width, canvas.height);
+return data.filter((red, index) => index % 4 === 0 && red - data[index + 1] > 15).length / (data.length / 4);
 """
 STORIES = """
 const shown = [...document.querySelectorAll(".tooltip")].filter((each) => each.checkVisibility());
@@ -155,8 +171,21 @@ def test_pointing_at_a_loss_tells_both_sides(browser: Browser, page: Path) -> No
     assert "to 198.18.0.2:8080 on a fresh connection response: " in story
     assert story.endswith(
         "service: had received but not finished it on task web.2.nk3id8cs7epkf7pm1wfsp41ea at node n2 "
-        "received 14.401 s, finished never"
+        "received 4.401 s, finished never"
     )
+
+
+def test_pointing_at_a_task_names_its_node_and_its_end(browser: Browser, tmp_path: Path) -> None:
+    ledger, update = books(SMALL)
+    task = TaskSpan("n2", f"web.1.{HOSTILE}", ledger.began - 60, update.started + 8, "died with its node")
+    run = dataclasses.replace(load_run(ledger, [update]), task_spans=(task,))
+    browser.open(write_page(tmp_path, summarize(session_of(run)), [draw(run)]))
+
+    x, y = browser.run(MIDDLE_OF_TASKS)
+    browser.emulate("Input.dispatchMouseEvent", type="mouseMoved", x=x, y=y)
+
+    (story,) = browser.wait(lambda: browser.run(STORIES))
+    assert story == f"task: web.1.{HOSTILE} on n2\nrunning before the change; died with its node at 8.000 s"
 
 
 def test_what_a_peer_sent_is_shown_and_not_run(browser: Browser, page: Path) -> None:
@@ -166,6 +195,17 @@ def test_what_a_peer_sent_is_shown_and_not_run(browser: Browser, page: Path) -> 
 
     assert HOSTILE in story
     assert browser.run("return [document.title, document.images.length]") == ["2 loads: 1 with problems", 0]
+
+
+def test_locust_s_report_draws_a_fault(driver: Chrome, tmp_path: Path) -> None:
+    with scripted_server(lambda request_id: "ok") as server:
+        run_open(tmp_path, f"127.0.0.1:{server.port}", rate=20, requests=80, late_after=5)
+    mark_report(tmp_path, [Operation("n2 killed", 0.0, math.inf, is_fault=True)])
+
+    driver.get((tmp_path / "locust.html").as_uri())
+
+    Browser(driver).wait(lambda: driver.execute_script(SHADED_SHARE) > 0.2, DRAWN_SECONDS)
+    driver.get_log("browser")  # type: ignore[no-untyped-call]  # Locust's page lacks its icons
 
 
 def test_a_class_can_be_hidden_and_shown_again(browser: Browser, page: Path) -> None:
@@ -216,7 +256,7 @@ def test_dragging_across_a_span_enlarges_it_in_all_plots(browser: Browser, page:
     browser.wait(lambda: browser.run(SPAN) != whole)
     spans = browser.run(SPAN)
     assert spans == [spans[0]] * 4
-    assert spans[0][0] == pytest.approx(15.35, abs=0.1)
+    assert spans[0][0] == pytest.approx(5.35, abs=0.1)
     browser.run("document.querySelector('.run[open] button[value=whole]').click()")
     browser.wait(lambda: browser.run(SPAN) == whole)
 

@@ -35,7 +35,7 @@ def test_a_loss_is_told_from_both_sides() -> None:
     assert row["client"] == "to 198.18.0.2:8080 on a fresh connection"
     assert row["response"] == "EOF"
     assert row["server"] == f"had received but not finished it on task {_TASK} at node n2"
-    assert round(row["received"], 3) == 14.401
+    assert round(row["received"], 3) == 4.401
     assert row["served"] is None
 
 

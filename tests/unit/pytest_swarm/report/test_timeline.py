@@ -12,7 +12,8 @@ from hypothesis import strategies as st
 
 from pytest_swarm.analysis.ledger import ClientRecord, Ledger, ServerEvent, balance
 from pytest_swarm.analysis.phases import Operation, Replacement, split_into_phases
-from pytest_swarm.report.timeline import FAULT, OPERATION, PART, Timeline, build_timeline, pack
+from pytest_swarm.analysis.task_spans import TaskSpan
+from pytest_swarm.report.timeline import FAULT, OPERATION, PART, NodeLane, TaskBar, Timeline, build_timeline, pack
 from tests.unit.pytest_swarm.books import finished, received, record
 from tests.unit.pytest_swarm.rollouts import STARTED, books
 
@@ -100,10 +101,10 @@ def test_operations_are_bands_cut_to_the_run_with_their_parts_below() -> None:
 
     assert bands[0] == ()
     assert [(band.name, band.started, band.finished, band.row, band.kind) for band in bands[1]] == [
-        ("update", 2.0, 8.0, 0, OPERATION),
-        ("n2 killed", 3.0, 10.0, 1, FAULT),
-        ("slot 1", 2.5, 4.0, 2, PART),
-        ("slot 2", 4.0, 6.0, 2, PART),
+        ("update", 0.0, 6.0, 0, OPERATION),
+        ("n2 killed", 1.0, 8.0, 1, FAULT),
+        ("slot 1", 0.5, 2.0, 2, PART),
+        ("slot 2", 2.0, 4.0, 2, PART),
     ]
 
 
@@ -138,16 +139,43 @@ def test_a_bin_without_an_answer_has_no_percentile() -> None:
 def test_an_empty_run_is_an_empty_picture() -> None:
     timeline = build_timeline(balance([], [], split_into_phases(0.0, 0.0, []), 0), [])
 
-    assert (timeline.lanes, timeline.bars, timeline.rows, timeline.seconds) == ((), (), 0, 0.0)
+    assert (timeline.lanes, timeline.bars, timeline.rows, timeline.finished) == ((), (), 0, 0.0)
 
 
-def test_moments_are_told_from_the_first_request_on() -> None:
+def test_times_count_from_the_start_of_the_change() -> None:
     ledger, update = books(300)
     timeline = build_timeline(ledger, [update])
 
-    assert timeline.origin == STARTED
-    assert min(bar.started for bar in timeline.bars) == pytest.approx(0.0, abs=1e-6)
-    assert timeline.bands[0].started == pytest.approx(10.0)
+    assert timeline.origin == update.started == STARTED + 10
+    assert min(bar.started for bar in timeline.bars) == pytest.approx(-10.0, abs=1e-6)
+    assert (timeline.started, timeline.bins[0].started, timeline.bands[0].started) == (-10.0, -10.0, 0.0)
+    assert build_timeline(ledger, []).origin == STARTED
+
+
+def test_each_node_has_a_lane_with_the_tasks_that_ran_during_the_load() -> None:
+    operations = [Operation("update", 2.0, 5.0), Operation("n3 killed", 6.0, math.inf, is_fault=True, killed=("n3",))]
+    tasks = [
+        TaskSpan("n2", "web.1.old", -50.0, 4.0, "stopped"),
+        TaskSpan("n2", "web.1.new", 3.0, 60.0, "stopped"),
+        TaskSpan("n1", "db.1.only", -50.0, math.inf),
+        TaskSpan("n4", "web.1.before-the-load", -90.0, -50.0, "stopped"),
+    ]
+    ledger = _ledger([record(number, at=float(number)) for number in range(10)])
+
+    db, web, dead = build_timeline(ledger, operations, tasks).nodes
+
+    assert db == NodeLane("n1", 0, 1, (TaskBar("db.1.only", -2.0, 8.0, 0, is_new=False, ending=""),), ())
+    assert web.tasks == (
+        TaskBar("web.1.old", -2.0, 2.0, 1, is_new=False, ending="stopped"),
+        TaskBar("web.1.new", 1.0, 8.0, 2, is_new=True, ending=""),
+    )
+    assert dead == NodeLane("n3", 3, 1, (), ((4.0, 8.0),))
+
+
+def test_requests_for_a_url_have_a_lane_for_each_host() -> None:
+    sent = [dataclasses.replace(record(number), target=f"http://198.18.0.{number}:80") for number in (2, 3)]
+
+    assert [lane.task for lane in drawn(sent, [], []).lanes] == ["sent to 198.18.0.2", "sent to 198.18.0.3"]
 
 
 def _ledger(records: list[ClientRecord]) -> Ledger:
@@ -163,4 +191,4 @@ def test_a_long_run_draws_every_loss_and_the_slowest_successes(monkeypatch: pyte
 
     assert sum(bar.entry.is_lost for bar in sampled.bars) == 10
     assert sorted(bar.entry.record.seconds for bar in sampled.bars if not bar.entry.is_lost) == [*[0.5] * 9, 9]
-    assert (sampled.bins, sampled.seconds) == (whole.bins, whole.seconds)
+    assert (sampled.bins, sampled.finished) == (whole.bins, whole.finished)
