@@ -279,9 +279,9 @@ class Cluster(Swarm, FaultMethods):
         numbers = itertools.count(len(self._services) + 1)
         return next(name for name in (f"web{number}" for number in numbers) if name not in self.names_of_others)
 
-    def dns(self, service: Service, name: str = "", *, network: str, image: str = "") -> DnsWatch:
+    def dns(self, service: Service, name: str = "", *, network: str = "", image: str = "") -> DnsWatch:
         """Query a DNS name (default: the service's) repeatedly from a task on every node. The tasks run `image`
-        (default: the service's), which must contain Python.
+        (default: the service's), which must contain Python. `network` is needed only if the service has several.
         """
         image = image or service.deployment.image
         return DnsWatch(self, service, name or service.name, network, image, self._record_dns)

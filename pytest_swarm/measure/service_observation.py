@@ -26,6 +26,7 @@ from pytest_swarm.measure.loss_causes import LossInspection
 from pytest_swarm.measure.observers.held_connections import add_disconnects
 from pytest_swarm.measure.observers.server_log import first_served
 from pytest_swarm.measure.observers.stand_in import audit_stand_in
+from pytest_swarm.measure.observers.task_spans import task_spans
 from pytest_swarm.measure.recording_file import RECORDING_FILE, save_recording
 from pytest_swarm.measure.result import Observation, ServiceInfo
 from pytest_swarm.measure.service_load import ServiceLoad
@@ -98,6 +99,8 @@ def observe(
     audits = audits.merged(Audits(stand_in=stand_in))
     findings += unplanned_failures(observers.nodes.failures, load.swarm.operations)
     observed = Observation(workload, ledger, operations, expected, findings, causes=causes, service=info, audits=audits)
+    spans = task_spans(load.swarm, [observers.measured, *observers.others], operations)
+    observed = dataclasses.replace(observed, task_spans=spans)
     return observed if workload.locustfile is None else _with_users(observed, expected)
 
 

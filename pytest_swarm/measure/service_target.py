@@ -220,7 +220,7 @@ class ServiceTarget:
             self.swarm.confidential.update(secret.value for secret in secrets_of(read.headers, b"", read.path))
         unfinished = self._unfinished_updates(output)
         with self._timed("reading logs"):
-            load.stop_in_background()
+            load.stop_in_background(self.operations)
             events = observers.stop(output)
         ended = EndedLoad(
             output=output,

@@ -13,6 +13,7 @@ from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.analysis.kinds import MISSING_ASSET, format_times
 from pytest_swarm.analysis.loss_groups import group_losses, groups_with_entries
+from pytest_swarm.analysis.moments import time_origin
 from pytest_swarm.analysis.phases import ROLLBACK, describe_moment, is_named
 from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
 from pytest_swarm.verdict.drafts import Draft, FailedRoute, LoggedLine, Rank
@@ -173,7 +174,7 @@ def _add_exceptions(drafts: Sequence[Draft], run: Measured, versions: Versions) 
 
 def describe_losses(draft: Draft, run: Measured) -> None:
     """Add what was lost, and when. Times count from the start of the change."""
-    began = min((operation.started for operation in run.operations), default=run.ledger.began)
+    began = time_origin(run.operations, run.ledger.began)
     # There may be many missing assets, and the verdict lists them anyway.
     assets = [entry for entry in draft.losses if entry.record.error == MISSING_OLD_ASSET]
     groups = group_losses(entry for entry in draft.losses if entry.record.error != MISSING_OLD_ASSET)
