@@ -75,7 +75,7 @@ class Conclusion(_VerdictPart, frozen=True, kw_only=True):
     """The parts of the verdict around its problems."""
 
     result: Word
-    subject: Annotated[str, Meta(description="The old and the new version, or the URL and the deploy command.")] = ""
+    subject: Annotated[str, Meta(description="The versions and a release's orchestrator, or a URL and command.")] = ""
     safety: Annotated[dict[Step, Safety], Meta(description="Empty unless the change was a release.")] = {}
     totals: Annotated[str, Meta(description="How many requests were lost, and what was tested.")] = ""
     override: Annotated[str, Meta(description="How to try the Compose file with the fixes, and its path.")] = ""

@@ -19,6 +19,7 @@ from pytest_swarm.verdict.problems import OVER_BUDGET
 from pytest_swarm.verdict.wording import Versions, listed
 from pytest_swarm.verdict.write_problems import WRITES_DISTURBED, WRITES_LOST
 
+_ORCHESTRATORS = {"orchestrator": "swarmd", "docker": "Docker"}
 _UNTIMED = (OVER_BUDGET, WRITES_LOST, WRITES_DISTURBED)
 """These problems count against the rollout, but a rollback in the same run may have caused them."""
 
@@ -31,7 +32,9 @@ class ReleaseExplainer(Explainer):
         return run.audits.release is not None or run.audits.skew is not None
 
     def subject(self, run: ExplainedRun) -> str:
-        return str(Versions.of(run)) or _changed_services(run)
+        changed = str(Versions.of(run)) or _changed_services(run)
+        # A result on one orchestrator does not apply to the other.
+        return f"{changed} on {_ORCHESTRATORS[run.service.engine]}" if changed and run.service else changed
 
     def safety(self, run: ExplainedRun, problems: Sequence[Problem]) -> Mapping[Step, Safety]:
         return {step: _safety(step, run, problems) for step in Step}

@@ -161,7 +161,7 @@ def test_a_migration_command_has_the_new_image_and_the_environment_of_its_servic
 
     assert result.returncode == 1, result.stdout + result.stderr
     output = unwrapped(result.stdout)
-    assert output.startswith(f"FAILED {OLD} -> {NEW} rollout: unsafe"), result.stdout + result.stderr
+    assert re.match(rf"FAILED {OLD} -> {NEW} on \w+ rollout: unsafe", output), result.stdout + result.stderr
     assert "1. The migration failed, so no service was updated " in output
     assert re.search(r" new web: task: non-zero exit \(4\), after [\d.]+ s log new web: graceful is 1 ", output)
     assert "warning: worker still runs old: --image updates " in result.stderr

@@ -317,7 +317,7 @@ def test_both_versions_serve_during_the_hold_and_the_rollback_is_safe(tmp_path: 
     result = check("shop", tmp_path, "--update", "web=stack-shop:2", "--hold", f"{HELD_SECONDS}s", "--rollback")
 
     assert result.returncode == 0, result.stdout + result.stderr
-    assert "stack-shop:1 -> stack-shop:2 rollout: safe rollback: safe" in unwrapped(result.stdout)
+    assert re.search(r"stack-shop:1 -> stack-shop:2 on \w+ rollout: safe rollback: safe", unwrapped(result.stdout))
     assert "lost in 2 updates" in result.stdout
     (run,) = json.loads((tmp_path / "summary.json").read_text())["runs"]
     assert any(re.search(r"update [\d.]+ s, rollback [\d.]+ s", each) for each in run["conclusion"]["facts"])

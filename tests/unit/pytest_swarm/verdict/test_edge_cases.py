@@ -145,7 +145,7 @@ def test_a_regression_is_not_called_safe(monkeypatch: pytest.MonkeyPatch, capsys
     monkeypatch.setattr("pytest_swarm.cli.reporting.has_regressed", lambda _: True)
 
     assert Reporter("check", Options(report_dir=None), Console(Progress(None))).record(run_of(UPDATE), 0) == FAILED
-    assert capsys.readouterr().out.startswith("FAILED  shop:1 -> shop:2\n\n1. The run is worse than its baseline")
+    assert capsys.readouterr().out.startswith("FAILED  shop:1 -> shop:2 on swarmd\n\n1. The run is worse than its")
 
 
 @pytest.mark.parametrize("has_logs", [True, False])

@@ -61,7 +61,7 @@ def test_one_dropped_column_is_one_problem() -> None:
     run = dropped_column()
 
     assert printed(run) == [
-        "FAILED  shop:1 -> shop:2    rollout: unsafe    rollback: unsafe    (1 warning above)",
+        "FAILED  shop:1 -> shop:2 on swarmd    rollout: unsafe    rollback: unsafe    (1 warning above)",
         "",
         "1. The migration drops grants.legacy_code, which the old version still uses (120 requests lost)",
         "   fails    GET /grants returns 500 instead of 200, as does POST /grants",
@@ -193,7 +193,7 @@ def test_a_pass_takes_five_lines_and_names_its_limits() -> None:
     run = release(Audits(replay=audits["replay"], skew=skew, schema=SchemaAudit(changes=(UNUSED,))))
 
     assert printed(run) == [
-        "PASSED  shop:1 -> shop:2    rollout: partly tested    rollback: safe    (1 warning above)",
+        "PASSED  shop:1 -> shop:2 on swarmd    rollout: partly tested    rollback: safe    (1 warning above)",
         "0 of 350 lost in 2 updates. Replayed in 12 combinations: 3 routes, no writes, not logged in.",
         "note: this result does not apply to Docker's swarm mode: test that with --engine=docker",
         "note: flaky, so a failure that did not recur was ignored: test_cart",

@@ -130,7 +130,7 @@ def test_the_verdict_and_the_status(
     output, errors = capsys.readouterr()
     lines, (word, rollout, rollback) = output.splitlines(), header
     assert (found, errors) == (status, warnings)
-    assert lines[0] == f"{word}  shop:1 -> shop:2    rollout: {rollout}    rollback: {rollback}"
+    assert lines[0] == f"{word}  shop:1 -> shop:2 on Docker    rollout: {rollout}    rollback: {rollback}"
     assert [line for line in lines if re.match(r"\d\. ", line)] == titles
     assert f"{totals} Tested 1 route, no writes, not logged in." in lines
     assert (CRASH in output) == bool(outcome.change.failure)
@@ -225,7 +225,10 @@ def test_the_verdict_includes_the_rollback(failure: str, rollback: str, titles: 
 
     conclusion = conclusion_of(result)
 
-    assert (conclusion.subject, conclusion.safety) == ("shop:1 -> shop:2", {"rollout": "safe", "rollback": rollback})
+    assert (conclusion.subject, conclusion.safety) == (
+        "shop:1 -> shop:2 on Docker",
+        {"rollout": "safe", "rollback": rollback},
+    )
     assert conclusion.facts == (f"on {ENGINE}: update 1.0 s, rollback 1.0 s", "the release changes web")
     assert [each.title for each in problems_of(result)] == titles
 
@@ -247,7 +250,7 @@ def test_the_verdict_names_the_whole_release(names: list[str], failure: str, tit
 
     conclusion = conclusion_of(result)
 
-    assert (conclusion.subject, conclusion.totals[:13]) == ("shop:1 -> shop:2", "0 of 300 lost")
+    assert (conclusion.subject, conclusion.totals[:13]) == ("shop:1 -> shop:2 on Docker", "0 of 300 lost")
     steps = ", ".join(f"{name} 1.0 s" for name in names)
     assert conclusion.facts == (f"on {ENGINE}: {steps}", "the release changes web, worker and cache")
     assert [each.title for each in problems_of(result)] == titles

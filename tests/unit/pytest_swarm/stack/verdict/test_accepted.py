@@ -47,7 +47,7 @@ def test_a_route_covers_its_tests_and_errors(tmp_path):
     assert pasted(audits) == [NOTES]
     accepted = accept(audits, [NOTES, replace(NOTES, name="GET /gone 404")])
     text = printed(accepted)
-    assert text.startswith("PASSED  shop:1 -> shop:2    rollout: risk accepted")
+    assert text.startswith("PASSED  shop:1 -> shop:2 on swarmd    rollout: risk accepted")
     assert "accepted: route GET /notes/* 500 (migration): unused (covers test_read" in text
     assert "not found in this run: route GET /gone 404" in text
     assert accepted.acceptance.after_migration() == {("GET", "/notes/*", 500)}
