@@ -62,9 +62,9 @@ class ServiceObservers:
         for start in starts:
             start.result()
         self._running.enter_context(self.stack.watching())
-        self._running.enter_context(self._service.observer.follow(self.measured.tasks.on_tasks))
+        self._running.enter_context(self._service.observer.follow(self.measured.on_tasks))
         for other in self.others:
-            self._running.enter_context(other.service.observer.listen(other.tasks.on_tasks))
+            self._running.enter_context(other.service.observer.listen(other.on_tasks))
         self.stack.before_change()
 
     def stop(self, output: LoadOutput) -> list[ServerEvent]:

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from pytest_swarm.analysis.audits.release.observations import Aspect
 from pytest_swarm.analysis.budget import format_figure
+from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.analysis.findings import Code, FindingKind, Severity
 from pytest_swarm.analysis.resolution import resolution_line
 from pytest_swarm.analysis.responses.changes import Change
@@ -21,6 +22,7 @@ from pytest_swarm.verdict.same_stop import with_one_explanation
 from pytest_swarm.verdict.scope import has_untested_assets
 from pytest_swarm.verdict.shutdown_problems import ShutdownExplainer
 from pytest_swarm.verdict.stack_problems import ServicesExplainer
+from pytest_swarm.verdict.text import with_config
 from pytest_swarm.verdict.wording import Versions
 from pytest_swarm.verdict.write_problems import WritesExplainer
 from swarm_loadgen.ids import path_without_ids
@@ -28,6 +30,7 @@ from swarm_loadgen.ids import path_without_ids
 COMMON_LIMITS = (Code.NO_REQUEST_LOG, Code.NO_VERSION_HEADER)
 """Most services have these limits, so only a pass states them, and last."""
 NOT_DOCKER = "this result does not apply to Docker's swarm mode: test that with {prefix}engine=docker"
+_HIDDEN = "swarmd hides losses that Docker's swarm mode would have."
 _NO_ASSETS = Message("the page's scripts and styles were not requested: test them with {use.assets:True}")
 _UNTESTED: Mapping[FindingKind, str] = {
     Code.NO_REQUEST_LOG: "duplicates",
@@ -69,6 +72,11 @@ class LossesExplainer(Explainer):
 class OrchestrationExplainer(Explainer):
     def facts(self, run: ExplainedRun) -> Iterable[str]:
         return run.audits.orchestration.facts() if run.audits.orchestration else ()
+
+    def warnings(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
+        if hidden := run.service.hidden_losses if run.service else ():
+            text = " ".join([_HIDDEN, *(loss.text for loss in hidden)])
+            yield with_config(text, "\n".join(fixes.render(loss.fixes) for loss in hidden if loss.fixes))
 
 
 class ChangedResponsesExplainer(Explainer):

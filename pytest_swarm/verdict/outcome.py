@@ -11,6 +11,7 @@ from typing import Protocol
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.budget import Verdict
 from pytest_swarm.analysis.causes.causes import LossCause
+from pytest_swarm.analysis.causes.hidden_losses import HiddenLoss
 from pytest_swarm.analysis.findings import RunFinding
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
@@ -22,7 +23,7 @@ SURVIVED = "the deploy could not be ended before the undo, and may run as anothe
 
 @dataclasses.dataclass(frozen=True)
 class ServiceInfo:
-    """The measured service, with the update policy that it had when the load began."""
+    """The measured service, with the policy of its first update, or else the one that it had when the load began."""
 
     engine: str
     image: str
@@ -31,6 +32,8 @@ class ServiceInfo:
     docker_version: str = ""
     engine_title: str = ""
     """How the verdict names the engine."""
+    hidden_losses: tuple[HiddenLoss, ...] = ()
+    """What Docker's swarm mode would have lost, at this service or another on the requests' paths."""
 
 
 @dataclasses.dataclass(frozen=True)

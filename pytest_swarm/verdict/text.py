@@ -155,7 +155,22 @@ def header(conclusion: Conclusion, warning_count: int = 0) -> list[Styled]:
 
 def warnings(conclusion: Conclusion, problems: Iterable[Problem]) -> list[Styled]:
     """Return the warnings, beginning with the problems that the budget allows."""
-    return [line for warning in _warning_texts(conclusion, problems) for line in _paragraph(warning, "warning: ")]
+    lines = []
+    for text, config in map(split_config, _warning_texts(conclusion, problems)):
+        lines += _paragraph(text, "warning: ")
+        lines += [Styled(f"    {line}") for line in config.splitlines()]
+    return lines
+
+
+def with_config(text: str, config: str) -> str:
+    """Return a warning with lines to paste, which are never wrapped. The first is a comment that says where."""
+    return f"{text}\n\n{config}" if config else text
+
+
+def split_config(warning: str) -> tuple[str, str]:
+    """Return the arguments of `with_config`."""
+    text, separator, rest = warning.partition("\n\n# ")
+    return text, f"{separator.lstrip()}{rest}"
 
 
 def _warning_texts(conclusion: Conclusion, problems: Iterable[Problem]) -> list[str]:

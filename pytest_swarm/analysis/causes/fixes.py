@@ -18,6 +18,7 @@ _KEYWORDS = {
     "command": "args",
     "deploy.endpoint_mode": "endpoint_mode",
     "deploy.labels": "labels",
+    "deploy.replicas": "replicas",
     "deploy.update_config.order": "order",
     "deploy.update_config.parallelism": "parallelism",
     "entrypoint": "command",

@@ -14,6 +14,7 @@ from pytest_swarm.cluster.services.conditions import ApiObject
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.measure.observers.new_tasks import NewTasks
 from pytest_swarm.measure.observers.stopped_tasks import StoppedTasks
 from pytest_swarm.measure.observers.unobserved import Unobserved
 from pytest_swarm.runtime.host.engine_client import engine_errors
@@ -29,8 +30,14 @@ class WatchedService:
         self.before = before
         self.unobserved = Unobserved()
         self.tasks = StoppedTasks(swarm, self.unobserved)
+        self.new = NewTasks(service.inspect, before)
         stack = (before["Spec"].get("Labels") or {}).get(NAMESPACE_LABEL)
         self.name = service.name.removeprefix(f"{stack}_")
+
+    def on_tasks(self, tasks: Sequence[ApiObject]) -> None:
+        """Follow the service's observer."""
+        self.tasks.on_tasks(tasks)
+        self.new.on_tasks(tasks)
 
     @functools.cached_property
     def after(self) -> ApiObject:

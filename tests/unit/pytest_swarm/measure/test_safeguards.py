@@ -1,0 +1,45 @@
+"""Only a service that the requests pass, on a local cluster of swarmd, can owe a pass to it."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any
+from unittest import mock
+
+import pytest
+
+from pytest_swarm.analysis.causes.hidden_losses import NewTask
+from pytest_swarm.analysis.causes.service_facts import ServiceFacts, TaskFacts
+from pytest_swarm.cluster.engines import engine_named
+from pytest_swarm.measure import safeguards
+from tests.unit.pytest_swarm.analysis.causes.test_hidden_losses import ran
+
+
+def updated(name: str, waited: float) -> Any:
+    service = mock.Mock(stops={"new": TaskFacts()})
+    service.name = name
+    service.new.tasks = [NewTask("new", 1, "update_config", "start-first", waited_seconds=waited)]
+    service.service.transitions = [*ran("old", 0, 15), *ran("new", 14)]
+    return service
+
+
+@pytest.mark.parametrize(
+    ("engine", "network", "waited", "inspected", "named"),
+    [
+        ("orchestrator", "local", 5.0, ["web", "worker"], ["web"]),
+        ("orchestrator", "local", 0.1, [], []),
+        ("orchestrator", None, 5.0, [], []),
+        ("docker", "local", 5.0, [], []),
+    ],
+    ids=["slow", "fast", "existing swarm", "docker"],
+)
+def test_which_services_are_inspected_and_named(monkeypatch, engine, network, waited, inspected, named) -> None:
+    on_path = {"web": ServiceFacts(replicas=1, order="start-first", has_healthcheck=False)}
+    facts_on_path = mock.Mock(side_effect=lambda service: on_path.get(service.name))
+    monkeypatch.setattr(safeguards, "LossInspection", lambda *_: SimpleNamespace(facts_on_path=facts_on_path))
+    load: Any = SimpleNamespace(swarm=SimpleNamespace(engine=engine_named(engine), network=network))
+
+    found = safeguards.hidden_losses(load, [updated("web", waited), updated("worker", waited)], mock.Mock(), (), ())
+
+    assert [call.args[0].name for call in facts_on_path.call_args_list] == inspected
+    assert [loss.fixes[0].service for loss in found] == named
