@@ -60,7 +60,7 @@ class LossInspection:
         self._callees = {service.name: self._callees_of(service) for service in self._services}
         if self._measured.name not in callers_from([self._entrance.name], self._callees):
             self._callees[self._entrance.name].add(self._measured.name)
-        ports = {entry.record.target.rpartition(":")[2] for entry in ledger.losses}
+        ports = {entry.record.target.rpartition(":")[2] for entry in ledger.losses or ledger.entries}
         direct = [service.name for service in self._services if ports & set(map(str, self._own_ports(service)))]
         self._callers = callers_from(direct, self._callees) | callers_from([self._entrance.name], self._callees)
         specs = [spec for service in services for spec in (service.before["Spec"], service.spec)]
@@ -84,6 +84,13 @@ class LossInspection:
         reasons = {watched.name: watched.unobserved.reasons for watched in existing}
         _, measured = recording.services[0]
         return with_unobserved(causes, reasons, measured.redact)
+
+    def facts_on_path(self, service: WatchedService) -> ServiceFacts | None:
+        """Return None for a service that no request passes. This tries a healthcheck for one that lacks it."""
+        if service.name not in self._callers:
+            return None
+        facts = self._facts(service)
+        return facts if facts.has_healthcheck else self._try(facts, ())
 
     def _callees_of(self, caller: WatchedService) -> set[str]:
         """A new task that got no request has opened no connection, so the stopped versions count too."""

@@ -29,6 +29,7 @@ from pytest_swarm.measure.observers.stand_in import audit_stand_in
 from pytest_swarm.measure.observers.task_spans import task_spans
 from pytest_swarm.measure.recording_file import RECORDING_FILE, save_recording
 from pytest_swarm.measure.result import Observation, ServiceInfo
+from pytest_swarm.measure.safeguards import hidden_losses
 from pytest_swarm.measure.service_load import ServiceLoad
 from pytest_swarm.measure.service_observers import ServiceObservers
 from pytest_swarm.runtime import clock
@@ -51,7 +52,7 @@ class EndedLoad:
 def observe(
     load: ServiceLoad, observers: ServiceObservers, ended: EndedLoad, replay: ReplayAudit | None
 ) -> Observation:
-    """Only losses make this inspect the containers, for their causes."""
+    """Only losses, and those that `swarmd` has prevented, make this inspect the containers."""
     workload = load.workload
     operations = ended.operations
     route = ended.route
@@ -89,7 +90,9 @@ def observe(
     engine = load.swarm.engine.name
     version = load.swarm.docker_version
     title = load.swarm.engine.title_on(version)
-    info = ServiceInfo(engine, deployment.image, deployment.replicas, observers.policy, version, title)
+    hidden = hidden_losses(load, [observers.measured, *observers.others], ledger, ended.output.reads, operations)
+    policy = observers.measured.new.policy
+    info = ServiceInfo(engine, deployment.image, deployment.replicas, policy, version, title, hidden)
     audits = observers.stack.audits(ledger, ended.warmed_up, operations, observers.logs)
     findings += migration_stalls(ledger, audits.metrics())
     orchestration = load.swarm.orchestration.since(observers.earlier_orchestration)

@@ -70,7 +70,7 @@ class ServiceSummary(_Part):
 
 
 class Policy(_Part):
-    """The service's update policy when the load began."""
+    """The policy of the service's first update during the load; without one, its policy when the load began."""
 
     order: Annotated[str, limits(enum=["stop-first", "start-first"])]
     parallelism: Annotated[Count, about("How many tasks are updated at a time; 0 means all.")]

@@ -27,6 +27,7 @@ from pytest_swarm.report.timeline import MOST_SUCCESS_BARS, build_timeline
 from pytest_swarm.runtime.host.writable import write_atomically
 from pytest_swarm.runtime.messages import counted
 from pytest_swarm.verdict.model import Problem, Word
+from pytest_swarm.verdict.text import split_config
 from swarm_loadgen.record import CLASSES
 
 if TYPE_CHECKING:
@@ -145,6 +146,7 @@ def _template() -> Template:
     environment.filters["docker_named"] = docker_named
     environment.filters["basename"] = lambda path: Path(path).name
     environment.filters["split_at_code"] = _CODE_SPAN.split
+    environment.filters["split_config"] = split_config
     environment.filters["stop_chart"] = stop_chart
     environment.tests["passed_check"] = lambda check: not (check.result.fault or check.result.not_tested)
     return environment.get_template("report.html")

@@ -6,6 +6,7 @@ import contextlib
 import dataclasses
 import json
 import re
+import textwrap
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -13,12 +14,15 @@ from unittest import mock
 from xml.etree import ElementTree
 
 import pytest
+from markupsafe import escape
 
 from pytest_swarm import BadLoad
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.release import ReleaseAudit, ReleaseCode, ReleasedService
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.causes import LossCause
+from pytest_swarm.analysis.causes.fixes import Fix, render
+from pytest_swarm.analysis.causes.hidden_losses import HiddenLoss
 from pytest_swarm.analysis.findings import Code, RunFinding
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cli.main import _parser
@@ -138,6 +142,24 @@ def test_the_verdict_and_the_status(
     (run,) = json.loads(Path("swarm-report/summary.json").read_text())["runs"]
     assert run["conclusion"]["facts"] == [f"on {ENGINE}: update 10.0 s", "the release changes web"]
     assert any("would have been detected" in each for each in run["conclusion"]["notes"]) == (status == 0)
+
+
+def test_a_pass_that_is_owed_to_swarmd_has_one_warning_in_every_report(capsys: pytest.CaptureFixture[str]) -> None:
+    check = Fix("healthcheck", {"test": ("CMD", "probe <", "a  b " * 30)}, service="web")
+    hidden = HiddenLoss("Slow.", (check,)), HiddenLoss("Alone.", (Fix("deploy.replicas", 2, service="api"),))
+    run = result_of({})
+    service = dataclasses.replace(run.service, engine="orchestrator", hidden_losses=hidden)
+
+    status, _ = run_check(dataclasses.replace(run, service=service))
+
+    output, errors = capsys.readouterr()
+    text = "swarmd hides losses that Docker's swarm mode would have. Slow. Alone."
+    config = f"{render([check])}\n# in the service api\ndeploy:\n  replicas: 2"
+    assert (status, errors) == (0, f"warning: {text}\n{textwrap.indent(config, '    ')}\n")
+    assert output.startswith("PASSED  shop:1 -> shop:2 on swarmd    rollout: safe")
+    (summary,) = json.loads(Path("swarm-report/summary.json").read_text())["runs"]
+    assert summary["conclusion"]["warnings"] == [f"{text}\n\n{config}"]
+    assert f"{escape(text)}</p><pre>{escape(config)}</pre>" in Path("swarm-report/report.html").read_text()
 
 
 def test_a_check_without_a_successful_response_has_no_result(capsys: pytest.CaptureFixture[str]) -> None:
