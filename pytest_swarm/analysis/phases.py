@@ -48,6 +48,8 @@ class Operation:
     is_fault: bool = False
     killed: tuple[str, ...] = ()
     """The nodes that a fault killed."""
+    stranded: tuple[str, ...] = ()
+    """The services that ran only on a killed node, or that could not leave a drained one."""
 
     @property
     def seconds(self) -> float:
@@ -58,6 +60,12 @@ class Operation:
 def is_named(operation: Operation, *names: str) -> bool:
     """Whether the operation has one of these names, also if it failed."""
     return operation.name.removeprefix("failed ") in names
+
+
+def drained_node(operation: Operation) -> str:
+    """Return the node of a drain, also of a failed one, or "" for any other operation."""
+    verb, _, node = operation.name.removeprefix("failed ").partition(" ")
+    return node if verb == "drain" else ""
 
 
 def describe_moment(moment: float, operations: Iterable[Operation]) -> str:
@@ -128,6 +136,17 @@ def _only_faults(phase: Phase) -> bool:
 def operations_in(phases: Iterable[Phase]) -> list[Operation]:
     """Return the operations and faults of these phases. One that spans several phases is listed once."""
     return list(dict.fromkeys(operation for phase in phases for operation in phase.operations))
+
+
+def operations_behind(phases: Iterable[Phase], requests: Iterable[tuple[float, float]]) -> list[Operation]:
+    """Return the operations that overlap these intervals, and for an interval without any, the last that ended."""
+    operations = operations_in(phases)
+    found: set[Operation] = set()
+    for began, ended in requests:
+        begun = [operation for operation in operations if operation.started <= ended]
+        overlapping = [operation for operation in begun if began <= operation.finished]
+        found.update(overlapping or sorted(begun, key=lambda operation: operation.finished)[-1:])
+    return [operation for operation in operations if operation in found]
 
 
 def phase_at(phases: Sequence[Phase], moment: float) -> Phase:

@@ -11,6 +11,7 @@ from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.engines import Engine
+from pytest_swarm.cluster.faults.killed_nodes import KilledNodes
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services.service_options import Spec
 from pytest_swarm.runtime.progress import Progress
@@ -99,6 +100,7 @@ class ClusterAccess(SwarmAccess, Protocol):
     """A local cluster. `Cluster` implements and documents the members."""
 
     managers: int
+    _killed: KilledNodes
 
     @property
     def nodes(self) -> tuple[Node, ...]: ...
@@ -109,3 +111,5 @@ class ClusterAccess(SwarmAccess, Protocol):
     def node(self, name: str | Node) -> Node: ...
 
     def wait_ready(self, timeout: float = 60.0) -> None: ...
+
+    def _wait_at_rest(self, timeout: float) -> None: ...

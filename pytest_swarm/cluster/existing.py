@@ -174,11 +174,13 @@ class ExistingSwarm(Swarm):
 
         return find_stack(self, name)
 
-    def drain(self, name: str | SwarmNode, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
+    def drain(
+        self, name: str | SwarmNode, *, reactivate: bool = False, timeout: Duration = CONVERGE_SECONDS
+    ) -> Operation:
         """Move the tasks of all services off a node. Its availability is restored after the test."""
         __tracebackhide__ = True
         self._require_faults("drain")
-        return super().drain(name, timeout=timeout)
+        return super().drain(name, reactivate=reactivate, timeout=timeout)
 
     def activate(self, name: str, *, timeout: Duration = CONVERGE_SECONDS) -> None:
         __tracebackhide__ = True

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import abc
-from collections.abc import Callable, Iterable, Mapping, Sequence
+import contextlib
+import math
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, TypeAlias, TypeVar
 
@@ -12,9 +14,11 @@ from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.phases import Operation, Replacement
 from pytest_swarm.cluster.access import RunningLoad, SwarmNode
 from pytest_swarm.cluster.engines import Engine
+from pytest_swarm.cluster.faults.killed_nodes import KilledNodes
 from pytest_swarm.cluster.inspection_errors import NoSuchNode
 from pytest_swarm.cluster.logs.log_archive import LogArchive
 from pytest_swarm.cluster.services.conditions import AT_REST, is_running, node_is_empty, slot_of
+from pytest_swarm.cluster.services.evacuation import wait_evacuated
 from pytest_swarm.cluster.services.service import CONVERGE_SECONDS, Service
 from pytest_swarm.cluster.services.service_options import COMPOSE_FIELDS, Spec, with_options
 from pytest_swarm.cluster.services.service_spec import deployment_of
@@ -107,6 +111,9 @@ class Swarm(abc.ABC):
         """For each stack that was deployed from here, whether its files have no setting that only a swarm reads."""
         self.running_loads: list[RunningLoad] = []
         self._services: list[Service] = []
+        self._unfinished: list[Operation] = []
+        """The drains and kills of tasks that are in progress, perhaps in another thread."""
+        self._killed = KilledNodes()
 
     @property
     @abc.abstractmethod
@@ -162,16 +169,42 @@ class Swarm(abc.ABC):
                 return self.node(name)
         raise NoSuchNode(f"task {task['ID']} is on no node of the swarm")
 
-    def drain(self, name: str | SwarmNode, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
-        """Drain a node, and wait until it has no tasks and every service has converged on the other nodes."""
+    def drain(
+        self, name: str | SwarmNode, *, reactivate: bool = False, timeout: Duration = CONVERGE_SECONDS
+    ) -> Operation:
+        """Drain the node `name`, and wait until it has no tasks and every service has converged on the other nodes.
+
+        With `reactivate`, the node is activated again once its tasks have moved, as after maintenance. A task that no
+        other node can run, such as a database with a local volume, is down until then; otherwise it is an error.
+
+            for node in swarm.nodes:
+                swarm.drain(node, reactivate=True)
+
+        Raises DeadlineExceeded if a wait takes more than `timeout` seconds, and OperationFailed if tasks keep failing.
+        """
         name = self.node(name).name
-        started = clock.now()
-        node_id = self._set_availability(name, "drain", timeout)
-        wait_until(lambda: node_is_empty(self.api.tasks(), node_id), what=f"drain of node {name}", timeout=timeout)
-        for service in self._services:
-            service.wait_converged(timeout=timeout, ends=AT_REST)
-        operation = Operation(f"drain {name}", started, clock.now())
-        self.operations.append(operation)
+        stranded: set[str] = set()
+        with self._in_progress(f"drain {name}") as started:
+            node_id = self._set_availability(name, "drain", timeout)
+            has_failed = True
+            try:
+                what = f"drain of node {name}"
+                wait_until(lambda: node_is_empty(self.api.tasks(), node_id), what=what, timeout=timeout)
+                if reactivate:
+                    stranded = wait_evacuated(self, name, self.node_ids(), timeout)
+                    self._set_availability(name, "active", timeout)
+                self._wait_at_rest(timeout)
+                has_failed = False
+            finally:
+                # A failed drain is recorded too: it affected clients.
+                operation = Operation(
+                    f"failed drain {name}" if has_failed else f"drain {name}",
+                    started,
+                    clock.now(),
+                    has_failed=has_failed,
+                    stranded=tuple(service.name for service in self._services if service.id in stranded),
+                )
+                self.operations.append(operation)
         return operation
 
     def activate(self, name: str, *, timeout: Duration = CONVERGE_SECONDS) -> None:
@@ -184,14 +217,29 @@ class Swarm(abc.ABC):
             raise BadArgument(f"task {task['ID']} is not running: its state is {task['Status']['State']}")
         service = self.service(task["ServiceID"])
         client = self.node_of(task).client
-        started = clock.now()
-        client.api.kill(task["Status"]["ContainerStatus"]["ContainerID"])
-        service.wait_converged(superseded=[task["ID"]], timeout=timeout, ends=AT_REST)
+        name = f"task of {service.name} killed"
+        with self._in_progress(name, is_fault=True) as started:
+            client.api.kill(task["Status"]["ContainerStatus"]["ContainerID"])
+            service.wait_converged(superseded=[task["ID"]], timeout=timeout, ends=AT_REST)
         successors = [other["ID"] for other in service.tasks() if is_running(other) and slot_of(other) == slot_of(task)]
         replaced = Replacement(f"slot {task.get('Slot', 0)}", started, clock.now(), successors[0] if successors else "")
-        operation = Operation(f"task of {service.name} killed", started, replaced.finished, (replaced,), is_fault=True)
+        operation = Operation(name, started, replaced.finished, (replaced,), is_fault=True)
         self.operations.append(operation)
         return operation
+
+    @contextlib.contextmanager
+    def _in_progress(self, name: str, *, is_fault: bool = False) -> Iterator[float]:
+        """List an operation that reaches `operations` only at its end, and yield its start."""
+        operation = Operation(name, clock.now(), math.inf, is_fault=is_fault)
+        self._unfinished.append(operation)
+        try:
+            yield operation.started
+        finally:
+            self._unfinished.remove(operation)
+
+    def _wait_at_rest(self, timeout: float) -> None:
+        for service in self.services:
+            service.wait_converged(timeout=timeout, ends=AT_REST)
 
     def _configuring(self, spec: Spec, options: Mapping[str, Any]) -> Callable[[Spec], Spec]:
         """Provide what the settings of the service `spec` need, and return the change that sets them."""

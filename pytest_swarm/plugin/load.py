@@ -68,7 +68,8 @@ class LoadRun(Run):
         __tracebackhide__ = True
         caller = sys._getframe(1)
         self._with_block = TracebackType(None, caller, caller.f_lasti, caller.f_lineno)
-        if isinstance(error, OperationFailed | DeadlineExceeded) and self._target.has_failed_release:
+        has_failed_step = any(operation.has_failed for operation in self.operations[-1:])
+        if isinstance(error, OperationFailed | DeadlineExceeded) and has_failed_step:
             self._conclude(error)
             return
         super().__exit__(kind, error, trace)
@@ -78,7 +79,7 @@ class LoadRun(Run):
             warn(f"{self.name} is {self.verdict}; --swarm-fail-unproven makes this a failure", self.location)
 
     def _conclude(self, error: Exception) -> None:
-        """Let the load end after a failed step, and add the verdict to the error, which the test may expect."""
+        """Let the load end after a failed operation, and add the verdict to the error, which the test may expect."""
         try:
             self._result = self._measurement.finish(ChangeOutcome(str(error)))
         except (InvalidRun, LoadFailed, DeadlineExceeded) as second:

@@ -98,7 +98,7 @@ class ShutdownAfterTest:
     def _add_result(self, run: LoadRun, *, target: StopTarget = StopTarget.TASK, obstacle: str = "") -> None:
         self._checked.append(run)
         if run.result.change.failure:
-            obstacle = "the release failed"
+            obstacle = "the release failed" if run.result.audits.release else "the change failed"
         audit = self._check.audit_of(run.result, run.service, run.entrance, target=target, obstacle=obstacle)
         run.attach_shutdown(audit)
 

@@ -9,6 +9,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.access import SwarmAccess
+from pytest_swarm.cluster.faults.fault import Fault
 from pytest_swarm.cluster.image_names import version_names
 from pytest_swarm.cluster.services.drains import reporting_drains
 from pytest_swarm.cluster.services.hold import Hold
@@ -56,7 +57,21 @@ def recorded(swarm: SwarmAccess, name: str, steps: Sequence[ServiceStep], main: 
             swarm.operations += result
 
 
-def roll_out(steps: Sequence[ServiceStep], hold: float, timeout: float) -> None:
+@contextlib.contextmanager
+def healing(during: Callable[[], object] | None) -> Iterator[Callable[[], None]]:
+    """Yield a function that calls `during`. If that returns a fault, heal it at the end of the block."""
+    with contextlib.ExitStack() as faults:
+
+        def call() -> None:
+            if during is not None and isinstance(fault := during(), Fault):
+                faults.enter_context(fault)
+
+        yield call
+
+
+def roll_out(
+    steps: Sequence[ServiceStep], hold: float, timeout: float, after_submit: Callable[[], None] = lambda: None
+) -> None:
     """Submit all changes, as `docker stack deploy` does, and wait until every service has converged.
 
     With `hold`, half of each service's tasks are replaced first; a single task keeps the old version until the hold
@@ -81,6 +96,7 @@ def roll_out(steps: Sequence[ServiceStep], hold: float, timeout: float) -> None:
             step.service.spec_before_hold = before[step.service]
         else:
             step.service.reconfigure(step.change, timeout=timeout)
+    after_submit()
     for step in steps:
         with explaining_delays(step.service, started):
             step.service.wait_converged(step.image, step.superseded, timeout)

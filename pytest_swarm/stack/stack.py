@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import warnings
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import cast
 
@@ -159,10 +159,16 @@ class Stack(Mapping[str, Service]):
         migrate: str | Sequence[str] = (),
         service: str = "",
         hold: Duration = 0.0,
+        during: Callable[[], object] | None = None,
     ) -> Release:
         """Apply the release that `prepare_release` returns: run its migrations, then update its services at once.
         With `hold`, half of each service's tasks run the new version for that many seconds. Under a load, the steps
         and the verdict are those of `swarm-rollout check`.
+
+        `during` is a function without arguments. It is called once the swarm has accepted the whole update, and while
+        that is in progress. If it returns a fault, that is healed when the update has ended:
+
+            stack.release(during=swarm.kill_leader)
 
         Raises BadStack, MigrationFailed, and the errors of `Service.update`.
         """
@@ -179,7 +185,7 @@ class Stack(Mapping[str, Service]):
                 if finding.kind not in expected:
                     warnings.warn(str(finding), stacklevel=3)
         self._releases.append(release)
-        take_steps(release, hold)
+        take_steps(release, hold, during=during)
         if not release.under_load.loads and (unheld := release.audit().unheld):
             warnings.warn(str(ReleaseCode.NOTHING_HELD(services=", ".join(unheld))), stacklevel=3)
         return release

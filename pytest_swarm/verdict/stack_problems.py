@@ -9,7 +9,7 @@ from pytest_swarm.analysis.audits.release.services import VERBS, ServiceFailure,
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.log_errors import relevant_line
-from pytest_swarm.analysis.phases import MIGRATION, ROLLBACK, is_named
+from pytest_swarm.analysis.phases import MIGRATION, ROLLBACK, Operation, drained_node, is_named
 from pytest_swarm.verdict.drafts import Draft, LoggedLine, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer
 from pytest_swarm.verdict.model import Step
@@ -94,9 +94,8 @@ def with_failed_step(run: Measured, drafts: Sequence[Draft]) -> list[Draft]:
     if run.change.failure:
         failed = _failed_step(run)
         unable = (draft for draft in drafts if draft.code == "restart" or "services_failed" in draft.keys)
-        culprit = next(
-            (draft for draft in unable if failed.code != "migration-failed" and failed.steps <= draft.steps), None
-        )
+        is_of_a_version = failed.steps and failed.code != "migration-failed"
+        culprit = next((draft for draft in unable if is_of_a_version and failed.steps <= draft.steps), None)
         if culprit:
             culprit.add("step", f"the {'rollback' if Step.ROLLBACK in failed.steps else 'update'} failed")
             culprit.has_failed_step = True
@@ -117,10 +116,29 @@ def with_failed_step(run: Measured, drafts: Sequence[Draft]) -> list[Draft]:
     return [draft for draft in drafts if draft not in caused]
 
 
+def _failed_move(operation: Operation) -> Draft | None:
+    """Return the problem of a drain or a scaling. Neither is a step of a release."""
+    if node := drained_node(operation):
+        fix = (
+            f"Let each task of {node} run on another node. If one must stay, as with a local volume, "
+            "drain(node, reactivate=True) measures its downtime."
+        )
+        return Draft(Rank.STEP, "drain-incomplete", f"The drain of {node} failed", fix)
+    if operation.name.startswith("failed scale "):
+        fix = "Let each new task find a node, start and pass its healthcheck: the error says what it lacked."
+        title = f"Scaling from {operation.name.removeprefix('failed scale ')} replicas failed"
+        return Draft(Rank.STEP, "scale-incomplete", title, fix)
+    return None
+
+
 def _failed_step(run: Measured) -> Draft:
     migrations = run.audits.release.migrations if run.audits.release else ()
     migration = next((migration for migration in migrations if migration.failure), None)
     is_rollback = any(is_named(operation, ROLLBACK) for operation in run.operations)
+    last = next((operation for operation in reversed(run.operations) if operation.has_failed), None)
+    if last and (moving := _failed_move(last)):
+        moving.add("error", run.change.failure.partition("\n")[0])
+        return moving
     if migration or any(operation.has_failed and is_named(operation, MIGRATION) for operation in run.operations):
         fix = "Make the migration succeed on the data that the old version has written."
         draft = Draft(Rank.STEP, "migration-failed", "The migration failed, so no service was updated", fix)

@@ -26,6 +26,7 @@ _REASONS = {
     ),
     "they use loopback addresses other than 127.0.0.1": (
         f"{_PLUGIN}cli/test_sent_requests",
+        f"{_GENERATOR}test_dead_node",
         f"{_GENERATOR}test_own_locust_files",
     ),
     "": (_PLUGIN, "tests/unit/workloads/", "tests/unit/benchmarks/", "tests/unit/gate/", ""),

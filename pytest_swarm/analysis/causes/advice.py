@@ -9,7 +9,7 @@ import math
 from collections.abc import Callable
 from enum import Enum
 
-from pytest_swarm.analysis.causes import fixes, proxy_advice, start_advice
+from pytest_swarm.analysis.causes import fixes, node_advice, proxy_advice, start_advice
 from pytest_swarm.analysis.causes.advice_context import AdviceContext
 from pytest_swarm.analysis.causes.fixes import Advice as Advice
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts
@@ -123,7 +123,7 @@ class Cause(Enum):
         "a node died",
         "node-failure",
         "a node failed",
-        "In-flight requests are lost with their node. Replicas on other nodes can serve the rest.",
+        node_advice.for_dead_node,
     )
     TASK_KILLED = (
         "the test killed a task",
@@ -141,13 +141,13 @@ class Cause(Enum):
         "the only replica was stopped before the next one served",
         "only-replica-stopped",
         "the only replica was stopped before its replacement was ready",
-        start_advice.for_one_replica,
+        node_advice.unless_drained(start_advice.for_one_replica),
     )
     ALL_REPLICAS = (
         "all replicas were stopped before the next ones served",
         "all-replicas-stopped",
         "all replicas were stopped before their replacements were ready",
-        start_advice.for_all_replicas,
+        node_advice.unless_drained(start_advice.for_all_replicas),
     )
     NO_TASK_LEFT = (
         "the service had no task left",
@@ -171,7 +171,7 @@ class Cause(Enum):
         "the proxy itself refused connections",
         "proxy-down",
         "the proxy itself refused connections",
-        start_advice.for_proxy_down,
+        node_advice.unless_drained(start_advice.for_proxy_down),
     )
     STALE_ADDRESS = (
         "a caller kept the address of a stopped task",

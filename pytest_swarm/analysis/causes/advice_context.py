@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts
 from pytest_swarm.analysis.causes.stops import Stop
+from pytest_swarm.analysis.phases import Operation
 
 
 class AdviceContext(NamedTuple):
@@ -13,3 +15,7 @@ class AdviceContext(NamedTuple):
     max_latency: float
     stale_seconds: float
     stop: Stop
+    operations: Sequence[Operation] = ()
+    """For each loss, those in progress, or else the last one before it."""
+    services: Sequence[ServiceFacts] = ()
+    """Those on the requests' paths."""

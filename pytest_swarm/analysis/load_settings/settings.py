@@ -91,9 +91,9 @@ class LoadSettings:
     Beside the requests, ten clients hold a WebSocket open at the path `websocket`, and ten an event stream at `stream`.
     Each WebSocket sends `websocket_message` when it connects, and `websocket_heartbeat` every five seconds.
 
-    `targets` selects the nodes, which get requests in turn: one-node (the first), all-nodes, task-nodes (those that run
-    a task, according to the managers), or node names. For host-mode ports, nodes without a task are always skipped. A
-    locustfile uses only the first target.
+    `targets` selects the nodes, which get requests in turn: one-node (the first, or another once that is killed),
+    all-nodes, task-nodes (those that run a task, according to the managers), or node names. For host-mode ports, nodes
+    without a task are always skipped. A locustfile uses only the first target.
 
     `longest_request` is how long a request must survive after a task's stop signal, in the shutdown check.
 

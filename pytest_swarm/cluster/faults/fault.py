@@ -58,6 +58,7 @@ class Fault:
         nodes: Sequence[Node],
         undo: Callable[[], None],
         cuts: Sequence[Cut] = (),
+        stranded: Sequence[str] = (),
     ) -> None:
         self.kind = kind
         self.name = name
@@ -66,6 +67,7 @@ class Fault:
         self.started = clock.now()
         self.finished = math.inf
         self.is_ending = False
+        self._stranded = tuple(stranded)
         self._registry = registry
         self._undo = undo
         self._lock = threading.RLock()
@@ -89,7 +91,7 @@ class Fault:
     def operation(self) -> Operation:
         """The fault's entry on the cluster's timeline. Its end time is infinite while the fault is active."""
         killed = tuple(node.name for node in self.nodes) if self.kind is Kind.KILLED else ()
-        return Operation(self.name, self.started, self.finished, is_fault=True, killed=killed)
+        return Operation(self.name, self.started, self.finished, is_fault=True, killed=killed, stranded=self._stranded)
 
     @property
     def seconds(self) -> float:

@@ -24,6 +24,7 @@ LIMIT_SECONDS = 60.0
 RECOVER_SECONDS = 90.0
 _PROCESS_SECONDS = 60.0
 _FREEZE_SECONDS = 10.0
+_SERVICE_NAME = "com.docker.swarm.service.name"
 
 NodeLike = str | Node
 Group = NodeLike | Iterable[NodeLike]
@@ -107,11 +108,12 @@ class Faults:
         undo: Callable[[], None],
         limit: float,
         cuts: Sequence[Cut] = (),
+        stranded: Sequence[str] = (),
     ) -> Fault:
         """Inject a fault for at most `limit` seconds, and add it to the timeline. If injecting fails, undo it."""
         if not 0.0 < limit < math.inf:
             raise ValueError(f"a fault needs a limit in seconds, not {limit}")
-        fault = Fault(self, kind, name, nodes, undo, cuts)
+        fault = Fault(self, kind, name, nodes, undo, cuts, stranded)
         with self._lock:
             self._active.append(fault)
             self._is_settled = False
@@ -131,10 +133,18 @@ class Faults:
         self.require_up(target)
 
         def inject() -> None:
+            self.cluster._killed.add(target.name)
             target.container.kill()
             target.container.wait(timeout=_PROCESS_SECONDS)
 
-        return self.begin(Kind.KILLED, name, [target], inject, functools.partial(self._start, target), limit)
+        undo = functools.partial(self._start, target)
+        return self.begin(Kind.KILLED, name, [target], inject, undo, limit, stranded=self._only_on(target))
+
+    def _only_on(self, target: Node) -> list[str]:
+        """Return the services that run on no other node. The nodes know that even without a leader."""
+        own = _services_on(target)
+        others = (node for node in self.cluster.nodes if own and node is not target and not node.is_down)
+        return sorted(own.difference(*map(_services_on, others)))
 
     def _start(self, target: Node) -> None:
         self._restarted_at[target.name] = clock.now()
@@ -142,6 +152,7 @@ class Faults:
         # Apply the rules before the node contacts the others, which happens well before its API is up.
         self._apply_cuts(target)
         prepare_node(target, self.cluster.engine)
+        self.cluster._killed.names.discard(target.name)
 
     def resume(self, target: Node) -> None:
         """Unpause a node, and apply the network rules that it missed."""
@@ -223,6 +234,14 @@ class Faults:
     def others(self, names: Sequence[str]) -> list[str]:
         """Return the names of all nodes except these."""
         return [node.name for node in self.cluster.nodes if node.name not in names]
+
+
+def _services_on(node: Node) -> set[str]:
+    try:
+        containers = node.client.api.containers(filters={"label": _SERVICE_NAME})
+    except api_errors():  # a node whose engine is broken can still be killed
+        return set()
+    return {container["Labels"][_SERVICE_NAME] for container in containers}
 
 
 def freeze(target: Node) -> None:

@@ -12,6 +12,8 @@ from pytest_swarm.cluster.faults.fault import Fault, Kind
 from pytest_swarm.cluster.faults.faults import LIMIT_SECONDS, Faults, Group, NodeLike, freeze
 from pytest_swarm.cluster.faults.inside_node import DOCKERD, SWARMD, clock_is_prepared, empty_disk, fill_disk, set_clock
 from pytest_swarm.cluster.faults.network_rules import drop_cuts, partition_cuts
+from pytest_swarm.cluster.services.evacuation import wait_evacuated
+from pytest_swarm.cluster.services.service import CONVERGE_SECONDS, Service
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.values import BadArgument, Duration
 
@@ -38,6 +40,26 @@ class FaultMethods:
         """Kill the current leader, which becomes `fault.node`. Raises DeadlineExceeded if there is no leader."""
         leader = self.faults.cluster.leader
         return self.faults.kill(leader, f"leader {leader.name} killed", limit)
+
+    def lose_node_of(self, service: Service, *, timeout: Duration = CONVERGE_SECONDS) -> Fault:
+        """Kill a node that runs `service`, and keep it down until the swarm has moved its tasks. Then restart it, and
+        wait until every service has converged. A task that no other node can run is down until then.
+
+            with load(stack, locustfile="locustfile.py"):
+                swarm.lose_node_of(stack["web"])
+
+        If `service` runs on several nodes, the first by name is killed; it is `node` of the returned, healed fault.
+        Raises DeadlineExceeded if a wait takes more than `timeout` seconds.
+        """
+        cluster = self.faults.cluster
+        running = [name for name in service.nodes() if not cluster.node(name).is_down]
+        if not running:
+            raise BadArgument(f"{service.name} has no running task, so it has no node to lose")
+        node_ids = cluster.node_ids()
+        with self.kill(running[0], limit=timeout + LIMIT_SECONDS) as fault:
+            wait_evacuated(cluster, running[0], node_ids, timeout)
+        cluster._wait_at_rest(timeout)
+        return fault
 
     def restart(self, node: NodeLike) -> Fault:
         """Restart a node, killing it first if it is running, and wait for the cluster to recover.

@@ -2,11 +2,13 @@
 
 import contextlib
 import types
+from unittest import mock
 
 import pytest
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.release import ReleaseAudit, SameCode, combined
+from pytest_swarm.cluster.faults.fault import Fault, Kind
 from pytest_swarm.stack import under_load
 from pytest_swarm.stack.release import MigrationFailed
 from pytest_swarm.stack.stack import Stack
@@ -101,6 +103,29 @@ def test_the_pause_ends_when_the_sweeps_of_all_loads_have_passed(stack, running,
     stack.release("shop:2")
 
     assert bool(pauses) is not has_other_passed
+
+
+def test_a_fault_during_the_update_begins_after_its_submission_and_ends_before_its_sweep(stack, running):
+    swarm = running.swarm
+    seen = []
+
+    def inject():
+        seen.append((stack["web"].inspect()["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"], len(swarm.operations)))
+        return Fault(mock.Mock(), Kind.KILLED, "n1 killed", [], lambda: seen.append(running.swept[-1]))
+
+    stack.release(update={"web": "shop:2"}, during=inject)
+
+    assert seen == [("shop:2", 0), ("old",)]
+    assert running.swept[-1] == ("new", "update")
+
+
+def test_a_fault_that_would_never_be_injected_is_refused(stack, running):
+    stack["web"].cluster.api.next_states = ["complete"]
+
+    with pytest.raises(ValueError, match="during= needs a release that updates a service"):
+        stack.release(update={"migrate": "shop:2"}, during=print)
+    with pytest.raises(ValueError, match="during"):
+        stack.release("shop:2", during="kill_leader")
 
 
 def test_a_hold_that_one_replica_cannot_split_is_reported(stack, running):

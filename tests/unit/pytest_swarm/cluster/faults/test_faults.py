@@ -14,6 +14,7 @@ from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.faults import fault
 from pytest_swarm.cluster.faults import faults as faults_module
 from pytest_swarm.cluster.faults.faults import Faults
+from pytest_swarm.cluster.faults.killed_nodes import KilledNodes
 from pytest_swarm.cluster.faults.methods import FaultMethods
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
@@ -79,6 +80,7 @@ class FakeCluster(FaultMethods):
         self.actions: list[str] = []
         self.operations: list[Operation] = []
         self.waits = 0
+        self._killed = KilledNodes()
         self.managers = 3
         self.engine = SimpleNamespace(name="orchestrator", boot_command=(), state_directory="/state")
         self.nodes = [_node(f"n{number}", self.actions) for number in range(1, 5)]
@@ -97,7 +99,14 @@ class FakeCluster(FaultMethods):
 
 
 class FakeNode(Node):
-    """A node whose API always responds."""
+    """A node whose API always responds, and that runs a container of each of its `services`."""
+
+    services: tuple[str, ...] = ()
+
+    @property
+    def client(self) -> Any:
+        containers = [{"Labels": {"com.docker.swarm.service.name": name}} for name in self.services]
+        return SimpleNamespace(api=SimpleNamespace(containers=lambda filters: containers))
 
     def answers(self) -> Done[None] | NotYet:
         return Done(None)
@@ -130,6 +139,36 @@ def test_a_fault_lasts_as_long_as_its_block(cluster: FakeCluster) -> None:
     assert cluster.operations == [Operation("n2 killed", fault.started, fault.finished, is_fault=True, killed=("n2",))]
     assert not cluster.nodes[1].is_down
     assert cluster.waits == 1
+
+
+def test_a_kill_records_the_services_that_no_living_node_runs(cluster: FakeCluster) -> None:
+    cluster.nodes[0].services = ("web", "db")
+    cluster.nodes[1].services = ("web", "web")
+
+    assert cluster.kill("n1").operation.stranded == ("db",)
+    assert cluster.kill("n2").operation.stranded == ("web",)
+    assert cluster._killed.names == {"n1", "n2"}
+    cluster.heal()
+    assert not cluster._killed.names
+
+
+def test_the_node_of_a_service_stays_dead_until_its_tasks_have_moved(cluster: FakeCluster) -> None:
+    def tasks() -> list[dict[str, Any]]:
+        node = "n4" if "polled" in cluster.actions else "n3"
+        cluster.actions.append("polled")
+        return [{"ServiceID": "web", "NodeID": f"id of {node}", "DesiredState": "running", "Status": running}]
+
+    running = {"State": "running"}
+    cluster.api.tasks = tasks
+    cluster._wait_at_rest = lambda timeout: cluster.actions.append("converged")
+
+    fault = cluster.lose_node_of(SimpleNamespace(name="web", nodes=lambda: ["n3", "n4"]))
+
+    assert (fault.node.name, fault.is_active) == ("n3", False)
+    assert cluster.actions[:4] == ["n3 killed", "polled", "polled", "n3 started"]
+    assert cluster.actions[-1] == "converged"
+    with pytest.raises(ValueError, match="web has no running task"):
+        cluster.lose_node_of(SimpleNamespace(name="web", nodes=list))
 
 
 def test_a_block_that_fails_still_heals(cluster: FakeCluster, faults: Faults) -> None:
