@@ -50,7 +50,7 @@ class BackgroundWork:
         self._periods: dict[State, tuple[float, float]] = {}
         self._backlogs: dict[tuple[str, State], None] = {}
         self._counted: set[int] = set()
-        """The failed jobs that have a row."""
+        """The jobs that need no further row."""
         self.jobs = JobWatch(release, brokers, self._state_at)
         self.roles = Roles(cluster, release, self.jobs)
         self.queues = GrowingQueues()
@@ -67,6 +67,13 @@ class BackgroundWork:
             yield
         finally:
             self._periods[state] = began, clock.now()
+
+    def discard(self, state: State) -> None:
+        """Forget the sweeps of this state. Their jobs get no rows."""
+        self._counted.update(each.job.number for each in self.jobs.deliveries if each.state is state)
+        self._periods.pop(state, None)
+        self._backlogs = {key: None for key in self._backlogs if key[1] is not state}
+        self.queues.discard(state)
 
     def begin_stops(self) -> None:
         self._periods[State.WORKER_STOP] = clock.now(), math.inf
@@ -107,10 +114,11 @@ class BackgroundWork:
         """Return the services that have taken a job."""
         return sorted({each.service for each in self.jobs.deliveries} - {""})
 
-    def rows(self) -> Iterator[Row]:
-        """Yield the rows that `settle` has not returned."""
+    def rows(self, is_disturbed: Callable[[float, float], object]) -> Iterator[Row]:
+        """Yield the rows that `settle` has not returned, except for jobs in a time for which `is_disturbed` holds."""
         yield from self.queues.rows()
-        yield from rows.of_others(each for each in self.jobs.deliveries if each.job.number not in self._counted)
+        others = [each for each in self.jobs.deliveries if each.job.number not in self._counted]
+        yield from rows.of_others(each for each in others if not is_disturbed(*_span(each)))
         for name, stop in self.stops.items():
             yield from rows.of_stop(stop) if isinstance(stop, WorkerStop) else [rows.untested_stop(name, stop)]
         for name, state in self._backlogs:
@@ -200,6 +208,13 @@ class BackgroundWork:
             if began <= moment <= ended:
                 return state
         return self._state_of_stack(moment) or State.AFTER_LOAD
+
+
+def _span(delivery: Delivery) -> tuple[float, float]:
+    """Return when a job began to run, and when it or else its worker ended, as far as that is known."""
+    began = delivery.job.taken or delivery.job.enqueued
+    worker_ended = delivery.worker.ended if delivery.worker else math.inf
+    return began, delivery.ended or worker_ended
 
 
 def _may_be_running(delivery: Delivery) -> bool:

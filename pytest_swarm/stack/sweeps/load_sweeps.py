@@ -19,6 +19,7 @@ from pytest_swarm.measure.service_load import ServiceLoad
 from pytest_swarm.measure.stack_watch import SchemaWatch
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.stack.release import Release
+from pytest_swarm.stack.sweeps.fault_guard import Disturbed
 from pytest_swarm.stack.sweeps.files import LocustFiles
 from pytest_swarm.stack.sweeps.sweeps import ReleaseSweeps, sweep_errors
 from pytest_swarm.stack.sweeps.tables import TableGrowth
@@ -117,6 +118,7 @@ class LoadSweeps:
                 sweeps.control()
                 on_failure.pop_all()
         except sweep_errors() as error:
-            self._not_swept = self._interruption = one_line(error)
+            self._not_swept = one_line(error)
+            self._interruption = "" if isinstance(error, Disturbed) else self._not_swept
             return
         self._sweeps = sweeps

@@ -32,6 +32,10 @@ class Responses:
         for record in filter(is_success, records):
             self._successes[state, route_of(record)].append(record)
 
+    def discard(self, state: State) -> None:
+        for key in [key for key in self._successes if key[0] is state]:
+            del self._successes[key]
+
     def rows(self, *, status_only: bool) -> Iterator[Row]:
         for (state, route), records in self._successes.items():
             # A new route has no usual shape or latency.

@@ -28,6 +28,10 @@ class GrowingQueues:
                 subject = Subject(Aspect.QUEUE, queue.name)
                 yield failure(queue.state, subject, "unconsumed", Example("has no consumer"), weight)
 
+    def discard(self, state: State) -> None:
+        self.stalled = {name: queue for name, queue in self.stalled.items() if queue.state is not state}
+        self.unconsumed = {name: queue for name, queue in self.unconsumed.items() if queue.state is not state}
+
     def add(self, state: State, queues: Queues) -> None:
         def growing(name: QueueName) -> GrowingQueue:
             return GrowingQueue(service=name.service, name=name.name, waiting=queues[name].waiting, state=state)

@@ -28,6 +28,7 @@ from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import NOT_UPDATED, SweepAudit
 from pytest_swarm.analysis.responses.changes import format_paths
 from pytest_swarm.cluster.local import Cluster
+from pytest_swarm.cluster.services.conditions import OperationFailed
 from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.load.sweep_channel import SweepFailed
@@ -42,6 +43,7 @@ from pytest_swarm.stack.release import Release
 from pytest_swarm.stack.sweeps.background import BackgroundWork
 from pytest_swarm.stack.sweeps.container_files import ContainerFiles
 from pytest_swarm.stack.sweeps.control import observe_load
+from pytest_swarm.stack.sweeps.fault_guard import FaultGuard
 from pytest_swarm.stack.sweeps.files import LocustFiles
 from pytest_swarm.stack.sweeps.mixes import Mixes
 from pytest_swarm.stack.sweeps.plan import Mix, plan_mixes
@@ -60,7 +62,7 @@ _GONE = (HTTPStatus.NOT_FOUND, HTTPStatus.GONE)
 
 def sweep_errors() -> tuple[type[Exception], ...]:
     """Return what may end a sweep. The release and its load go on."""
-    return api_errors(SweepFailed, CopyFailed, DeadlineExceeded, RuntimeError)
+    return api_errors(SweepFailed, CopyFailed, DeadlineExceeded, OperationFailed, RuntimeError)
 
 
 class ReleaseSweeps:
@@ -77,6 +79,7 @@ class ReleaseSweeps:
         self._workers = self._background.roles.workers
         self._logs = StackLogs(release, self._workers, self._state_at, self._background.last_jobs)
         self._trials = Trials(files, self._logs, self._background)
+        self._guard = FaultGuard(release, self._trials)
         self._mixes = Mixes(cluster, release, load.service, load.entrance, load.workload)
         self._written = ContainerFiles(
             {name: containers_of(cluster, [release.services[name].id]) for name in release.changes}
@@ -96,8 +99,9 @@ class ReleaseSweeps:
             self._tables.begin()
             self._written.begin()
 
-        with self._step(State.OLD.description):
-            self._trials.control(load.generator.reader.records(), between_sweeps, status_only=load.workload.status_only)
+        with self._guard.sweeping(State.OLD), self._step(State.OLD.description):
+            of_load = self._guard.undisturbed(load.generator.reader.records())
+            self._trials.control(of_load, between_sweeps, status_only=load.workload.status_only)
             self._tables.end(State.OLD)
             self._written.end()
         if not self._trials.successful_tasks(State.OLD):
@@ -112,11 +116,11 @@ class ReleaseSweeps:
 
     def sweep(self, state: State) -> None:
         self._reached.append(state)
-        since = self._cluster.operations[-1].finished
-        with self._attempt(state), self._step(state.description):
+        reached = self._cluster.operations[-1].finished
+        with self._attempt(state), self._guard.sweeping(state) as recovered, self._step(state.description):
             if state is State.NEW:
                 self._tables.begin()
-            self._trials.sweep(state, since)
+            self._trials.sweep(state, max(reached, recovered))
             if self._why_untested(state):
                 return
             if state is State.ROLLED_BACK:
@@ -143,7 +147,7 @@ class ReleaseSweeps:
             with self._attempt(*([State.OLD_WORKERS] if has_workers else []), State.OLD_WEB):
                 planned = self._prepare(self._mixes)
             for mix in planned:
-                with self._attempt(mix.state):
+                with self._attempt(mix.state), self._guard.sweeping(mix.state):
                     self._sweep_mix(mix)
 
     def stop_workers(self) -> None:
@@ -160,6 +164,7 @@ class ReleaseSweeps:
             try:
                 with self._trials.timed(), self._cluster.progress.durations.of("stopping workers during a job"):
                     self._files.wait_for_users()
+                    self._guard.await_recovery()
                     self._mixes_began = min(self._mixes_began, clock.now())
                     stop_workers(self._cluster, release, names, self._files, background)
             except sweep_errors() as error:
@@ -177,7 +182,8 @@ class ReleaseSweeps:
         self.rows += self._logs.archived(Attempt(last, math.inf))
         self.rows += self._observe_load()
         self.rows += files.responses.rows(status_only=self._load.workload.status_only)
-        self.rows += self._background.rows()
+        self.rows += self._background.rows(self._guard.disturbances)
+        self.rows += self._guard.gaps(self._cluster.operations[self._earlier_operations :])
         self.rows += [gap(State.NEW, Subject(Aspect.SET_UP), limit) for limit in (*limits, *self._own_limits())]
         audit = audit_from(judge(self.rows), self._load.config.budget.limits)
         return replace(
@@ -189,7 +195,7 @@ class ReleaseSweeps:
             early_failures=tuple(files.early_failures),
             limits=(*audit.limits, *self._limits),
             jobs=self._background.audit(audit.cells),
-            interruption=self._interruption,
+            interruption=self._interruption or self._guard.doubt,
             seconds=round(self._trials.seconds, 3),
         )
 
@@ -270,7 +276,7 @@ class ReleaseSweeps:
     def _observe_load(self) -> Iterator[Row]:
         early = {(early.route, early.status) for early in self._files.early_failures}
         by_state = defaultdict(list)
-        for record in self._load.generator.reader.records():
+        for record in self._guard.undisturbed(self._load.generator.reader.records()):
             began = self._state_at(record.scheduled)
             ended = self._state_at(record.finished)
             # A request that has met a step belongs to it, even if it waited beyond its end.
@@ -316,9 +322,10 @@ class ReleaseSweeps:
             raise CopyFailed(reason)
         self._cluster.progress("mixing old and new services")
         self._files.wait_for_users()
-        for mix in planned[:2]:
-            mixes.start_servers(mix)
-        self._trials.control_again(live)
+        with self._guard.sweeping(State.AFTER_LOAD):
+            for mix in planned[:2]:
+                mixes.start_servers(mix)
+            self._trials.control_again(live)
         self._mixes_began = clock.now()
         return planned
 

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.phases import MIGRATION, ROLLBACK, Operation
+from pytest_swarm.stack.sweeps.disturbances import disturbances_between
 
 _DURING_AND_AFTER = {
     MIGRATION: (State.MIGRATION, State.MIGRATED),
@@ -14,8 +15,16 @@ _DURING_AND_AFTER = {
 }
 
 
-def state_at(moment: float, operations: Iterable[Operation]) -> State | None:
-    """Return the state, or None during an operation that is no step of a release, such as an injected fault."""
+def step_of(operation: Operation) -> State | None:
+    """Return the state during an operation, if that is a step of a release."""
+    during, _ = _DURING_AND_AFTER.get(operation.name.removeprefix("failed "), (None, None))
+    return during
+
+
+def state_at(moment: float, operations: Sequence[Operation]) -> State | None:
+    """Return the state, or None during an operation that is no step of a release, and soon after a fault or drain."""
+    if disturbances_between(moment, moment, operations):
+        return None
     state = State.OLD
     for operation in operations:
         if moment < operation.started:

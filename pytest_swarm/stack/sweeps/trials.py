@@ -142,6 +142,13 @@ class Trials:
     def confirm_refusal(self, number: int) -> None:
         self.rows.append(replace(self.refusals.pop(number), weight=Weight.PROOF))
 
+    def discard(self, state: State, since: int) -> None:
+        """Forget the sweep of this state, whose first row has the index `since`."""
+        self.rows[since:] = [row for row in self.rows[since:] if row.state.is_step]
+        self.refusals = {number: row for number, row in self.refusals.items() if row.state is not state}
+        self._files.responses.discard(state)
+        self._background.discard(state)
+
     def _repetitions(self, state: State, aspects: Collection[Aspect]) -> Iterator[list[Cell]]:
         """Yield the undecided cells before each further attempt."""
         deadline = time.monotonic() + _REPEAT_SECONDS

@@ -15,7 +15,7 @@ from swarm_loadgen.ids import without_ids
 _EXIT_CODE = re.compile(r"exit\D{1,12}(\d+)")
 _TIMEOUT = re.compile(r"exceeded timeout|timed out", re.IGNORECASE)
 _STARVING_LOAD = 4.0  # per core: a process then waits three times as long as it runs
-_AFTER_FAULT_SECONDS = 15.0  # healthchecks and reconnecting clients give up some time after a fault
+AFTER_FAULT_SECONDS = 15.0  # healthchecks and reconnecting clients give up some time after a fault
 _MIN_REJECTIONS = 2  # an engine sometimes rejects one task for reasons of its own, such as a network that is not ready
 
 
@@ -66,7 +66,7 @@ def judge_failures(
     own = [
         task
         for task in sorted(tasks, key=lambda failed: failed.time)
-        if not any(fault.started <= task.time <= fault.finished + _AFTER_FAULT_SECONDS for fault in faults)
+        if not any(fault.started <= task.time <= fault.finished + AFTER_FAULT_SECONDS for fault in faults)
     ]
     earlier = [task for task in own if task.time < began and task.service not in stable]
     rollbacks = [operation.started for operation in operations if operation.name.endswith("rollback")]

@@ -136,6 +136,7 @@ class Site:
         self.cluster = Fake(
             progress=Progress(None),
             operations=[],
+            _unfinished=[],
             confidential=set(),
             log_archive=LogArchive(),
             create_service=lambda _: setattr(self, "has_worker_copy", True),
@@ -145,7 +146,7 @@ class Site:
             ),
         )
 
-    def release(self, budget="lost=0", after_users=nothing):
+    def release(self, budget="lost=0", after_users=nothing, in_update=nothing):
         self._replace_the_cluster()
         limits = Budget.parse(budget) if budget else Budget()
         config = MeasureConfig("test_release", Path(), limits, explainers=RELEASE_EXPLAINERS)
@@ -186,6 +187,7 @@ class Site:
         self.write_logs(State.UPDATE)
         self.enqueue(State.UPDATE, ["running"] * self.cut_by_update)
         self.workers["old"].ended = self.advance()
+        in_update()
         operations.append(Operation("update", began, self.advance(5)))
         self.live = State.NEW
         self.sweeps.sweep(release, self.live)
@@ -275,9 +277,10 @@ class Site:
         def inspect():
             return {"Spec": self._spec(name, "new" if self.live is State.NEW else "old")}
 
-        return Fake(
-            name=name, id=name, transitions=[], deployment=Fake(labels={}), tasks=lambda: [_task()], inspect=inspect
-        )
+        service = Fake(name=name, id=name, transitions=[], deployment=Fake(labels={}), inspect=inspect)
+        service.tasks = lambda: [_task()]
+        service.wait_converged = nothing
+        return service
 
     def _read_logs(self, *_):
         for (name, version, role), lines in self.lines.items():
