@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import re
 import subprocess
 import sys
 import tempfile
@@ -60,14 +61,20 @@ def shop(project: Project, swarm_host) -> Project:
     return dataclasses.replace(project, directory=folder)
 
 
+def _nodes_for(recipe: str) -> int:
+    return 4 if re.search(r"swarm\.(drain|kill|lose)", recipe) else 1
+
+
 @pytest.mark.timeout(900)
-def test_every_recipe_passes(shop: Project) -> None:
+@pytest.mark.parametrize("nodes", [1, 4])
+def test_every_recipe_passes(shop: Project, nodes: int) -> None:
     subprocess.run([sys.executable, SHOP / "build_images.py"], check=True)
-    files = {f"test_recipe_{example.line}.py": example.source for example in examples("python", [RECIPES])}
+    recipes = [example for example in examples("python", [RECIPES]) if _nodes_for(example.source) == nodes]
+    files = {f"test_recipe_{example.line}.py": example.source for example in recipes}
     for name, source in files.items():
         (shop.directory / name).write_text(source)
 
-    result = shop.pytest("--swarm-nodes=1", "--swarm-fail-unproven", *files, timeout=800)
+    result = shop.pytest(f"--swarm-nodes={nodes}", "--swarm-fail-unproven", *files, timeout=800)
 
     assert result.returncode == 0, result.stdout + result.stderr
     assert f"{len(files)} passed" in result.stdout
