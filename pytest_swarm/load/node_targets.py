@@ -24,6 +24,7 @@ from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.runtime.host.writable import write_atomically
 from pytest_swarm.runtime.messages import Message
 from pytest_swarm.runtime.values import unexpected
+from swarm_loadgen.config import DEAD_NODE_FILE
 from swarm_loadgen.record import LOST_CLASSES, ClientRecord
 
 FILE_NAME = "targets"
@@ -53,9 +54,10 @@ class NodeTargets:
         self._subscription = contextlib.ExitStack()
         self.current: list[str] = []
         self.follows_tasks = selection == "task-nodes" or entrance.deployment.publish_mode == "host"
+        self.may_change = self.follows_tasks or selection == "one-node"
 
     def start(self, directory: Path) -> None:
-        """Write the file. If the targets follow the tasks, rewrite it on every change until `stop`."""
+        """Write the file. If the targets may change, rewrite it on every change until `stop`."""
         names = [node.name for node in self._cluster.nodes]
         if self.follows_tasks:
             self._names = {node_id: name for name, node_id in self._cluster.node_ids().items()}
@@ -63,7 +65,8 @@ class NodeTargets:
         elif isinstance(self._selection, tuple):
             names = list(self._selection)
         elif self._selection == "one-node":
-            names = names[:1]
+            names = self._survivors()[:1] or names[:1]
+            self._subscription.enter_context(self._cluster._killed.notifying(self._on_kill))
         self._path = directory / self._file_name
         self._write(names)
         if self.follows_tasks:
@@ -73,6 +76,16 @@ class NodeTargets:
         with self._lock:
             self._path = None
         self._subscription.close()
+
+    def _survivors(self) -> list[str]:
+        return [node.name for node in self._cluster.nodes if node.name not in self._cluster._killed.names]
+
+    def _on_kill(self, name: str) -> None:
+        address = self._cluster.node(name).address
+        path = self._path
+        if path and self.current == [f"{address}:{self._port}"] and (names := self._survivors()):
+            self._write(names[:1])
+            write_atomically(path.with_name(DEAD_NODE_FILE), address)
 
     def _on_tasks(self, tasks: Sequence[Mapping[str, Any]]) -> None:
         if names := self._serving(tasks):  # without any task, keep the last targets

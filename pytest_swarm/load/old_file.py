@@ -70,7 +70,7 @@ class OldFile:
             settings,
             launcher.locustfile,
             self._targets.current[0],
-            follows_tasks=self._targets.follows_tasks,
+            follows_tasks=self._targets.may_change,
             ports=self._ports,
         )
         workload = dataclasses.replace(workload, only_sweeps=True)

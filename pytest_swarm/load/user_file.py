@@ -56,6 +56,7 @@ class UserFileGenerator(LoadGenerator):
         super().__init__(targets, launcher, files, settings, run_id, results)
         self._others = others
         self._secrets = SecretsReader(results, launcher.confidential)
+        self._may_change_targets = targets.may_change
         self._known_secrets = known_secrets
         self._ports = PublishedPorts(
             entrance=targets.published_ports,
@@ -200,7 +201,7 @@ class UserFileGenerator(LoadGenerator):
         settings = dataclasses.replace(self._settings, deadline=MAX_LOAD_SECONDS + (self._settings.duration or 0.0))
         target = self._targets.current[0]
         workload = user_workload(
-            settings, launcher.locustfile, target, follows_tasks=self._follows_tasks, ports=self._ports
+            settings, launcher.locustfile, target, follows_tasks=self._may_change_targets, ports=self._ports
         )
         config = build_config(settings, workload, self._run_id, control, launcher.files, launcher.results)
         return dataclasses.replace(config, confidential=self._known_secrets)

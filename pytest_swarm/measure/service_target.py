@@ -121,11 +121,6 @@ class ServiceTarget:
         return self._started.observers.policy
 
     @property
-    def has_failed_release(self) -> bool:
-        """Whether the latest operation is a step of a release, and has failed."""
-        return bool(self._releases) and any(operation.has_failed for operation in self.operations[-1:])
-
-    @property
     def is_open_ended(self) -> bool:
         return self._started.load.workload.is_open_ended
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-from collections.abc import Collection, Mapping, MutableMapping, Sequence
+from collections.abc import Callable, Collection, Mapping, MutableMapping, Sequence
 from typing import Literal
 
 from pytest_swarm.analysis.audits.release.release import (
@@ -37,8 +37,8 @@ from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.nested import lookup
-from pytest_swarm.runtime.values import Duration
-from pytest_swarm.stack.rollout import ServiceStep, recorded, roll_out
+from pytest_swarm.runtime.values import BadArgument, Duration
+from pytest_swarm.stack.rollout import ServiceStep, healing, recorded, roll_out
 from pytest_swarm.stack.under_load import UnderLoad
 
 __tracebackhide__ = is_expected
@@ -134,12 +134,16 @@ class Release:
             self.under_load.end_step()
         return operations
 
-    def update(self, hold: Duration = 0.0, *, timeout: Duration | None = None) -> Operation | None:
+    def update(
+        self, hold: Duration = 0.0, *, during: Callable[[], object] | None = None, timeout: Duration | None = None
+    ) -> Operation | None:
         """Update all changed services at once, and start the new ones. Returns None if there are neither.
 
-        With `hold`, half of each service's tasks run the new version for that many seconds. Raises OperationFailed,
-        and DeadlineExceeded after `timeout` seconds (default: as long as the update policies may need).
+        `hold` and `during` are as for `Stack.release`. Raises OperationFailed, and DeadlineExceeded after `timeout`
+        seconds (default: as long as the update policies may need).
         """
+        if during and not (self.changes or self.added):
+            raise BadArgument("during= needs a release that updates a service, and this one only migrates")
         self._join_loads()
         if self._runs:
             self._was_hurried = not self.under_load.can_pause
@@ -153,8 +157,8 @@ class Release:
         with self.under_load.watching_migration(), self.swarm.progress.durations.of("release: update"):
             operation = self._update_for_migration
             # If that has changed everything, another update would end before any request, which makes a load invalid.
-            if operation is None or self.added or self._old_tasks.keys() != self.changes.keys():
-                operation = self._update([*self.changes, *self.added], hold, timeout)
+            if operation is None or during or self.added or self._old_tasks.keys() != self.changes.keys():
+                operation = self._update([*self.changes, *self.added], hold, timeout, during)
             self.under_load.end_step()
         # The stack no longer runs the git ref.
         self.swarm.old_trees.pop(self.services[self.main].deployment.labels.get(NAMESPACE_LABEL, ""), None)
@@ -237,7 +241,13 @@ class Release:
         test = lookup(spec, "TaskTemplate.ContainerSpec.Healthcheck.Test") or ["NONE"]
         return (name in self._converged and test != ["NONE"] and not _is_idle(spec)) or None
 
-    def _update(self, names: Collection[str], hold: float = 0.0, timeout: float | None = None) -> Operation | None:
+    def _update(
+        self,
+        names: Collection[str],
+        hold: float = 0.0,
+        timeout: float | None = None,
+        during: Callable[[], object] | None = None,
+    ) -> Operation | None:
         changes = {name: self.changes[name] for name in names if name in self.changes}
         added = [name for name in names if name in self.added]
         if not changes and not added:
@@ -246,10 +256,10 @@ class Release:
         steps = [_step(change, change.new_spec, self._old_tasks[name]) for name, change in changes.items()]
         timeout = timeout or self._longest_update()
         self.swarm.progress(f"updating {', '.join([*changes, *added])}")
-        with recorded(self.swarm, "update", steps, self.services[self.main]) as operations:
+        with healing(during) as inject, recorded(self.swarm, "update", steps, self.services[self.main]) as operations:
             # The changed services may call the new ones, and the new ones may not start without the changed ones.
             self._create(added)
-            roll_out(steps, hold, timeout)
+            roll_out(steps, hold, timeout, inject)
             self._wait_for(added, timeout)
         self._converged.update(names)
         return operations[0]
@@ -301,10 +311,12 @@ class Release:
         return max((update_timeout(change.service) for change in self.changes.values()), default=CONVERGE_SECONDS)
 
 
-def take_steps(release: Release, hold: float, *, rollback: bool = False) -> None:
+def take_steps(
+    release: Release, hold: float, *, rollback: bool = False, during: Callable[[], object] | None = None
+) -> None:
     """Raises OperationFailed and DeadlineExceeded."""
     release.migrate()
-    release.update(hold)
+    release.update(hold, during=during)
     if rollback:
         release.rollback()
 

@@ -27,6 +27,7 @@ from pytest_swarm.analysis.causes.version_skew import describe_first_failure, sk
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.log_errors import shortened
+from pytest_swarm.analysis.phases import operations_behind
 from pytest_swarm.analysis.responses.changes import endpoint_of
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
 
@@ -200,7 +201,7 @@ def _finding(blame: Blame, facts: ServiceFacts, services: Sequence[Circumstances
     cause = blame.cause
     run = blame.losses[0].run
     entries = [loss.entry for loss in blame.losses]
-    context = _context(blame, facts)
+    context = _context(blame, facts, services)
     advice, settings = settings_for(cause, context)
     is_named = not facts.is_measured or (cause in _OF_ONE_SERVICE and any(other.changes for other in services[1:]))
     service = facts.name if is_named else ""
@@ -245,7 +246,7 @@ def _evidence(
     return tuple(rows)
 
 
-def _context(blame: Blame, facts: ServiceFacts) -> AdviceContext:
+def _context(blame: Blame, facts: ServiceFacts, services: Sequence[Circumstances]) -> AdviceContext:
     run = blame.losses[0].run
     entries = [loss.entry for loss in blame.losses]
     was_replaced = any(loss.gap for loss in blame.losses)
@@ -259,6 +260,8 @@ def _context(blame: Blame, facts: ServiceFacts) -> AdviceContext:
         ),
         stale_seconds=max(_since_last_stop(loss.entry, loss.possible_tasks) for loss in blame.losses),
         stop=stop_behind(entries, run.tasks, facts.stops) if blame.cause in STOP_CAUSES else Stop(),
+        operations=operations_behind(run.ledger.phases, [(loss.began, loss.ended) for loss in blame.losses]),
+        services=[service.facts for service in services],
     )
 
 

@@ -20,6 +20,8 @@ READABLE_ENCODINGS = ("gzip", "deflate", "br", "identity")
 DEFAULT_USERS = 10
 HELD_CLIENTS = 10
 """The number of clients that hold a WebSocket or a stream open."""
+DEAD_NODE_FILE = "dead-node"
+"""Beside the targets: the address of the last target that the load has left because its node was killed."""
 REQUESTS_FILE = "requests.jsonl"
 CONTROL_FILE = "control.jsonl"
 SUMMARY_FILE = "end.json"

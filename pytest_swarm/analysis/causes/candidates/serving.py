@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import math
+from bisect import bisect_left
 from collections.abc import Iterator
 from functools import partial
 
 from pytest_swarm.analysis.causes.advice import VAGUE_CAUSES, Cause
 from pytest_swarm.analysis.causes.candidates.candidate import Basis, Candidate
-from pytest_swarm.analysis.causes.circumstances import STALE_SECONDS, Circumstances, Loss
+from pytest_swarm.analysis.causes.circumstances import MAX_STARTUP_SECONDS, STALE_SECONDS, Circumstances, Loss
 from pytest_swarm.analysis.causes.symptoms import Symptom, symptoms_of
 from pytest_swarm.analysis.causes.version_skew import is_migration
 from pytest_swarm.analysis.phases import Operation, operations_in
@@ -27,6 +28,16 @@ def injected_faults(run: Circumstances) -> Iterator[Candidate]:
         if operation.is_fault or operation.killed:
             cause = _cause_of_fault(operation, run)
             yield Candidate(cause, ~Symptom.REJECTION, operation.started, operation.finished, basis=Basis.EXPERIMENT)
+        if operation.killed and operation.stranded:
+            # The node is back before the services that only it ran.
+            yield Candidate(
+                Cause.NODE_DIED,
+                Symptom.FAILURE,
+                operation.finished,
+                operation.finished + MAX_STARTUP_SECONDS,
+                basis=Basis.EXPERIMENT,
+                refuted_by=[partial(_follows_a_recovery, operation)],
+            )
 
 
 def version_skew(run: Circumstances) -> Iterator[Candidate]:
@@ -82,6 +93,11 @@ def _cause_of_fault(fault: Operation, run: Circumstances) -> Cause:
         return Cause.NODE_DIED
     has_crash = any(task.has_failed and fault.started <= task.finished for task in run.tasks)
     return Cause.TASK_KILLED if fault.replacements and has_crash else Cause.FAULT
+
+
+def _follows_a_recovery(fault: Operation, loss: Loss) -> bool:
+    successes = loss.run.traffic.success_times.get(loss.route, ())
+    return bisect_left(successes, fault.finished) < bisect_left(successes, loss.began)
 
 
 def _has_another_pattern(cause: Cause, loss: Loss) -> bool:

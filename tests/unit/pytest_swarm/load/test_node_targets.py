@@ -12,10 +12,12 @@ import pytest
 
 from pytest_swarm.analysis.load_settings.keywords import Targets as Wanted
 from pytest_swarm.analysis.load_settings.settings import BadLoad
+from pytest_swarm.cluster.faults.killed_nodes import KilledNodes
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.services.observer import Follower
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.load.node_targets import FILE_NAME, NodeTargets
+from swarm_loadgen.config import DEAD_NODE_FILE
 from swarm_loadgen.targets import Targets
 
 NODES = {"n1": "id1", "n2": "id2", "n3": "id3"}
@@ -31,6 +33,7 @@ class Place:
     def __init__(self, *tasks: dict[str, Any], mode: str = "host") -> None:
         self.nodes = [SimpleNamespace(name=name, address=f"10.0.0.{name[1]}") for name in NODES]
         self.deployment = SimpleNamespace(publish_mode=mode)
+        self._killed = KilledNodes()
         self.name = "web"
         self.published_ports = [8080]
         self.followers: list[Follower] = []
@@ -72,6 +75,34 @@ def test_behind_a_mesh_the_configured_nodes_are_the_targets(wanted: Wanted, host
     assert bool(place.followers) == (wanted == "task-nodes")
     targets.stop()
     assert not place.followers
+
+
+def test_a_load_on_one_node_leaves_it_when_it_is_killed(tmp_path: Path) -> None:
+    place = Place(task(2), mode="ingress")
+    place._killed.add("n1")
+    targets = place.targets("one-node")
+    targets.start(tmp_path)
+    assert targets.current == ["10.0.0.2:8080"]
+
+    place._killed.add("n2")
+    assert (tmp_path / FILE_NAME).read_text() == "10.0.0.3:8080"
+    assert (tmp_path / DEAD_NODE_FILE).read_text() == "10.0.0.2"
+
+    place._killed.add("n3")
+    assert targets.current == ["10.0.0.3:8080"]
+
+
+@pytest.mark.parametrize(("wanted", "killed"), [("one-node", "n2"), ("all-nodes", "n1"), (("n1",), "n1")])
+def test_no_other_kill_changes_the_targets(wanted: Wanted, killed: str, tmp_path: Path) -> None:
+    place = Place(task(2), mode="ingress")
+    targets = place.targets(wanted)
+    targets.start(tmp_path)
+    before = targets.current
+
+    place._killed.add(killed)
+
+    assert targets.current == before
+    assert not (tmp_path / DEAD_NODE_FILE).exists()
 
 
 def test_on_host_ports_the_tasks_are_followed(tmp_path: Path) -> None:

@@ -20,6 +20,7 @@ from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.cluster.engines import engine_named
+from pytest_swarm.cluster.faults.killed_nodes import KilledNodes
 from pytest_swarm.cluster.logs.log_archive import LogArchive
 from pytest_swarm.cluster.services.service_spec import Deployment
 from pytest_swarm.measure.measurement import Measurement
@@ -130,6 +131,7 @@ class Stage:
             node=lambda name: SimpleNamespace(address="10.0.0.1"),
             operations=[],
             running_loads=[],
+            _killed=KilledNodes(),
             owner=owner,
             directory=results / "cluster",
             host=SimpleNamespace(containers=self.container, version=lambda: {"Arch": "amd64"}),
