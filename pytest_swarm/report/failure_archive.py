@@ -33,7 +33,9 @@ MAX_ARCHIVES = 10  # per session; further failures usually have the same cause
 DIGEST_LOG_LINES = 8
 
 COMMANDS: Mapping[str, str] = {
-    "dockerd.log": f"cat /var/log/dockerd.log.1 /var/log/dockerd.log 2>/dev/null | tail -c {MAX_FILE_BYTES}",
+    # The debug lines, which only the stand-in for IPVS needs, quote the bodies of API requests.
+    "dockerd.log": "cat /var/log/dockerd.log.1 /var/log/dockerd.log 2>/dev/null | grep -av ' level=debug ' "
+    f"| tail -c {MAX_FILE_BYTES}",
     "nftables.txt": "nft list ruleset",
     "addresses.txt": "ip -details address; ip route; bridge fdb show",
     "connections.txt": f"conntrack -C; conntrack -L 2>/dev/null | head -c {MAX_FILE_BYTES}",

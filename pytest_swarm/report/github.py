@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from pytest_swarm.analysis.baseline import Comparison
 from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.report.model import RunSummary
+from pytest_swarm.report.terminal import stand_in_footnote
 from pytest_swarm.verdict.text import brief, warnings
 from swarm_loadgen.masking import printable
 
@@ -36,6 +37,7 @@ def step_summary(runs: Sequence[RunSummary], comparison: Comparison | None, base
         lines += [f"<details open><summary>{_escaped(run.scenario)}</summary>", ""]
         lines += ["<pre>", *(_escaped(line.text) for line in shown), "</pre>", "</details>", ""]
     lines += ["### Requests lost", "", tabulate([_row(run) for run in runs], headers="keys", tablefmt="github"), ""]
+    lines += [f"{footnote}\n" for footnote in stand_in_footnote(runs)]
     if comparison is not None:
         lines += [f"### Compared with baseline {baseline}", "", *([f"Note: {_cell(note)}.", ""] if note else [])]
         if comparison.rows:

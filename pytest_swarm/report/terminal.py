@@ -13,7 +13,7 @@ from pytest_swarm.analysis.baseline import Comparison, Row
 from pytest_swarm.analysis.budget import unit_of
 from pytest_swarm.analysis.ledger import format_sum, share_bound
 from pytest_swarm.analysis.scenario_names import short_names
-from pytest_swarm.cluster.engines import docker_named, engine_named
+from pytest_swarm.cluster.engines import STAND_IN, docker_named, engine_named
 from pytest_swarm.options import ENGINE_NAMES
 from pytest_swarm.report.model import ClusterSummary, FailureSummary, Overview, RunSummary, Summary
 from pytest_swarm.runtime.messages import counted
@@ -50,10 +50,17 @@ def _figures(summary: Summary) -> Iterator[str]:
     yield from map(boot_line, summary.clusters)
     if summary.runs:
         yield run_table(summary)
+    yield from stand_in_footnote(summary.runs)
     if any(run.longest_gap_seconds and not run.lost for run in summary.runs):
         yield _DOWNTIME
     if repeated := repetition_table(summary.runs):
         yield f"\nrepeated tests (downtime and p99 of the worst run, median update time):\n{repeated}"
+
+
+def stand_in_footnote(runs: Iterable[RunSummary]) -> list[str]:
+    """Return a line for a table of these runs, if Docker's mesh had a stand-in in any of them."""
+    has_stand_in = any(run.audits and run.audits.stand_in for run in runs)
+    return [f"Docker's routing mesh ran with {STAND_IN}."] if has_stand_in else []
 
 
 def overview_lines(overview: Overview) -> list[str]:

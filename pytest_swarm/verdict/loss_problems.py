@@ -50,6 +50,8 @@ _OF_A_REPLACEMENT = {
     *(cause.code for cause in (Cause.PROXY, Cause.STALE_ADDRESS)),
 }
 
+_OF_FAULTS = {cause.code for cause in (Cause.NODE_DIED, Cause.TASK_KILLED, Cause.FAULT)}
+
 
 def draft_of_cause(cause: Cause) -> Draft:
     rank = Rank.RELEASE if cause in VERSION_SKEW_CAUSES else Rank.LOSSES
@@ -74,7 +76,8 @@ def loss_drafts(run: Measured, versions: Versions) -> list[Draft]:
         (operation.started for operation in run.operations if is_named(operation, ROLLBACK)), default=float("inf")
     )
     for draft in drafts:
-        if draft.rank is Rank.STEADY:
+        # What an injected fault loses says nothing about a step of the release.
+        if draft.rank is Rank.STEADY or draft.code in _OF_FAULTS:
             continue
         # A rollback ends the failures of the new version, though not at once.
         for entry in draft.losses:

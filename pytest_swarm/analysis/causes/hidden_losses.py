@@ -11,14 +11,13 @@ from pytest_swarm.analysis.causes.fixes import Advice, Fix
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts, TaskFacts
 from pytest_swarm.analysis.causes.start_advice import for_missing_healthcheck
 from pytest_swarm.analysis.causes.stops import Stop
-from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.analysis.phases import Operation, drained_node
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime, Transition, lifetimes_of
 
 UPDATE_CONFIG = "update_config"
 ROLLBACK_CONFIG = "rollback_config"
 SLOW_START_SECONDS = 1.0
 """Docker lost requests in every measured update with such a start, and only in some with one of 0.2 s."""
-_DRAIN = "drain "
 
 
 @dataclasses.dataclass(frozen=True)
@@ -78,7 +77,7 @@ def safeguards_used(
     covered = [new for new, serving in beside.items() if serving]
     waits = [new.waited_seconds for new in covered if new.task in facts and not facts[new.task].healthcheck]
     moved = {new: serving for new, serving in beside.items() if not new.section}
-    drains = [operation for operation in operations if operation.name.startswith(_DRAIN)]
+    drains = [operation for operation in operations if drained_node(operation)]
     drained = [_replicas_bridged(drain, moved, lifetimes, nodes) for drain in drains]
     return Safeguards(
         withheld_seconds=max((wait for wait in waits if wait >= SLOW_START_SECONDS), default=0.0),

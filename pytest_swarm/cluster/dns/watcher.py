@@ -191,7 +191,9 @@ def _network_of(service: Service, given: str) -> str:
     references = spec["TaskTemplate"].get("Networks") or ()
     found = [service.cluster.api.inspect_network(reference["Target"]) for reference in references]
     stack = (spec.get("Labels") or {}).get(NAMESPACE_LABEL, "")
-    return choose_network(given, service.name, {network["Id"]: network["Name"] for network in found}, stack)
+    own = {network["Id"]: network["Name"] for network in found}
+    others = {network["Id"]: network["Name"] for network in service.cluster.api.networks()}
+    return choose_network(given, service.name, own, stack, others)
 
 
 def is_within(network: Any, address: str) -> bool:

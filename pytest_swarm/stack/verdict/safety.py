@@ -72,7 +72,7 @@ def _safety(step: Step, run: Measured, problems: Sequence[Problem]) -> Safety:
         return Safety.UNPROVEN
     if is_suspect:
         return Safety.SUSPECT
-    if untested_cells(run, step) or (audits.sweeps and audits.sweeps.not_swept):
+    if untested_cells(run, step) or (audits.sweeps and audits.sweeps.not_swept) or _is_hidden_by_fault(step, run):
         return Safety.PARTLY_TESTED
     if audits.statements:
         return Safety.ACCEPTED if has_accepted(step, audits) else Safety.PARTLY_TESTED
@@ -81,6 +81,14 @@ def _safety(step: Step, run: Measured, problems: Sequence[Problem]) -> Safety:
     if has_accepted(step, audits):
         return Safety.ACCEPTED
     return Safety.WITHIN_BUDGET if of_step else Safety.SAFE
+
+
+def _is_hidden_by_fault(step: Step, run: Measured) -> bool:
+    """Whether a fault was active during the step, whose own losses would then look like those of the fault."""
+    is_rollback = step is Step.ROLLBACK
+    faults = [operation for operation in run.operations if operation.is_fault]
+    own = [each for each in run.operations if not each.is_fault and is_named(each, ROLLBACK) == is_rollback]
+    return any(fault.started <= each.finished and each.started <= fault.finished for fault in faults for each in own)
 
 
 def _is_in_doubt(run: Measured, problems: Sequence[Problem]) -> bool:

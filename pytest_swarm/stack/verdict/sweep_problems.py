@@ -39,7 +39,7 @@ _OF_CHANGES = {
         "Warm new tasks up before their healthcheck passes. If a route stays slow, compare both versions of its code.",
     ),
 }
-_OF_FAULTS = {cause.code for cause in (Cause.NODE_DIED, Cause.TASK_KILLED, Cause.FAULT)}
+
 _WITHOUT_A_CAUSE = capitalized(SkewCause.UNKNOWN.message)
 _QUEUE_FIX = (
     "Let a worker of the new version consume this queue. To retire a queue, stop sending to it one release before its "
@@ -82,9 +82,6 @@ class SweepExplainer(Explainer):
             # Only now: the crash of a copy has caused none of the load's losses, and no failed step.
             if any(evidence.text in crashes for evidence in draft.evidence):
                 draft.keys.add("services_failed")
-            # A step that a fault has overlapped is only partly tested, and no loss of that fault makes it unsafe.
-            if draft.code in _OF_FAULTS:
-                draft.steps.clear()
         return _with_missing_schema(run, drafts)
 
     def coverage(self, run: ExplainedRun) -> str:

@@ -10,6 +10,8 @@ import pytest
 from markdown_it import MarkdownIt
 
 from pytest_swarm import Result
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.stand_in import StandInAudit
 from pytest_swarm.analysis.baseline import compare, parse_tolerances
 from pytest_swarm.analysis.findings import Code
 from pytest_swarm.analysis.ledger import balance
@@ -45,6 +47,13 @@ def test_a_good_run_is_a_row() -> None:
     assert "test_it[a\\|b] load1" in row
     assert "0 of 1 lost with no recorded operation" in row
     assert "<details" not in text
+
+
+def test_the_table_names_a_stand_in_for_ipvs() -> None:
+    with_stand_in = dataclasses.replace(run(), audits=Audits(stand_in=StandInAudit.of([0.01], [])))
+
+    assert "instead of IPVS" in step_summary(summarized(run(), with_stand_in), None)
+    assert "IPVS" not in step_summary(summarized(run(), run()), None)
 
 
 def test_the_only_run_has_its_verdict_above_the_table() -> None:

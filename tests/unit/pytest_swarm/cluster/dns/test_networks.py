@@ -16,6 +16,10 @@ def test_a_network_is_found_by_its_name_in_the_file_its_full_name_or_its_id(give
     assert choose_network(given, "shop_web", NETWORKS, "shop") == name
 
 
+def test_a_watch_may_use_a_network_that_the_service_is_not_on() -> None:
+    assert choose_network("outside", "web", {}, others={"z81kq": "outside"}) == "outside"
+
+
 def test_the_only_network_is_the_default() -> None:
     assert choose_network("", "web", {"k3id8": "backend"}) == "backend"
 

@@ -4,11 +4,14 @@ import dataclasses
 import math
 
 import pytest
+from msgspec import structs
 
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.causes.causes import Cause, LossCause
 from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.runtime.messages import KEYWORDS
 from pytest_swarm.stack.sweeps.timeline import state_at
+from pytest_swarm.verdict.conclusion import verdict_of
 from pytest_swarm.verdict.problems import problems_of
 
 
@@ -113,3 +116,15 @@ def test_the_losses_of_a_fault_belong_to_no_step(stack):
 @pytest.mark.parametrize(("moment", "state"), [(5, State.NEW), (15, None), (30, None), (40, State.NEW)])
 def test_the_time_of_a_drain_and_of_its_recovery_belongs_to_no_state(moment, state):
     assert state_at(moment, [Operation("update", 0, 1), Operation("drain n2", 10, 20)]) is state
+
+
+@pytest.mark.parametrize(("offset", "rollout"), [(0.0, "partly tested"), (100.0, "safe")])
+def test_without_sweeps_a_fault_hides_only_the_step_that_it_overlaps(stack, offset, rollout):
+    result = stack().release().result
+    began = result.operations[-1].started + offset
+    operations = (*result.operations, Operation("n2 killed", began, began + 1, is_fault=True))
+    unswept = dataclasses.replace(result, operations=operations, audits=structs.replace(result.audits, sweeps=None))
+
+    conclusion, _ = verdict_of(unswept, KEYWORDS)
+
+    assert conclusion.safety["rollout"] == rollout
