@@ -140,7 +140,7 @@ def reconcile_node(context: ReconcileContext, node: Node, withdrawing: Sequence[
     reconnect_deadline = max(context.leader_since, node.created_at) + _grace(context, node, minimum=RECONNECT_GRACE_S)
     deadline = reconnect_deadline if expires_at is None else expires_at
     if context.now >= deadline:
-        return _handle_timeout(context, node)
+        return EMPTY_PLAN if _is_alone(context.state, node) else _handle_timeout(context, node)
     actions: list[Action] = []
     if has_reported and node.role is NodeRole.MANAGER and node.reachability is not Reachability.REACHABLE:
         actions.append(SetReachability(node.id, Reachability.REACHABLE))
@@ -153,6 +153,14 @@ def reconcile_node(context: ReconcileContext, node: Node, withdrawing: Sequence[
     if has_reported and not node.is_ready and not node.is_shutting_down and _is_caught_up(context, node):
         actions.append(SetNodeState(node.id, NodeState.READY))
     return Plan(tuple(actions), earliest((deadline, overdue.wake_at)))
+
+
+def _is_alone(state: ClusterState, node: Node) -> bool:
+    """Whether the node is the only one, and so runs this leader.
+
+    Its agent may be late on a starved machine, but the node is up. Marking it down would only restart all its tasks.
+    """
+    return len(state.nodes) == 1 and node.role is NodeRole.MANAGER
 
 
 def _heartbeat_deadline(context: ReconcileContext, node: Node) -> float | None:
@@ -200,7 +208,7 @@ def _may_run(state: TaskState) -> bool:
 def _check_acknowledgement(context: ReconcileContext, node: Node, withdrawing: Sequence[Task]) -> Plan:
     """Mark a node DOWN that sends heartbeats but does not apply the network revision that a withdrawal waits for."""
     observation = context.observations.get(node.id)
-    if observation is None or not node.is_ready:
+    if observation is None or not node.is_ready or _is_alone(context.state, node):
         return EMPTY_PLAN
     blocked = _blocked_withdrawals(observation.revision, withdrawing)
     if not blocked:

@@ -113,3 +113,28 @@ def test_node_keeps_its_tasks_while_its_daemon_is_down_for_half_a_minute(is_lead
     cluster.clock.run_until(cluster.clock.now + 2 * DAEMON_DOWNTIME_S)
 
     assert set(cluster.state.tasks) == before
+
+
+@pytest.mark.parametrize("is_updating", [False, True], ids=["at rest", "in an update"])
+def test_the_only_node_keeps_its_tasks_while_its_own_agent_is_too_slow_to_report(is_updating: bool) -> None:
+    """On a starved machine, the agent loses its session with the leader in the same process."""
+    cluster = SimulatedCluster(seed=1, nodes=1)
+    cluster.propose((CreateService(Service("db-id", make_spec(name="db", image="good:1", replicas=1), 0)),))
+    cluster.clock.run_until(cluster.clock.now + SETTLED_S)
+    (db_task,) = cluster.state.tasks
+    cluster.propose((CreateService(Service("web-id", make_spec(image="good:1", replicas=2, ports=PORTS), 0)),))
+    cluster.clock.run_until(cluster.clock.now + SETTLED_S)
+    if is_updating:
+        web = cluster.state.service("web-id")
+        cluster.propose((UpdateService(web.id, web.version, make_spec(image="good:2", replicas=2, ports=PORTS)),))
+        deadline = cluster.clock.now + SETTLED_S
+        while not cluster.state.withdrawn_tasks and cluster.clock.now < deadline:
+            cluster.clock.run_until(cluster.clock.now + 0.001)
+        assert cluster.state.withdrawn_tasks
+
+    cluster.break_session("node1", after=DAEMON_DOWNTIME_S)
+    cluster.clock.run_until(cluster.clock.now + UPDATED_S)
+
+    assert [task.id for task in cluster.state.tasks_of_service("db-id") if task.is_live] == [db_task]
+    status = cluster.state.service("web-id").update_status
+    assert (status is not None and status.state is UpdateState.COMPLETED) == is_updating

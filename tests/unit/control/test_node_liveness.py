@@ -52,10 +52,12 @@ def test_a_node_is_down_after_three_missed_heartbeats_or_two_if_its_host_is_unre
 
 def test_a_node_whose_daemon_restarts_keeps_its_tasks() -> None:
     """The tasks keep serving meanwhile, and may be their service's only ones."""
-    scene = Scene([replace(make_node("n1", role=NodeRole.MANAGER), reachability=Reachability.REACHABLE)])
+    manager = replace(make_node("n1", role=NodeRole.MANAGER), reachability=Reachability.REACHABLE)
+    scene = Scene([manager, make_node("n2")])
     scene.record_heartbeats()
-    scene.now += 4 * PERIOD
     observation = scene.observations["n1"]
+    scene.now += 4 * PERIOD
+    scene.record_heartbeats()
     scene.observations["n1"] = replace(observation, daemon_exited=True)
     assert actions(scene) == (SetReachability("n1", Reachability.UNREACHABLE),)
 
@@ -168,7 +170,7 @@ def test_tasks_of_a_node_that_is_down_for_a_day_are_orphaned() -> None:
 
 def test_manager_reachability_follows_heartbeats() -> None:
     manager = replace(make_node("n1", role=NodeRole.MANAGER), reachability=Reachability.UNKNOWN)
-    scene = Scene([manager])
+    scene = Scene([manager, make_node("n2")])
     scene.record_heartbeats()
     assert actions(scene) == (SetReachability("n1", Reachability.REACHABLE),)
     scene.now += 3 * PERIOD
