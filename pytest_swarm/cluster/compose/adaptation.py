@@ -6,17 +6,14 @@ The `adapt_` functions modify the configuration in place and return notes that d
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from pytest_swarm.cluster.compose.capacity import is_global, nodes_needed, replicas_of
-from pytest_swarm.cluster.compose.traefik import on_one_engine
+from pytest_swarm.cluster.compose.capacity import needs_manager
 from pytest_swarm.cluster.compose.translation import note
-from pytest_swarm.runtime.messages import Detail
+from pytest_swarm.cluster.services.stand_ins import VOLUME_PIN, constraint_on, label_for
 from pytest_swarm.runtime.nested import lookup
 
-VOLUME_PIN = "the-machine-with-"
-"""Part of each constraint that keeps a service on the node with its volumes."""
 _LOCAL_LOG_DRIVERS = ("", "json-file", "local", "none")
 _LOCAL_VOLUME_TYPES = ("", "none", "tmpfs", "bind")
 _HOST = re.compile(r"(?:(?:host|hostname|server|addr|address)=|://(?:[^\s/@]*@)?)(?:tasks\.)?([\w.-]+)", re.IGNORECASE)
@@ -81,17 +78,24 @@ def adapt_full_names(stack: str, services: Mapping[str, Any]) -> list[str]:
     )
 
 
-def adapt_volumes(configuration: Mapping[str, Any]) -> list[str]:
-    """Replace remote volumes, and those that need a plugin, with empty local ones."""
-    changed = []
+def remote_volumes(configuration: Mapping[str, Any]) -> dict[str, str]:
+    """Return the type or the driver of each volume that is remote or needs a plugin."""
+    remote = {}
     for key, volume in (configuration.get("volumes") or {}).items():
         driver = str(lookup(volume, "driver") or "local")
         kind = str(lookup(volume, "driver_opts.type") or "")
         if driver != "local" or kind not in _LOCAL_VOLUME_TYPES:
-            changed.append(f"{key} ({kind if driver == 'local' else driver})")
-            volume.pop("driver", None)
-            volume.pop("driver_opts", None)
-    return note("replaced with empty local volumes: {}", changed)
+            remote[key] = kind if driver == "local" else driver
+    return remote
+
+
+def adapt_volumes(configuration: Mapping[str, Any]) -> list[str]:
+    """Replace the remote volumes with empty local ones."""
+    remote = remote_volumes(configuration)
+    for key in remote:
+        configuration["volumes"][key].pop("driver", None)
+        configuration["volumes"][key].pop("driver_opts", None)
+    return note("replaced with empty local volumes: {}", [f"{key} ({kind})" for key, kind in remote.items()])
 
 
 def adapt_tasks(services: Mapping[str, Any]) -> list[str]:
@@ -108,74 +112,11 @@ def adapt_tasks(services: Mapping[str, Any]) -> list[str]:
     return notes + note("nodes are containers and cannot raise ulimits, so those of {} are ignored", limited)
 
 
-class Colocation(NamedTuple):
-    machine_of: dict[str, str]
-    spread: tuple[str, ...]
-    """The services that should stay on one node, but whose tasks need several."""
-    notes: list[str]
-
-
-def colocate_services(
-    configuration: Mapping[str, Any], folders: Collection[str], updated: Collection[str]
-) -> Colocation:
-    """Choose a machine name for each service that must stay on one node.
-
-    Compose files assume one machine, where other services and the next version see what a service writes to a volume.
-    In a swarm, each node has its own volumes. `folders` are the bind mounts that may hold data. An `updated` service
-    is pinned even if no other service uses its volumes, unless it has several replicas: those never shared data.
-    """
-    services = configuration["services"]
-    machines: dict[str, str] = {}
-    pinned = []
-    spread = []
-    for members, sources in _sharing_groups(services, folders):
-        names = [name for name in services if name in members]
-        if len(names) == 1 and (names[0] not in updated or replicas_of(services[names[0]]) > 1):
-            continue
-        spread += [name for name in names if nodes_needed(services[name], in_update=True) > 1]
-        names = [name for name in names if name not in spread]
-        if len(names) > 1 or any(name in updated for name in names):
-            machines |= dict.fromkeys(names, f"{VOLUME_PIN}{sources[0].strip('/')}")
-            *others, last = names
-            listed = f"{', '.join(others)} and {last}" if others else last
-            pinned.append(f"{listed} ({', '.join(sources)})")
-    notes = note("each swarm node has its own volumes, so these are pinned to one node: {}", pinned, "; ")
-    risks = note("{} cannot stay on one node, and may miss data on another node", spread, " and ")
-    return Colocation(machines, tuple(spread), [*map(Detail, notes), *risks])
-
-
-def _sharing_groups(services: Mapping[str, Any], folders: Collection[str]) -> list[tuple[set[str], list[str]]]:
-    """Group the services that are connected by writable volumes; return each group with its volumes."""
-    users: dict[str, set[str]] = {}
-    writable = set()
-    for name, body in services.items():
-        if is_global(body):
-            continue  # a global service sees the volumes of every node
-        for volume in body.get("volumes") or ():
-            source = str(volume.get("source") or "")
-            if source and (volume["type"] == "volume" or source in folders):
-                users.setdefault(source, set()).add(name)
-                if not volume.get("read_only"):
-                    writable.add(source)
-    if neighbours := on_one_engine(services):
-        users["docker.sock"] = neighbours
-        writable.add("docker.sock")
-    groups: list[tuple[set[str], list[str]]] = []
-    for source in [volume for volume in users if volume in writable]:
-        members = users[source]
-        sources = [source]
-        for others, volumes in list(groups):
-            if others & users[source]:
-                groups.remove((others, volumes))
-                members = members | others
-                sources = volumes + sources
-        groups.append((members, sources))
-    return groups
-
-
 class Placement(NamedTuple):
     node_labels: tuple[tuple[str, str], ...]
     machines: tuple[str, ...]
+    on_workers: frozenset[str]
+    """The machines for which a worker can stand in."""
     notes: list[str]
 
 
@@ -187,6 +128,7 @@ def adapt_placement(services: Mapping[str, Any], machine_of: Mapping[str, str]) 
     """
     labels: dict[tuple[str, str], None] = {}
     machines: dict[str, str] = {}
+    on_managers = set()
     unreserved = []
     # Engine labels must be set before the engine starts; node labels can be set at any time.
     constraints = {
@@ -207,8 +149,10 @@ def adapt_placement(services: Mapping[str, Any], machine_of: Mapping[str, str]) 
             named = shared.get(machine_of[service], [machine_of[service]])
         if named:
             # The other constraints are assumed to hold on that machine.
-            machines |= {name: re.sub(r"[^\w.-]", "-", f"stands-in-for-{name}", flags=re.ASCII) for name in named}
-            required = [f"node.labels.{machines[name]} == true" for name in named]
+            machines |= {name: label_for(name) for name in named}
+            required = [constraint_on(machines[name]) for name in named]
+            if needs_manager(body) or _mounts_engine_socket(body):
+                on_managers.update(named)
         else:
             labels |= {(match[1], match[2]): None for match in map(_LABEL.fullmatch, required) if match}
         if required:
@@ -219,4 +163,12 @@ def adapt_placement(services: Mapping[str, Any], machine_of: Mapping[str, str]) 
         "nodes of this cluster stand in for {}", [machine for machine in machines if machine not in machine_of.values()]
     )
     notes += note("nodes have no generic resources, so none are reserved for {}", unreserved)
-    return Placement(tuple(labels), tuple(machines.values()), notes)
+    # The hosts that a file names stay apart, on the managers: a cluster usually has more of those.
+    on_workers = [label for name, label in machines.items() if VOLUME_PIN in name and name not in on_managers]
+    return Placement(tuple(labels), tuple(machines.values()), frozenset(on_workers), notes)
+
+
+def _mounts_engine_socket(body: Mapping[str, Any]) -> bool:
+    """Such a service may call the swarm's API, which only a manager serves."""
+    sources = [str(volume.get("source")).rstrip("/") for volume in body.get("volumes") or ()]
+    return any(source.endswith("/docker.sock") or source in ("/run", "/var/run") for source in sources)

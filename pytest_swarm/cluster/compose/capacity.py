@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import dataclasses
+import itertools
 import math
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from pytest_swarm.cluster.compose.translation import Body, note
 from pytest_swarm.runtime.messages import Message
@@ -48,6 +49,16 @@ def labels_of_node(index: int, required: Iterable[tuple[str, str]]) -> dict[str,
     return {name: choices[index % len(choices)] for name, choices in values.items()}
 
 
+def homes_of_machines(
+    machines: Sequence[str], on_workers: Collection[str], managers: Sequence[str], workers: Sequence[str]
+) -> dict[str, str]:
+    """Choose the node for each machine. Data on a worker survives a test that kills the leader."""
+    for_workers = [name for name in machines if name in on_workers and workers]
+    for_managers = [name for name in machines if name not in for_workers]
+    homes = dict(zip(for_managers, itertools.cycle(managers), strict=False))
+    return homes | dict(zip(for_workers, itertools.cycle(workers), strict=False))
+
+
 def nodes_needed(body: Body, *, in_update: bool) -> int:
     tasks = replicas_of(body) + (in_update and starts_first(body))
     limit = 1 if _has_host_port(body) else lookup(body, "deploy.placement.max_replicas_per_node")
@@ -65,7 +76,7 @@ def lift_constraints(services: Mapping[str, Body], labels: Sequence[tuple[str, s
     lifted = []
     for name, body in services.items():
         constraints = lookup(body, "deploy.placement.constraints") or []
-        eligible = nodes[: capacity.managers] if _needs_manager(body) else nodes
+        eligible = nodes[: capacity.managers] if needs_manager(body) else nodes
         needed = min(nodes_needed(body, in_update=True), len(eligible))
         for constraint in list(constraints):
             if is_global(body) and "node.platform." in constraint:
@@ -95,7 +106,7 @@ def _may_satisfy(node: _Node, constraint: str) -> bool:
     return (node[key].lower() == value.lower()) == (operator == "==")
 
 
-def _needs_manager(body: Body) -> bool:
+def needs_manager(body: Body) -> bool:
     """Such a service may call the swarm's API, so no worker can stand in."""
     constraints = lookup(body, "deploy.placement.constraints") or ()
     return any(constraint.replace(" ", "") in _ON_MANAGER for constraint in constraints)
@@ -126,17 +137,17 @@ def lift_reservations(services: Mapping[str, Body], resources: Sequence[str]) ->
 def node_shortages(services: Mapping[str, Body], capacity: Capacity, *, in_update: bool) -> Iterator[Message]:
     """Yield a message for each service that cannot start or, with `in_update`, that starts but cannot be updated."""
     for name, body in services.items():
-        available = capacity.managers if _needs_manager(body) else capacity.nodes
+        available = capacity.managers if needs_manager(body) else capacity.nodes
         needed = nodes_needed(body, in_update=True)
         can_start = nodes_needed(body, in_update=False) <= available
         if needed > available and can_start == in_update:
-            remedy = "{option.nodes}={nodes}" + (" {option.managers}={needed}" if _needs_manager(body) else "")
+            remedy = "{option.nodes}={nodes}" + (" {option.managers}={needed}" if needs_manager(body) else "")
             yield Message(
                 "{subject} needs {needed} {kind}, because of its {reason}: run with " + remedy,
                 subject=f"the start-first update of {name}" if in_update else name,
                 needed=needed,
                 nodes=max(needed, capacity.nodes),
-                kind="managers" if _needs_manager(body) else "nodes",
+                kind="managers" if needs_manager(body) else "nodes",
                 reason="port in host mode" if _has_host_port(body) else "max_replicas_per_node",
             )
 

@@ -13,6 +13,7 @@ from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path, PurePosixPath
 from typing import Any
 
+from pytest_swarm.analysis.volumes import StackVolumes
 from pytest_swarm.cluster.compose import adaptation, traefik
 from pytest_swarm.cluster.compose.capacity import (
     Capacity,
@@ -22,6 +23,7 @@ from pytest_swarm.cluster.compose.capacity import (
     port_conflicts,
     scarce_resources,
 )
+from pytest_swarm.cluster.compose.colocation import colocate_services, undeclared_pins
 from pytest_swarm.cluster.compose.compose_files import BadStack, Merged
 from pytest_swarm.cluster.compose.hooks import owner_of
 from pytest_swarm.cluster.compose.mounts import (
@@ -72,6 +74,9 @@ class StackPlan:
     hint: str = ""
     machines: tuple[str, ...] = ()
     """Labels that each mark one node as the stand-in for a machine in a constraint."""
+    on_workers: frozenset[str] = frozenset()
+    """Those of the `machines` for which a worker can stand in."""
+    volumes: StackVolumes = dataclasses.field(default_factory=StackVolumes)
     spread: tuple[str, ...] = ()
     """The services that cannot stay on the node with their volumes."""
     confidential: tuple[str, ...] = dataclasses.field(default=(), repr=False)
@@ -104,6 +109,10 @@ class StackPlan:
     @property
     def has_swarm_settings(self) -> bool:
         return any(lookup(body, f"deploy.{key}") for body in self.all_services.values() for key in _ONLY_OF_A_SWARM)
+
+    def volumes_on(self, nodes: int) -> StackVolumes:
+        """A pin hides nothing on one node, or from a team that deploys with Compose."""
+        return self.volumes if nodes > 1 and self.has_swarm_settings else dataclasses.replace(self.volumes, pins=())
 
 
 def plan_stack(
@@ -158,7 +167,10 @@ def plan_stack(
     notes += _publish(services, publish_mode, capacity, previous)
     networks, network_notes = adaptation.adapt_networks(configuration)
     folders = {str(mount.path) for mount in mounts if mount.is_data or _is_database(mount)}
-    colocation = adaptation.colocate_services(configuration, folders, updated)
+    colocation = colocate_services(services, folders, updated)
+    shared = frozenset(adaptation.remote_volumes(merged.configuration))
+    checkouts = [merged.folder, previous.folder] if previous else [merged.folder]
+    pins = tuple(undeclared_pins(colocation.groups, services, shared, checkouts))
     placement = adaptation.adapt_placement(services, colocation.machine_of)
     one_shots = [service for service, body in services.items() if is_one_shot(body, service in merged.awaited)]
     plan = StackPlan(
@@ -175,6 +187,8 @@ def plan_stack(
         missing=tuple(distinct([*missing, *conflicts])),
         hint=merged.hint,
         machines=placement.machines,
+        on_workers=placement.on_workers,
+        volumes=StackVolumes(pins, shared),
         spread=colocation.spread,
         confidential=merged.confidential,
         depends_on=merged.depends_on,

@@ -15,9 +15,10 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 
+from pytest_swarm.analysis.volumes import StackVolumes
 from pytest_swarm.cluster.access import ClusterAccess
 from pytest_swarm.cluster.compose import written_files
-from pytest_swarm.cluster.compose.capacity import labels_of_node
+from pytest_swarm.cluster.compose.capacity import homes_of_machines, labels_of_node
 from pytest_swarm.cluster.compose.compose_build import build_services
 from pytest_swarm.cluster.compose.compose_program import is_pulled, pull
 from pytest_swarm.cluster.compose.mounts import differing_files
@@ -76,6 +77,7 @@ class StackCluster(ClusterAccess, Protocol):
     host: docker.DockerClient
     given_images: set[str]
     is_for_compose_up: dict[str, bool]
+    stack_volumes: dict[str, StackVolumes]
     _until_closed: contextlib.ExitStack
 
     def _load_stack_images(self, images: Mapping[str, Source]) -> None: ...
@@ -150,6 +152,7 @@ def provide(cluster: StackCluster, plan: StackPlan, homes: Mapping[str, str] | N
     """Provide the plan's mounts, external networks and node labels. `homes` maps labels of machines to node IDs."""
     cluster.confidential.update(plan.confidential, _secret_values(plan))
     cluster.is_for_compose_up[plan.name] = not plan.has_swarm_settings
+    cluster.stack_volumes[plan.name] = plan.volumes_on(len(cluster.nodes))
     record_stack(cluster.directory, {})
     if plan.mounts or plan.empty:
         archive = _archive(plan.mounts, plan.left_out)
@@ -283,15 +286,14 @@ def _archive(files: Sequence[Path], left_out: Collection[Path]) -> bytes:
 def _label_nodes(cluster: StackCluster, plan: StackPlan, homes: Mapping[str, str]) -> None:
     """Add the labels that constraints require."""
     nodes = cluster.api.nodes() if plan.node_labels or plan.machines else []
-    # Only managers stand in for machines, because a service that is pinned to one may need a manager.
     nodes.sort(key=lambda node: node["Spec"]["Role"] != "manager")
-    managers = sum(node["Spec"]["Role"] == "manager" for node in nodes)
+    managers = [node["ID"] for node in nodes if node["Spec"]["Role"] == "manager"]
+    workers = [node["ID"] for node in nodes if node["ID"] not in managers]
+    homes = {**homes_of_machines(plan.machines, plan.on_workers, managers, workers), **homes}
     previous = {}
     specs = []
     for index, node in enumerate(nodes):
         added = labels_of_node(index, plan.node_labels)
-        if index < managers:
-            added |= {name: "true" for name in plan.machines[index::managers] if name not in homes}
         added |= {name: "true" for name in plan.machines if homes.get(name) == node["ID"]}
         labels = node["Spec"].get("Labels") or {}
         previous[node["ID"]] = {name: labels.get(name) for name in added}

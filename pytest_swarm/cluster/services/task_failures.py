@@ -22,6 +22,7 @@ from pytest_swarm.cluster.services.conditions import (
     stopping_tasks,
 )
 from pytest_swarm.cluster.services.service_spec import update_policy
+from pytest_swarm.cluster.services.stand_ins import explain_own_constraint
 from pytest_swarm.runtime.nested import lookup
 
 _FATAL_ERRORS = ("executable file not found", "no such image", "no such file or directory", "invalid mount config")
@@ -97,7 +98,8 @@ def placement_failure(service: ApiObject, all_tasks: Sequence[ApiObject], nodes:
     if _HOST_PORT not in error and _MAX_REPLICAS not in error:
         if _PLATFORM in error or _PLUGIN in error:
             return f"{error}; leave the service out, or give it an image and drivers that run here"
-        return f"{error}; change its constraints, or the nodes' labels"
+        remedy = explain_own_constraint(service["Spec"], nodes) or "change its constraints, or the nodes' labels"
+        return f"{error}; {remedy}"
     if may_exit(service) and not is_updating(service):
         return ""
     if is_updating(service) and update_policy(service["Spec"]).order == "start-first":

@@ -6,7 +6,9 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.cluster.compose.adaptation import adapt_placement, colocate_services
+from pytest_swarm.cluster.compose.adaptation import adapt_placement
+from pytest_swarm.cluster.compose.capacity import homes_of_machines
+from pytest_swarm.cluster.compose.colocation import colocate_services
 
 
 def mounting(*sources: str, read_only: bool = False, **body: Any) -> dict[str, Any]:
@@ -15,7 +17,7 @@ def mounting(*sources: str, read_only: bool = False, **body: Any) -> dict[str, A
 
 
 def machines(updated: str = "", **services: Any) -> dict[str, str]:
-    return colocate_services({"services": services}, {"/srv/media"}, updated).machine_of
+    return colocate_services(services, {"/srv/media"}, updated).machine_of
 
 
 @pytest.mark.parametrize("source", ["media", "/srv/media"])
@@ -67,29 +69,54 @@ def test_a_global_service_is_not_pinned() -> None:
 def test_a_service_whose_tasks_need_several_nodes_is_not_pinned(body: dict[str, Any]) -> None:
     services = {"web": mounting("media", **body), "worker": mounting("media")}
 
-    found, spread, notes = colocate_services({"services": services}, (), "web")
+    found = colocate_services(services, (), "web")
 
-    assert not found
-    assert spread == ("web",)
-    assert notes == ["web cannot stay on one node, and may miss data on another node"]
+    assert not found.groups
+    assert found.spread == ("web",)
+    assert found.notes == ["web cannot stay on one node, and may miss data on another node"]
 
 
 def test_a_hostname_constraint_of_one_service_applies_to_its_whole_group() -> None:
     placement = {"placement": {"constraints": ["node.hostname == db1", "node.role == worker"]}}
     services = {"db": mounting("/srv/Büro", deploy=placement), "backup": mounting("/srv/Büro")}
 
-    machine_of, _, notes = colocate_services({"services": services}, {"/srv/Büro"}, "")
-    _, labels, _ = adapt_placement(services, machine_of)
+    found = colocate_services(services, {"/srv/Büro"}, "")
+    labels = adapt_placement(services, found.machine_of).machines
 
     assert labels == ("stands-in-for-db1",)
     for body in services.values():
         assert body["deploy"]["placement"]["constraints"] == ["node.labels.stands-in-for-db1 == true"]
-    assert notes == ["each swarm node has its own volumes, so these are pinned to one node: db and backup (/srv/Büro)"]
+    assert found.notes == [
+        "each swarm node has its own volumes, so these are pinned to one node: db and backup (/srv/Büro)"
+    ]
 
 
 def test_labels_are_valid_for_a_swarm() -> None:
     services = {"db": mounting("Büro daten")}
 
-    _, labels, _ = adapt_placement(services, colocate_services({"services": services}, (), "db")[0])
+    labels = adapt_placement(services, colocate_services(services, (), "db").machine_of).machines
 
     assert labels == ("stands-in-for-the-machine-with-B-ro-daten",)
+
+
+@pytest.mark.parametrize(
+    ("other", "home"),
+    [
+        (mounting("data"), "w1"),
+        (mounting("data", deploy={"placement": {"constraints": ["node.role == worker"]}}), "w1"),
+        (mounting("data", deploy={"placement": {"constraints": ["node.role == manager"]}}), "m1"),
+        (mounting("data", "/var/run/docker.sock"), "m1"),
+        (mounting("data", deploy={"placement": {"constraints": ["node.hostname == db1"]}}), "m1"),
+    ],
+)
+def test_a_volume_is_on_a_worker_unless_one_of_its_services_may_need_a_manager(other: Any, home: str) -> None:
+    services = {"db": mounting("data"), "other": other}
+
+    placement = adapt_placement(services, colocate_services(services, (), ()).machine_of)
+
+    homes = homes_of_machines(placement.machines, placement.on_workers, ["m1", "m2"], ["w1"])
+    assert list(homes.values()) == [home]
+
+
+def test_without_workers_the_machines_are_spread_over_the_managers() -> None:
+    assert homes_of_machines(["a", "b", "c"], {"b"}, ["m1", "m2"], []) == {"a": "m1", "b": "m2", "c": "m1"}

@@ -147,3 +147,27 @@ def test_a_service_that_may_exit_frees_a_port_but_satisfies_no_constraint() -> N
 
     assert placement_failure(web, [unplaced(HOST_PORT)], READY) == ""
     assert "constraints" in placement_failure(web, [unplaced("scheduling constraints not satisfied on 2 nodes")], READY)
+
+
+@pytest.mark.parametrize(
+    ("machine", "availability", "remedy"),
+    [
+        (
+            "the-machine-with-data",
+            "drain",
+            "own, and pins the service to n4 because only that node has the volume data",
+        ),
+        ("db1", "drain", "because that node stands in for the host db1: activate n4"),
+        ("the-machine-with-data", "active", "change its constraints"),
+    ],
+)
+def test_an_error_says_when_the_constraint_is_the_plugin_s(machine: str, availability: str, remedy: str) -> None:
+    label = f"stands-in-for-{machine}"
+    web = service()
+    web["Spec"]["Labels"] = {"com.docker.stack.namespace": "shop"}
+    web["Spec"]["TaskTemplate"]["Placement"] = {"Constraints": [f"node.labels.{label} == true"]}
+    web["Spec"]["TaskTemplate"]["ContainerSpec"] = {"Mounts": [{"Type": "volume", "Source": "shop_data"}]}
+    spec = {"Labels": {label: "true"}, "Availability": availability}
+    nodes = [{**READY[0], "Spec": {}}, {**READY[0], "Spec": spec, "Description": {"Hostname": "n4"}}]
+
+    assert remedy in placement_failure(web, [unplaced("scheduling constraints not satisfied on 1 node")], nodes)
