@@ -25,6 +25,12 @@ _HOST_HEADER = re.compile(r"[\w.:-]*", re.ASCII)
 _URL = re.compile(r"(?:https?://[^/\s'\"]+|GET (?=/))([\w/.~-]*)")
 
 Command = Sequence[str]
+STORE_CHECKS: Mapping[int, Command] = {
+    3306: ("mysqladmin", "ping", "-h", _HOST),
+    5432: ("pg_isready", "-h", _HOST),
+    6379: ("redis-cli", "-h", _HOST, "ping"),
+}
+"""The image of a database has no HTTP client, but one of its own. By the database's port."""
 
 
 class AnonymousResponse(NamedTuple):
@@ -43,7 +49,9 @@ class AnonymousResponse(NamedTuple):
 
 def default_check(port: int, path: str = "/", *, speaks_http: bool) -> Command:
     """Return the healthcheck for an image that was not inspected."""
-    return _http_check(PROGRAMS[0], f"http://{_HOST}:{port}{path}", "") if speaks_http else next(_tcp_checks(port))
+    if speaks_http and port not in STORE_CHECKS:
+        return _http_check(PROGRAMS[0], f"http://{_HOST}:{port}{path}", "")
+    return next(_tcp_checks(port))
 
 
 def paths_to_check(routes: Mapping[str, str], failed: Collection[str], redact: Callable[[str], str]) -> list[str]:
@@ -108,6 +116,8 @@ def _socket_checks(port: int, path: str, host: str) -> Iterator[Command]:
 
 def _tcp_checks(port: int) -> Iterator[Command]:
     """Yield checks for servers that do not speak HTTP, such as PHP-FPM."""
+    if port in STORE_CHECKS:
+        yield STORE_CHECKS[port]
     yield "php", "-r", f"exit(@fsockopen('{_HOST}', {port}) ? 0 : 1);"
     yield "python3", "-c", f"import socket; socket.socket().connect(('{_HOST}', {port}))"
     yield "node", "-e", f"require('net').connect({port}, '{_HOST}', () => process.exit())"

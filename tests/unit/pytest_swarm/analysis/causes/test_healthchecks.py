@@ -142,3 +142,9 @@ def test_a_check_requests_a_route_that_succeeded_and_has_no_id_or_secret() -> No
 
     assert paths_to_check(routes, (), redact) == ["/items", "/about", "/"]
     assert paths_to_check(routes, {"about"}, redact) == ["/about"]
+
+
+def test_a_database_is_checked_with_its_own_client():
+    (tried,) = candidate_checks(5432, [])
+
+    assert tried[0] == default_check(5432, speaks_http=True) == ("pg_isready", "-h", "127.0.0.1")
