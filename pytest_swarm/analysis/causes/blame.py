@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import dataclasses
 import functools
+import math
 from collections import Counter
 from collections.abc import Collection, Hashable, Iterator, Mapping, Sequence
 
 from pytest_swarm.analysis.causes.advice import Cause
+from pytest_swarm.analysis.causes.candidates import volumes
 from pytest_swarm.analysis.causes.candidates.candidate import Basis
 from pytest_swarm.analysis.causes.circumstances import Circumstances, Loss
 from pytest_swarm.analysis.causes.cover import Options, best_covers
@@ -76,6 +78,20 @@ def blames_of(services: Sequence[Circumstances], replayed: Replayed) -> list[Bla
                 if culprit.fault not in tie and (rival := _likeliest(suspects, tie - chosen)):
                     _add_rival(blame, culprit, rival)
     return sorted(blames.values(), key=lambda blame: -len(blame.losses))
+
+
+def blame_for_missing_files(steady: Sequence[Entry], services: Sequence[Circumstances]) -> Blame | None:
+    """Find the losses that need no change, because only some of a service's tasks have the requested file."""
+    for run in services:
+        earlier = {task.task for task in run.tasks if task.started < run.change_started}
+        if all(earlier.isdisjoint(volume.tasks) for volume in run.facts.empty_volumes):
+            continue
+        losses = [Loss(entry, run) for entry in steady]
+        # A route that never succeeds is missing in every copy of the volume.
+        served = [loss for loss in losses if loss.next_success(-math.inf) < math.inf]
+        if losses := list(filter(volumes.may_lack_a_file, served)):
+            return Blame(Cause.EMPTY_VOLUME, losses)
+    return None
 
 
 def _key_of(entry: Entry, path: Path, suspects: Sequence[Suspect]) -> Hashable:

@@ -71,7 +71,7 @@ class SchemaExplainer(Explainer):
         has_migration = bool(run.audits.release and run.audits.release.migrations)
         drafts = with_lock(run, drafts)
         for draft in drafts:
-            explain_by_schema(draft, run.audits.schema_changes(), has_migration=has_migration)
+            explain_by_schema(draft, _changes_of(run), has_migration=has_migration)
             explain_by_rows(draft, run)
             rule_out_the_schema(draft, run)
         return drafts
@@ -86,9 +86,16 @@ class SchemaExplainer(Explainer):
             yield f"{counted(len(changes) - _CHANGES_SHOWN, 'more schema change')} can break the old version"
 
 
+def _changes_of(run: Measured) -> list[SchemaChange]:
+    """Return the risky schema changes. A database that started on an empty volume has not dropped its tables."""
+    emptied = [found.full_name for found in run.causes if found.cause is Cause.EMPTY_VOLUME]
+    changes = run.audits.schema_changes()
+    return [change for change in changes if not any(name.endswith(f"_{change.service}") for name in emptied)]
+
+
 def unexplained_changes(run: ExplainedRun) -> list[SchemaChange]:
     """Return the risky schema changes that no problem states."""
-    changes = run.audits.schema_changes()
+    changes = _changes_of(run)
     if not changes:
         return []
     stated: set[SchemaChange] = set()

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 
-from pytest_swarm.analysis.causes.candidates import gaps, routes, serving, starting, stopping
+from pytest_swarm.analysis.causes.candidates import gaps, routes, serving, starting, stopping, volumes
 from pytest_swarm.analysis.causes.candidates.candidate import Candidate
 from pytest_swarm.analysis.causes.circumstances import Circumstances
 
 DEFINITIONS: Sequence[Callable[[Circumstances], Iterable[Candidate]]] = (
     serving.injected_faults,
+    volumes.empty_volumes,
     gaps.crashes,
     gaps.gaps,
     gaps.no_task_left,

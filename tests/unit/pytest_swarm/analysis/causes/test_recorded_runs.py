@@ -20,6 +20,7 @@ TRUTHS = {
     "helpdesk-15-process-healthcheck": {"web: healthy-too-early"},
     # On a starved machine, one lookup of the database failed in an old task. No cause stands for that.
     "helpdesk-17-stray-error": {"web: unknown"},
+    "helpdesk-drain-moves-database": {"db: empty-volume", "db: only-replica-stopped"},
     "deploys-34-start-first-unready": {"web: not-ready"},
     "deploys-35-no-probe": {"web: not-listening"},
     "deploys-37-proxy-lag-exit": {"web: stale-upstream"},
@@ -53,6 +54,7 @@ TRUTHS = {
     "teams-hang": {"web: route-hangs"},
     "teams-healthcheck-404": {"web: not-ready"},
     "teams-other-service": {"api: only-replica-stopped"},
+    "teams-uploads-on-each-node": {"web: empty-volume"},
 }
 MISSED = {
     "stacks-12-inner-version-broken": "the errors of a version are attributed to the measured service",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from typing import Any
 
 import pytest
@@ -10,6 +11,7 @@ from msgspec import structs
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.schema import SchemaAudit, SchemaChange, TableUse, changes_named_in
 from pytest_swarm.analysis.audits.release.services import ServiceFailure, ServicesAudit
+from pytest_swarm.analysis.causes.causes import Cause, LossCause
 from pytest_swarm.stack.database.catalog import rows_of, snapshot_of
 from pytest_swarm.stack.database.check_constraints import is_implied
 from pytest_swarm.stack.database.column_types import loses_characters, type_change
@@ -160,6 +162,14 @@ def test_a_change_is_a_warning_unless_it_explains_an_exception() -> None:
     assert conclusion_of(run).warnings == ("a schema change can break the old version: column notes.value was dropped",)
     assert (audit.metrics(), problems_of(audited(Audits(schema=audit)))) == ({"schema_changes": 2}, [])
     assert SchemaAudit(not_compared={"db": "denied"}).metrics() == {}
+
+
+@pytest.mark.parametrize(("emptied", "warnings"), [("shop_db", 0), ("shop_redis", 1)])
+def test_a_database_on_an_empty_volume_has_dropped_no_table(emptied: str, warnings: int) -> None:
+    run = audited(Audits(schema=SchemaAudit(compared=("db",), changes=CHANGES[3:4])))
+    cause = LossCause(Cause.EMPTY_VOLUME, 0, (), "", full_name=emptied)
+
+    assert len(conclusion_of(dataclasses.replace(run, causes=(cause,))).warnings) == warnings
 
 
 def test_incomplete_output_is_not_taken_for_dropped_tables() -> None:
