@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeAlias, TypeVar
 from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.phases import Operation, Replacement
+from pytest_swarm.analysis.volumes import StackVolumes
 from pytest_swarm.cluster.access import RunningLoad, SwarmNode
 from pytest_swarm.cluster.engines import Engine
 from pytest_swarm.cluster.faults.killed_nodes import KilledNodes
@@ -109,6 +110,8 @@ class Swarm(abc.ABC):
         """For each stack that runs a git ref, a function that returns the counterpart of a path in its checkout."""
         self.is_for_compose_up: dict[str, bool] = {}
         """For each stack that was deployed from here, whether its files have no setting that only a swarm reads."""
+        self.stack_volumes: dict[str, StackVolumes] = {}
+        """For each stack that was deployed from here, how the test treats its volumes."""
         self.running_loads: list[RunningLoad] = []
         self._services: list[Service] = []
         self._unfinished: list[Operation] = []

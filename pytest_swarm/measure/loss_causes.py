@@ -25,6 +25,7 @@ from pytest_swarm.measure.observers.outgoing import read_outgoing, stale_address
 from pytest_swarm.measure.observers.proxy_inspection import Caller, inspect_caller
 from pytest_swarm.measure.observers.service_inspection import add_container_facts, facts_from_spec, form_of
 from pytest_swarm.measure.observers.single_instance import changed_settings, observed_harm
+from pytest_swarm.measure.observers.volume_copies import observed_empty_volumes
 from pytest_swarm.measure.observers.watched_services import WatchedService, owner_of
 from pytest_swarm.measure.service_load import ServiceLoad
 from pytest_swarm.runtime.nested import lookup
@@ -133,6 +134,7 @@ class LossInspection:
             callees=frozenset(callees),
             is_proxy=bool(callees) and self._inspect(watched).proxy is not None,
             changed_settings=changed_settings(watched.before["Spec"], watched.spec),
+            empty_volumes=observed_empty_volumes(swarm, watched),
             is_removed=service not in swarm.services,
             rollback_order=rollback_order if watched.was_rolled_back else "",
         )

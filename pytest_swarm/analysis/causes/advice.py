@@ -9,7 +9,7 @@ import math
 from collections.abc import Callable
 from enum import Enum
 
-from pytest_swarm.analysis.causes import fixes, node_advice, proxy_advice, start_advice
+from pytest_swarm.analysis.causes import fixes, node_advice, proxy_advice, start_advice, volume_advice
 from pytest_swarm.analysis.causes.advice_context import AdviceContext
 from pytest_swarm.analysis.causes.fixes import Advice as Advice
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts
@@ -185,6 +185,12 @@ class Cause(Enum):
         "the two versions listen on different ports",
         "A caller and its tasks never change at the same moment. Listen on both ports for one release, and switch the"
         " caller in the next.",
+    )
+    EMPTY_VOLUME = (
+        "a task found an empty volume on another node",
+        "empty-volume",
+        "a task found an empty volume on another node",
+        volume_advice.for_empty_volume,
     )
     STOPPED_BUSY = (
         "a task was stopped with requests in hand",

@@ -16,7 +16,7 @@ from pytest_swarm.analysis.causes.advice import (
 )
 from pytest_swarm.analysis.causes.advice import Cause as Cause
 from pytest_swarm.analysis.causes.advice_context import AdviceContext
-from pytest_swarm.analysis.causes.blame import Blame, Replayed, blames_of
+from pytest_swarm.analysis.causes.blame import Blame, Replayed, blame_for_missing_files, blames_of
 from pytest_swarm.analysis.causes.circumstances import Circumstances, Loss
 from pytest_swarm.analysis.causes.fixes import Fix, Form
 from pytest_swarm.analysis.causes.paths import path_to
@@ -132,6 +132,10 @@ def find_causes(
     services = [Circumstances(traffic, lives, facts, of_versions)]
     services += [Circumstances(traffic, *other, {}) for other in others]
     findings = list(_findings(services, replayed or {}, try_fixes))
+    if unshared := blame_for_missing_files(steady, services):
+        findings.append(_finding(unshared, unshared.losses[0].facts, services, replayed=False))
+        explained = {loss.record.request_id for loss in unshared.losses}
+        steady = [entry for entry in steady if entry.record.request_id not in explained]
     if steady:
         findings.append(_of_steady_failures(steady, services))
     return tuple(findings)

@@ -13,6 +13,7 @@ from pytest_swarm.analysis.causes.proxies import TRAEFIK, Proxy
 from pytest_swarm.analysis.causes.proxy_config import Routing
 from pytest_swarm.analysis.causes.upstream_errors import UpstreamError
 from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
+from pytest_swarm.analysis.volumes import EmptyVolume
 from swarm_loadgen.record import ClientRecord
 
 SHELLS = ("sh", "ash", "dash", "bash", "ksh", "zsh")
@@ -128,6 +129,7 @@ class ServiceFacts:
     """Whether the orchestrator routes to a task only once it is listening."""
     shares_data: bool = False
     """Whether two tasks may write to the same volume."""
+    empty_volumes: tuple[EmptyVolume, ...] = ()
     has_host_ports: bool = False
     """Whether ports are published in host mode, so that two tasks on a node would conflict."""
     check: Command | None = None

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.analysis.causes.advice_context import AdviceContext
 from pytest_swarm.analysis.causes.fixes import Advice, Fix
-from pytest_swarm.analysis.causes.healthchecks import combined, default_check, requested_paths
+from pytest_swarm.analysis.causes.healthchecks import STORE_CHECKS, combined, default_check, requested_paths
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts
 
 
@@ -91,7 +91,8 @@ def for_missing_healthcheck(context: AdviceContext) -> Advice:
 
 def for_errors_at_start(context: AdviceContext) -> Advice:
     """The task was already listening, so a check that only connects would pass too early."""
-    if context.facts.check and not requested_paths(context.facts.check):
+    check = context.facts.check
+    if check and not requested_paths(check) and check not in STORE_CHECKS.values():
         return (
             "Add a healthcheck of a route that fails until the task is ready. No program in the image got a quick"
             " success from a failed route without a login, so add such a route, or install curl."

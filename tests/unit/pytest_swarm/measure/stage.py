@@ -145,6 +145,7 @@ class Stage:
             orchestration=OrchestrationAudit(),
             confidential=set(),
             is_for_compose_up={},
+            stack_volumes={},
             services=(),
             node_ids=lambda: {"n1": "id1"},
             api=SimpleNamespace(services=list),
