@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from pytest_swarm.analysis.audits.shutdown import ShutdownAudit as ShutdownAudit
     from pytest_swarm.analysis.audits.shutdown import ShutdownFault as ShutdownFault
     from pytest_swarm.analysis.audits.shutdown import TaskStop as TaskStop
+    from pytest_swarm.analysis.audits.stand_in import StandInAudit as StandInAudit
     from pytest_swarm.analysis.audits.writes import WritesAudit as WritesAudit
     from pytest_swarm.analysis.budget import BadBudget as BadBudget
     from pytest_swarm.analysis.budget import Budget as Budget
@@ -91,6 +92,7 @@ _EXPORTS = {
     "analysis.audits.release.statements": ("StatementsAudit",),
     "analysis.audits.release.sweeps": ("SweepAudit",),
     "analysis.audits.locustfile": ("LocustfileAudit",),
+    "analysis.audits.stand_in": ("StandInAudit",),
     "analysis.audits.writes": ("WritesAudit",),
     "analysis.budget": ("BadBudget", "Budget"),
     "analysis.causes.causes": ("LossCause",),

@@ -36,7 +36,10 @@ MEMBERS: dict[type, str] = {
 }
 """The classes that have a section, and their members, in the order of the page."""
 
-FAULTS = "kill kill_leader restart pause resume kill_swarmd kill_engine partition isolate drop fill_disk skew_clock"
+FAULTS = (
+    "kill kill_leader lose_node_of restart pause resume kill_swarmd kill_engine partition isolate drop fill_disk "
+    "skew_clock"
+)
 """The methods of `Cluster` that `docs/faults.md` describes."""
 
 BRIEF_MEMBERS: dict[type, str] = {

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from pytest_swarm.cluster.compose.capacity import needs_manager
 from pytest_swarm.cluster.compose.translation import note
-from pytest_swarm.cluster.services.stand_ins import VOLUME_PIN, constraint_on, label_for
+from pytest_swarm.cluster.services.pins import VOLUME_PIN, constraint_on, label_for
 from pytest_swarm.runtime.nested import lookup
 
 _LOCAL_LOG_DRIVERS = ("", "json-file", "local", "none")

@@ -11,7 +11,7 @@ from pytest_swarm.analysis.volumes import ONE_HOST, VolumePin
 from pytest_swarm.cluster.compose.capacity import is_global, nodes_needed, replicas_of
 from pytest_swarm.cluster.compose.traefik import on_one_engine
 from pytest_swarm.cluster.compose.translation import Body, note
-from pytest_swarm.cluster.services.stand_ins import VOLUME_PIN
+from pytest_swarm.cluster.services.pins import VOLUME_PIN
 from pytest_swarm.runtime.messages import Detail
 from pytest_swarm.runtime.nested import lookup
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 import copy
 
 from pytest_swarm.cluster.compose.translation import Body
+from pytest_swarm.cluster.services.pins import VOLUME_PIN
 from pytest_swarm.cluster.services.service_spec import Spec, constraints_of, ports_of, without_empty
-from pytest_swarm.cluster.services.stand_ins import VOLUME_PIN
 from pytest_swarm.runtime.nested import lookup
 
 

@@ -21,8 +21,8 @@ from pytest_swarm.cluster.services.conditions import (
     state_of,
     stopping_tasks,
 )
+from pytest_swarm.cluster.services.pins import explain_own_constraint
 from pytest_swarm.cluster.services.service_spec import update_policy
-from pytest_swarm.cluster.services.stand_ins import explain_own_constraint
 from pytest_swarm.runtime.nested import lookup
 
 _FATAL_ERRORS = ("executable file not found", "no such image", "no such file or directory", "invalid mount config")

@@ -121,6 +121,7 @@ class Stage:
         expect_change: bool = False,
     ) -> None:
         self.actions: list[str] = []
+        self.node_events: list[dict[str, Any]] = []
         self.results = results
         self.container = Container(self.actions)
         self.logs = Logs(self.actions)
@@ -148,7 +149,7 @@ class Stage:
             stack_volumes={},
             services=(),
             node_ids=lambda: {"n1": "id1"},
-            api=SimpleNamespace(services=list),
+            api=SimpleNamespace(services=list, events=lambda **_: (event for event in self.node_events)),
         )
         service: Any = SimpleNamespace(
             id="service",

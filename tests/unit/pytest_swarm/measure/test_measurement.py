@@ -54,6 +54,15 @@ def test_a_run_whose_control_target_failed_is_invalid(stage: Stage) -> None:
         pass
 
 
+def test_a_run_whose_node_went_down_by_itself_is_invalid(stage: Stage) -> None:
+    stage.end("reset")
+    for name, state in [("n1", "down"), ("n2", "ready")]:
+        stage.node_events.append({"timeNano": 10**9, "Actor": {"Attributes": {"name": name, "state.new": state}}})
+
+    with pytest.raises(InvalidRun, match=r"^invalid run: the managers declared n1 down"), stage.run:
+        pass
+
+
 def updated(stage: Stage, fates: Sequence[str], images: tuple[str, ...] = ()) -> LoadRun:
     """A run with one request of these classes every 3 s, and an update after the first."""
     one = json.loads((stage.results / "requests.jsonl").read_text())

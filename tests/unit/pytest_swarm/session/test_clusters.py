@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from pytest_swarm.cluster.compose.compose_files import BadStack
+from pytest_swarm.cluster.engines import Orchestrator
 from pytest_swarm.cluster.images.distribution import Distribution
 from pytest_swarm.cluster.images.services import Archive, BadImage
 from pytest_swarm.cluster.lifecycle.reuse import changed_images, note_images
@@ -34,8 +35,8 @@ def test_a_cluster_that_stays_is_noted(
     stayed = []
 
     @contextlib.contextmanager
-    def boot(*_: object, **options: Any) -> Iterator[str]:
-        yield "the cluster"
+    def boot(*_: object, **options: Any) -> Iterator[Any]:
+        yield SimpleNamespace(engine=Orchestrator())
         stayed.append(options["keep"]())
 
     monkeypatch.setattr(module, "running_cluster", boot)
@@ -45,7 +46,7 @@ def test_a_cluster_that_stays_is_noted(
         assert session.clusters["docker"] is cluster
         session.any_failed = has_failed
 
-    assert session.kept_clusters == (["the cluster"] if is_kept else [])
+    assert session.kept_clusters == ([cluster] if is_kept else [])
     assert stayed == [is_kept]
 
 
@@ -58,7 +59,7 @@ def test_one_to_reuse_gets_what_it_lacks_and_stays(monkeypatch: pytest.MonkeyPat
         note_images(tmp_path, {"shop:1": images["shop:1"]})
     claim = SimpleNamespace(directory=tmp_path) if runs else None
     distribution = SimpleNamespace(load=lambda images, ids: distributed.append(list(images)))
-    cluster = SimpleNamespace(directory=tmp_path, _distribution=lambda: distribution)
+    cluster = SimpleNamespace(directory=tmp_path, engine=Orchestrator(), _distribution=lambda: distribution)
     distributed: list[list[str]] = []
     booted: list[str] = []
 
@@ -106,6 +107,7 @@ def test_a_deployment_that_fails_leaves_the_cluster_to_look_at(
         nodes=[SimpleNamespace(name="n1", container_name="swarm-0badcafe-n1")],
         directory=Path("/tmp/swarm-0badcafe-x"),
         owner=SimpleNamespace(run="0badcafe"),
+        engine=Orchestrator(),
     )
 
     @contextlib.contextmanager
@@ -169,7 +171,9 @@ def test_a_bad_image_is_a_failure_of_the_session(monkeypatch: pytest.MonkeyPatch
     monkeypatch.setattr(
         module,
         "running_cluster",
-        lambda *_, **__: contextlib.nullcontext(SimpleNamespace(_distribution=lambda: SimpleNamespace(load=refuse))),
+        lambda *_, **__: contextlib.nullcontext(
+            SimpleNamespace(engine=Orchestrator(), _distribution=lambda: SimpleNamespace(load=refuse))
+        ),
     )
     monkeypatch.setattr(module, "unpack", lambda *_: None)
     monkeypatch.setattr(module, "require_architecture", lambda *_: None)
