@@ -228,8 +228,10 @@ def test_oversized_head_is_rejected(run: Run) -> None:
 
 def test_slow_head_times_out(run: Run) -> None:
     async def scenario() -> None:
-        async with front(respond_once, head_timeout_s=0.02) as it:
+        # The bytes must arrive before the timeout, even if a busy machine stalls this process.
+        async with front(respond_once, head_timeout_s=1.0) as it:
             assert error_of(await it.send(b"GET / HT")) == (408, "timed out reading the request headers")
+        async with front(respond_once, head_timeout_s=0.02) as it:
             assert await it.send(b"") == b""
 
     run(scenario())

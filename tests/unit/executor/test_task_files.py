@@ -19,6 +19,8 @@ from orchestrator.model.task import Task
 
 IN_MEMORY = Path("/dev/shm")
 NODE = NodeDescription("host-1")
+MINE = {"uid": str(os.getuid()), "gid": str(os.getgid())}
+"""Only root can give a file the default owner."""
 
 pytestmark = pytest.mark.skipif(file_system_of(IN_MEMORY) != "tmpfs", reason="this machine has no tmpfs at /dev/shm")
 
@@ -42,8 +44,11 @@ def payloads(**contents: bytes) -> dict[str, FilePayload]:
 def test_files_have_the_requested_content_owner_and_mode(directory: Path) -> None:
     mine = os.getuid(), os.getgid()
     task = a_task(
-        FileReference("s1", "key", "key", uid=str(mine[0]), gid=str(mine[1]), mode=0o400),
-        configs=(FileReference("c1", "conf", "/etc/conf", mode=0o440), FileReference("c2", "spec", "", runtime=True)),
+        FileReference("s1", "key", "key", mode=0o400, **MINE),
+        configs=(
+            FileReference("c1", "conf", "/etc/conf", mode=0o440, **MINE),
+            FileReference("c2", "spec", "", runtime=True),
+        ),
     )
     files = MemoryTaskFiles(directory, lambda: NODE)
     for _ in range(2):
@@ -79,7 +84,7 @@ def test_task_with_a_missing_secret_is_rejected(directory: Path) -> None:
 
 
 def test_template_is_expanded_for_the_task(directory: Path) -> None:
-    task = a_task(FileReference("s1", "key", "key"), configs=(FileReference("c1", "conf", "conf"),))
+    task = a_task(FileReference("s1", "key", "key", **MINE), configs=(FileReference("c1", "conf", "conf", **MINE),))
     template = FilePayload("c1", b'{{.Task.Name}} on {{.Node.Hostname}}: {{secret "key"}}', "golang")
     MemoryTaskFiles(directory, lambda: NODE).write(task, {**payloads(s1=b"{{.Raw}}"), "c1": template})
     assert (directory / "t1" / "config-0").read_bytes() == b"web.1.t1 on host-1: {{.Raw}}"
