@@ -150,7 +150,7 @@ class Options:
         Budget(),
         Budget.parse,
         "KEY=LIMIT,...",
-        "limits that each run must stay within, such as lost=0,p99=2s,longest_gap=500ms",
+        "limits that each run must stay within, such as lost=0,p99=2s,longest_gap=500ms,downtime.db=10s",
         group="report",
     )
     fail_unproven: bool = _option(

@@ -33,7 +33,7 @@ on:
         type: string
         default: ""
       loss-budget:
-        description: Loss budget for each load; a test's marker overrides it
+        description: Loss budget for each load, such as lost=0,downtime.db=10s; a test's marker overrides the keys that it names
         type: string
         default: lost=0,p99=2s
       fail-unproven:

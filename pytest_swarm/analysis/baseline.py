@@ -10,7 +10,15 @@ import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
 
-from pytest_swarm.analysis.budget import BadBudget, format_figure, is_figure, read_limit, require_in_baselines, unit_of
+from pytest_swarm.analysis.budget import (
+    BadBudget,
+    format_figure,
+    is_figure,
+    normalized_key,
+    read_limit,
+    require_in_baselines,
+    unit_of,
+)
 from pytest_swarm.analysis.scenario_names import name_of_format_1
 
 Figures = Mapping[str, float | None]
@@ -120,7 +128,7 @@ def parse_tolerances(text: str) -> Mapping[str, Tolerance]:
         require_in_baselines(key)
         percent = _PERCENT.fullmatch(amount)
         tolerance = Tolerance(float(percent[1]), is_percent=True) if percent else Tolerance(read_limit(key, amount))
-        tolerances[key.replace("-", "_")] = tolerance
+        tolerances[normalized_key(key)] = tolerance
     return tolerances
 
 

@@ -6,9 +6,10 @@ Limits are inclusive. Nothing is ever rounded in favour of a run.
 from __future__ import annotations
 
 import dataclasses
+import json
 import re
-from collections.abc import Callable, Container, Iterable, Mapping
-from decimal import ROUND_UP, Context
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
+from decimal import ROUND_UP, Context, Decimal
 from typing import TYPE_CHECKING, Any, Literal
 
 from pytest_swarm.runtime.errors import SwarmError
@@ -25,6 +26,11 @@ _EXAMPLES = {"count": "a whole number such as 0", "ratio": "a fraction such as 0
 _COMMON_PERCENTILES = ("p50", "p90", "p95", "p99")
 _THREE_DIGITS = Context(prec=3, rounding=ROUND_UP)
 _PERCENTILE = re.compile(r"p([1-9][0-9]?)")
+_DOWNTIME = "downtime"
+_SERVICE_DOWNTIME = re.compile(r"downtime\.(\w[\w.-]*)", re.ASCII)
+_DOWNTIME_FORMS = 'downtime={"db": "10s"} in a marker, or downtime.db=10s elsewhere'
+OF_LOSSES = frozenset({"ratio", "seconds_with_loss", *(name.replace("-", "_") for name in LOST_CLASSES)})
+"""The keys that count lost requests in another way than `lost`."""
 
 
 class BadBudget(SwarmError, ValueError):
@@ -105,6 +111,7 @@ _METRICS: Mapping[str, _Metric] = {
         for key, missing in AUDIT_KEYS.items()
     },
 }
+_OF_A_RESTART = _Metric("seconds", lambda _: None, "only the fixture `load` and `check` observe restarts")
 _IMPLIED = {
     **dict.fromkeys(("routes_failed", "tests_failed", "errors_logged", "assets_missing", "services_failed"), 0),
     **dict.fromkeys(("writes_lost", "statements_failed", "task_errors", "routes_rejected"), 0),
@@ -141,12 +148,17 @@ class Budget:
     """The limits that a run must meet. An empty budget allows everything."""
 
     limits: Mapping[str, float] = dataclasses.field(default_factory=dict)
-    """The maximum for each key: `lost`, `p99`, ..."""
+    """The maximum for each key: `lost`, `p99`, `downtime.db`, ..."""
+
+    @property
+    def downtimes(self) -> dict[str, float]:
+        """The accepted downtime of each service, in seconds."""
+        return {service: limit for key, limit in self.limits.items() if (service := _service_in(key))}
 
     @classmethod
     def of(cls, words: Mapping[str, Any]) -> Budget:
         """Build a budget from the keyword arguments of a marker. Raises BadBudget."""
-        return cls({_key(name): read_limit(name, value) for name, value in words.items()})
+        return cls({normalized_key(name): read_limit(name, value) for name, value in _flattened(words)})
 
     @classmethod
     def parse(cls, text: str) -> Budget:
@@ -156,9 +168,9 @@ class Budget:
             name, equals, value = (piece.strip() for piece in part.partition("="))
             if not equals:
                 raise BadBudget(f"expected KEY=LIMIT[,KEY=LIMIT...] such as lost=0,p99=2s, not {part.strip()!r}")
-            if _key(name) in limits:
+            if normalized_key(name) in limits:
                 raise BadBudget(f"{name} is limited twice")
-            limits[_key(name)] = value
+            limits[normalized_key(name)] = value
         return cls.of(limits)
 
     def over(self, other: Budget) -> Budget:
@@ -188,13 +200,65 @@ class Budget:
         if not self.limits:
             return {}
         limits = dict(self.limits)
+        if self.downtimes and OF_LOSSES.isdisjoint(limits) and "longest_gap" not in limits:
+            limits.setdefault("lost", 0)  # to accept a downtime is not to accept every loss
         for key, limit in _IMPLIED.items():
             if key not in covered and audited.get(key, 0) > limit:
                 limits.setdefault(key, limit)
         return limits
 
+    def as_option(self) -> str:
+        """Format the budget as `parse` reads it."""
+        return ",".join(f"{key}={_as_written(key, limit)}" for key, limit in self.limits.items())
+
+    def as_keywords(self) -> str:
+        """Format the budget as the arguments of a marker."""
+        keywords = []
+        downtimes = {}
+        for key, limit in self.limits.items():
+            text = _as_written(key, limit)
+            if service := _service_in(key):
+                downtimes[service] = text
+            else:
+                keywords.append(f'{key}="{text}"' if unit_of(key) == "seconds" else f"{key}={text}")
+        if downtimes:
+            keywords.append(f"{_DOWNTIME}={json.dumps(downtimes)}")
+        return ", ".join(keywords)
+
     def __str__(self) -> str:
         return ", ".join(f"{key}={format_figure(limit, _metric(key).unit)}" for key, limit in self.limits.items())
+
+
+def downtime_key(service: str) -> str:
+    return f"{_DOWNTIME}.{service}"
+
+
+def is_downtime_key(key: str) -> bool:
+    return bool(_service_in(key))
+
+
+def is_broken_by_downtime(key: str) -> bool:
+    """Whether a restart can exceed this key's limit without losing a request."""
+    return key == "longest_gap" or is_latency_key(key) or is_downtime_key(key)
+
+
+def _service_in(key: str) -> str:
+    match = _SERVICE_DOWNTIME.fullmatch(key)
+    return match[1] if match else ""
+
+
+def _flattened(words: Mapping[str, Any]) -> Iterator[tuple[str, object]]:
+    """Yield the limits of a marker, with one for each service of `downtime`."""
+    for name, value in words.items():
+        if name == _DOWNTIME and value and isinstance(value, Mapping):
+            yield from ((downtime_key(service), limit) for service, limit in value.items())
+        else:
+            yield name, value
+
+
+def _as_written(key: str, limit: float) -> str:
+    number = f"{Decimal(repr(limit)).normalize():f}"
+    return f"{number}s" if unit_of(key) == "seconds" else number
 
 
 def is_latency_key(key: str) -> bool:
@@ -203,7 +267,7 @@ def is_latency_key(key: str) -> bool:
 
 def unit_of(name: str) -> Unit:
     """Return the unit of a metric. Raises BadBudget for an unknown one."""
-    return _metric(_key(name)).unit
+    return _metric(normalized_key(name)).unit
 
 
 def require_in_baselines(name: str) -> None:
@@ -213,7 +277,7 @@ def require_in_baselines(name: str) -> None:
 
 
 def is_figure(name: str) -> bool:
-    return name in _METRICS or _PERCENTILE.fullmatch(name) is not None
+    return name in _METRICS or is_downtime_key(name) or _PERCENTILE.fullmatch(name) is not None
 
 
 def figures_of(ledger: Ledger) -> dict[str, float | None]:
@@ -226,15 +290,21 @@ def breach_report(broken: Iterable[Verdict], explanation: str) -> str:
     return f"the loss budget is broken: {'; '.join(map(str, broken))}\n{explanation}"
 
 
-def _key(name: str) -> str:
-    """Normalise a key: a class may be written with a hyphen, as in `http-error`."""
+def normalized_key(name: str) -> str:
+    """Normalise a key: a class may be written with a hyphen, as in `http-error`. Raises BadBudget."""
+    if is_downtime_key(name):
+        return name
+    if name.partition(".")[0] == _DOWNTIME:
+        raise BadBudget(f"downtime needs the name of a service: write {_DOWNTIME_FORMS}")
     key = name.replace("-", "_")
     if not is_figure(key):
-        raise BadBudget(f"unknown key {name!r}: expected one of {', '.join(_METRICS)}, or p1 to p99")
+        raise BadBudget(f"unknown key {name!r}: expected one of {', '.join(_METRICS)}, downtime, or p1 to p99")
     return key
 
 
 def _metric(key: str) -> _Metric:
+    if is_downtime_key(key):
+        return _OF_A_RESTART
     match = _PERCENTILE.fullmatch(key)
     return _percentile(int(match[1])) if match else _METRICS[key]
 

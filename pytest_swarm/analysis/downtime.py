@@ -6,6 +6,7 @@ import itertools
 import math
 import operator
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from pytest_swarm.analysis.entry import Entry
 from swarm_loadgen.record import ANSWERED, Instant
@@ -16,8 +17,27 @@ _scheduled = operator.attrgetter("scheduled")
 _finished = operator.attrgetter("finished")
 
 
-def between_successes(entries: Sequence[Entry], since: float) -> Downtime:
-    """For a load that never pauses. Downtime that ended before `since` does not count."""
+class Period(NamedTuple):
+    """In seconds since the epoch."""
+
+    since: float
+    until: float
+
+    def overlaps(self, began: float, ended: float) -> bool:
+        return self.since <= ended and began <= self.until
+
+
+def _seconds_within(periods: Sequence[Period], began: float, ended: float) -> float:
+    """Return how much of the time from `began` to `ended` is in any of the periods."""
+    seconds = 0.0
+    for period in sorted(periods):
+        seconds += max(min(period.until, ended) - max(period.since, began), 0.0)
+        began = max(began, period.until)
+    return seconds
+
+
+def between_successes(entries: Sequence[Entry], since: float, accepted: Sequence[Period] = ()) -> Downtime:
+    """For a load that never pauses. The `accepted` periods do not count, nor downtime that ended before `since`."""
     records = [entry.record for entry in entries]
     successes = sorted([entry.record for entry in entries if entry.request_class == ANSWERED], key=_finished)
     start = Instant(min(map(_scheduled, records)), min(records, key=_finished).end.stalled)
@@ -32,11 +52,12 @@ def between_successes(entries: Sequence[Entry], since: float) -> Downtime:
     inner = ((a.end, b.end) for a, b in itertools.pairwise(successes) if b.finished - a.finished >= longest[0])
     for earlier, later in itertools.chain(edges, inner):
         if earlier.time <= last_due and later.time > since:
-            longest = max(longest, (later.since(earlier), earlier.time))
+            seconds = later.since(earlier) - _seconds_within(accepted, earlier.time, later.time)
+            longest = max(longest, (seconds, earlier.time))
     return max(longest[0], 0.0), longest[1]
 
 
-def while_requesting(entries: Sequence[Entry], since: float) -> Downtime:
+def while_requesting(entries: Sequence[Entry], since: float, accepted: Sequence[Period] = ()) -> Downtime:
     """For users who wait between their requests.
 
     Downtime begins with a request. It lasts while requests are in flight, and from one failure to the next, until one
@@ -56,5 +77,5 @@ def while_requesting(entries: Sequence[Entry], since: float) -> Downtime:
         previous_end = entry.record.finished
         is_failing = has_failed
         if previous_end > since:
-            longest = max(longest, (previous_end - began, began))
+            longest = max(longest, (previous_end - began - _seconds_within(accepted, began, previous_end), began))
     return longest

@@ -6,6 +6,7 @@ import dataclasses
 from collections import Counter
 from collections.abc import Mapping, Sequence
 
+from pytest_swarm.analysis.downtime import Period
 from swarm_loadgen.record import CUT, OPENED, WebSocketEvent
 
 _SAME_AGE_SECONDS = 1.0
@@ -72,6 +73,14 @@ class WebSockets:
 
     def since(self, moment: float) -> WebSockets:
         return dataclasses.replace(self, cuts=tuple(cut for cut in self.cuts if cut.moment >= moment))
+
+    def outside(self, periods: Sequence[Period]) -> WebSockets:
+        """Leave out the disconnects in these periods, if their clients reconnected."""
+
+        def is_within(cut: Disconnect) -> bool:
+            return cut.reconnected and any(period.overlaps(cut.moment, cut.moment) for period in periods)
+
+        return dataclasses.replace(self, cuts=tuple(cut for cut in self.cuts if not is_within(cut)))
 
     def without_periodic(self, began: float) -> WebSockets:
         """Move periodic disconnects to `by_itself`, if the server showed the same pattern before `began`."""

@@ -11,7 +11,7 @@ import functools
 import itertools
 import math
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from pytest_swarm.analysis import downtime
 from pytest_swarm.analysis.connection_tracking import TaskPlace
@@ -72,6 +72,20 @@ class Ledger:
     """Notes on response parts that were left unchecked, and on what browsers already rejected before the change."""
     users_started: float | None = None
     """When the users of a Locust file had started, in seconds since the epoch; None for a built-in load."""
+    accepted_periods: tuple[downtime.Period, ...] = ()
+    """The downtime that latency and `longest_gap` leave out. Only the ledger that a budget judges has any."""
+
+    def without_downtime(self, lost: Collection[str], periods: Sequence[downtime.Period]) -> Ledger:
+        """Return the ledger without an accepted downtime. The requests with these ids then count only as sent."""
+        dropped = Counter(entry.request_class for entry in self.losses if entry.record.request_id in lost)
+        return dataclasses.replace(
+            self,
+            entries=tuple(entry for entry in self.entries if entry.record.request_id not in lost),
+            counts={name: count - dropped[name] for name, count in self.counts.items()},
+            websockets=self.websockets and self.websockets.outside(periods),
+            streams=self.streams and self.streams.outside(periods),
+            accepted_periods=tuple(periods),
+        )
 
     @functools.cached_property
     def began(self) -> float:
@@ -181,8 +195,8 @@ class Ledger:
         if not self.entries:
             return 0.0, 0.0
         if self.users_started is not None:
-            return downtime.while_requesting(self.entries, self.untouched_until)
-        return downtime.between_successes(self.entries, self.untouched_until)
+            return downtime.while_requesting(self.entries, self.untouched_until, self.accepted_periods)
+        return downtime.between_successes(self.entries, self.untouched_until, self.accepted_periods)
 
     def is_in_start(self, record: ClientRecord) -> bool:
         """Whether the request belongs to the start of a Locust file's users, which latency figures leave out."""
@@ -245,6 +259,8 @@ class Ledger:
         """Format the number of lost requests. If it is zero, add how many changes were measured."""
         if not self.sent:
             return "nothing was sent, so nothing is proved"
+        if self.accepted_periods:
+            return f"{self.lost} of {self.sent} lost outside the accepted downtime"
         if steady := sum(entry.fails_anyway for entry in self.losses):
             return f"{self.lost} of {self.sent} lost, {steady} of them to failures that began before the change"
         if self.lost:
@@ -281,7 +297,10 @@ class Ledger:
 
     @functools.cached_property
     def _latencies(self) -> Sequence[float]:
-        return sorted(entry.record.seconds for entry in self._after_start if entry.record.timed)
+        records = [entry.record for entry in self._after_start if entry.record.timed]
+        for period in self.accepted_periods:
+            records = [record for record in records if not period.overlaps(record.scheduled, record.finished)]
+        return sorted(record.seconds for record in records)
 
     @functools.cached_property
     def _named_versions(self) -> frozenset[str]:

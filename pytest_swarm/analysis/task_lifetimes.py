@@ -5,7 +5,10 @@ from __future__ import annotations
 import dataclasses
 import math
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from pytest_swarm.analysis.phases import Operation
 
 NEAR_SECONDS = 1.0
 """The usual timing tolerance: tasks are polled five times a second, and a client notices an exit a little later."""
@@ -61,6 +64,43 @@ class TaskLifetime:
 
     def may_serve_at(self, moment: float) -> bool:
         return self.started - self.near <= moment <= self.finished
+
+
+class Gap(NamedTuple):
+    """No task was in service between the withdrawal of `last` and the start of the next one."""
+
+    last: TaskLifetime
+    until: float
+
+    def covers(self, moment: float) -> bool:
+        return self.last.has_left_by(moment) and moment <= self.until
+
+
+def gaps_between(tasks: Sequence[TaskLifetime], *, stops_all_first: bool = False) -> list[Gap]:
+    """Return the gaps of one service. `stops_all_first` says that its update policy leaves one."""
+    gaps = []
+    for last in tasks:
+        left = last.left_service
+        until = min((task.started for task in tasks if task.left_service > left), default=-math.inf)
+        # One poll may see both changes. In a gradual update, they are one slot's start and the next slot's stop.
+        is_replaced = any(task.slot == last.slot and task.started == left for task in tasks)
+        if until > left or (until == left and stops_all_first and is_replaced):
+            gaps.append(Gap(last, until))
+    return gaps
+
+
+def planned_gaps(gaps: Iterable[Gap], operations: Sequence[Operation]) -> list[Gap]:
+    """Return the gaps that an update, a rollback or a drain has caused, and neither a crash nor an injected fault.
+
+    Of the replicas that stopped together, the last to exit stands for all.
+    """
+    planned = {}
+    for gap in sorted(gaps, key=lambda gap: gap.last.finished):
+        left = gap.last.left_service
+        active = [each for each in operations if each.started <= left <= each.finished + gap.last.near]
+        if active and not gap.last.has_failed and not any(each.is_fault for each in active):
+            planned[gap.until] = gap
+    return list(planned.values())
 
 
 def lifetimes_of(transitions: Iterable[Transition]) -> tuple[TaskLifetime, ...]:

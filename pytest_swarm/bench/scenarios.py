@@ -108,7 +108,7 @@ class Scenario:
             return self.event.kills_leader
         if key.startswith("dns_"):
             return self.watches_dns
-        return key not in AUDIT_KEYS and not key.startswith(("websocket", "stream"))
+        return key not in AUDIT_KEYS and not key.startswith(("websocket", "stream", "downtime."))
 
 
 DEFAULT: Mapping[str, Scenario] = {

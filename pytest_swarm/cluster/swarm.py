@@ -110,6 +110,8 @@ class Swarm(abc.ABC):
         """For each stack that runs a git ref, a function that returns the counterpart of a path in its checkout."""
         self.is_for_compose_up: dict[str, bool] = {}
         """For each stack that was deployed from here, whether its files have no setting that only a swarm reads."""
+        self.declared_services: dict[str, frozenset[str]] = {}
+        """For each stack that was deployed from here, the services of its new version, which may not run yet."""
         self.stack_volumes: dict[str, StackVolumes] = {}
         """For each stack that was deployed from here, how the test treats its volumes."""
         self.running_loads: list[RunningLoad] = []

@@ -11,7 +11,7 @@ from msgspec import structs
 from pytest_swarm.analysis import loss_groups
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.release import VersionNames
-from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
+from pytest_swarm.analysis.audits.shutdown import DOWNTIME_IS_ACCEPTED, ShutdownAudit
 from pytest_swarm.analysis.budget import ABANDONED_KEY, Budget, Verdict
 from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.findings import Code, RunFinding, Severity
@@ -58,6 +58,8 @@ class MeasureConfig:
     """Whether a run on a service that meets a budget is unproven if nothing changed."""
     stops_workers: bool = True
     """Whether the sweeps of a release test the stop of its workers."""
+    marked_budget: Budget = dataclasses.field(default_factory=Budget)
+    """The part of the budget that the test's markers set."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -77,6 +79,8 @@ class Observation:
     address: str = ""
     audits: Audits = dataclasses.field(default_factory=Audits)
     task_spans: Sequence[TaskSpan] = ()
+    outside_downtime: Ledger | None = None
+    """The ledger without the accepted downtime, if there was any."""
 
 
 @dataclasses.dataclass(frozen=True, eq=False, repr=False)
@@ -104,6 +108,21 @@ class Result:
     """A successful GET request of each route of a Locust file, with its credentials."""
     task_spans: tuple[TaskSpan, ...] = ()
     """Which task of each service ran on which node, and when."""
+    outside_downtime: Ledger | None = None
+    """The ledger without the accepted downtime, if there was any."""
+
+    @property
+    def judged(self) -> Ledger:
+        """The ledger that the budget and a baseline judge."""
+        return self.outside_downtime or self.ledger
+
+    @property
+    def budget(self) -> Budget:
+        return self.config.budget
+
+    @property
+    def marked_budget(self) -> Budget:
+        return self.config.marked_budget
 
     @property
     def status(self) -> Status:
@@ -133,7 +152,8 @@ class Result:
         if audit is None:
             return self
         verdicts = self.verdicts
-        if (limit := self.config.budget.limits.get(ABANDONED_KEY)) is not None:
+        limit = self.config.budget.limits.get(ABANDONED_KEY)
+        if limit is not None and audit.not_tested != DOWNTIME_IS_ACCEPTED:
             verdicts += (Verdict(ABANDONED_KEY, limit, audit.metrics().get(ABANDONED_KEY), audit.not_tested),)
         return dataclasses.replace(self, verdicts=verdicts, audits=structs.replace(self.audits, shutdown=audit))
 
@@ -145,7 +165,7 @@ class Result:
         """Return one line with what the run proves, or why it proves nothing."""
         titles = titles_beyond_losses(self)
         summary = first_text(explainer.summary(self, titles, dialect) for explainer in self.explainers)
-        return summary or "; ".join([verdict(self.ledger, self.findings).render(dialect), *titles])
+        return summary or "; ".join([verdict(self.judged, self.findings).render(dialect), *titles])
 
     def explain(self, dialect: Dialect = KEYWORDS) -> str:
         """Return the verdict, each problem with its evidence and fix, the counts, and the first lost requests."""
@@ -160,7 +180,7 @@ class Result:
         return self._explanation(bare, problems, self._request_details() if has_requests else [], KEYWORDS)
 
     def _request_details(self) -> list[str]:
-        examples = [example for group in loss_groups.group_losses(self.ledger.losses) for example in group.examples]
+        examples = [example for group in loss_groups.group_losses(self.judged.losses) for example in group.examples]
         return [str(self.control), *examples[:_EXAMPLES]]
 
     def _explanation(
@@ -169,7 +189,7 @@ class Result:
         doubts = [finding for finding in self.findings if finding.severity in (Severity.INVALID, Severity.UNPROVEN)]
         # The first line has the doubts.
         shown = [problem for problem in problems if problem.fix or problem.code not in {doubt.code for doubt in doubts}]
-        return explanation(verdict(self.ledger, doubts).render(dialect), conclusion, shown, filter(None, details))
+        return explanation(verdict(self.judged, doubts).render(dialect), conclusion, shown, filter(None, details))
 
 
 def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome) -> Result:
@@ -180,12 +200,13 @@ def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome
     if config.names:
         audits = audits.with_names(config.names)
         change = dataclasses.replace(change, failure=audits.named(change.failure))
-    verdicts = tuple(config.budget.judge(ledger, audits.metrics(), audits.covered()))
+    verdicts = tuple(config.budget.judge(observed.outside_downtime or ledger, audits.metrics(), audits.covered()))
     if config.tests_shutdown:
         verdicts = tuple(limit for limit in verdicts if limit.key != ABANDONED_KEY)
     denials = list(not_judged(ledger))
     findings = audits.findings(_findings_of_load(observed, denials))
-    if ledger.lost and not all(limit.is_kept for limit in verdicts):
+    has_accepted_losses = audits.downtime is not None and audits.downtime.accepted_lost > 0
+    if has_accepted_losses or (ledger.lost and not all(limit.is_kept for limit in verdicts)):
         # The file's own failure threshold has then met the same losses, which were counted correctly.
         findings = [finding for finding in findings if finding.kind is not Code.LOCUSTFILE_EXIT_CODE]
     minor = [finding for finding in findings if finding.severity not in (Severity.INVALID, Severity.UNPROVEN)]
@@ -213,6 +234,7 @@ def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome
         address=observed.address,
         audits=audits,
         task_spans=tuple(observed.task_spans),
+        outside_downtime=observed.outside_downtime,
     )
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Sequence
 
 from pytest_swarm.analysis.causes.hidden_losses import HiddenLoss, hidden_loss, safeguards_used
@@ -27,6 +28,9 @@ def hidden_losses(
         return ()
     changed = [service for service in services if service.new.tasks]
     used = {each: safeguards_used(each.new.tasks, each.service.transitions, each.stops, operations) for each in changed}
+    for service, safeguards in used.items():
+        if safeguards.drained_replicas and service.name in load.config.budget.downtimes:
+            used[service] = dataclasses.replace(safeguards, drained_replicas=0)
     if not any(used.values()):
         return ()
     inspection = LossInspection(load, services, ledger, reads)

@@ -16,6 +16,7 @@ from pytest_swarm.load.node_targets import published_port, require_nodes, resolv
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.result import MeasureConfig
 from pytest_swarm.measure.saved_logs import notes_on_logs, save_logs
+from pytest_swarm.measure.service_downtime import require_known_services
 from pytest_swarm.measure.service_target import ServiceTarget, SweepSource
 from pytest_swarm.measure.stack_watch import SchemaSource
 from pytest_swarm.runtime.secret_values import secret_values
@@ -83,6 +84,7 @@ class Series:
         # The previous load's process would take CPU time from this one.
         self._close_targets()
         config = dataclasses.replace(self._configure(f"load{len(self._targets) + 1}"), expect_change=expect_change)
+        require_known_services(config.budget, self.swarm, [service, through or service])
         prepared = None if self._targets else self._prepared
         target = ServiceTarget(
             self.swarm, service, config.name, through, prepared, schemas=self._schemas, sweeps=self._sweeps

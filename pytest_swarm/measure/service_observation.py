@@ -9,7 +9,7 @@ from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.observations import Row
 from pytest_swarm.analysis.audits.release.replay import ReplayAudit
 from pytest_swarm.analysis.audits.release.sweeps import SweepAudit
-from pytest_swarm.analysis.causes.causes import Cause, LossCause
+from pytest_swarm.analysis.causes.causes import Cause, LossCause, ObservedService
 from pytest_swarm.analysis.causes.stalls import migration_stalls
 from pytest_swarm.analysis.entry import ServerEvent
 from pytest_swarm.analysis.findings import Code, RunFinding
@@ -21,6 +21,7 @@ from pytest_swarm.analysis.reachability import ServiceRoute, route_findings
 from pytest_swarm.analysis.user_file.audit import audit_locustfile
 from pytest_swarm.analysis.user_file.early_requests import without_early_failures
 from pytest_swarm.analysis.user_file.steady_failures import with_steady_failures
+from pytest_swarm.analysis.user_file.task_errors import after_accepted_losses
 from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.load.first_responses import diagnose
 from pytest_swarm.measure.loss_causes import LossInspection
@@ -31,6 +32,7 @@ from pytest_swarm.measure.observers.task_spans import task_spans
 from pytest_swarm.measure.recording_file import RECORDING_FILE, save_recording
 from pytest_swarm.measure.result import Observation, ServiceInfo
 from pytest_swarm.measure.safeguards import hidden_losses
+from pytest_swarm.measure.service_downtime import judge_downtime
 from pytest_swarm.measure.service_load import ServiceLoad
 from pytest_swarm.measure.service_observers import ServiceObservers
 from pytest_swarm.runtime import clock
@@ -62,6 +64,7 @@ def observe(
         ended = dataclasses.replace(ended, output=output)
     ledger, early_cuts = _ledger_of(load, observers, ended)
     causes: tuple[LossCause, ...] = ()
+    diagnosed: Sequence[ObservedService] = ()
     not_saved: list[RunFinding] = []
     if ledger.lost:
         inspection = LossInspection(load, [observers.measured, *observers.others], ledger, ended.output.reads)
@@ -70,6 +73,7 @@ def observe(
         recording = inspection.recording(replayed, swept, has_stale_upstreams=bool(route.has_stale_upstreams))
         not_saved = save_recording(recording, load.config.results / RECORDING_FILE, ended.rows)
         causes = inspection.causes(recording)
+        diagnosed = recording.services
         has_stale_address = any(found.cause in (Cause.STALE_ADDRESS, Cause.PROXY) for found in causes)
         route = dataclasses.replace(route, has_stale_address=has_stale_address)
     elif ended.rows:
@@ -96,17 +100,18 @@ def observe(
     hidden = hidden_losses(load, [observers.measured, *observers.others], ledger, ended.output.reads, operations)
     policy = observers.measured.new.policy
     info = ServiceInfo(engine, deployment.image, deployment.replicas, policy, version, title, hidden)
-    audits = observers.stack.audits(ledger, ended.warmed_up, operations, observers.logs)
+    downtime, judged, causes = judge_downtime(load, [observers.measured, *observers.others], ledger, diagnosed, causes)
+    audits = observers.stack.audits(judged, ended.warmed_up, operations, observers.logs)
     findings += migration_stalls(ledger, audits.metrics())
     orchestration = load.swarm.orchestration.since(observers.earlier_orchestration)
-    audits = audits.merged(Audits(orchestration=orchestration, sweeps=ended.sweeps))
+    audits = audits.merged(Audits(orchestration=orchestration, sweeps=ended.sweeps, downtime=downtime))
     # The load's first and last request bound the decisions that can have affected it.
     stand_in = audit_stand_in(load.swarm, ledger.phases[0].started, ledger.phases[-1].finished, operations)
     audits = audits.merged(Audits(stand_in=stand_in))
     findings += unplanned_failures(observers.nodes.failures, load.swarm.operations)
     observed = Observation(workload, ledger, operations, expected, findings, causes=causes, service=info, audits=audits)
     spans = task_spans(load.swarm, [observers.measured, *observers.others], operations)
-    observed = dataclasses.replace(observed, task_spans=spans)
+    observed = dataclasses.replace(observed, task_spans=spans, outside_downtime=None if judged is ledger else judged)
     return observed if workload.locustfile is None else _with_users(observed, expected)
 
 
@@ -114,8 +119,11 @@ def _with_users(observed: Observation, expected: Expectations) -> Observation:
     """Add what the users of a Locust file did."""
     output = expected.output
     audit = audit_locustfile(observed.ledger, output.task_errors)
-    # An exception that is a problem needs no warning.
+    # An exception that is a problem, or that an accepted downtime has caused, needs no warning.
     reported = [f"{task.location}: " for task in audit.failing_tasks]
+    if observed.outside_downtime is not None:
+        locations = after_accepted_losses(output.task_errors, observed.ledger, observed.outside_downtime)
+        reported += [f"{location}: " for location in locations]
     errors = tuple(error for error in output.errors if not any(location in error for location in reported))
     settings = observed.settings
     if "users" in settings.left_to_file and output.users >= settings.workers + settings.remote_workers:

@@ -124,6 +124,10 @@ class ServiceTarget:
     def is_open_ended(self) -> bool:
         return self._started.load.workload.is_open_ended
 
+    def accepts_downtime(self, service: str) -> bool:
+        """Whether the budget key `downtime` names this service."""
+        return service in self._started.load.config.budget.downtimes
+
     def add_release(self, audit: Callable[[], ReleaseAudit]) -> None:
         """Make a release part of the result. `audit` is called when the load has ended."""
         if audit not in self._releases:

@@ -21,6 +21,7 @@ from pytest_swarm.plugin.markers import (
     budget_of,
     ended_runs,
     location_of,
+    marked_budget,
 )
 from pytest_swarm.plugin.stash import session_of
 from pytest_swarm.runtime.signals import sigterm_as_interrupt
@@ -262,6 +263,7 @@ def _swarm_version_routing(request: pytest.FixtureRequest) -> Iterator[None]:
 
 
 def _configure(request: pytest.FixtureRequest, root: Path, name: str, *, tests_shutdown: bool = False) -> MeasureConfig:
+    from pytest_swarm.analysis.budget import Budget
     from pytest_swarm.measure.measurement import results_directory
     from pytest_swarm.measure.result import MeasureConfig
     from pytest_swarm.stack.verdict.explainers import RELEASE_EXPLAINERS
@@ -279,6 +281,7 @@ def _configure(request: pytest.FixtureRequest, root: Path, name: str, *, tests_s
         tests_shutdown=tests_shutdown,
         explainers=explainers,
         stops_workers=not session_of(request.config).options.no_shutdown_check,
+        marked_budget=marked_budget(item) or Budget(),
     )
 
 

@@ -27,8 +27,8 @@ COMBINATIONS = (
 """In the order of a release. Spelled out, because importing the audits would slow down every start of pytest."""
 MARKERS = (
     "cluster: the test boots a cluster, so it needs a Docker Engine; deselect with -m 'not cluster'",
-    f"{LOSS_BUDGET}(lost=0, duplicates=0, p99='2s', ...): limits that each load of the test must stay within; "
-    "overrides the same keys of --swarm-loss-budget",
+    f"{LOSS_BUDGET}(lost=0, duplicates=0, p99='2s', downtime={{'db': '10s'}}, ...): limits that each load of the test "
+    "must stay within; overrides the same keys of --swarm-loss-budget",
     f"{VERSION_SKEW}: run the test against each combination of the old and the new version, through base_url",
 )
 HAS_PASSED_KEY: pytest.StashKey[bool] = pytest.StashKey()

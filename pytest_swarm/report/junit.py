@@ -34,7 +34,9 @@ def properties_of(results: Iterable[Result]) -> Iterator[tuple[str, object]]:
     for run in results:
         prefix = f"{_PREFIX}.{run.config.name}"
         yield f"{prefix}.sent", run.ledger.sent
-        figures = {**figures_of(run.ledger), **run.audits.metrics()}
+        if run.outside_downtime is not None:
+            yield f"{prefix}.accepted_lost", run.ledger.lost - run.judged.lost
+        figures = {**figures_of(run.judged), **run.audits.metrics()}
         yield from ((f"{prefix}.{key}", value) for key, value in figures.items() if value is not None)
         yield f"{prefix}.{_VALID}", "no" if run.messages(Severity.INVALID) else "yes"
         yield f"{prefix}.proves", "no" if run.messages(Severity.INVALID, Severity.UNPROVEN) else "yes"

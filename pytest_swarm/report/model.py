@@ -302,6 +302,7 @@ class RunSummary(_Part, kw_only=True):
     )
     conclusion: Conclusion | UnsetType = UNSET
     expected: Annotated[bool, about("The run is over budget, as its test expects; else omitted.")] | UnsetType = UNSET
+    accepted_lost: Annotated[Count, about("The part of `lost` in an accepted downtime, if any.")] | UnsetType = UNSET
 
     @property
     def concluded(self) -> Conclusion:

@@ -125,6 +125,7 @@ def summarize_run(
         problems=problems,
         conclusion=conclusion,
         expected=is_expected or msgspec.UNSET,
+        accepted_lost=ledger.lost - run.judged.lost if run.outside_downtime else msgspec.UNSET,
         audits=run.audits if run.audits.present() else msgspec.UNSET,
         findings=[FindingSummary(finding.code, finding.severity.value, str(finding)) for finding in run.findings]
         or msgspec.UNSET,

@@ -9,7 +9,7 @@ from collections.abc import Collection, Sequence
 
 from msgspec import structs
 
-from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
+from pytest_swarm.analysis.audits.shutdown import DOWNTIME_IS_ACCEPTED, ShutdownAudit
 from pytest_swarm.analysis.budget import ABANDONED_KEY
 from pytest_swarm.analysis.single_instances import STORE_PORTS
 from pytest_swarm.analysis.task_lifetimes import lifetimes_of
@@ -23,6 +23,7 @@ from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.services.task_ports import listens, socket_tables
 from pytest_swarm.cluster.swarm import ON_EXISTING_SWARM, Swarm
 from pytest_swarm.load.launcher import has_local_network
+from pytest_swarm.measure.observers.task_spans import name_in_stack
 from pytest_swarm.measure.result import Result
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
@@ -38,7 +39,7 @@ _WORKER = "it accepts no connections"
 _STORE = "it is a database or a broker"
 _DASHBOARD = "it is a dashboard or a tool, and not the load's target"
 _UNUSED = "it got none of the load's requests"
-_NO_SERVER = (_WORKER, _STORE, _DASHBOARD, _UNUSED)
+_NO_SERVER = (_WORKER, _STORE, _DASHBOARD, _UNUSED, DOWNTIME_IS_ACCEPTED)
 _REMOVED = "the service was removed before the end of the test"
 
 
@@ -88,7 +89,7 @@ class ShutdownAfterLoads:
             measured = successor
             changed = list(dict.fromkeys([successor, *changed]))
         obstacles = {
-            service: self._obstacle_for(service, is_required=is_required) or obstacle
+            service: _acceptance(service, result) or self._obstacle_for(service, is_required=is_required) or obstacle
             for service in (measured, *changed)
         }
         self._observe_clients([service for service in obstacles if not obstacles[service]], entrance)
@@ -224,8 +225,11 @@ class ShutdownAfterLoads:
 def _as_one(audits: Sequence[ShutdownAudit], measured: Service) -> ShutdownAudit:
     """The first result decides: a fault, else the measured service's, else one of a service that was tested."""
 
+    has_tested = not all(audit.not_tested for audit in audits)
+
     def rank(audit: ShutdownAudit) -> tuple[bool, ...]:
-        return audit.fault is None, audit.service != measured.name, bool(audit.not_tested)
+        is_accepted = audit.not_tested == DOWNTIME_IS_ACCEPTED and audit.service == measured.name
+        return audit.fault is None, is_accepted and has_tested, audit.service != measured.name, bool(audit.not_tested)
 
     first, *others = sorted(audits, key=rank)
     untested = tuple(audit.service for audit in others if audit.not_tested)
@@ -233,6 +237,14 @@ def _as_one(audits: Sequence[ShutdownAudit], measured: Service) -> ShutdownAudit
     return structs.replace(
         first, others=tuple(structs.replace(audit, remedy="") for audit in others), other_services=untested
     )
+
+
+def _acceptance(service: Service, result: Result) -> str:
+    """An accepted downtime includes the in-flight requests. It does not cover an update that left no gap."""
+    if name_in_stack(service) not in result.budget.downtimes or result.audits.downtime is None:
+        return ""
+    has_restarted = any(restart.full_name == service.name for restart in result.audits.downtime.restarts)
+    return DOWNTIME_IS_ACCEPTED if has_restarted or not _changed(service, result) else ""
 
 
 def _is_dashboard(service: Service) -> bool:

@@ -25,6 +25,7 @@ from pytest_swarm.cluster.services.service_spec import (
     with_forced_update,
     with_image,
 )
+from pytest_swarm.cluster.services.update_limits import with_short_drain
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.errors import is_expected
@@ -73,7 +74,8 @@ def prepare(
     new = {}
     if plan and next_plan:
         specs = _next_specs(swarm, services, old, plan, next_plan)
-        new = {name: spec for name, spec in specs.items() if spec != old.get(name)}
+        # An earlier release may have shortened the drain.
+        new = {name: spec for name, spec in specs.items() if old.get(name) not in (spec, with_short_drain(spec))}
         for name, member in planned_members(next_plan).items():
             members[name] = _next_member(member, running.get(name))
     new |= {name: with_image(new.get(name) or old[name], image) for name, image in new_images(request, members).items()}

@@ -32,7 +32,9 @@ from pytest_swarm.cluster.services.service_spec import (
     with_image,
 )
 from pytest_swarm.cluster.services.submission import api_errors
+from pytest_swarm.cluster.services.update_limits import with_short_drain
 from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import is_expected
@@ -174,9 +176,12 @@ class Release:
             return None
         self.under_load.settle()
         self._find_exited()
-        changes = [(self.changes[name], tasks) for name, tasks in self._old_tasks.items() if name not in self._exited]
+        changes = {name: self.changes[name] for name in self._old_tasks if name not in self._exited}
         # After a failed update, some old tasks may still run.
-        steps = [_step(change, change.old_spec, _live_tasks(change.service) - tasks) for change, tasks in changes]
+        steps = [
+            self._step(name, change.old_spec, _live_tasks(change.service) - self._old_tasks[name])
+            for name, change in changes.items()
+        ]
         timeout = timeout or self._longest_update()
         self.swarm.progress(f"rolling back {', '.join([*self._old_tasks, *self._created])}")
         with recorded(self.swarm, "rollback", steps, self.services[self.main]) as operations:
@@ -253,7 +258,7 @@ class Release:
         if not changes and not added:
             return None
         self._old_tasks = {name: _live_tasks(change.service) for name, change in changes.items()} | self._old_tasks
-        steps = [_step(change, change.new_spec, self._old_tasks[name]) for name, change in changes.items()]
+        steps = [self._step(name, change.new_spec, self._old_tasks[name]) for name, change in changes.items()]
         timeout = timeout or self._longest_update()
         self.swarm.progress(f"updating {', '.join([*changes, *added])}")
         with healing(during) as inject, recorded(self.swarm, "update", steps, self.services[self.main]) as operations:
@@ -263,6 +268,14 @@ class Release:
             self._wait_for(added, timeout)
         self._converged.update(names)
         return operations[0]
+
+    def _step(self, name: str, target: Spec, tasks: Collection[str]) -> ServiceStep:
+        step = _step(self.changes[name], target, tasks)
+        # The labels of an existing swarm are its owners', and Docker does not drain.
+        may_shorten = has_local_network(self.swarm) and self.swarm.engine.name != "docker"
+        if may_shorten and any(load.accepts_downtime(name) for load in self.under_load.loads):
+            return dataclasses.replace(step, change=lambda spec: with_short_drain(step.change(spec)))
+        return step
 
     def _migrate(self, migration: Migration, timeout: float) -> Operation:
         added = [name for name in migration.needs if name in self.added]

@@ -243,6 +243,7 @@ def deploy_project(swarm: Swarm, options: ProjectOptions, timeout: float | None)
         for reason in filter(None, [plan.hint, plan.stand_ins]):
             error.add_note(str(reason))
         raise
+    swarm.declared_services[plan.name] = frozenset(project.plans.final.all_services)
     stack = find_stack(swarm, plan.name, dataclasses.replace(project, request=request))
     for caveat in caveats_of(stack):
         swarm.progress.note(caveat)

@@ -80,7 +80,7 @@ def first_text(texts: Iterable[str]) -> str:
 
 
 def _lost(run: ExplainedRun) -> str:
-    ledger = run.ledger
+    ledger = run.judged
     if not run.measures_update:
         return ""
     if run.change.failure or run.change.exit_status or run.change.was_interrupted:
@@ -89,7 +89,7 @@ def _lost(run: ExplainedRun) -> str:
     is_in_doubt = any(
         finding.severity is Severity.UNPROVEN or finding.kind in _NO_NEW_VERSION for finding in run.findings
     )
-    if ledger.lost or (ledger.sent and is_in_doubt):
+    if not ledger.accepted_periods and (ledger.lost or (ledger.sent and is_in_doubt)):
         return f"{ledger.lost} of {ledger.sent} lost."
     return f"{capitalized(ledger.verdict())}."
 

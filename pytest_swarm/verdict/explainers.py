@@ -13,6 +13,7 @@ from pytest_swarm.analysis.resolution import resolution_line
 from pytest_swarm.analysis.responses.changes import Change
 from pytest_swarm.runtime.messages import Dialect, Message, counted
 from pytest_swarm.verdict import clients
+from pytest_swarm.verdict.downtime_problems import DowntimeExplainer, line_that_accepts
 from pytest_swarm.verdict.drafts import Draft
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Routine, Topic
 from pytest_swarm.verdict.locustfile_problems import LocustfileExplainer
@@ -51,7 +52,7 @@ class LossesExplainer(Explainer):
         return drafts
 
     def closing_notes(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
-        if run.service is None or run.status is not Status.PASSED or run.ledger.lost:
+        if run.service is None or run.status is not Status.PASSED or run.judged.lost:
             return
         if has_untested_assets(run):
             yield _NO_ASSETS.render(dialect)
@@ -76,7 +77,10 @@ class OrchestrationExplainer(Explainer):
     def warnings(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
         if hidden := run.service.hidden_losses if run.service else ():
             text = " ".join([_HIDDEN, *(loss.text for loss in hidden)])
-            yield with_config(text, "\n".join(fixes.render(loss.fixes) for loss in hidden if loss.fixes))
+            config = [fixes.render(loss.fixes) for loss in hidden if loss.fixes]
+            if downtimes := dict(loss.downtime for loss in hidden if loss.downtime):
+                config.append(line_that_accepts(downtimes, run, dialect))
+            yield with_config(text, "\n".join(config))
 
 
 class ChangedResponsesExplainer(Explainer):
@@ -108,7 +112,7 @@ class ConnectionsExplainer(Explainer):
             yield f"{counted(len(waits), 'request')} waited for a task, the longest {longest}"
 
     def warnings(self, run: ExplainedRun, dialect: Dialect) -> Iterable[str]:
-        return clients.cut_lines(run.ledger)
+        return clients.cut_lines(run.judged)
 
 
 _CORE = (
@@ -120,6 +124,7 @@ _CORE = (
     ShutdownExplainer(),
     ChangedResponsesExplainer(),
     ConnectionsExplainer(),
+    DowntimeExplainer(),
 )
 
 

@@ -70,7 +70,7 @@ def loss_drafts(run: Measured, versions: Versions) -> list[Draft]:
     drafts = [draft for finding in causes for draft in _of_finding(finding)]
     _add_first_warm_up(drafts, run)
     explained = {id(entry) for draft in drafts for entry in draft.losses}
-    rest = [entry for entry in run.ledger.losses if id(entry) not in explained]
+    rest = [entry for entry in run.judged.losses if id(entry) not in explained]
     drafts += _by_appearance(rest, is_watched=run.service is None)
     rolled_back = min(
         (operation.started for operation in run.operations if is_named(operation, ROLLBACK)), default=float("inf")
@@ -160,7 +160,7 @@ def _add_exceptions(drafts: Sequence[Draft], run: Measured, versions: Versions) 
     if not (exceptions := run.audits.services.exceptions if run.audits.services else ()):
         return
     owners = {id(entry): draft for draft in drafts for entry in draft.losses}
-    for group, entries in groups_with_entries(filter(may_have_exception, run.ledger.losses)):
+    for group, entries in groups_with_entries(filter(may_have_exception, run.judged.losses)):
         for exception in exceptions:
             if exception.requests != group.what:
                 continue

@@ -23,6 +23,7 @@ class Safety(enum.StrEnum):
     SAFE = "safe"
     UNSAFE = "unsafe"
     ACCEPTED = "risk accepted"
+    DOWNTIME_ACCEPTED = "downtime accepted"
     WITHIN_BUDGET = "within budget"
     UNPROVEN = "unproven"
     SUSPECT = "suspect"
@@ -51,7 +52,7 @@ class Problem(_VerdictPart, frozen=True, kw_only=True):
 
     code: Annotated[str, Meta(description="A stable identifier, such as `migration` or `stopped-in-flight`.")]
     title: str
-    lost: Annotated[int, Meta(description="Each lost request of the run belongs to one problem.")] = 0
+    lost: Annotated[int, Meta(description="A lost request belongs to one problem, unless it is accepted.")] = 0
     evidence: tuple[Evidence, ...] = ()
     fix: str = ""
     config: Annotated[str, Meta(description="Lines for the Compose file or the proxy that belong to the fix.")] = ""

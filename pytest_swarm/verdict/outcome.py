@@ -9,7 +9,7 @@ from pathlib import PurePath
 from typing import Protocol
 
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.budget import Verdict
+from pytest_swarm.analysis.budget import Budget, Verdict
 from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.causes.hidden_losses import HiddenLoss
 from pytest_swarm.analysis.findings import RunFinding
@@ -87,6 +87,12 @@ class Measured(Protocol):
     def settings(self) -> LoadSettings: ...
     @property
     def ledger(self) -> Ledger: ...
+    @property
+    def judged(self) -> Ledger: ...
+    @property
+    def budget(self) -> Budget: ...
+    @property
+    def marked_budget(self) -> Budget: ...
     @property
     def operations(self) -> Sequence[Operation]: ...
     @property

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.release.schema import SchemaChange, changes_named_in
-from pytest_swarm.analysis.budget import LOCK_KEY, is_latency_key, unit_of
+from pytest_swarm.analysis.budget import LOCK_KEY, OF_LOSSES, is_latency_key, unit_of
 from pytest_swarm.analysis.causes.fixes import render
 from pytest_swarm.analysis.causes.slow_requests import cause_of_slow_requests
 from pytest_swarm.analysis.findings import Code, Severity
@@ -19,11 +19,8 @@ from pytest_swarm.verdict.outcome import Measured, Status
 from pytest_swarm.verdict.stack_problems import with_failed_step
 from pytest_swarm.verdict.wording import Versions, capitalized, listed
 from swarm_loadgen.ids import without_ids
-from swarm_loadgen.record import LOST_CLASSES
 
 OVER_BUDGET = "over-budget"
-_OF_LOSSES = {"ratio", "seconds_with_loss", *(name.replace("-", "_") for name in LOST_CLASSES)}
-"""The budget keys that count lost requests in another way than `lost`."""
 _ORDER = {
     "fails": 0,
     "waits": 0,
@@ -94,7 +91,7 @@ def _doubts(run: Measured, dialect: Dialect) -> Iterator[Draft]:
 def _limits(run: Measured, drafts: Sequence[Draft], dialect: Dialect) -> Iterator[Draft]:
     """A limit of zero that a problem breaks says nothing new, and the problem of a lock states its own limit."""
     stated = {key for draft in drafts for key in draft.keys}
-    if run.ledger.lost:
+    if run.judged.lost:
         stated.add("lost")
     broken = [
         verdict for verdict in run.broken if verdict.key not in stated or (verdict.allowed and verdict.key != LOCK_KEY)
@@ -106,12 +103,12 @@ def _limits(run: Measured, drafts: Sequence[Draft], dialect: Dialect) -> Iterato
         Rank.LIMIT, OVER_BUDGET, f"The run exceeds its budget for {listed(verdict.key for verdict in broken)}"
     )
     # Other problems name the step of the failures that they count.
-    if keys - stated - _OF_LOSSES:
+    if keys - stated - OF_LOSSES:
         draft.steps = {Step.ROLLOUT}
     draft.add("limit", *map(str, broken))
     # Without a limit, these are only warnings.
     if any(key.startswith(("websocket", "stream")) for key in keys):
-        draft.add("seen", *cut_lines(run.ledger))
+        draft.add("seen", *cut_lines(run.judged))
     if any(verdict.key.endswith("_dropped") and verdict.seen for verdict in broken):
         draft.fix = "On the stop signal, close each WebSocket with code 1001 and end each stream, and then exit."
     if "changed" in keys:

@@ -22,7 +22,7 @@ inputs:
     description: Requirements of your tests, one per line, such as -r requirements.txt; the action adds this plugin
     default: ""
   loss-budget:
-    description: Loss budget for each load; a test's marker overrides it
+    description: Loss budget for each load, such as lost=0,downtime.db=10s; a test's marker overrides the keys that it names
     default: lost=0,p99=2s
   fail-unproven:
     description: Fail a test whose load did not test the change, such as an update that replaced no task

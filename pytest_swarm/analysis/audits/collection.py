@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from msgspec import Struct, structs
 
 from pytest_swarm.analysis.audits.base import Audit
+from pytest_swarm.analysis.audits.downtime import DowntimeAudit
 from pytest_swarm.analysis.audits.locustfile import LocustfileAudit, LocustfileFinding
 from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit
 from pytest_swarm.analysis.audits.release.acceptance import AcceptanceAudit
@@ -42,6 +43,7 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
     locustfile: LocustfileAudit | None = None
     sweeps: SweepAudit | None = None
     stand_in: StandInAudit | None = None
+    downtime: DowntimeAudit | None = None
 
     def present(self) -> dict[str, Audit]:
         """Return the audits that ran, by name."""

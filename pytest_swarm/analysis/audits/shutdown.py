@@ -22,6 +22,7 @@ _COMMANDS_SHOWN = 6
 HELD_AT_DEPENDENCY = (
     "the request was suspended inside its handler, at a dependency. Slow uploads and downloads were not tested"
 )
+DOWNTIME_IS_ACCEPTED = "its downtime is accepted"
 _WIDTH = 100
 _LABEL_WIDTH = 11
 

@@ -7,7 +7,6 @@ import functools
 import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Mapping, Sequence
-from typing import NamedTuple
 
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.loss_outages import Outage
@@ -20,7 +19,7 @@ from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.phases import Operation, operations_in
 from pytest_swarm.analysis.responses.changes import Endpoint, endpoint_of
-from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS, TaskLifetime
+from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS, Gap, TaskLifetime, gaps_between
 from swarm_loadgen.record import ANSWERED, CLOSED_EARLY, HTTP_ERROR, REFUSED, RESET, TRUNCATED
 
 EXIT_LAG_SECONDS = 0.3  # the delay until the exit of a task is observed
@@ -31,13 +30,6 @@ _REFUSAL_SECONDS = 1.0  # a closed port refuses sooner, and an address without a
 _TAIL_SECONDS = 3.0  # the end of a run; the load continues longer than this after a proxy drops its stale upstreams
 _LOG_LAG_SECONDS = 0.5  # between a caller's log line and the client's record of the same failure
 _SERVER_ERRORS = frozenset(range(500, 600))
-
-
-class Gap(NamedTuple):
-    """No task was in service between the withdrawal of `last` and the start of the next one."""
-
-    last: TaskLifetime
-    until: float
 
 
 @dataclasses.dataclass(frozen=True)
@@ -104,15 +96,8 @@ class Circumstances:
 
     @functools.cached_property
     def gaps(self) -> list[Gap]:
-        gaps = []
-        for last in self.tasks:
-            left = last.left_service
-            until = min((task.started for task in self.tasks if task.left_service > left), default=-math.inf)
-            # One poll may see both changes. In a gradual update, they are one slot's start and the next slot's stop.
-            stops_all_first = self.facts.order == "stop-first" and self.facts.is_replaced_at_once
-            is_replaced = any(task.slot == last.slot and task.started == left for task in self.tasks)
-            if until > left or (until == left and stops_all_first and is_replaced):
-                gaps.append(Gap(last, until))
+        stops_all_first = self.facts.order == "stop-first" and self.facts.is_replaced_at_once
+        gaps = gaps_between(self.tasks, stops_all_first=stops_all_first)
         return [gap for gap in gaps if gap.until > self.ledger.began]
 
     @functools.cached_property

@@ -61,6 +61,8 @@ class HiddenLoss:
 
     text: str
     fixes: tuple[Fix, ...] = ()
+    downtime: tuple[str, float] | None = None
+    """A service that has no fix, and the seconds for which Docker may wait for its stop."""
 
 
 def safeguards_used(
@@ -114,7 +116,9 @@ def hidden_loss(used: Safeguards, facts: ServiceFacts) -> HiddenLoss | None:
     is_named = not facts.is_measured or facts.form is fixes.Form.COMPOSE
     settings = [fix for _, part in parts for fix in part]
     text = " ".join(f"{sentences.rstrip(':.')}." for sentences, _ in parts)
-    return HiddenLoss(text, fixes.for_service(settings, facts.name if is_named else "", facts.form))
+    is_unavoidable = used.drained_replicas == 1 and facts.harm_of_second_task
+    downtime = (facts.name, facts.newest.grace_seconds) if is_unavoidable else None
+    return HiddenLoss(text, fixes.for_service(settings, facts.name if is_named else "", facts.form), downtime)
 
 
 def _of_slow_start(used: Safeguards, facts: ServiceFacts) -> Iterator[Advice]:
@@ -149,7 +153,7 @@ def _of_drain(used: Safeguards, facts: ServiceFacts) -> Iterator[Advice]:
     if used.drained_replicas > 1:
         yield f"{observed} Spread the replicas over the nodes before a drain, as a forced update does", []
     elif facts.harm_of_second_task:
-        yield f"{observed} Drain its node in a maintenance window: {facts.name} {facts.harm_of_second_task}", []
+        yield f"{observed} Accept that downtime: {facts.name} {facts.harm_of_second_task}", []
     else:
         condition = ", if two tasks can safely share its volumes" if facts.shares_data else ""
         yield f"{observed} Run a second replica{condition}", [Fix("deploy.replicas", 2)]

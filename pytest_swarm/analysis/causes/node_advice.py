@@ -39,8 +39,8 @@ def _for_drain(context: AdviceContext) -> Advice:
     facts = context.facts
     if node := next((drained_node(drain) for drain in context.operations if facts.full_name in drain.stranded), ""):
         return (
-            f"{facts.name} can run only on {node}, so it is down while that node is drained. Plan a maintenance window "
-            f"for it, and leave the node of {facts.name} out of the test, or allow its downtime in the budget."
+            f"{facts.name} can run only on {node}, so it is down while that node is drained. Leave the node of "
+            f"{facts.name} out of the test, or accept its restart with the budget key downtime."
         ), []
     return " ".join(["Docker's drain stops a task first, whatever the update order.", *_remedies([facts])]), []
 

@@ -17,7 +17,7 @@ _MOST = 0.8
 """The share of the slow requests that a cause must explain."""
 _LAST_REQUESTS = 5
 _MORE_TASKS = "Keep more tasks serving, with the order start-first or more replicas, and warm new tasks up."
-_ONE_TASK = "A store must not run twice: update it in a maintenance window, or allow for its restart in the limit."
+_ONE_TASK = "A store must not run twice: accept its restart with the budget key downtime."
 _SAME_IMAGE = "The image is the same: check the changed settings, the data that the load added, and the machine's load."
 
 

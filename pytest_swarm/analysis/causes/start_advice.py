@@ -35,9 +35,8 @@ def _for_single_instance(facts: ServiceFacts) -> Advice:
     """No update policy avoids this downtime without a worse harm."""
     change = f"the change that restarted it ({', '.join(facts.changed_settings)})"
     return (
-        f"Keep one task at a time: {facts.name} {facts.harm_of_second_task}. Move "
-        f"{change if facts.changed_settings else 'its restart'} to a maintenance window, and let its clients reconnect "
-        "and retry."
+        f"Keep one task at a time: {facts.name} {facts.harm_of_second_task}. Let its clients reconnect and retry, or "
+        f"accept {change if facts.changed_settings else 'its restart'} with the budget key downtime."
     ), []
 
 

@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.locustfile import FailingTask
+from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.responses.significance import Share, has_risen
 from swarm_loadgen.record import ACCEPTED, ANSWERED, ClientRecord
 from swarm_loadgen.user_file.accepted import route_of
@@ -53,6 +54,14 @@ def failing_tasks(errors: Sequence[TaskError], records: Sequence[ClientRecord], 
             first_seconds=round(first.time - began, 3),
             response=_describe(response, earlier) if response else "",
         )
+
+
+def after_accepted_losses(errors: Sequence[TaskError], ledger: Ledger, outside_downtime: Ledger) -> set[str]:
+    """Return the locations whose exceptions all followed a request that an accepted downtime had lost."""
+    accepted = {entry.record.request_id for entry in ledger.losses}
+    accepted -= {entry.record.request_id for entry in outside_downtime.losses}
+    others = {error.location for error in errors if error.request_id not in accepted}
+    return {error.location for error in errors} - others
 
 
 def _describe(record: ClientRecord, earlier: Sequence[ClientRecord]) -> str:

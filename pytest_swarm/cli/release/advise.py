@@ -145,7 +145,7 @@ def _advice(best: PolicyTrial | None, engine: str, session: Session) -> str:
     if best is None:
         causes = {finding.cause: str(finding) for run in session.runs for finding in run.causes}
         return "\n".join([f"No policy stays within {budget}: the service needs another change.", *causes.values()])
-    what = "lost nothing" if budget.limits.get("lost") == 0 else f"stayed within {budget}"
+    what = "lost nothing" if budget.limits.get("lost") == 0 and not budget.downtimes else f"stayed within {budget}"
     runs = len(best.seconds)
     seconds = statistics.median(best.seconds)
     return (

@@ -15,6 +15,7 @@ from pytest_swarm.runtime.messages import counted
 
 BASE_SECONDS = 120.0  # for everything that the specification does not state, such as loading images
 _DEFAULT_DRAIN_SECONDS = 60.0  # how long our orchestrator keeps an old task for its open connections
+_SHORT_DRAIN = "3s"  # outlasts cached DNS responses, for which `swarmd` would otherwise always wait
 _HEALTHCHECK_DEFAULTS = {"StartPeriod": 0, "Interval": 30 * NANOSECONDS, "Timeout": 30 * NANOSECONDS, "Retries": 3}
 
 
@@ -43,6 +44,19 @@ def longest_drain(transitions: Iterable[Transition], since: float, now: float) -
         elif transition.task in draining:
             longest = max(longest, transition.time - draining.pop(transition.task))
     return max([longest, *(now - time for time in draining.values())])
+
+
+def with_short_drain(spec: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the specification of a service whose downtime is accepted, so that its stop need not wait for clients.
+
+    A single stop-first replica is withdrawn at once, so the drain of `swarmd` only delays its replacement.
+    """
+    labels = spec.get("Labels") or {}
+    is_single = ((spec.get("Mode") or {}).get("Replicated") or {}).get("Replicas") == 1
+    has_own_setting = any(label.startswith("swarm.drain") for label in labels)
+    if has_own_setting or not is_single or update_policy(spec).order != "stop-first":
+        return dict(spec)
+    return {**spec, "Labels": {**labels, "swarm.drain-timeout": _SHORT_DRAIN}}
 
 
 def drain_notice(spec: Mapping[str, Any], clients: Sequence[str]) -> str:

@@ -23,10 +23,11 @@ def task_spans(swarm: Swarm, watched: Sequence[WatchedService], operations: Sequ
     return [
         span
         for service in services.values()
-        for span in spans_of(_name_in_stack(service), service.transitions, node_names, operations)
+        for span in spans_of(name_in_stack(service), service.transitions, node_names, operations)
     ]
 
 
-def _name_in_stack(service: Service) -> str:
+def name_in_stack(service: Service) -> str:
+    """Return the name that the service has in its Compose file, or else its own."""
     stack = service.deployment.labels.get(NAMESPACE_LABEL)
     return service.name.removeprefix(f"{stack}_") if stack else service.name

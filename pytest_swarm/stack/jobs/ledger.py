@@ -169,7 +169,8 @@ def with_doubts(deliveries: Sequence[Delivery], erring: Collection[tuple[State, 
     return judged
 
 
-def audit_of(deliveries: Sequence[Delivery], stops: Sequence[WorkerStop]) -> JobsAudit:
+def audit_of(deliveries: Sequence[Delivery], stops: Sequence[WorkerStop], accepted: Collection[int] = ()) -> JobsAudit:
+    """`accepted` has the numbers of the deliveries that failed in an accepted downtime."""
     by_job = defaultdict(set)
     groups: dict[tuple[str, State, str, OldOrNew], Counter[str]] = defaultdict(Counter)
     for each in deliveries:
@@ -179,9 +180,14 @@ def audit_of(deliveries: Sequence[Delivery], stops: Sequence[WorkerStop]) -> Job
     losers = listed(each.service for each in deliveries if each.fate is Fate.LOST)
     phrases = _PHRASES | {Fate.LOST: f"lost at the stop of {losers}"}
     parts = [f"{totals[fate]} {phrase}" for fate, phrase in phrases.items() if totals[fate]]
+    failures = [each for each in deliveries if each.fate.is_failure and each.state is not State.OLD]
+    failed = {each.job.origin for each in failures if each.job.number not in accepted}
+    only_accepted = len({each.job.origin for each in failures} - failed)
+    remark = f" ({only_accepted} failed in the accepted downtime)" if only_accepted else ""
     return JobsAudit(
-        summary=f"{counted(len(by_job), 'job')}: {', '.join(parts)}",
-        failed=len({each.job.origin for each in deliveries if each.fate.is_failure and each.state is not State.OLD}),
+        summary=f"{counted(len(by_job), 'job')}: {', '.join(parts)}{remark}",
+        failed=len(failed),
+        accepted=only_accepted,
         lost=sum(each.fate is Fate.LOST for each in deliveries),
         counts=tuple(
             JobCounts(queue=queue, state=state, worker=worker, version=version, **counts)

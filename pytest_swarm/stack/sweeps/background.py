@@ -51,6 +51,8 @@ class BackgroundWork:
         self._backlogs: dict[tuple[str, State], None] = {}
         self._counted: set[int] = set()
         """The jobs that need no further row."""
+        self._accepted: set[int] = set()
+        """The jobs that failed in an accepted downtime."""
         self.jobs = JobWatch(release, brokers, self._state_at)
         self.roles = Roles(cluster, release, self.jobs)
         self.queues = GrowingQueues()
@@ -114,6 +116,14 @@ class BackgroundWork:
         """Return the services that have taken a job."""
         return sorted({each.service for each in self.jobs.deliveries} - {""})
 
+    def accept_failures(self, is_accepted: Callable[[str, float, float], bool]) -> None:
+        """Set apart the failed jobs for whose worker and times `is_accepted` holds. A lost job is never accepted."""
+        for each in self.jobs.deliveries:
+            is_judged = each.job.number in self._counted
+            if each.fate.is_failure and not is_judged and is_accepted(each.service, *_span(each)):
+                self._accepted.add(each.job.number)
+        self._counted |= self._accepted
+
     def rows(self, is_disturbed: Callable[[float, float], object]) -> Iterator[Row]:
         """Yield the rows that `settle` has not returned, except for jobs in a time for which `is_disturbed` holds."""
         yield from self.queues.rows()
@@ -133,7 +143,9 @@ class BackgroundWork:
             (cell.state, cell.subject.name) for cell in cells if cell.subject.aspect is Aspect.LOG and cell.failures
         }
         stops = [stop for stop in self.stops.values() if isinstance(stop, WorkerStop)]
-        return audit_of(with_doubts(self.jobs.deliveries, erring), stops) if self.jobs.deliveries else None
+        if not self.jobs.deliveries:
+            return None
+        return audit_of(with_doubts(self.jobs.deliveries, erring), stops, self._accepted)
 
     def close(self) -> None:
         self._brokers.close()

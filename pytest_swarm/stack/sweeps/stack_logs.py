@@ -20,6 +20,7 @@ from pytest_swarm.cluster.logs.log_lines import parse_lines
 from pytest_swarm.measure.saved_logs import read_logs
 from pytest_swarm.stack.client.versions import LOG_DELAY_SECONDS
 from pytest_swarm.stack.release import Release, version_of
+from pytest_swarm.stack.sweeps.accepted_restarts import AcceptedRestarts
 
 _RESEMBLANCE = 0.7
 _READ_SECONDS = 20.0
@@ -45,7 +46,9 @@ class StackLogs:
         workers: Collection[str],
         state_at: Callable[[float], State | None],
         last_jobs: Callable[[], Mapping[str, float]],
+        restarts: AcceptedRestarts,
     ) -> None:
+        self._restarts = restarts
         self._last_jobs = last_jobs
         self._release = release
         self._workers = workers
@@ -115,7 +118,7 @@ class StackLogs:
             swept = [line for line in lines if line.time >= attempt.since]
             yield from self._failures(name, log, swept, attempt.state, attempt)
         if not log.source.role:
-            earlier = [line for line in lines if line.time < attempt.since]
+            earlier = self._restarts.without_their_errors(name, [line for line in lines if line.time < attempt.since])
             for state, own in groupby(earlier, lambda line: self._state_at(line.time)):
                 if state is State.OLD:
                     yield from self._learn(name, list(own))

@@ -40,6 +40,7 @@ from pytest_swarm.stack.client.versions import CopyFailed
 from pytest_swarm.stack.jobs.containers import containers_of
 from pytest_swarm.stack.queues.watch import Brokers
 from pytest_swarm.stack.release import Release
+from pytest_swarm.stack.sweeps.accepted_restarts import AcceptedRestarts
 from pytest_swarm.stack.sweeps.background import BackgroundWork
 from pytest_swarm.stack.sweeps.container_files import ContainerFiles
 from pytest_swarm.stack.sweeps.control import observe_load
@@ -77,7 +78,8 @@ class ReleaseSweeps:
         brokers = Brokers(cluster, load.service.deployment.labels.get(NAMESPACE_LABEL, ""))
         self._background = BackgroundWork(cluster, release, brokers, self._state_at)
         self._workers = self._background.roles.workers
-        self._logs = StackLogs(release, self._workers, self._state_at, self._background.last_jobs)
+        self._restarts = AcceptedRestarts(release, load.config.budget.downtimes)
+        self._logs = StackLogs(release, self._workers, self._state_at, self._background.last_jobs, self._restarts)
         self._trials = Trials(files, self._logs, self._background)
         self._guard = FaultGuard(release, self._trials)
         self._mixes = Mixes(cluster, release, load.service, load.entrance, load.workload)
@@ -116,7 +118,7 @@ class ReleaseSweeps:
 
     def sweep(self, state: State) -> None:
         self._reached.append(state)
-        reached = self._cluster.operations[-1].finished
+        reached = max(self._cluster.operations[-1].finished, self._restarts.await_reconnects())
         with self._attempt(state), self._guard.sweeping(state) as recovered, self._step(state.description):
             if state is State.NEW:
                 self._tables.begin()
@@ -182,6 +184,7 @@ class ReleaseSweeps:
         self.rows += self._logs.archived(Attempt(last, math.inf))
         self.rows += self._observe_load()
         self.rows += files.responses.rows(status_only=self._load.workload.status_only)
+        self._background.accept_failures(self._restarts.explains_job)
         self.rows += self._background.rows(self._guard.disturbances)
         self.rows += self._guard.gaps(self._cluster.operations[self._earlier_operations :])
         self.rows += [gap(State.NEW, Subject(Aspect.SET_UP), limit) for limit in (*limits, *self._own_limits())]
@@ -276,7 +279,11 @@ class ReleaseSweeps:
     def _observe_load(self) -> Iterator[Row]:
         early = {(early.route, early.status) for early in self._files.early_failures}
         by_state = defaultdict(list)
-        for record in self._guard.undisturbed(self._load.generator.reader.records()):
+        records = self._guard.undisturbed(self._load.generator.reader.records())
+        # The ledger judges the requests of a restart.
+        for period in self._restarts.periods():
+            records = [record for record in records if not period.overlaps(record.scheduled, record.finished)]
+        for record in records:
             began = self._state_at(record.scheduled)
             ended = self._state_at(record.finished)
             # A request that has met a step belongs to it, even if it waited beyond its end.

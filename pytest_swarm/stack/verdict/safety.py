@@ -80,7 +80,18 @@ def _safety(step: Step, run: Measured, problems: Sequence[Problem]) -> Safety:
         return Safety.PARTLY_TESTED
     if has_accepted(step, audits):
         return Safety.ACCEPTED
-    return Safety.WITHIN_BUDGET if of_step else Safety.SAFE
+    if of_step:
+        return Safety.WITHIN_BUDGET
+    return Safety.DOWNTIME_ACCEPTED if _has_accepted_downtime(step, run) else Safety.SAFE
+
+
+def _has_accepted_downtime(step: Step, run: Measured) -> bool:
+    rollbacks = [operation for operation in run.operations if is_named(operation, ROLLBACK)]
+    for restart in run.audits.downtime.accepted if run.audits.downtime else ():
+        is_of_rollback = any(rollback.started <= restart.started <= rollback.finished for rollback in rollbacks)
+        if is_of_rollback == (step is Step.ROLLBACK):
+            return True
+    return False
 
 
 def _is_hidden_by_fault(step: Step, run: Measured) -> bool:

@@ -88,6 +88,7 @@ class JobsAudit(_JobPart, frozen=True, kw_only=True):
 
     summary: Annotated[str, Meta(description="The verdict's line, which counts a retried job once.")]
     failed: Annotated[int, Meta(description="The jobs that failed or were retried since the release began.")] = 0
+    accepted: Annotated[int, Meta(description="Further ones, which failed only in an accepted downtime.")] = 0
     lost: int = 0
     counts: tuple[JobCounts, ...] = ()
     stops: tuple[WorkerStop, ...] = ()

@@ -8,14 +8,9 @@ from functools import partial
 
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.candidates.candidate import Basis, Candidate
-from pytest_swarm.analysis.causes.circumstances import (
-    MAX_STARTUP_SECONDS,
-    Circumstances,
-    Gap,
-    Loss,
-)
+from pytest_swarm.analysis.causes.circumstances import MAX_STARTUP_SECONDS, Circumstances, Loss
 from pytest_swarm.analysis.causes.symptoms import Symptom, symptoms_of
-from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS, SIGNAL_SECONDS, TaskLifetime
+from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS, SIGNAL_SECONDS, Gap, TaskLifetime
 
 _CRASH_LAG_SECONDS = 3.0  # clients notice a crash at once, managers only when the node reports it
 

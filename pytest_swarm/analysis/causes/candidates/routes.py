@@ -8,10 +8,10 @@ from functools import partial
 
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.candidates.candidate import Basis, Candidate
-from pytest_swarm.analysis.causes.circumstances import STALE_SECONDS, Circumstances, Gap, Loss
+from pytest_swarm.analysis.causes.circumstances import STALE_SECONDS, Circumstances, Loss
 from pytest_swarm.analysis.causes.symptoms import Symptom, symptoms_of
 from pytest_swarm.analysis.causes.upstream_errors import Failure
-from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS, SIGNAL_SECONDS, TaskLifetime
+from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS, SIGNAL_SECONDS, Gap, TaskLifetime
 
 
 def changed_port(run: Circumstances) -> Iterator[Candidate]:

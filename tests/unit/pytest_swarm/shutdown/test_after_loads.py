@@ -9,6 +9,8 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_swarm import Result, ShutdownAudit
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.downtime import DowntimeAudit, ServiceDowntime
 from pytest_swarm.analysis.audits.shutdown import ShutdownFault, TaskStop
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.causes.causes import Cause, LossCause
@@ -251,3 +253,21 @@ def test_the_check_knows_which_service_has_no_keep_alive_clients(faulty: set[str
     checked(update(), updated("web"), updated("proxied"))
 
     assert lacks_keep_alive == {"web": False, "proxied": True}
+
+
+@pytest.mark.parametrize(
+    ("has_gap", "others", "status"),
+    [(True, (), "passed"), (True, ("api",), "over-budget"), (False, (), "over-budget")],
+    ids=["accepted", "another service", "no gap"],
+)
+def test_an_accepted_downtime_covers_only_its_own_shutdown(
+    faulty: set[str], has_gap: bool, others: tuple[str, ...], status: str
+) -> None:
+    services = [FakeService(name, ("shop:1", BEFORE), ("shop:2", DURING)) for name in ("web", *others)]
+    faulty.add("shop:2")
+    restart = ServiceDowntime(service="web", full_name="web", started=DURING, seconds=1.0, is_accepted=True)
+    audits = Audits(downtime=DowntimeAudit(restarts=(restart,) if has_gap else (), limited=("web",)))
+    ledger, operation = books(60)
+    run = load_run(ledger, [operation], budget="abandoned=0,downtime.web=10s")
+
+    assert checked(dataclasses.replace(run, audits=audits, verdicts=()), *services).status == status

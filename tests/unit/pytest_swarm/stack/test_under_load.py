@@ -32,6 +32,9 @@ class FakeLoad:
     def sweep(self, release, state):
         self.swept.append((state, *(operation.name for operation in self.swarm.operations)))
 
+    def accepts_downtime(self, service):
+        return False
+
     def has_cleared_migration(self):
         return self.has_passed
 

@@ -139,7 +139,7 @@ def test_a_slow_start_needs_nothing_if_the_release_adds_a_healthcheck_or_nothing
 
 
 @pytest.mark.parametrize(
-    ("replicas", "harm", "advice"), [(1, "is a database", "maintenance window: web is a database."), (2, "", "Spread")]
+    ("replicas", "harm", "advice"), [(1, "is a database", "that downtime: web is a database."), (2, "", "Spread")]
 )
 def test_a_second_replica_is_advised_only_if_it_helps(replicas: int, harm: str, advice: str) -> None:
     loss = hidden_loss(Safeguards(drained_replicas=replicas), dataclasses.replace(WEB, harm_of_second_task=harm))

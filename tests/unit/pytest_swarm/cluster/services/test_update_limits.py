@@ -15,6 +15,7 @@ from pytest_swarm.cluster.services.update_limits import (
     longest_drain,
     longest_start,
     longest_update,
+    with_short_drain,
 )
 
 PORTS = {"Ports": [{"PublishedPort": 80, "TargetPort": 80}]}
@@ -128,3 +129,18 @@ def test_only_accepted_connections_from_outside_are_clients() -> None:
     """
 
     assert client_addresses(tables) == ["10.0.0.7", "10.0.0.8"]
+
+
+@pytest.mark.parametrize(
+    ("replicas", "order", "labels", "timeout"),
+    [
+        (1, "stop-first", {}, "3s"),
+        (1, "stop-first", {"swarm.drain-timeout": "20s"}, "20s"),
+        (1, "start-first", {}, None),
+        (2, "stop-first", {}, None),
+    ],
+)
+def test_a_drain_is_shortened_only_where_it_protects_no_request(replicas, order, labels, timeout):
+    spec = {"Mode": {"Replicated": {"Replicas": replicas}}, "UpdateConfig": {"Order": order}, "Labels": labels}
+
+    assert with_short_drain(spec)["Labels"].get("swarm.drain-timeout") == timeout

@@ -1,0 +1,116 @@
+"""Finds the restarts that left a service without a task, each with the requests that it lost. Pure.
+
+The tasks' states show a restart, and the diagnosis which losses belong to it. A failure alone shows neither.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import math
+from collections.abc import Iterator, Sequence
+
+from pytest_swarm.analysis.causes.advice import DOWN_CAUSES, START_CAUSES, STOP_CAUSES, Cause
+from pytest_swarm.analysis.causes.causes import LossCause, ObservedService
+from pytest_swarm.analysis.causes.circumstances import Circumstances, Loss
+from pytest_swarm.analysis.causes.service_facts import ServiceFacts
+from pytest_swarm.analysis.causes.traffic import Traffic, sent_at
+from pytest_swarm.analysis.entry import Entry
+from pytest_swarm.analysis.ledger import Ledger
+from pytest_swarm.analysis.log_errors import errors_in
+from pytest_swarm.analysis.outage_logs import unrelated_lines
+from pytest_swarm.analysis.phases import operations_in
+from pytest_swarm.analysis.task_lifetimes import Gap, TaskLifetime, planned_gaps
+from swarm_loadgen.ids import without_ids
+
+_OF_A_RESTART = DOWN_CAUSES | STOP_CAUSES | START_CAUSES | {Cause.PROXY, Cause.MARKED_DOWN, Cause.STALE_ADDRESS}
+"""The old task stops, none runs, the new one starts, and its callers find it."""
+_LOG_LAG_SECONDS = 0.25
+
+
+@dataclasses.dataclass(frozen=True)
+class Restart:
+    """Times are seconds since the epoch."""
+
+    facts: ServiceFacts
+    new_task: TaskLifetime
+    started: float
+    finished: float
+    losses: Sequence[Entry] = ()
+    hides: frozenset[str] = frozenset()
+    """The full names of other services that had no task for some of these requests either."""
+
+
+def find_restarts(ledger: Ledger, services: Sequence[ObservedService], causes: Sequence[LossCause]) -> list[Restart]:
+    """Return the restarts of these services in the order of their starts."""
+    traffic = Traffic(ledger)
+    operations = operations_in(ledger.phases)
+    runs = [Circumstances(traffic, tasks, facts, {}) for tasks, facts in services]
+    gaps = [(run, gap) for run in runs for gap in planned_gaps(run.gaps, operations)]
+    restarts = []
+    for run, gap in gaps:
+        findings = [finding for finding in causes if _is_of_restart(finding, run.facts)]
+        blamed = [Loss(entry, run) for finding in findings for entry in finding.losses]
+        losses = _until_recovery([loss for loss in blamed if loss.gap and loss.gap.until == gap.until], gap)
+        losses = _without_other_errors(losses, run, gap, runs)
+        others = [other for owner, other in gaps if owner is not run]
+        restarts.append(_restart(run, gap, losses, findings, others))
+    return sorted(restarts, key=lambda restart: restart.started)
+
+
+def _is_of_restart(finding: LossCause, facts: ServiceFacts) -> bool:
+    """In a tie, every explanation must be one."""
+    explanations = (finding, *finding.alternatives)
+    return all(each.cause in _OF_A_RESTART and each.full_name == facts.full_name for each in explanations)
+
+
+def _until_recovery(losses: Sequence[Loss], gap: Gap) -> list[Loss]:
+    """Leave out what a route lost after the gap, unless it recovered.
+
+    A rare route may not be requested again. Its losses count until another affected route has recovered.
+    """
+    first_recovery = min((loss.next_success(gap.until) for loss in losses), default=math.inf)
+    end = first_recovery if first_recovery < math.inf else gap.until
+    return [loss for loss in losses if loss.began <= end or loss.next_success(gap.until) < math.inf]
+
+
+def _without_other_errors(
+    losses: list[Loss], run: Circumstances, gap: Gap, runs: Sequence[Circumstances]
+) -> list[Loss]:
+    """Leave out the error responses during which the service's caller logged a new, unrelated exception."""
+    caller = next((other.facts for other in runs if other.facts.name == run.facts.caller), None)
+    if caller is None or not losses:
+        return losses
+    since = gap.last.left_service - gap.last.near
+    until = max(loss.ended for loss in losses) + _LOG_LAG_SECONDS
+    usual = set(map(without_ids, errors_in([text for time, text in caller.log if time < run.untouched_until])))
+    unrelated = list(unrelated_lines([line for line in caller.log if since <= line[0] <= until], run.facts.name))
+
+    def has_other_error(loss: Loss) -> bool:
+        lines = [text for time, text in unrelated if loss.began <= time <= loss.ended + _LOG_LAG_SECONDS]
+        return loss.is_server_error and not usual.issuperset(map(without_ids, errors_in(lines)))
+
+    return [loss for loss in losses if not has_other_error(loss)]
+
+
+def _restart(
+    run: Circumstances, gap: Gap, losses: Sequence[Loss], findings: Sequence[LossCause], others: Sequence[Gap]
+) -> Restart:
+    """`others` are the gaps of the other services."""
+    entries = [loss.entry for loss in losses]
+    # A withdrawn task still serves its open connections, so the downtime begins only with its exit or with a loss.
+    first = min(gap.last.finished, gap.until, *map(sent_at, entries))
+    # While another service is down, a loss does not show that this one still is.
+    own = [sent for sent in map(sent_at, entries) if not any(other.covers(sent) for other in others)]
+    return Restart(
+        facts=run.facts,
+        new_task=next(task for task in run.tasks if task.started == gap.until),
+        started=max(first, gap.last.left_service),
+        finished=max([gap.until, *own]),
+        losses=entries,
+        hides=frozenset(_hidden_services(findings)),
+    )
+
+
+def _hidden_services(findings: Sequence[LossCause]) -> Iterator[str]:
+    for finding in findings:
+        yield from (hidden.full_name for hidden in finding.hidden if hidden.cause in DOWN_CAUSES)

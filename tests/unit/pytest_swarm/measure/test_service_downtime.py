@@ -1,0 +1,35 @@
+"""The budget key `downtime` names services that exist."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+import pytest
+
+from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.analysis.load_settings.settings import BadLoad
+from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
+from pytest_swarm.measure.service_downtime import require_known_services
+
+
+def check(name: str) -> None:
+    deployment = SimpleNamespace(labels={NAMESPACE_LABEL: "shop"})
+    web, cache = (SimpleNamespace(name=f"shop_{own}", deployment=deployment) for own in ("web", "cache"))
+    swarm = SimpleNamespace(services=[web, cache], declared_services={"shop": {"web", "cache", "search"}})
+    require_known_services(Budget.of({"downtime": {name: 10}}), swarm, [web])
+
+
+@pytest.mark.parametrize(
+    ("name", "advice"), [("cahce", "did you mean cache?"), ("db", "use one of cache, search, web")]
+)
+def test_an_unknown_service_is_an_error_with_a_suggestion(name: str, advice: str) -> None:
+    with pytest.raises(BadLoad) as raised:
+        check(name)
+
+    assert str(raised.value) == f"the budget key downtime names the unknown service '{name}': {advice}"
+
+
+def test_the_suggestions_include_a_service_that_only_the_new_version_has() -> None:
+    check("search")
+    with pytest.raises(BadLoad, match="did you mean search"):
+        check("serach")
