@@ -20,13 +20,17 @@ _NO_CONNECTION = re.compile(
 )
 
 
+def is_connection_error(text: str, service: str) -> bool:
+    """Whether a logged error may say that `service` was not reached."""
+    return bool(_NO_CONNECTION.search(text) or re.search(rf"(?<![\w/.-]){re.escape(service)}:\d+\b", text))
+
+
 def unrelated_lines(lines: Sequence[_Line], service: str) -> Iterator[_Line]:
     """Yield the lines, each a time and a text, of the exceptions that the downtime of `service` does not explain."""
-    names_it = re.compile(rf"(?<![\w/.-]){re.escape(service)}:\d+\b")
     for burst in _bursts(lines):
         failures = list(failures_in([text for _, text in burst]))
         texts = [failure.text for failure in failures]
-        is_explained = any(_NO_CONNECTION.search(text) or names_it.search(text) for text in texts)
+        is_explained = any(is_connection_error(text, service) for text in texts)
         has_exception = any(failure.is_exception for failure in failures)
         if any(map(shows_wrong_schema, texts)) or (has_exception and not is_explained):
             yield from burst

@@ -112,6 +112,8 @@ class Swarm(abc.ABC):
         """For each stack that was deployed from here, whether its files have no setting that only a swarm reads."""
         self.declared_services: dict[str, frozenset[str]] = {}
         """For each stack that was deployed from here, the services of its new version, which may not run yet."""
+        self.accepted_downtime: frozenset[str] = frozenset()
+        """The services whose downtime the running test accepts, so that a deploy need not warn of it."""
         self.stack_volumes: dict[str, StackVolumes] = {}
         """For each stack that was deployed from here, how the test treats its volumes."""
         self.running_loads: list[RunningLoad] = []

@@ -6,7 +6,7 @@ import dataclasses
 import difflib
 from collections.abc import Collection, Sequence
 
-from pytest_swarm.analysis.accepted_downtime import Acceptance, accept_downtime
+from pytest_swarm.analysis.audits.accepted_downtime import Acceptance, accept_downtime
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.causes.causes import LossCause, ObservedService
 from pytest_swarm.analysis.causes.restarts import find_restarts

@@ -339,6 +339,7 @@ def _isolate(request: pytest.FixtureRequest) -> Iterator[None]:
         _reset_after_earlier_attempt(request.node, cluster)
         before = set(cluster.services)
         if _is_local(cluster):
+            cluster.accepted_downtime = frozenset(budget_of(request.node).downtimes)
             # Wait for daemons that crashed in an earlier test. Ignore a timeout: this test may not need them.
             with contextlib.suppress(DeadlineExceeded):
                 cluster.wait_answering()

@@ -96,7 +96,7 @@ class ShutdownAfterLoads:
         for service in changed:
             if service is not measured and not obstacles[service]:
                 obstacles[service] = self._why_no_server(service, entrance, result)
-        if is_required and all(obstacles[service] in _NO_SERVER for service in changed):
+        if is_required and measured not in changed and all(obstacles[service] in _NO_SERVER for service in changed):
             changed.append(measured)  # the budget needs evidence
         audits = []
         stopped: list[Service] = []
@@ -223,13 +223,14 @@ class ShutdownAfterLoads:
 
 
 def _as_one(audits: Sequence[ShutdownAudit], measured: Service) -> ShutdownAudit:
-    """The first result decides: a fault, else the measured service's, else one of a service that was tested."""
+    """The first result decides: a fault, else the measured service's, else one of a service that was tested.
 
-    has_tested = not all(audit.not_tested for audit in audits)
+    The services that need no check come last.
+    """
 
     def rank(audit: ShutdownAudit) -> tuple[bool, ...]:
-        is_accepted = audit.not_tested == DOWNTIME_IS_ACCEPTED and audit.service == measured.name
-        return audit.fault is None, is_accepted and has_tested, audit.service != measured.name, bool(audit.not_tested)
+        needs_no_check = audit.not_tested in _NO_SERVER
+        return audit.fault is None, needs_no_check, audit.service != measured.name, bool(audit.not_tested)
 
     first, *others = sorted(audits, key=rank)
     untested = tuple(audit.service for audit in others if audit.not_tested)

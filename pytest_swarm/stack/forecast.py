@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 
 from pytest_swarm.analysis.single_instances import STORE_PORTS, harm_of_second_task
 from pytest_swarm.cluster.compose.capacity import starts_first
@@ -16,8 +16,10 @@ from pytest_swarm.stack.roles import Roles, exposed_by
 _STOPS_FIRST = "the only replica of {} stops before its replacement starts, so an update loses its requests"
 
 
-def downtime_caveats(plan: StackPlan, roles: Roles, images: Mapping[str, Body]) -> list[str]:
-    """Name the servers whose update leaves a gap. `images` has the configuration of each known image."""
+def downtime_caveats(
+    plan: StackPlan, roles: Roles, images: Mapping[str, Body], accepted: Collection[str] = ()
+) -> list[str]:
+    """Name the servers whose update leaves a gap that is not `accepted`. `images` has each known configuration."""
     upstreams = {name for proxy in roles.proxies for name in roles.members[proxy].depends_on}
     stateless = list[str]()
     others = list[str]()
@@ -26,7 +28,7 @@ def downtime_caveats(plan: StackPlan, roles: Roles, images: Mapping[str, Body]) 
         exposed = {str(port).removesuffix("/tcp") for port in plan.all_services.get(name, {}).get("expose") or ()}
         is_exposed = body.get("ports") or (exposed and exposed.isdisjoint(map(str, STORE_PORTS)))
         serves = (is_exposed or is_routed(body) or name in upstreams) and name not in roles.stores
-        if serves and roles.members[name].replicas == 1 and not starts_first(body):
+        if serves and roles.members[name].replicas == 1 and not starts_first(body) and name not in accepted:
             (stateless if _may_run_twice(body, images.get(name, {})) else others).append(name)
     remedy = ": add a healthcheck, and `order: start-first` below deploy.update_config"
     return note(_STOPS_FIRST + remedy, stateless, " and of ") + note(_STOPS_FIRST, others, " and of ")

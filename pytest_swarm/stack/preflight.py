@@ -52,6 +52,8 @@ class Preflight(Planner):
     request: ReleaseRequest = dataclasses.field(default_factory=ReleaseRequest)
     has_commands: bool = False
     pulls: bool = True
+    accepted_downtime: Collection[str] = ()
+    """The services of the budget key `downtime`."""
 
     @contextlib.contextmanager
     def completing_errors(self, files: Sequence[Path], selection: Selection) -> Iterator[None]:
@@ -110,7 +112,7 @@ class Preflight(Planner):
         images = self._image_settings(final)
         bodies = final.configuration["services"]
         roles = roles_of(planned_members(final), bodies, images, built)
-        caveats += [final.stand_ins, *final.caveats, *downtime_caveats(final, roles, images)]
+        caveats += [final.stand_ins, *final.caveats, *downtime_caveats(final, roles, images, self.accepted_downtime)]
         # An image that is not built yet may turn out to be a store, and a mount may have the application's code.
         are_roles_known = images.keys() == bodies.keys() and not built and not final.mounts
         (obstacles if are_roles_known else doubts).extend(self._ambiguous_service(roles))

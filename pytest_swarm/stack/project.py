@@ -165,6 +165,7 @@ def _preflight(swarm: Swarm, name: str, options: ProjectOptions, request: Releas
         provided=cluster.given_images,
         request=request,
         has_commands=bool(options.migrate or options.seed),
+        accepted_downtime=swarm.accepted_downtime,
     )
 
 

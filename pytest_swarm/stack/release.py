@@ -34,7 +34,6 @@ from pytest_swarm.cluster.services.service_spec import (
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.services.update_limits import with_short_drain
 from pytest_swarm.cluster.swarm import Swarm
-from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import is_expected
@@ -272,7 +271,7 @@ class Release:
     def _step(self, name: str, target: Spec, tasks: Collection[str]) -> ServiceStep:
         step = _step(self.changes[name], target, tasks)
         # The labels of an existing swarm are its owners', and Docker does not drain.
-        may_shorten = has_local_network(self.swarm) and self.swarm.engine.name != "docker"
+        may_shorten = self.swarm.network is not None and self.swarm.engine.name != "docker"
         if may_shorten and any(load.accepts_downtime(name) for load in self.under_load.loads):
             return dataclasses.replace(step, change=lambda spec: with_short_drain(step.change(spec)))
         return step

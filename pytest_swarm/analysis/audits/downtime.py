@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Annotated
 
 from msgspec import Meta, Struct
@@ -27,6 +27,12 @@ class ServiceDowntime(Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     healthcheck_interval: Annotated[float, Meta(description="In seconds; 0 without such a wait.")] = 0.0
 
 
+def longest_by_service(restarts: Iterable[ServiceDowntime]) -> dict[str, ServiceDowntime]:
+    """Return the longest restart of each service, in the order of their names."""
+    in_order = sorted(restarts, key=lambda restart: (restart.service, restart.seconds))
+    return {restart.service: restart for restart in in_order}
+
+
 class DowntimeAudit(Audit, frozen=True, kw_only=True):
     """The restarts that left a service without a task, and whether the budget accepts their downtime."""
 
@@ -41,11 +47,6 @@ class DowntimeAudit(Audit, frozen=True, kw_only=True):
     def accepted_lost(self) -> int:
         return sum(restart.lost for restart in self.accepted)
 
-    def longest(self) -> dict[str, ServiceDowntime]:
-        """Return the longest restart of each service, by name."""
-        in_order = sorted(self.restarts, key=lambda restart: (restart.service, restart.seconds))
-        return {restart.service: restart for restart in in_order}
-
     def metrics(self) -> Mapping[str, float]:
-        longest = self.longest()
+        longest = longest_by_service(self.restarts)
         return {downtime_key(name): longest[name].seconds if name in longest else 0.0 for name in self.limited}

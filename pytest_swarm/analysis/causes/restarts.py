@@ -9,15 +9,15 @@ import dataclasses
 import math
 from collections.abc import Iterator, Sequence
 
-from pytest_swarm.analysis.causes.advice import DOWN_CAUSES, START_CAUSES, STOP_CAUSES, Cause
+from pytest_swarm.analysis.causes.advice import DOWN_CAUSES, START_CAUSES, STOP_CAUSES, VAGUE_CAUSES, Cause
 from pytest_swarm.analysis.causes.causes import LossCause, ObservedService
-from pytest_swarm.analysis.causes.circumstances import Circumstances, Loss
+from pytest_swarm.analysis.causes.circumstances import STALE_SECONDS, Circumstances, Loss
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts
 from pytest_swarm.analysis.causes.traffic import Traffic, sent_at
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.log_errors import errors_in
-from pytest_swarm.analysis.outage_logs import unrelated_lines
+from pytest_swarm.analysis.outage_logs import is_connection_error, unrelated_lines
 from pytest_swarm.analysis.phases import operations_in
 from pytest_swarm.analysis.task_lifetimes import Gap, TaskLifetime, planned_gaps
 from swarm_loadgen.ids import without_ids
@@ -25,6 +25,7 @@ from swarm_loadgen.ids import without_ids
 _OF_A_RESTART = DOWN_CAUSES | STOP_CAUSES | START_CAUSES | {Cause.PROXY, Cause.MARKED_DOWN, Cause.STALE_ADDRESS}
 """The old task stops, none runs, the new one starts, and its callers find it."""
 _LOG_LAG_SECONDS = 0.25
+_Log = Sequence[tuple[float, str]]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -46,12 +47,20 @@ def find_restarts(ledger: Ledger, services: Sequence[ObservedService], causes: S
     operations = operations_in(ledger.phases)
     runs = [Circumstances(traffic, tasks, facts, {}) for tasks, facts in services]
     gaps = [(run, gap) for run in runs for gap in planned_gaps(run.gaps, operations)]
+    logs = {facts.name: facts.log for _, facts in services}
+    vague = [entry for finding in causes if finding.cause in VAGUE_CAUSES for entry in finding.losses]
     restarts = []
-    for run, gap in gaps:
+    # The latest restart before a loss is the first to claim it.
+    for run, gap in sorted(gaps, key=lambda pair: -pair[1].until):
+        log = logs.get(run.facts.caller, ())
+        unexplained = (Loss(entry, run) for entry in vague)
+        stale = [loss for loss in unexplained if _used_a_dead_connection(loss, gap, log)]
+        claimed = {id(loss.entry) for loss in stale}
+        vague = [entry for entry in vague if id(entry) not in claimed]
         findings = [finding for finding in causes if _is_of_restart(finding, run.facts)]
         blamed = [Loss(entry, run) for finding in findings for entry in finding.losses]
         losses = _until_recovery([loss for loss in blamed if loss.gap and loss.gap.until == gap.until], gap)
-        losses = _without_other_errors(losses, run, gap, runs)
+        losses = _without_other_errors([*losses, *stale], run, gap, log)
         others = [other for owner, other in gaps if owner is not run]
         restarts.append(_restart(run, gap, losses, findings, others))
     return sorted(restarts, key=lambda restart: restart.started)
@@ -73,21 +82,29 @@ def _until_recovery(losses: Sequence[Loss], gap: Gap) -> list[Loss]:
     return [loss for loss in losses if loss.began <= end or loss.next_success(gap.until) < math.inf]
 
 
-def _without_other_errors(
-    losses: list[Loss], run: Circumstances, gap: Gap, runs: Sequence[Circumstances]
-) -> list[Loss]:
+def _used_a_dead_connection(loss: Loss, gap: Gap, log: _Log) -> bool:
+    """A pool learns of the restart only when it uses a connection, which may be after other requests succeeded."""
+    is_soon_after = gap.until <= loss.began <= gap.until + STALE_SECONDS
+    if not (is_soon_after and loss.is_server_error and loss.next_success(loss.began) < math.inf):
+        return False
+    return any(is_connection_error(error, loss.facts.name) for error in _errors_during(loss, log))
+
+
+def _errors_during(loss: Loss, log: _Log) -> Iterator[str]:
+    return errors_in([text for time, text in log if loss.began <= time <= loss.ended + _LOG_LAG_SECONDS])
+
+
+def _without_other_errors(losses: list[Loss], run: Circumstances, gap: Gap, log: _Log) -> list[Loss]:
     """Leave out the error responses during which the service's caller logged a new, unrelated exception."""
-    caller = next((other.facts for other in runs if other.facts.name == run.facts.caller), None)
-    if caller is None or not losses:
+    if not (log and losses):
         return losses
     since = gap.last.left_service - gap.last.near
     until = max(loss.ended for loss in losses) + _LOG_LAG_SECONDS
-    usual = set(map(without_ids, errors_in([text for time, text in caller.log if time < run.untouched_until])))
-    unrelated = list(unrelated_lines([line for line in caller.log if since <= line[0] <= until], run.facts.name))
+    usual = set(map(without_ids, errors_in([text for time, text in log if time < run.untouched_until])))
+    unrelated = list(unrelated_lines([line for line in log if since <= line[0] <= until], run.facts.name))
 
     def has_other_error(loss: Loss) -> bool:
-        lines = [text for time, text in unrelated if loss.began <= time <= loss.ended + _LOG_LAG_SECONDS]
-        return loss.is_server_error and not usual.issuperset(map(without_ids, errors_in(lines)))
+        return loss.is_server_error and not usual.issuperset(map(without_ids, _errors_during(loss, unrelated)))
 
     return [loss for loss in losses if not has_other_error(loss)]
 

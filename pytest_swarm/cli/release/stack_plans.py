@@ -49,6 +49,7 @@ def preflight_of(
         capacity=capacity_of(host, session.options.nodes, session.options.managers),
         given=config.external_files,
         request=config.release,
+        accepted_downtime=session.options.loss_budget.downtimes,
     )
 
 

@@ -7,7 +7,7 @@ import threading
 import time
 from collections.abc import Sequence
 
-from pytest_swarm.analysis.accepted_downtime import CheckedStart
+from pytest_swarm.analysis.audits.accepted_downtime import CheckedStart
 from pytest_swarm.cluster.inspection_errors import inspection_errors
 from pytest_swarm.cluster.services.conditions import ApiObject, is_running, state_of
 from pytest_swarm.cluster.services.listening_ports import listening_ports

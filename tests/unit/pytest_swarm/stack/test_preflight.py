@@ -115,6 +115,14 @@ def test_a_single_server_that_stops_first_is_announced_without_harmful_advice(se
     assert ["start-first" in line for line in map(str, said) if "only replica" in line] == advised
 
 
+def test_an_accepted_downtime_is_not_announced() -> None:
+    said: list[str] = []
+
+    dataclasses.replace(preflight(said), accepted_downtime={"web"}).check(Merged({"services": {"web": WEB}}))
+
+    assert not any("only replica" in str(line) for line in said)
+
+
 def test_an_ambiguous_service_is_an_obstacle_once_all_images_are_known() -> None:
     merged = Merged({"services": {"api": {"image": "api:1"}, "web": {"image": "web:1"}}})
     host: Any = SimpleNamespace(images=SimpleNamespace(get=lambda _: SimpleNamespace(attrs={})))

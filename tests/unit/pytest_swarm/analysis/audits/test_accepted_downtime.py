@@ -10,10 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from pytest_swarm.analysis.accepted_downtime import CheckedStart, accept_downtime, limit_with_margin
+from pytest_swarm.analysis.audits.accepted_downtime import CheckedStart, accept_downtime, limit_with_margin
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.release import ReleaseAudit, ReleasedService
 from pytest_swarm.analysis.budget import BadBudget, Budget
+from pytest_swarm.analysis.causes.hidden_losses import Safeguards, hidden_loss
 from pytest_swarm.analysis.causes.recording import Recording
 from pytest_swarm.analysis.causes.restarts import find_restarts
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts
@@ -35,7 +36,7 @@ from swarm_loadgen.user_file.reports import TaskError
 from tests.unit.pytest_swarm.books import record
 from tests.unit.pytest_swarm.rollouts import EXPLAINERS
 
-RECORDINGS = Path(__file__).with_name("causes") / "recordings"
+RECORDINGS = Path(__file__).parents[1] / "causes/recordings"
 UPDATE = Operation("update", 10.0, 20.0)
 OLD = TaskLifetime(1, 0.0, 12.0, stop_requested=11.0, task="old")
 NEW = TaskLifetime(1, 16.0, math.inf, task="new")
@@ -182,6 +183,7 @@ def test_a_late_recovery_counts_as_downtime() -> None:
         restart_of_cache(lambda at, _: at >= 12),
         restart_of_cache(lambda at, path: is_down(at, path) or (at >= 12 and path == "/invoice")),
         restart_of_cache(lambda at, path: is_down(at, path) or at == 19),
+        restart_of_cache(lambda at, path: is_down(at, path) or at == 19, log=[(19.005, "KeyError: 'total'")]),
         restart_of_cache(lambda at, path: is_down(at, path) or at == 5),
         restart_of_cache(log=[(14.005, "KeyError: 'total'")]),
         restart_of_cache(tasks=[TaskLifetime(1, 0.0, 12.0, has_failed=True), NEW]),
@@ -193,6 +195,7 @@ def test_a_late_recovery_counts_as_downtime() -> None:
         "no recovery",
         "a route stays broken",
         "a later loss",
+        "a later exception",
         "an earlier loss",
         "another exception",
         "a crash",
@@ -209,6 +212,17 @@ def test_any_other_loss_still_fails(recording: Recording, lost: dict[str, int]) 
     problems = problems_of(run)
     assert sum(problem.lost for problem in problems) == run.judged.lost
     assert not any("accept the downtime" in problem.config for problem in problems)
+
+
+@pytest.mark.parametrize("fails_in_gap", [True, False])
+def test_a_dead_connection_of_a_pool_extends_the_downtime(fails_in_gap: bool) -> None:
+    log = [(19.005, "psycopg2.OperationalError: server closed the connection unexpectedly")]
+    recording = restart_of_cache(lambda at, path: at == 19 or (fails_in_gap and is_down(at, path)), log=log)
+
+    run = judged(recording, **pasted(offered(judged(recording, lost=0))))
+
+    assert (run.status, run.audits.downtime.restarts[0].seconds) == ("passed", 7.0)
+    assert judged(recording, lost=0, downtime={"cache": 5}).status == "over-budget"
 
 
 def test_a_route_that_stays_broken_is_not_explained_by_the_restart() -> None:
@@ -290,9 +304,9 @@ def test_a_recorded_fault_beside_a_restart_still_fails(name: str, cause: str) ->
 def test_the_wait_for_a_healthcheck_is_named_when_only_the_gap_is_too_long(recording: Recording) -> None:
     run = judged(recording, longest_gap="2s", starts={"new": CheckedStart(listened=13.0, interval=4.0)})
 
-    evidence = {found.label: found.text for found in problems_of(run)[0].evidence}
-    assert evidence["down"] == "cache, for 4.0 s"
-    assert evidence["waits"].startswith("3.0 s for the healthcheck's interval of 4 s")
+    downtime, share = (found.text for found in problems_of(run)[0].evidence if found.label == "down")
+    assert downtime == "cache, for 4.0 s"
+    assert share.startswith("3.0 s of that was the healthcheck's interval of 4 s")
     assert judged(recording, **pasted(offered(run))).status == "passed"
 
 
@@ -308,6 +322,16 @@ def test_the_wait_for_a_healthcheck_is_named_when_only_the_gap_is_too_long(recor
 )
 def test_only_the_last_interval_after_a_task_listens_is_the_healthcheck_s(start: CheckedStart, wait: tuple) -> None:
     assert start.wait_of(TaskLifetime(1, 60.0, math.inf, begun=0.0)) == wait
+
+
+def test_the_warning_on_a_drain_that_docker_would_not_bridge_has_the_line() -> None:
+    run = judged(restart_of_cache(lambda *_: False), lost=0)
+    hidden = hidden_loss(Safeguards(drained_replicas=1), CACHE)
+    run = dataclasses.replace(run, service=dataclasses.replace(run.service, hidden_losses=(hidden,)))
+
+    (warning,) = verdict_of(run, KEYWORDS)[0].warnings
+
+    assert warning.endswith('\n@pytest.mark.loss_budget(lost=0, downtime={"cache": "20s"})')
 
 
 def test_the_margin_grows_with_the_downtime() -> None:
