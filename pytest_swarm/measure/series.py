@@ -19,10 +19,13 @@ from pytest_swarm.measure.saved_logs import notes_on_logs, save_logs
 from pytest_swarm.measure.service_downtime import require_known_services
 from pytest_swarm.measure.service_target import ServiceTarget, SweepSource
 from pytest_swarm.measure.stack_watch import SchemaSource
+from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.secret_values import secret_values
 from swarm_loadgen import routes
 from swarm_loadgen.masking import request_values
 from swarm_loadgen.path_mask import PathMask
+
+__tracebackhide__ = is_expected
 
 
 class Series:

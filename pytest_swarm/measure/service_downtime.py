@@ -19,7 +19,10 @@ from pytest_swarm.measure.observers.service_inspection import facts_from_spec
 from pytest_swarm.measure.observers.task_spans import name_in_stack
 from pytest_swarm.measure.observers.watched_services import WatchedService
 from pytest_swarm.measure.service_load import ServiceLoad
+from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.values import short_repr
+
+__tracebackhide__ = is_expected
 
 
 def require_known_services(budget: Budget, swarm: Swarm, measured: Collection[Service]) -> None:
