@@ -15,7 +15,7 @@ import pytest
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.budget import breach_report
 from pytest_swarm.analysis.load_settings.keywords import LoadOptions
-from pytest_swarm.analysis.load_settings.settings import LoadSettings, parse_settings
+from pytest_swarm.analysis.load_settings.settings import LoadSettings, parse_settings, until_stopped
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.services.conditions import OperationFailed
 from pytest_swarm.cluster.services.service import Service
@@ -137,7 +137,10 @@ class Load:
         For a stack, the requests go to the service that publishes `port`, the port of `url`, or that of the Locust
         file's `host`. Otherwise they go to the application if it publishes a port, or else to its proxy.
         """
-        workload = parse_settings(with_files_read(settings))
+        keywords = with_files_read(settings)
+        if isinstance(service, Mapping):
+            keywords = until_stopped(keywords)  # a fixed number of requests would end before the release
+        workload = parse_settings(keywords)
         if workload.reads_root and settings.get("expect") is None:
             workload = dataclasses.replace(workload, follows_redirects=True)
         if isinstance(service, Mapping) and isinstance(through, str):

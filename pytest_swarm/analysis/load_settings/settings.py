@@ -243,6 +243,12 @@ def parse_settings(keywords: Mapping[str, Any]) -> LoadSettings:
         raise BadLoad(error.args[0] if isinstance(error.args[0], Message) else str(error)) from None
 
 
+def until_stopped(keywords: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Make a closed load open-ended, unless its keywords set a number of requests."""
+    is_closed = all(keywords.get(name) is None for name in ("locustfile", *_OPEN_ONLY))
+    return {"requests": None, **keywords} if is_closed else keywords
+
+
 def _parse(keywords: Mapping[str, Any]) -> LoadSettings:
     annotations = {**annotations_of(LoadOptions), **dict.fromkeys(_READ_LATER, Any)}
     read_keywords("a load", keywords, dict.fromkeys(annotations, Any))
