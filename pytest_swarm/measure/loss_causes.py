@@ -24,7 +24,7 @@ from pytest_swarm.measure.observers.fix_trials import with_trials
 from pytest_swarm.measure.observers.outgoing import read_outgoing, stale_addresses
 from pytest_swarm.measure.observers.proxy_inspection import Caller, inspect_caller
 from pytest_swarm.measure.observers.service_inspection import add_container_facts, facts_from_spec, form_of
-from pytest_swarm.measure.observers.single_instance import changed_settings, observed_harm
+from pytest_swarm.measure.observers.single_instance import changed_settings, deploy_changes, observed_harm
 from pytest_swarm.measure.observers.volume_copies import observed_empty_volumes
 from pytest_swarm.measure.observers.watched_services import WatchedService, owner_of
 from pytest_swarm.measure.service_load import ServiceLoad
@@ -67,12 +67,15 @@ class LossInspection:
         specs = [spec for service in services for spec in (service.before["Spec"], service.spec)]
         self._secrets = {*self._swarm.confidential, *(value for spec in specs for value in secrets_in_spec(spec))}
 
-    def recording(self, replayed: Replayed, swept: Replayed, *, has_stale_upstreams: bool) -> Recording:
+    def recording(
+        self, replayed: Replayed, swept: Replayed, *, has_stale_upstreams: bool, has_new_schema: bool = False
+    ) -> Recording:
         has_cookies = any(entry.record.shape and entry.record.shape.had_cookies for entry in self._ledger.entries)
         facts = dataclasses.replace(
             self._facts(self._measured),
             has_session=has_cookies or "authorization" in map(str.lower, self._load.workload.headers),
             has_stale_upstreams=has_stale_upstreams,
+            has_new_schema=has_new_schema,
         )
         on_paths = [self._by_name[name] for name in self._callers if name != self._measured.name]
         others = [(service.lifetimes, self._facts(service)) for service in on_paths]
@@ -134,6 +137,7 @@ class LossInspection:
             callees=frozenset(callees),
             is_proxy=bool(callees) and self._inspect(watched).proxy is not None,
             changed_settings=changed_settings(watched.before["Spec"], watched.spec),
+            deploy_changes=deploy_changes(watched.before["Spec"], watched.spec),
             empty_volumes=observed_empty_volumes(swarm, watched),
             is_removed=service not in swarm.services,
             rollback_order=rollback_order if watched.was_rolled_back else "",

@@ -21,6 +21,7 @@ from pytest_swarm.analysis.reachability import ServiceRoute, route_findings
 from pytest_swarm.analysis.user_file.audit import audit_locustfile
 from pytest_swarm.analysis.user_file.early_requests import without_early_failures
 from pytest_swarm.analysis.user_file.steady_failures import with_steady_failures
+from pytest_swarm.analysis.user_file.task_errors import raised_only_after_losses
 from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.load.first_responses import diagnose
 from pytest_swarm.measure.loss_causes import LossInspection
@@ -61,13 +62,19 @@ def observe(
         output = without_early_failures(ended.output, ended.sweeps.early_failures, operations)
         ended = dataclasses.replace(ended, output=output)
     ledger, early_cuts = _ledger_of(load, observers, ended)
+    audits = observers.stack.audits(ledger, ended.warmed_up, operations, observers.logs)
     causes: tuple[LossCause, ...] = ()
     not_saved: list[RunFinding] = []
     if ledger.lost:
         inspection = LossInspection(load, [observers.measured, *observers.others], ledger, ended.output.reads)
         replayed = replay.causes() if replay else {}
         swept = ended.sweeps.causes() if ended.sweeps else {}
-        recording = inspection.recording(replayed, swept, has_stale_upstreams=bool(route.has_stale_upstreams))
+        recording = inspection.recording(
+            replayed,
+            swept,
+            has_stale_upstreams=bool(route.has_stale_upstreams),
+            has_new_schema=audits.schema is not None and audits.schema.has_changed,
+        )
         not_saved = save_recording(recording, load.config.results / RECORDING_FILE, ended.rows)
         causes = inspection.causes(recording)
         has_stale_address = any(found.cause in (Cause.STALE_ADDRESS, Cause.PROXY) for found in causes)
@@ -96,7 +103,6 @@ def observe(
     hidden = hidden_losses(load, [observers.measured, *observers.others], ledger, ended.output.reads, operations)
     policy = observers.measured.new.policy
     info = ServiceInfo(engine, deployment.image, deployment.replicas, policy, version, title, hidden)
-    audits = observers.stack.audits(ledger, ended.warmed_up, operations, observers.logs)
     findings += migration_stalls(ledger, audits.metrics())
     orchestration = load.swarm.orchestration.since(observers.earlier_orchestration)
     audits = audits.merged(Audits(orchestration=orchestration, sweeps=ended.sweeps))
@@ -114,8 +120,11 @@ def _with_users(observed: Observation, expected: Expectations) -> Observation:
     """Add what the users of a Locust file did."""
     output = expected.output
     audit = audit_locustfile(observed.ledger, output.task_errors)
-    # An exception that is a problem needs no warning.
-    reported = [f"{task.location}: " for task in audit.failing_tasks]
+    # An exception that is a problem, or the consequence of a lost request, needs no warning.
+    locations = [task.location for task in audit.failing_tasks]
+    if observed.ledger.lost:
+        locations += raised_only_after_losses(output.task_errors)
+    reported = [f"{location}: " for location in locations]
     errors = tuple(error for error in output.errors if not any(location in error for location in reported))
     settings = observed.settings
     if "users" in settings.left_to_file and output.users >= settings.workers + settings.remote_workers:

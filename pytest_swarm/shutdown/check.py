@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterable
+from typing import NamedTuple
+
+from msgspec import structs
 
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit, ShutdownFault
 from pytest_swarm.cluster.confidential import OutputFilter, secrets_in_spec
@@ -22,11 +25,16 @@ from pytest_swarm.shutdown.confirmation import (
     why_untested,
 )
 from pytest_swarm.shutdown.definition import ServiceDefinition
-from pytest_swarm.shutdown.diagnosis import signal_to_try
+from pytest_swarm.shutdown.diagnosis import diagnose, signal_to_try
 from pytest_swarm.shutdown.observation import ObservedStop
 from pytest_swarm.shutdown.summary import processes_shown, summarize
 from pytest_swarm.shutdown.tasks import CheckedVersion, TaskStopper
 from pytest_swarm.shutdown.traffic import CandidateRequests
+
+
+class _OldStop(NamedTuple):
+    stop: ObservedStop
+    definition: ServiceDefinition
 
 
 class ShutdownCheck:
@@ -83,26 +91,35 @@ class ShutdownCheck:
         """Look for the cause with further stops. The finding stands even if those cannot be made."""
         self._swarm.progress.update(f"{self._image} abandons requests: looking for the cause")
         definition = self.stopper.definition
-        old, old_signal = self._correct_old_version(first)
+        old = self._stop_old_version(first)
+        correct_old = None
+        old_signal = ""
+        if old and old.stop.has_evidence and not old.stop.abandoned:
+            correct_old = old.definition
+            old_signal = old.stop.signal
         direct = None
         if signal := signal_to_try(first, definition.grace, old_signal):
             with contextlib.suppress(*check_errors()):
                 direct = stop_with_signal(self.stopper.stop, first, signal)
-        redact = self._output_filter(first, filter(None, (definition, old)))
-        return fault_of(FaultEvidence(first, definition, direct, old), redact)
+        redact = self._output_filter(first, filter(None, (definition, correct_old)))
+        fault = fault_of(FaultEvidence(first, definition, direct, correct_old), redact)
+        if old is None or not old.stop.abandoned:
+            return fault
+        # Neither diagnosis uses the direct stop, because only the new version had one.
+        cause = diagnose(first, None, definition.grace).cause
+        return structs.replace(fault, is_in_old=diagnose(old.stop, None, old.definition.grace).cause is cause)
 
-    def _correct_old_version(self, first: ObservedStop) -> tuple[ServiceDefinition | None, str]:
-        """Return the old version with its stop signal, if one stop shows that it shuts down correctly."""
+    def _stop_old_version(self, first: ObservedStop) -> _OldStop | None:
+        """Stop a copy of the old version once. Return None if there is no old version, or it cannot be stopped."""
         if self._subject.old_spec is None:
-            return None, ""
+            return None
         # After a rollback, the service's own tasks run the old version, and must keep running.
         subject = CheckedVersion(self._subject.service, self._subject.old_spec, may_stop_tasks=False)
         stopper = TaskStopper(self._swarm, subject, self.stopper.traffic)
         with contextlib.suppress(*check_errors()):
             stop = stopper.stop(Attempt(is_second_opinion=True, at_dependency=first.dependency_hold is not None))
-            if stop.has_evidence and not stop.abandoned:
-                return stopper.definition, stop.signal
-        return None, ""
+            return _OldStop(stop, stopper.definition)
+        return None
 
     def _output_filter(self, stop: ObservedStop, definitions: Iterable[ServiceDefinition]) -> OutputFilter:
         """The image and its scripts may give a process secrets that the service's specification does not have."""

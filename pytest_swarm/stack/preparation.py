@@ -100,6 +100,7 @@ def prepare(
         names=request.names,
         is_restart=is_restart,
         spread=_spread(plan, next_plan),
+        left_running=_left_running(running, next_plan),
     )
 
 
@@ -149,6 +150,14 @@ def _skipped_migrations(
 def _spread(plan: StackPlan | None, next_plan: StackPlan | None) -> tuple[str, ...]:
     final = next_plan or plan
     return final.spread if final else ()
+
+
+def _left_running(running: Mapping[str, Member], next_plan: StackPlan | None) -> tuple[str, ...]:
+    """Return the services with running tasks that the next plan lacks."""
+    if next_plan is None:
+        return ()
+    removed = [name for name in running if name not in next_plan.configuration["services"]]
+    return tuple(name for name in removed if not running[name].is_one_shot and running[name].replicas != 0)
 
 
 def _same_code(

@@ -110,6 +110,9 @@ class Release:
     """Whether there is no new version, so that the release only replaces the tasks."""
     untested_changes: str = ""
     spread: tuple[str, ...] = ()
+    """The services whose tasks need several nodes, and so cannot stay with their volumes."""
+    left_running: tuple[str, ...] = ()
+    """The long-running services that the new version's files lack. As `docker stack deploy` does, it keeps them."""
 
     def __post_init__(self) -> None:
         self.under_load = UnderLoad(self.swarm, self.services)
@@ -223,6 +226,7 @@ class Release:
             is_restart=self.is_restart,
             untested_changes=self.untested_changes,
             spread=self.spread,
+            left_running=self.left_running,
             skipped_pause=self._was_hurried,
             unheld=self._unheld if self.main in self._unheld or len(self._unheld) == len(self.changes) else (),
         )

@@ -69,6 +69,8 @@ class Draft:
     """The schema changes that cause it, if its source knows more than the exceptions say."""
     service: str = ""
     """The full name of the service that lost its requests."""
+    preexisting: str = ""
+    """The evidence that the old version has it too."""
 
     def add(self, label: str, *texts: str) -> None:
         self.evidence += [Evidence(label, text) for text in texts if text]
@@ -82,6 +84,9 @@ class Draft:
         self.steps |= other.steps
         self.keys |= other.keys
         self.accept += other.accept
+        # One symptom that may be new makes the whole problem so.
+        if not other.preexisting:
+            self.preexisting = ""
 
     def schema_changes(self, changes: Sequence[SchemaChange]) -> list[SchemaChange]:
         """Return the changes that its exceptions name."""

@@ -9,6 +9,7 @@ from pytest_swarm.analysis.audits.release.quotes import may_have_exception
 from pytest_swarm.analysis.audits.release.release import ReleaseCode
 from pytest_swarm.analysis.causes.advice import START_CAUSES, VERSION_SKEW_CAUSES, Cause
 from pytest_swarm.analysis.causes.causes import LossCause
+from pytest_swarm.analysis.causes.preexisting import FAILED_BEFORE
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.analysis.kinds import MISSING_ASSET, format_times
@@ -113,6 +114,7 @@ def _draft_with_fix(finding: LossCause) -> Draft:
     draft.fix = finding.advice
     draft.fixes = finding.settings
     draft.service = finding.full_name
+    draft.preexisting = finding.preexisting
     draft.title = capitalized(finding.statement)
     for label, text in finding.evidence:
         draft.add(label, text)
@@ -140,7 +142,10 @@ def _by_appearance(losses: Sequence[Entry], *, is_watched: bool) -> Iterator[Dra
         text = _appearance(entry, is_watched=is_watched)
         groups[text, route_of_loss(entry) if text is _ERRORS else None].append(entry)
     for (text, route), entries in groups.items():
-        yield Draft(Rank.RELEASE if route else Rank.LOSSES, *text, losses=entries, routes={route} if route else set())
+        draft = Draft(Rank.RELEASE if route else Rank.LOSSES, *text, losses=entries, routes={route} if route else set())
+        if text is _BEFORE:
+            draft.preexisting = FAILED_BEFORE
+        yield draft
 
 
 def _appearance(entry: Entry, *, is_watched: bool) -> _Text:
@@ -184,7 +189,9 @@ def describe_losses(draft: Draft, run: Measured) -> None:
     rest = sum(group.count for group in groups[_GROUPS_SHOWN:])
     draft.add("lost", *(group.line(began) for group in groups[:_GROUPS_SHOWN]), f"{rest} more" if rest else "")
     draft.add("lost", f"{assets[0].how}, {format_times(len(assets))}" if assets else "")
-    draft.add("version", _stopped_version(draft, run) or _affected_version(draft, len(assets)))
+    # In a release, the evidence that the problem is not new says the same.
+    if not (draft.preexisting and run.audits.release):
+        draft.add("version", _stopped_version(draft, run) or _affected_version(draft, len(assets)))
     if run.service is not None and any(not operation.is_fault for operation in run.operations):
         times = Counter(describe_moment(entry.record.finished, run.operations) for entry in draft.losses)
         draft.add("when", ", ".join(f"{count} {when}" if len(times) > 1 else when for when, count in times.items()))
@@ -204,7 +211,7 @@ def _stopped_version(draft: Draft, run: Measured) -> str:
 
 def _affected_version(draft: Draft, old_assets: int) -> str:
     """Return the version that fails, where the title does not name it."""
-    if draft.code in _OF_A_REPLACEMENT:
+    if draft.code in _OF_A_REPLACEMENT and not any(evidence.label == "change" for evidence in draft.evidence):
         return "any: the cause is how the service is restarted, not a difference between old and new"
     if draft.code == _UNAVAILABLE[0]:
         return "neither old nor new responded to these requests"

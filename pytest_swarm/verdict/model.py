@@ -59,10 +59,15 @@ class Problem(_VerdictPart, frozen=True, kw_only=True):
     accept: Annotated[tuple[str, ...], Meta(description="Lines for the settings that accept it, given a reason.")] = ()
     affects: tuple[Step, ...] = ()
     is_allowed: Annotated[bool, Meta(description="Whether the run's budget allows it.")] = False
+    already_in: Annotated[
+        str, Meta(description="The name of a release's old version, if that is known to have the problem too.")
+    ] = ""
 
     @property
     def heading(self) -> str:
-        return f"{self.title} ({counted(self.lost, 'request')} lost)" if self.lost else self.title
+        lost = f" ({counted(self.lost, 'request')} lost)" if self.lost else ""
+        origin = f"; already in {self.already_in}" if self.already_in else ""
+        return f"{self.title}{lost}{origin}"
 
     def first_and_other_evidence(self) -> tuple[list[Evidence], list[Evidence]]:
         """Split off the first evidence of each label."""

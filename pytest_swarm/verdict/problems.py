@@ -30,6 +30,7 @@ _ORDER = {
     "lost": 1,
     "rows": 1,
     "version": 2,
+    "origin": 2,
     "when": 2,
     "down": 3,
     "step": 4,
@@ -137,6 +138,11 @@ def _as_problem(draft: Draft, run: Measured, versions: Versions) -> Problem:
     evidence = [Evidence(found.label, versions.shorten(found.text)) for found in draft.evidence]
     for logged in _distinct(draft.logged, run.audits.schema_changes()):
         evidence.append(Evidence("log", f"{logged.source}: {logged.line}".removeprefix(": ")))
+    already_in = ""
+    # Only a release has an old version to compare with.
+    if draft.preexisting and run.audits.release:
+        already_in = versions.old_name
+        evidence.append(Evidence("origin", draft.preexisting))
     return Problem(
         code=draft.code,
         title=draft.title,
@@ -148,6 +154,7 @@ def _as_problem(draft: Draft, run: Measured, versions: Versions) -> Problem:
         fixes=tuple(draft.fixes),
         affects=tuple(step for step in Step if step in draft.steps),
         is_allowed=_is_allowed(draft, run),
+        already_in=already_in,
     )
 
 

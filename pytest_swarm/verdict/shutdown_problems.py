@@ -16,7 +16,7 @@ from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Routine
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
 from pytest_swarm.verdict.problems import OVER_BUDGET
-from pytest_swarm.verdict.wording import capitalized
+from pytest_swarm.verdict.wording import Versions, capitalized
 
 _FIXED_BY_A_SHUTDOWN = (Cause.STOPPED_BUSY.code, Cause.ERRORS_WHILE_STOPPING.code)
 _RELEASE_IS_THE_FIX = (
@@ -35,7 +35,8 @@ class ShutdownExplainer(Explainer):
             yield from _named(run, audit, audit.caveats())
             if audit.fault is not None and not _is_limited(run):
                 details = f"{audit.abandoned} abandoned; {audit.stops[0]}"
-                yield f"{audit.headline} ({details}); the budget abandoned=0 fails on this"
+                origin = f"; already in {Versions.of(run).old_name}" if _why_preexisting(run, audit) else ""
+                yield f"{audit.headline} ({details}){origin}; the budget abandoned=0 fails on this"
                 yield from _advice(audit)
 
     def facts(self, run: ExplainedRun) -> Iterator[str]:
@@ -74,6 +75,19 @@ def _advice(audit: ShutdownAudit) -> Iterator[str]:
         yield audit.fault.cost
 
 
+def _why_preexisting(run: Measured, audit: ShutdownAudit) -> str:
+    """Return the evidence that a release's old version has the audit's fault too, or "" if there is none."""
+    release = run.audits.release
+    if release is None or audit.fault is None or audit.fault.changed:
+        return ""
+    if audit.fault.is_in_old:
+        return "a stop of the old version abandoned requests for the same reason"
+    is_released = any(audit.service.endswith(service.name) for service in release.services)
+    if release.is_restart or not is_released:
+        return "the release has no new version of this service"
+    return ""
+
+
 def _name_in_stack(run: Measured, service: str) -> str:
     names = [released.name for released in run.audits.release.services] if run.audits.release else []
     return max((name for name in names if service.endswith(f"_{name}")), key=len, default=service)
@@ -95,6 +109,7 @@ def shutdown_drafts(run: Measured) -> Iterator[Draft]:
         title = capitalized(audit.headline)
         if audit.fault is not None:
             draft = Draft(Rank.LOSSES, audit.fault.code, title, audit.fault.fix, audit.fault.fixes)
+            draft.preexisting = _why_preexisting(run, audit)
         elif audit.remedy:
             draft = Draft(Rank.LIMIT, OVER_BUDGET, title, audit.remedy)
         else:

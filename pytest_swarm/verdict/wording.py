@@ -39,6 +39,11 @@ class Versions:
         new = tuple(dict.fromkeys(image or "" for _, image in pairs))
         return cls(old, new, names)
 
+    @property
+    def old_name(self) -> str:
+        """The git ref of the old version, if it has one."""
+        return self.names.old if self.names else "the old version"
+
     def age(self, version: str) -> OldOrNew:
         """`version` is an image, or the name of a version."""
         if self.names and version in self.names.pair:

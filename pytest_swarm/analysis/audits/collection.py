@@ -24,6 +24,7 @@ from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.audits.stand_in import StandInAudit
 from pytest_swarm.analysis.audits.writes import WritesAudit
 from pytest_swarm.analysis.findings import Code, RunFinding
+from swarm_loadgen.ids import without_ids
 
 
 class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
@@ -50,6 +51,8 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
     def merged(self, other: Audits) -> Audits:
         """Return the audits of both. The schema changes that a failed route's exception names come first."""
         both = structs.replace(self, **other.present())
+        if both.sweeps and both.services:
+            both = structs.replace(both, sweeps=_without_quoted_errors(both.sweeps, both.services))
         if both.schema is None or not (both.replay or both.sweeps):
             return both
         lines = [failure.exception for failure in (both.replay.failures if both.replay else ())]
@@ -106,6 +109,18 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
             for key, value in audit.metrics().items():
                 metrics[key] = metrics.get(key, 0) + value
         return metrics
+
+
+def _without_quoted_errors(sweeps: SweepAudit, services: ServicesAudit) -> SweepAudit:
+    """Drop the warnings of logged errors that the problem of a lost request or of a crash already quotes."""
+    lines = [exception.line for exception in services.exceptions] + [failure.line for failure in services.failures]
+    quoted = set(map(without_ids, lines))
+    others = []
+    for cell in sweeps.suspects:
+        is_quoted = cell.subject.aspect is Aspect.LOG and without_ids(cell.example.text) in quoted
+        if not is_quoted:
+            others.append(cell)
+    return structs.replace(sweeps, suspects=tuple(others))
 
 
 def _without_migration_waits(sweeps: SweepAudit) -> SweepAudit:

@@ -18,6 +18,7 @@ StopOutcome = Literal["finished", "abandoned", "rejected", "allowed"]
 
 _KILLED = 137
 _PAUSE_SECONDS = 1.0
+_HELD_SHARE = 0.25
 _COMMANDS_SHOWN = 6
 HELD_AT_DEPENDENCY = (
     "the request was suspended inside its handler, at a dependency. Slow uploads and downloads were not tested"
@@ -75,6 +76,16 @@ class TaskStop(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
         return f"{self.signal}, then {ending} after {self.exit_seconds:.2f} s{code}"
 
     @property
+    def held_seconds(self) -> float:
+        """How long after the signal the check kept a request in flight."""
+        return max((request.ended for request in self.requests if request.client.startswith("held ")), default=0.0)
+
+    @property
+    def may_be_killed_by_check(self) -> bool:
+        """Whether the check's own requests took so much of the grace period that SIGKILL says nothing."""
+        return self.was_killed and self.held_seconds > self.exit_seconds * _HELD_SHARE
+
+    @property
     def times(self) -> str:
         if self.was_killed and self.listening_seconds > self.exit_seconds / 2 and not self.accepting_seconds:
             # Only a response proves an accepted connection, and a slow route has none before SIGKILL.
@@ -98,6 +109,7 @@ class ShutdownFault(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     in_code: Annotated[str, Meta(description="The repair alone, if `config` is only a workaround.")] = ""
     changed: Annotated[str, Meta(description="How the old version differs, if its shutdown is correct.")] = ""
     is_certain: Annotated[bool, Meta(description="False if a correct server could have done the same.")] = True
+    is_in_old: Annotated[bool, Meta(description="Whether a stop of the old version showed the same fault.")] = False
 
     @property
     def verb(self) -> str:
@@ -201,7 +213,7 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
                 "service. Before it does, make the server send `Connection: close` while it stops"
             )
         # A keep-alive client may have kept the task running.
-        if last.was_killed and not last.lost_by_keep_alive:
+        if last.was_killed and not last.lost_by_keep_alive and not last.may_be_killed_by_check:
             caveats.append(
                 f"the task did not exit on {last.signal}, so each stop takes its whole grace period: make all of its "
                 f"processes exit ({self._process_list()})"
@@ -248,8 +260,12 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
             yield f"no request was suspended at a dependency: {stop.dependency_obstacle}"
         if any(request.client == "held dependency" for request in stop.requests):
             yield HELD_AT_DEPENDENCY
-        held = [request for request in stop.requests if request.client.startswith("held ")]
-        if held and stop.listening_seconds > max(request.ended for request in held) + _PAUSE_SECONDS:
+        if stop.may_be_killed_by_check:
+            yield (
+                f"whether the task exits in time was not tested: the check held a request for "
+                f"{stop.held_seconds:.1f} s of the {stop.exit_seconds:.1f} s until SIGKILL"
+            )
+        if stop.held_seconds and stop.listening_seconds > stop.held_seconds + _PAUSE_SECONDS:
             yield "the task still listened after the last suspended request: if that is a pause, its end was not tested"
         if stop.rejected:
             yield f"requests that arrived after the signal got a 5xx ({stop.rejected}), which is allowed"

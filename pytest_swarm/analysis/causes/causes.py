@@ -20,6 +20,7 @@ from pytest_swarm.analysis.causes.blame import Blame, Replayed, blame_for_missin
 from pytest_swarm.analysis.causes.circumstances import Circumstances, Loss
 from pytest_swarm.analysis.causes.fixes import Fix, Form
 from pytest_swarm.analysis.causes.paths import path_to
+from pytest_swarm.analysis.causes.preexisting import FAILED_BEFORE, why_preexisting
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts as ServiceFacts
 from pytest_swarm.analysis.causes.stops import Stop, stop_behind
 from pytest_swarm.analysis.causes.traffic import Traffic
@@ -44,6 +45,7 @@ _MORE_PRECISE = {
 }
 """For the cause that a sweep shows, those of a load that agree with it, and also say when or how a request failed."""
 _EXAMPLES = 3
+_MIGRATES_AT_START = "the schema changed without a migration step, and these failed while the first new task started"
 _ONLY_IN_A_SWARM = "`docker compose up` ignores this fix: deploy on a swarm of one node (docs/recipes.md)"
 
 
@@ -74,6 +76,8 @@ class LossCause:
     """The faults of services further along the path, which would have lost the same requests."""
     alternatives: tuple[LossCause, ...] = ()
     """The causes that explain these losses equally well."""
+    preexisting: str = ""
+    """The evidence that the old version has this fault too; empty if there is none."""
 
     @property
     def code(self) -> str:
@@ -147,7 +151,7 @@ def _of_steady_failures(losses: Sequence[Entry], services: Sequence[Circumstance
         if any(task.has_failed and run.ledger.began < task.finished < run.change_started for task in run.tasks):
             advice = f"The update is not the cause. A task of {run.facts.name} failed before it: read its saved log."
     examples = tuple(entry.record.request_id for entry in losses[:_EXAMPLES])
-    return LossCause(Cause.FAILS_ANYWAY, len(losses), examples, advice, losses=losses)
+    return LossCause(Cause.FAILS_ANYWAY, len(losses), examples, advice, losses=losses, preexisting=FAILED_BEFORE)
 
 
 def _with_sweeps(inferred: Mapping[str, Cause], ledger: Ledger, swept: Replayed) -> dict[str, Cause]:
@@ -228,6 +232,7 @@ def _finding(blame: Blame, facts: ServiceFacts, services: Sequence[Circumstances
         service=service,
         full_name=facts.full_name,
         evidence=_evidence(blame, facts, settings, services),
+        preexisting=why_preexisting(blame, services),
     )
 
 
@@ -243,6 +248,8 @@ def _evidence(
         rows.append(("also", f"some of these may belong to {' or '.join(blame.hidden)}, which failed at the same time"))
     if blame.cause is Cause.NEW_VERSION_BROKEN:
         rows += evidence.changed_callees(facts, services)
+    if blame.cause is Cause.DURING_MIGRATION and blame.losses[0].run.migrates_at_start:
+        rows.append(("seen", _MIGRATES_AT_START))
     if blame.rivals:
         rows.append(evidence.what_would_decide(blame.losses[0], [rival.loss for rival in blame.rivals.values()]))
     if blame.cause is Cause.UNEXPLAINED:
@@ -275,6 +282,8 @@ def _difference(cause: Cause, run: Circumstances) -> str:
         versions = dict.fromkeys(filter(None, map(run.ports_of, run.tasks)))
         old_ports, new_ports, *_ = (" and ".join(map(str, sorted(ports))) for ports in versions)
         return f"the old version listens on port {old_ports}, and the new one on {new_ports}"
+    if cause in DOWN_CAUSES and "update_config" in (run.facts.deploy_changes or ()):
+        return "the new version has another update policy than the old one"
     known = [task for task in run.tasks if task.task in run.facts.stops]
     before = [run.facts.stops[task.task] for task in known if task.started < run.change_started]
     after = [run.facts.stops[task.task] for task in known if task.started >= run.change_started]

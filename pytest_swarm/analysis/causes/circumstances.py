@@ -18,7 +18,7 @@ from pytest_swarm.analysis.causes.upstream_errors import Failure, UpstreamError
 from pytest_swarm.analysis.causes.version_skew import is_migration
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger
-from pytest_swarm.analysis.phases import Operation, operations_in
+from pytest_swarm.analysis.phases import Operation, is_named, operations_in
 from pytest_swarm.analysis.responses.changes import Endpoint, endpoint_of
 from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS, TaskLifetime
 from swarm_loadgen.record import ANSWERED, CLOSED_EARLY, HTTP_ERROR, REFUSED, RESET, TRUNCATED
@@ -61,6 +61,13 @@ class Circumstances:
     @functools.cached_property
     def change_ended(self) -> float:
         return max((operation.finished for operation in operations_in(self.ledger.phases)), default=-math.inf)
+
+    @functools.cached_property
+    def migrates_at_start(self) -> bool:
+        """Whether the schema changed in an update that had no migration step."""
+        operations = operations_in(self.ledger.phases)
+        has_update = any(is_named(operation, "update") for operation in operations)
+        return self.facts.has_new_schema and has_update and not any(map(is_migration, operations))
 
     @functools.cached_property
     def _served(self) -> list[tuple[Sequence[TaskLifetime], Entry]]:

@@ -121,6 +121,10 @@ class ServiceFacts:
     """Why it must never run twice, as a clause after its name."""
     changed_settings: tuple[str, ...] = ()
     """The Compose keys whose change replaced its tasks."""
+    deploy_changes: tuple[str, ...] | None = None
+    """Which of `replicas`, `update_config`, `endpoint` and `labels` differ between the versions; None if unknown."""
+    has_new_schema: bool = False
+    """Whether the schema of one of its stack's databases changed during the load."""
     labels: frozenset[str] = frozenset()
     """The keys of the service's labels, which proxies read."""
     is_dnsrr: bool = False

@@ -13,7 +13,7 @@ from pytest_swarm.analysis.causes.loss_outages import Outage, outages_of
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.responses.changes import Endpoint, endpoint_of
-from swarm_loadgen.record import ANSWERED
+from swarm_loadgen.record import ANSWERED, HTTP_ERROR
 
 
 @dataclasses.dataclass(frozen=True)
@@ -70,6 +70,17 @@ class Traffic:
     def failing_before(self) -> set[str]:
         """The tasks that lost requests before the change."""
         return {task_id for entry in self.ledger.losses if entry.was_lost_before for task_id in entry.task_ids}
+
+    @functools.cached_property
+    def error_spans(self) -> Mapping[Endpoint, tuple[float, float]]:
+        """When the first error response of each route arrived, and when the request of its last one was sent."""
+        spans: dict[Endpoint, tuple[float, float]] = {}
+        for entry in self.entries:
+            if entry.request_class == HTTP_ERROR:
+                route = endpoint_of(entry.record)
+                first = spans[route][0] if route in spans else entry.record.finished
+                spans[route] = first, sent_at(entry)
+        return spans
 
     @functools.cached_property
     def success_times(self) -> Mapping[Endpoint, Sequence[float]]:

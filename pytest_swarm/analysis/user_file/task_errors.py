@@ -55,6 +55,12 @@ def failing_tasks(errors: Sequence[TaskError], records: Sequence[ClientRecord], 
         )
 
 
+def raised_only_after_losses(errors: Sequence[TaskError]) -> set[str]:
+    """Return the locations whose exceptions all followed a lost request."""
+    unprovoked = {error.location for error in errors if not error.follows_failure}
+    return {error.location for error in errors} - unprovoked
+
+
 def _describe(record: ClientRecord, earlier: Sequence[ClientRecord]) -> str:
     """Describe a response by its shape, because its values may be secrets."""
     route = route_of(record)

@@ -7,9 +7,10 @@ from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.analysis.single_instances import harm_of_second_task
-from pytest_swarm.cluster.services.service_spec import image_of
+from pytest_swarm.cluster.services.service_spec import image_of, ports_of, update_policy
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.observers.service_inspection import container_of
+from pytest_swarm.runtime.nested import lookup
 
 if TYPE_CHECKING:
     from pytest_swarm.analysis.causes.service_facts import ServiceFacts
@@ -38,6 +39,7 @@ _COMPOSE_KEYS = {
     "StopSignal": "stop_signal",
 }
 """Most other fields of a task's template are their Compose key in lower case."""
+_IMAGE_LABEL = "com.docker.stack.image"
 
 
 def observed_harm(swarm: Swarm, service: WatchedService, facts: ServiceFacts) -> str:
@@ -65,6 +67,24 @@ def changed_settings(before: Mapping[str, Any], after: Mapping[str, Any]) -> tup
     new = _template_of(after)
     changed = [field for field in old | new if old.get(field) != new.get(field)]
     return tuple(sorted(_COMPOSE_KEYS.get(field, field.lower()) for field in changed))
+
+
+def deploy_changes(before: Mapping[str, Any], after: Mapping[str, Any]) -> tuple[str, ...]:
+    """Name the differences between two specifications in how the service is updated and reached."""
+    old = _deploy_settings(before)
+    new = _deploy_settings(after)
+    return tuple(key for key in old if old[key] != new[key])
+
+
+def _deploy_settings(spec: Mapping[str, Any]) -> dict[str, object]:
+    labels = dict(spec.get("Labels") or {})
+    labels.pop(_IMAGE_LABEL, None)
+    return {
+        "replicas": spec["Mode"],
+        "update_config": update_policy(spec),
+        "endpoint": (lookup(spec, "EndpointSpec.Mode") or "vip", ports_of(spec)),
+        "labels": (labels, lookup(spec, "TaskTemplate.ContainerSpec.Labels") or {}),
+    }
 
 
 def _template_of(spec: Mapping[str, Any]) -> dict[str, Any]:

@@ -29,6 +29,7 @@ from pytest_swarm.cluster.services.service_copy import COPY_LABEL
 from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.services.task_failures import changed_at
 from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.measure.observers.machine_load import read_overload
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.host.engine_client import engine_errors
 from pytest_swarm.runtime.one_line import one_line
@@ -37,7 +38,6 @@ _POLL_SECONDS = 2.0  # a poll costs the managers ten milliseconds, which must no
 _STABLE_SECONDS = 30.0
 _FINISH_SECONDS = 10.0
 _MAX_LOGS = 10  # per service and version
-_LOAD = "echo $(nproc --all) $(cat /proc/loadavg)"
 _HOW: dict[str, How] = {"failed": "crashed", "rejected": "rejected", "complete": "exited"}
 
 
@@ -175,13 +175,11 @@ class StackTasks:
                     self._swarm.log_archive.read(self._swarm.api, [source_of(task, service["Spec"])], is_final=True)
 
     def _starvation(self, task: ApiObject) -> str:
-        """A node shows the load of the engine's machine, which may not be this one."""
         output = healthcheck_output(self._swarm.nodes, task["ServiceID"])
         if output and self._swarm.network is not None:
             with contextlib.suppress(*inspection_errors()):
                 node = cast(Node, self._swarm.node_of(task))
-                cores, load_average, *_ = node.read_command(["sh", "-c", _LOAD]).split()
-                return describe_starvation(output, float(load_average), int(cores))
+                return describe_starvation(output, read_overload(node))
         return ""
 
     def _explain(self, task: ApiObject, how: How, redact: OutputFilter) -> str:

@@ -32,6 +32,7 @@ from pytest_swarm.cluster.services.conditions import OperationFailed
 from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.load.sweep_channel import SweepFailed
+from pytest_swarm.measure.observers.machine_load import read_overload
 from pytest_swarm.measure.service_load import ServiceLoad
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.one_line import one_line
@@ -51,7 +52,7 @@ from pytest_swarm.stack.sweeps.stack_logs import Attempt, StackLogs
 from pytest_swarm.stack.sweeps.tables import TableGrowth
 from pytest_swarm.stack.sweeps.timeline import state_at
 from pytest_swarm.stack.sweeps.trials import Setting, Trials
-from pytest_swarm.stack.sweeps.views import audit_from
+from pytest_swarm.stack.sweeps.views import audit_from, despite_overload
 from pytest_swarm.stack.sweeps.worker_copies import WorkerCopies
 from pytest_swarm.stack.sweeps.worker_stops import stop_workers
 from swarm_loadgen.masking import Mask
@@ -88,6 +89,8 @@ class ReleaseSweeps:
         self._reached: list[State] = []
         self._limits: list[str] = []
         self._interruption = ""
+        self._overload = ""
+        """The machine's load, if it was short of CPU when the new version had been swept."""
         self._earlier_operations = len(cluster.operations)
         self._mixes_began = math.inf
 
@@ -128,6 +131,7 @@ class ReleaseSweeps:
             revisited = clock.now()
             self._trials.revisit(state)
             if state is State.NEW:
+                self._overload = self._read_overload()
                 self._find_lost_files(revisited)
                 self.rows += self._tables.end(state)
 
@@ -186,6 +190,8 @@ class ReleaseSweeps:
         self.rows += self._guard.gaps(self._cluster.operations[self._earlier_operations :])
         self.rows += [gap(State.NEW, Subject(Aspect.SET_UP), limit) for limit in (*limits, *self._own_limits())]
         audit = audit_from(judge(self.rows), self._load.config.budget.limits)
+        if self._overload:
+            audit = despite_overload(audit, self._overload)
         return replace(
             audit,
             stalled_queues=tuple(self._background.queues.stalled.values()),
@@ -198,6 +204,11 @@ class ReleaseSweeps:
             interruption=self._interruption or self._guard.doubt,
             seconds=round(self._trials.seconds, 3),
         )
+
+    def _read_overload(self) -> str:
+        """The load average covers the last minute, and so the update too."""
+        node = next((node for node in self._cluster.nodes if not node.is_down), None)
+        return read_overload(node) if node else ""
 
     def _obstacle_to_stop(self, name: str) -> str:
         if not self._load.config.stops_workers:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 
+from msgspec.structs import replace
+
 from pytest_swarm.analysis.audits.release.combinations import Outcome, worst
 from pytest_swarm.analysis.audits.release.observations import LOST, UNSERVED, Aspect, Cell, Judgment, Visitor
 from pytest_swarm.analysis.audits.release.replay import MissingAsset
@@ -44,6 +46,20 @@ def audit_from(cells: Sequence[Cell], budget_keys: Collection[str] = ()) -> Swee
         ),
         limits=tuple(dict.fromkeys(_limits(cells))),
     )
+
+
+def despite_overload(audit: SweepAudit, overload: str) -> SweepAudit:
+    """Turn the warnings of slow requests into a note: a machine that is short of CPU delays any version.
+
+    A budget key for the latency still counts the cells.
+    """
+    slow = [cell for cell in audit.suspects if cell.subject.aspect is Aspect.LATENCY]
+    if not slow:
+        return audit
+    routes = format_paths(list(dict.fromkeys(cell.subject.name for cell in slow)))
+    limit = f"the latency was not judged: {routes} took longer, but the machine was short of CPU ({overload})"
+    others = tuple(cell for cell in audit.suspects if cell not in slow)
+    return replace(audit, suspects=others, limits=(*audit.limits, limit))
 
 
 def _unexplained(cells: Sequence[Cell], diagnosed: Sequence[SweepProblem]) -> Iterator[Cell]:

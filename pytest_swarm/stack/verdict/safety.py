@@ -9,10 +9,11 @@ from pytest_swarm.analysis.audits.release.release import ReleaseCode
 from pytest_swarm.analysis.audits.release.skew import NOT_IN_RELEASE, SkewAudit
 from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.analysis.phases import ROLLBACK, is_named
+from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.stack.verdict.accepted import has_accepted
 from pytest_swarm.stack.verdict.skew_problems import step_of
-from pytest_swarm.stack.verdict.sweep_problems import suspect_cells, untested_cells
-from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Topic
+from pytest_swarm.stack.verdict.sweep_problems import blocks_rollback, suspect_cells, untested_cells
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Routine, Topic
 from pytest_swarm.verdict.model import Problem, Safety, Step
 from pytest_swarm.verdict.outcome import Measured, Status
 from pytest_swarm.verdict.problems import OVER_BUDGET
@@ -22,6 +23,10 @@ from pytest_swarm.verdict.write_problems import WRITES_DISTURBED, WRITES_LOST
 _ORCHESTRATORS = {"orchestrator": "swarmd", "docker": "Docker"}
 _UNTIMED = (OVER_BUDGET, WRITES_LOST, WRITES_DISTURBED)
 """These problems count against the rollout, but a rollback in the same run may have caused them."""
+_NO_SKEW_TEST = (
+    "version skew was not tested, because the load repeats one request: with load(stack, locustfile=...), each of "
+    "your tasks runs in each mix of the old and the new version"
+)
 
 
 class ReleaseExplainer(Explainer):
@@ -50,6 +55,21 @@ class ReleaseExplainer(Explainer):
         if services := _changed_services(run):
             yield f"the release changes {services}"
 
+    def notes(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
+        if _lacks_skew_test(run) and not dialect.is_command:  # `SkewExplainer` names the commands' options
+            yield _NO_SKEW_TEST
+
+    def routine(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Routine]:
+        # The note stays whole, because it says how to test that.
+        yield Routine(_NO_SKEW_TEST, ("version skew",), short=_NO_SKEW_TEST)
+
+
+def _lacks_skew_test(run: Measured) -> bool:
+    """Whether only the built-in load has met a release's new version."""
+    audits = run.audits
+    has_new_version = audits.release is not None and not audits.release.is_restart
+    return has_new_version and run.settings.locustfile is None and not (audits.skew or audits.replay)
+
 
 def _changed_services(run: Measured) -> str:
     services = run.audits.release.services if run.audits.release else ()
@@ -65,6 +85,8 @@ def _safety(step: Step, run: Measured, problems: Sequence[Problem]) -> Safety:
         return Safety.UNSAFE
     if step is Step.ROLLBACK and audits.acceptance and audits.acceptance.covers_restart:
         return Safety.ACCEPTED
+    if step is Step.ROLLBACK and blocks_rollback(run):
+        return Safety.UNSAFE
     is_suspect = bool(suspect_cells(run, step))
     if not _is_tested(step, run):
         return Safety.SUSPECT if is_suspect else Safety.NOT_TESTED
@@ -73,6 +95,8 @@ def _safety(step: Step, run: Measured, problems: Sequence[Problem]) -> Safety:
     if is_suspect:
         return Safety.SUSPECT
     if untested_cells(run, step) or (audits.sweeps and audits.sweeps.not_swept) or _is_hidden_by_fault(step, run):
+        return Safety.PARTLY_TESTED
+    if step is Step.ROLLOUT and audits.release and audits.release.left_running:
         return Safety.PARTLY_TESTED
     if audits.statements:
         return Safety.ACCEPTED if has_accepted(step, audits) else Safety.PARTLY_TESTED

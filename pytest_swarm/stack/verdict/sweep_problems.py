@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from pytest_swarm.analysis.audits.locustfile import TASK_ERRORS_KEY
 from pytest_swarm.analysis.audits.release.jobs import JobsAudit
 from pytest_swarm.analysis.audits.release.observations import (
+    CANNOT_START,
     Aspect,
     Cell,
     Judgment,
@@ -107,10 +108,21 @@ def _audit_of(run: Measured) -> SweepAudit:
     return run.audits.sweeps
 
 
+def blocks_rollback(run: Measured) -> bool:
+    """Whether the old version exited when it was started on the release's new schema.
+
+    Without a new schema, a copy may only have refused to run beside the stack's own task.
+    """
+    suspects = run.audits.sweeps.suspects if run.audits.sweeps else ()
+    has_new_schema = run.audits.schema is not None and run.audits.schema.has_changed
+    return has_new_schema and any(cell.symptom == CANNOT_START for cell in suspects)
+
+
 def suspect_cells(run: Measured, step: Step) -> list[Cell]:
     """Return the cells that only warn about this step."""
     audit = run.audits.sweeps or SweepAudit()
-    cells = list(audit.suspects)
+    is_proven = blocks_rollback(run)
+    cells = [cell for cell in audit.suspects if not (is_proven and cell.symptom == CANNOT_START)]
     for cell in audit.cells:
         is_uncounted = cell.subject.lacks_overlap or (cell.subject.aspect is Aspect.ASSET and not _counts_assets(run))
         if cell.judgment is Judgment.FAILED and is_uncounted:
@@ -155,6 +167,7 @@ def _join_losses(run: Measured, own: Draft, drafts: Sequence[Draft]) -> list[Dra
         # The load's diagnosis also reads the proxy's log and the tasks' ports.
         if own.title == _WITHOUT_A_CAUSE:
             draft.keys |= own.keys
+            draft.preexisting = ""  # the sweeps' control did not have this failure
             draft.losses += own.losses
             kept.remove(own)
             return kept
@@ -200,6 +213,7 @@ def _with_missing_schema(run: Measured, drafts: list[Draft]) -> list[Draft]:
     first.title = capitalized(SkewCause.SCHEMA_MISSING.message)
     first.fix = sentence(SkewCause.SCHEMA_MISSING.fix)
     first.fixes = ()
+    first.preexisting = ""
     for other in others:
         first.absorb(other)
     return [draft for draft in drafts if draft not in others]

@@ -64,6 +64,11 @@ class ReleaseCode(FindingKind):
         "the tasks of {services} need several nodes, which share no volumes; that can cause or hide failures: "
         "avoid max_replicas_per_node and host-mode ports",
     )
+    SERVICE_LEFT_RUNNING = (
+        Severity.NOTE,
+        "the new version removes {services}, which kept running as after `docker stack deploy` without --prune: the "
+        "release was not tested without that",
+    )
     OLD_IMAGE_KEPT = (
         Severity.NOTE,
         "{service} still runs {image}: {use.image} updates every service that runs the image",
@@ -167,6 +172,7 @@ class ReleaseAudit(Audit, frozen=True, kw_only=True):
     skipped_pause: Annotated[bool, Meta(description="Whether the update followed the migration at once.")] = False
     unheld: Annotated[tuple[str, ...], Meta(description="The services whose single task `hold` cannot split.")] = ()
     spread: Annotated[tuple[str, ...], Meta(description="The services that could not stay with their volumes.")] = ()
+    left_running: Annotated[tuple[str, ...], Meta(description="The services that only the old version has.")] = ()
 
     def named(self, text: object) -> str:
         return self.names.apply(str(text)) if self.names else str(text)
@@ -195,6 +201,8 @@ class ReleaseAudit(Audit, frozen=True, kw_only=True):
     def _limits(self) -> Iterator[RunFinding]:
         if self.untested_changes:
             yield ReleaseCode.CHANGES_NOT_RELEASED(reason=self.untested_changes)
+        if self.left_running:
+            yield ReleaseCode.SERVICE_LEFT_RUNNING(services=", ".join(self.left_running))
         if self.is_restart:
             yield ReleaseCode.ONLY_RESTARTED(services=", ".join(service.name for service in self.services))
         for code in self.same_code:
@@ -237,4 +245,5 @@ def combined(releases: Sequence[ReleaseAudit]) -> ReleaseAudit:
         skipped_pause=any(release.skipped_pause for release in releases),
         unheld=tuple(dict.fromkeys(name for release in releases for name in release.unheld)),
         spread=tuple(dict.fromkeys(name for release in releases for name in release.spread)),
+        left_running=tuple(dict.fromkeys(name for release in releases for name in release.left_running)),
     )

@@ -185,6 +185,11 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
     )
 
     @property
+    def has_changed(self) -> bool:
+        """Whether a schema differs in any way, also one that cannot break the old version."""
+        return not set(self.compared) <= set(self.unchanged)
+
+    @property
     def shows_no_change(self) -> bool:
         """Whether every database was read, and has its schema and its rows. Values within rows are not compared."""
         has_other_trace = self.not_compared or self.vanished_rows or self.rewritten_tables or self.locks

@@ -42,11 +42,16 @@ class FailedTask:
         return without_ids(self.status) == without_ids(other.status) and len(lines) <= 1
 
 
-def describe_starvation(healthcheck_output: str, load_average: float, cores: int) -> str:
-    """Return the machine's load if it explains a failed healthcheck, or else ""."""
-    if _TIMEOUT.search(healthcheck_output) and load_average >= _STARVING_LOAD * cores:
+def describe_overload(load_average: float, cores: int) -> str:
+    """Return the machine's load if it is short of CPU, or else ""."""
+    if load_average >= _STARVING_LOAD * cores:
         return f"load average {load_average:.0f} on {counted(cores, 'core')}"
     return ""
+
+
+def describe_starvation(healthcheck_output: str, overload: str) -> str:
+    """Return the machine's `overload` if it explains a failed healthcheck, or else ""."""
+    return overload if _TIMEOUT.search(healthcheck_output) else ""
 
 
 def judge_failures(

@@ -22,6 +22,7 @@ DEFINITIONS: Sequence[Callable[[Circumstances], Iterable[Candidate]]] = (
     serving.rejections,
     serving.idle_timeout,
     serving.migrations,
+    serving.migration_at_start,
     serving.full_backlog,
     serving.hanging_routes,
     stopping.stops,

@@ -13,6 +13,7 @@ from pytest_swarm.analysis.causes.circumstances import MAX_STARTUP_SECONDS, STAL
 from pytest_swarm.analysis.causes.symptoms import Symptom, symptoms_of
 from pytest_swarm.analysis.causes.version_skew import is_migration
 from pytest_swarm.analysis.phases import Operation, operations_in
+from pytest_swarm.analysis.task_lifetimes import TaskLifetime
 from swarm_loadgen.record import TRUNCATED
 
 _RACE_SECONDS = 0.2
@@ -67,6 +68,22 @@ def migrations(run: Circumstances) -> Iterator[Candidate]:
         )
 
 
+def migration_at_start(run: Circumstances) -> Iterator[Candidate]:
+    """An application that migrates as it starts has done so by the time its first new task serves."""
+    new = [task for task in run.tasks if task.since >= run.change_started]
+    if not (run.migrates_at_start and new):
+        return
+    began = min(task.since - task.near for task in new)
+    ended = min(_ready_at(task, run) + task.near for task in new)
+    yield Candidate(
+        Cause.DURING_MIGRATION,
+        Symptom.ERROR | Symptom.TIMEOUT,
+        began,
+        ended,
+        refuted_by=[_was_not_at_a_serving_old_task, partial(_also_fails_outside, began, ended)],
+    )
+
+
 def idle_timeout(run: Circumstances) -> Iterator[Candidate]:
     if not run.facts.is_proxied:
         refuted_by = [_is_no_race, lambda loss: loss.met_a_stop]
@@ -86,6 +103,27 @@ def hanging_routes(run: Circumstances) -> Iterator[Candidate]:
         refuted_by=[_may_not_have_arrived, lambda loss: bool(loss.known_tasks) and loss.met_a_stop],
         unproven_by=[_is_served_later],
     )
+
+
+def _ready_at(task: TaskLifetime, run: Circumstances) -> float:
+    """Return when a task had finished its start. It may count as running before it listens."""
+    if run.has_healthcheck(task) or run.facts.awaits_listening:
+        return task.started
+    return min(run.traffic.first_successes.get(task.task, math.inf), task.started + MAX_STARTUP_SECONDS)
+
+
+def _was_not_at_a_serving_old_task(loss: Loss) -> bool:
+    """A task that starts or stops has its own reasons to fail."""
+    old = [task for task in loss.possible_tasks if task.started < loss.run.change_started]
+    return all(task.stop_requested <= loss.began or task.finished <= loss.ended for task in old)
+
+
+def _also_fails_outside(began: float, ended: float, loss: Loss) -> bool:
+    """Whether the loss is one of a series that is not confined to this period."""
+    if loss.skew_cause is not Cause.OWN_FAILURE:
+        return False
+    first, last = loss.run.traffic.error_spans.get(loss.route, (began, ended))
+    return first < began or ended < last
 
 
 def _cause_of_fault(fault: Operation, run: Circumstances) -> Cause:

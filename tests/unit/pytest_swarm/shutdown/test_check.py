@@ -257,3 +257,19 @@ def test_a_loss_that_needs_keep_alive_only_warns_behind_a_proxy_without_it(check
 )
 def test_a_loss_that_any_client_can_meet_fails_behind_that_proxy_too(checked: Check, stop: ObservedStop) -> None:
     assert checked(stop, stop, stop, lacks_keep_alive=True)[0].abandoned
+
+
+@pytest.mark.parametrize(
+    ("old", "is_in_old"),
+    [(cut(), True), (clean(), False), (serving_until_killed(), False), (ShutdownNotTested("no"), False)],
+)
+def test_the_old_version_has_the_fault_only_if_its_stop_has_the_same_cause(checked: Check, old, is_in_old) -> None:
+    assert checked(cut(), cut(), old, has_old=True)[0].fault.is_in_old == is_in_old
+
+
+@pytest.mark.parametrize(("grace", "warns"), [(3.0, False), (10.0, True)])
+def test_a_kill_is_no_warning_if_the_check_took_much_of_the_grace_period(checked: Check, grace, warns) -> None:
+    audit, _ = checked(clean(was_killed=True, exit_seconds=grace, holds=(HeldRequest("head", -0.5, 1.6, True, 200),)))
+
+    assert ("did not exit on SIGTERM" in " ".join(audit.caveats())) == warns
+    assert ("whether the task exits in time was not tested" in " ".join(audit.limits())) != warns

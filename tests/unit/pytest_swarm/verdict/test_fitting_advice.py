@@ -4,7 +4,12 @@ import pytest
 
 from pytest_swarm.analysis.audits.release.schema import SchemaAudit
 from pytest_swarm.analysis.audits.release.services import ServicesAudit
-from pytest_swarm.analysis.audits.release.task_failures import FailedTask, describe_starvation, judge_failures
+from pytest_swarm.analysis.audits.release.task_failures import (
+    FailedTask,
+    describe_overload,
+    describe_starvation,
+    judge_failures,
+)
 from pytest_swarm.verdict.problems import problems_of
 from tests.unit.pytest_swarm.verdict.test_edge_cases import UPDATE, run_of
 
@@ -22,7 +27,7 @@ def problem_of_unhealthy_task(starvation="", **audits):
     ("output", "load", "is_starved"), [(TIMEOUT, 24.0, True), (TIMEOUT, 3.0, False), ("HTTP Error 500", 24.0, False)]
 )
 def test_only_a_timeout_under_a_high_load_is_blamed_on_the_machine(output, load, is_starved):
-    problem = problem_of_unhealthy_task(describe_starvation(output, load, cores=2))
+    problem = problem_of_unhealthy_task(describe_starvation(output, describe_overload(load, cores=2)))
 
     assert problem.title.startswith("The machine was short of CPU") == is_starved
     assert ("schema" in problem.fix) != is_starved

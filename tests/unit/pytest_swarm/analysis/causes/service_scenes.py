@@ -33,6 +33,7 @@ from tests.unit.pytest_swarm.analysis.causes.scenes import (
 from tests.unit.pytest_swarm.analysis.losses import UPDATE
 
 DRAINING = REFUSED | {"task": "", "tasks": [WITHDRAWN, NEW], "has_healthcheck": True}
+STARTS_FIRST = [replace(OLD, stop_requested=28.0, finished=35.0), replace(NEW, begun=22.0, started=28.0)]
 CASES = Cases()
 fault = CASES.add
 
@@ -164,6 +165,21 @@ fault(
     Cause.DURING_MIGRATION,
     later={"at": 50.0},
     beside_an_update={"operations": [MIGRATION, UPDATE]},
+)
+fault(
+    "migration_at_start",
+    {"outcome": 500, "at": 23.0, "has_new_schema": True, "has_healthcheck": True, "tasks": STARTS_FIRST},
+    Cause.DURING_MIGRATION,
+    same_schema={"has_new_schema": False},
+    own_step={"operations": [replace(MIGRATION, started=10.0, finished=15.0), UPDATE]},
+    before_the_start={"at": 20.0},
+    after_the_start={"at": 32.0},
+    at_the_new_task={"task": "new"},
+    old_task_stopping={"tasks": [WITHDRAWN, STARTS_FIRST[1]]},
+    cut={"outcome": "reset"},
+    burst={"skew": Cause.OWN_FAILURE, "others": [(24.0, "", 500), *NEW_SERVES], "cause": Cause.DURING_MIGRATION},
+    errors_go_on={"skew": Cause.OWN_FAILURE, "others": [(50.0, "", 500), *NEW_SERVES]},
+    old_version_stays_broken={"skew": Cause.OLD_VERSION_BROKEN},
 )
 fault(
     "backlog_full",

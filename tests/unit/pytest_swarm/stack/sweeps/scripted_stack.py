@@ -123,6 +123,8 @@ class Site:
     listening: tuple = ("web",)
     paused_worker_takes: int = 0
     cut_by_update: int = 0
+    load_average: float = 1.0
+    schema: object = None
     stop: dict = dataclasses.field(default_factory=dict)
 
     def __post_init__(self):
@@ -135,6 +137,7 @@ class Site:
         self.services = {name: self._service(name) for name in ("web", "worker")}
         self.cluster = Fake(
             progress=Progress(None),
+            nodes=[Fake(is_down=False, read_command=lambda _: f"2 {self.load_average} 1.0 1.0")],
             operations=[],
             _unfinished=[],
             confidential=set(),
@@ -197,7 +200,8 @@ class Site:
 
         ledger = balance(records, [], split_into_phases(1.8e9, self.time + 60, operations), len(records))
         released = ReleaseAudit(services=tuple(ReleasedService(name, "shop:old", "shop:new") for name in changes))
-        observed = Observation(settings, ledger, operations, None, audits=Audits(release=released, sweeps=self.audit))
+        audits = Audits(release=released, sweeps=self.audit, schema=self.schema)
+        observed = Observation(settings, ledger, operations, None, audits=audits)
         self.result = dataclasses.replace(evaluate(observed, config, ChangeOutcome()), measures_update=True)
         self.conclusion, self.problems = verdict_of(self.result, KEYWORDS)
         self.rollout, self.rollback = (self.conclusion.safety[step] for step in ReleaseStep)

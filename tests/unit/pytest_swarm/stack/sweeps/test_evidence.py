@@ -6,6 +6,7 @@ import random
 import pytest
 
 from pytest_swarm.analysis.audits.release.judge import judge
+from pytest_swarm.analysis.audits.release.schema import SchemaAudit
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.cli.main import main
@@ -159,6 +160,22 @@ def test_an_old_version_that_cannot_start_warns_of_the_rollback(stack, has_migra
 
     assert (site.result.status, site.rollout, site.rollback) == ("passed", rollout, "suspect")
     assert "a rollback is unsafe, because old web cannot start" in site.conclusion.warnings[0]
+
+
+def test_an_old_version_that_cannot_start_on_a_new_schema_makes_the_rollback_unsafe(stack):
+    site = stack(old_starts_again=False, has_migration=False, schema=SchemaAudit(compared=("db",))).release()
+
+    assert (site.result.status, site.rollout, site.rollback) == ("passed", "safe", "unsafe")
+    assert len(site.conclusion.warnings) == 1
+
+
+@pytest.mark.parametrize(("load_average", "warnings"), [(3.0, 1), (20.0, 0)])
+def test_slow_requests_on_an_overloaded_machine_are_only_a_note(stack, load_average, warnings):
+    site = stack(slowest_in_update=5.5, load_average=load_average).release()
+
+    assert len(site.conclusion.warnings) == warnings
+    assert ("short of CPU (load average 20 on 2 cores)" in " ".join(site.conclusion.notes)) == (not warnings)
+    assert site.audit.metrics()["routes_slower"] == 1
 
 
 def test_an_old_copy_from_before_the_update_meets_the_schema_of_a_migration_at_start(stack):

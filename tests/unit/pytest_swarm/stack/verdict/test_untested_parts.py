@@ -1,0 +1,49 @@
+"""A release's verdict says what its load and its stack left untested."""
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from msgspec import structs
+
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.load_settings.settings import parse_settings, until_stopped
+from pytest_swarm.runtime.messages import KEYWORDS
+from pytest_swarm.verdict.conclusion import without_routine
+from tests.unit.pytest_swarm.verdict.releases import RELEASE, release
+from tests.unit.pytest_swarm.verdicts import audited, conclusion_of
+
+
+@pytest.mark.parametrize(
+    ("keywords", "is_open_ended"),
+    [
+        ({}, True),
+        ({"users": 2, "path": "/a"}, True),
+        ({"rate": 5}, True),
+        ({"locustfile": "locustfile.py"}, True),
+        ({"requests": 50}, False),
+        ({"users": 2, "duration": 9}, False),
+    ],
+)
+def test_the_load_of_a_stack_lasts_until_it_is_stopped_unless_it_has_a_limit(keywords, is_open_ended):
+    assert parse_settings(until_stopped(keywords)).is_open_ended == is_open_ended
+
+
+@pytest.mark.parametrize(
+    ("locustfile", "is_restart", "is_said"), [(None, False, True), (Path("f.py"), False, False), (None, True, False)]
+)
+def test_the_built_in_load_does_not_test_version_skew(locustfile, is_restart, is_said):
+    run = release(Audits(release=structs.replace(RELEASE, is_restart=is_restart)))
+    run = replace(run, settings=replace(run.settings, locustfile=locustfile))
+
+    shown, untested = without_routine(run, conclusion_of(run), KEYWORDS)
+
+    assert ("version skew" in untested) == is_said
+    assert any("locustfile=" in note for note in shown.notes) == is_said
+
+
+def test_a_removed_service_that_kept_running_leaves_the_rollout_partly_tested():
+    conclusion = conclusion_of(audited(Audits(release=structs.replace(RELEASE, left_running=("cache",)))))
+
+    assert (conclusion.result, conclusion.safety["rollout"], conclusion.warnings) == ("passed", "partly tested", ())
+    assert any(note.startswith("the new version removes cache, which kept running") for note in conclusion.notes)
