@@ -13,6 +13,7 @@ VOLUME_PIN = "the-machine-with-"
 """Begins the name of each machine that keeps services with their volumes."""
 _PREFIX = "stands-in-for-"
 _CONSTRAINT = re.compile(rf"node\.labels\.({_PREFIX}\S+) == true")
+_ON_ONE_NODE = re.compile(r"node\.(?:hostname|id) ?== ?(\S+)")
 
 
 def label_for(machine: str) -> str:
@@ -35,15 +36,34 @@ def explain_own_constraint(spec: Mapping[str, Any], nodes: Sequence[Mapping[str,
     machine = label.removeprefix(_PREFIX)
     reason = f"that node stands in for the host {machine}"
     if machine.startswith(VOLUME_PIN):
-        reason = f"only that node has the volume {_volume_of(spec, machine)}"
-    remedy = f"activate {name}, and drain only the other nodes"
-    return f"the constraint is the plugin's own, and pins the service to {name} because {reason}: {remedy}"
+        # The machine is named after the first volume of all services on it, so the service's own are preferred.
+        reason = f"only that node has the volume {_volumes_of(spec) or machine.removeprefix(VOLUME_PIN)}"
+    return f"the constraint is the plugin's own, and pins the service to {name} because {reason}: {_activate(name)}"
 
 
-def _volume_of(spec: Mapping[str, Any], machine: str) -> str:
-    """Prefer the service's own volumes. The machine is named after the first one of all services on it."""
+def explain_pin_to_volume(spec: Mapping[str, Any], nodes: Sequence[Mapping[str, Any]]) -> str:
+    """Say that a service with a volume is pinned to a drained or paused node by name, with the remedy; else "".
+
+    `deploy` and a restart add such a constraint, and a user's own has the same effect.
+    """
+    pinned = {match[1] for match in map(_ON_ONE_NODE.fullmatch, constraints_of(spec)) if match}
+    if not (pinned and (volume := _volumes_of(spec))):
+        return ""
+    for node in nodes:
+        name = node["Description"]["Hostname"]
+        if pinned & {name, node["ID"]} and node["Spec"]["Availability"] != "active":
+            return f"the service is pinned to {name}, and only that node has the volume {volume}: {_activate(name)}"
+    return ""
+
+
+def _activate(node: str) -> str:
+    return f"activate {node}, and drain only the other nodes"
+
+
+def _volumes_of(spec: Mapping[str, Any]) -> str:
+    """Name the service's volumes, or else its writable folders."""
     stack = (spec.get("Labels") or {}).get(NAMESPACE_LABEL, "")
     mounts = [mount for mount in lookup(spec, "TaskTemplate.ContainerSpec.Mounts") or () if mount.get("Source")]
     volumes = [mount["Source"].removeprefix(f"{stack}_") for mount in mounts if mount.get("Type") == "volume"]
     folders = [mount["Source"] for mount in mounts if not mount.get("ReadOnly")]
-    return " and ".join(volumes or folders) or machine.removeprefix(VOLUME_PIN)
+    return " and ".join(volumes or folders)

@@ -21,7 +21,7 @@ from pytest_swarm.cluster.services.conditions import (
     state_of,
     stopping_tasks,
 )
-from pytest_swarm.cluster.services.pins import explain_own_constraint
+from pytest_swarm.cluster.services.pins import explain_own_constraint, explain_pin_to_volume
 from pytest_swarm.cluster.services.service_spec import update_policy
 from pytest_swarm.runtime.nested import lookup
 
@@ -98,7 +98,8 @@ def placement_failure(service: ApiObject, all_tasks: Sequence[ApiObject], nodes:
     if _HOST_PORT not in error and _MAX_REPLICAS not in error:
         if _PLATFORM in error or _PLUGIN in error:
             return f"{error}; leave the service out, or give it an image and drivers that run here"
-        remedy = explain_own_constraint(service["Spec"], nodes) or "change its constraints, or the nodes' labels"
+        pin = explain_own_constraint(service["Spec"], nodes) or explain_pin_to_volume(service["Spec"], nodes)
+        remedy = pin or "change its constraints, or the nodes' labels"
         return f"{error}; {remedy}"
     if may_exit(service) and not is_updating(service):
         return ""

@@ -171,3 +171,18 @@ def test_an_error_says_when_the_constraint_is_the_plugin_s(machine: str, availab
     nodes = [{**READY[0], "Spec": {}}, {**READY[0], "Spec": spec, "Description": {"Hostname": "n4"}}]
 
     assert remedy in placement_failure(web, [unplaced("scheduling constraints not satisfied on 1 node")], nodes)
+
+
+@pytest.mark.parametrize(
+    ("mounts", "availability", "is_explained"),
+    [(["data"], "drain", True), (["data"], "active", False), ([], "drain", False)],
+)
+def test_an_error_names_the_volume_of_a_pin_by_host_name(mounts: list[str], availability: str, is_explained) -> None:
+    web = service()
+    web["Spec"]["TaskTemplate"]["Placement"] = {"Constraints": ["node.hostname==n4"]}
+    web["Spec"]["TaskTemplate"]["ContainerSpec"] = {"Mounts": [{"Type": "volume", "Source": name} for name in mounts]}
+    node = {**READY[0], "ID": "4", "Spec": {"Availability": availability}, "Description": {"Hostname": "n4"}}
+
+    error = placement_failure(web, [unplaced("scheduling constraints not satisfied on 1 node")], [node])
+
+    assert ("pinned to n4, and only that node has the volume data: activate n4" in error) == is_explained
