@@ -262,11 +262,11 @@ class Cluster(Swarm, FaultMethods):
 
         Raises BadStack with every obstacle that the files show, and the errors of `deploy`.
         """
-        from pytest_swarm.stack.stack import ProjectOptions, deploy_project
+        from pytest_swarm.stack.deploy_stack import StackArguments, deploy_project
 
         contents = {"secrets": secrets or {}, "configs": configs or {}}
-        options = ProjectOptions(files, name, from_ref, tuple(migrate), seed, service, without, profiles, contents)
-        return deploy_project(self, options, timeout)
+        arguments = StackArguments(files, name, from_ref, tuple(migrate), seed, service, without, profiles, contents)
+        return deploy_project(self, arguments, timeout)
 
     def _check_shutdown(self, service: Service, request: Mapping[str, Any]) -> ShutdownAudit:
         from pytest_swarm.shutdown.explicit import check_service

@@ -1,4 +1,4 @@
-"""Routes the requests of `load(stack)` to the entrance of a running stack."""
+"""Routes the requests of `load(stack)` and of `check` to the entrance of a running stack."""
 
 from __future__ import annotations
 
@@ -16,10 +16,12 @@ from pytest_swarm.cluster.services.task_ports import wait_until_listening
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.project.hosts import hosts_of
 from pytest_swarm.runtime.errors import is_expected
-from pytest_swarm.stack.entrance_choice import NoEntrance, choose_entrance
+from pytest_swarm.runtime.messages import Message
+from pytest_swarm.stack.entrance_choice import NoEntrance, choose_entrance, published_ports, web_ports
 from pytest_swarm.stack.members import running_roles
 from pytest_swarm.stack.port_discovery import discover_port
-from pytest_swarm.stack.project import StackProject, image_settings
+from pytest_swarm.stack.project import StackProject
+from pytest_swarm.stack.project_images import image_settings
 from pytest_swarm.stack.roles import Roles, exposed_by
 from pytest_swarm.stack.stack import Stack
 from swarm_loadgen.user_file.site import Address
@@ -37,18 +39,62 @@ class Route(NamedTuple):
     settings: LoadSettings
 
 
-def route_of(stack: Stack, settings: LoadSettings, through: Service | None) -> Route:
-    """Implements `load(stack)`. Raises BadLoad."""
+def planned_entrance(project: StackProject, settings: LoadSettings, through: str) -> tuple[str, int | None]:
+    """Return the entrance and its port from the plan of a command's release, before anything boots.
+
+    `through` is SERVICE, SERVICE:PORT or :PORT. Raises BadStack.
+    """
+    roles = project.roles
+    main = project.request.service
+    ports = {name: published_ports(body) for name, body in project.plan.configuration["services"].items()}
+    addresses = [("", settings.destination.port)] if settings.destination else []
+    # A store may speak HTTP, and be what the check is about.
+    is_subject = main == project.files.options.release.service or not web_ports(roles, ports)
+    if is_subject and main in roles.stores and ports[main] and not (through or addresses):
+        return main, None
+    return choose_entrance(roles, ports, addresses, main, through)
+
+
+def route_of(
+    stack: Stack,
+    settings: LoadSettings,
+    through: Service | None,
+    *,
+    measured: Service | None = None,
+    finds_scheme: bool = False,
+    scheme_is_given: bool = False,
+) -> Route:
+    """Wait for the stack's servers, and choose what the arguments leave open. Raises BadLoad, and BadStack.
+
+    With `finds_scheme`, the entrance is probed even if it has only one port, and the choice is noted.
+    """
     swarm = stack._swarm
     project = stack._project
-    if project is None:
-        return _route(swarm, stack, running_roles(stack), settings, through=through, preferred="")
-    _wait_for_servers(swarm, stack, project)
-    preferred = project.request.service
-    if routed := _behind_traefik(project, settings):
-        preferred = preferred or routed
-        settings = _with_site(swarm, settings, site_of(project.plan.configuration["services"][routed]))
-    return _route(swarm, stack, project.roles, settings, through=through, preferred=preferred)
+    roles = project.roles if project else running_roles(stack)
+    preferred = project.request.service if project else ""
+    if project is not None:
+        _wait_for_servers(swarm, stack, project)
+        is_direct = measured is not None and measured is through
+        if not is_direct and (routed := _behind_traefik(project, settings)):
+            preferred = preferred or routed
+            settings = _with_site(stack, settings, site_of(project.plan.configuration["services"][routed]))
+    behind, entrance, port = _ends(stack, roles, settings, through, preferred)
+    measured = measured or behind
+    is_proxied = measured is not entrance
+    published = entrance.deployment.publish
+    if finds_scheme or _HTTPS_PORT in published.values() or (port is None and len(published) > 1):
+        is_given = scheme_is_given or settings.scheme != "http"
+        settings, note = discover_port(swarm, entrance, settings, port, is_proxied=is_proxied, scheme_is_given=is_given)
+        if finds_scheme and note:
+            stack._notices.note(note)
+    elif port is not None:
+        settings = dataclasses.replace(settings, port=port)
+    proxies = [name for name in sorted(roles.proxies) if stack[name].deployment.publish]
+    bypassed = [name for name in proxies if stack[name] is not entrance]
+    if bypassed and not is_proxied:
+        template = "the load bypasses {proxy}: {use.through:{proxy!r}} tests that proxy too"
+        stack._notices.note(Message(template, proxy=bypassed[0]))
+    return Route(measured, entrance if is_proxied else None, settings)
 
 
 def _behind_traefik(project: StackProject, settings: LoadSettings) -> str:
@@ -64,13 +110,14 @@ def _behind_traefik(project: StackProject, settings: LoadSettings) -> str:
     return roles.likeliest(named or chosen or routed)
 
 
-def _with_site(swarm: Swarm, settings: LoadSettings, site: str) -> LoadSettings:
+def _with_site(stack: Stack, settings: LoadSettings, site: str) -> LoadSettings:
     """Traefik returns 404 for any other host. It gets no certificate without a route out."""
     if not site or _addresses(settings) or "host" in map(str.lower, settings.headers):
         return settings
     scheme: Scheme = "https" if site.startswith("https:") else settings.scheme
     origin = f"{scheme}://{urlsplit(site).netloc}"
-    swarm.progress.note(f"the cluster gets the requests as {origin}, from Traefik's labels: url= names another site")
+    template = "the cluster gets the requests as {origin}, from Traefik's labels: {use.url} names another site"
+    stack._notices.note(Message(template, origin=origin))
     url = origin if settings.locustfile else origin + settings.path
     return dataclasses.replace(settings, url=url, scheme=scheme, insecure=True)
 
@@ -89,16 +136,13 @@ def _wait_for_servers(swarm: Swarm, services: Mapping[str, Service], project: St
                 wait_until_listening(swarm, services[name], deadline - time.monotonic())
 
 
-def _route(
-    swarm: Swarm,
-    services: Mapping[str, Service],
-    roles: Roles,
-    settings: LoadSettings,
-    *,
-    through: Service | None,
-    preferred: str,
-) -> Route:
-    """`preferred` is the service that the test has named, if any. Raises BadLoad."""
+def _ends(
+    services: Mapping[str, Service], roles: Roles, settings: LoadSettings, through: Service | None, preferred: str
+) -> tuple[Service, Service, int | None]:
+    """Return the application that serves the requests, their entrance, and its port if the load names one.
+
+    `preferred` is the service that the user has named, if any. Raises BadLoad.
+    """
     names = {services[name]: name for name in roles.members}
     ports = {name: service.deployment.publish for service, name in names.items()}
     addresses = _addresses(settings)
@@ -113,20 +157,8 @@ def _route(
         through = services[name]
         port = port or found
     if through in names:
-        measured = services[roles.behind(names[through], preferred)]
-    else:
-        measured = services[preferred or roles.likeliest(roles.applications)]
-    is_proxied = measured is not through
-    published = through.deployment.publish
-    if _HTTPS_PORT in published.values() or (port is None and len(published) > 1):
-        is_given = settings.scheme != "http"
-        settings, _ = discover_port(swarm, through, settings, port, is_proxied=is_proxied, scheme_is_given=is_given)
-    elif port is not None:
-        settings = dataclasses.replace(settings, port=port)
-    bypassed = [name for name in sorted(roles.proxies) if ports[name] and services[name] is not through]
-    if bypassed and not is_proxied:
-        swarm.progress.note(f"the load bypasses {bypassed[0]}: through={bypassed[0]!r} tests that proxy too")
-    return Route(measured, through if is_proxied else None, settings)
+        return services[roles.behind(names[through], preferred)], through, port
+    return services[preferred or roles.likeliest(roles.applications)], through, port
 
 
 def _addresses(settings: LoadSettings) -> list[Address]:

@@ -1,34 +1,30 @@
-"""Reads a team's project for `deploy_stack`: the version to deploy, and what a release without arguments changes."""
+"""Reads and plans a team's project, for `deploy_stack` and `check` alike. Neither step needs a cluster."""
 
 from __future__ import annotations
 
 import contextlib
 import dataclasses
 import posixpath
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import cast
+from typing import NamedTuple
 
 from pytest_swarm.analysis.audits.release.release import VersionNames
 from pytest_swarm.cluster.compose.compose_files import Merged, find_file, resolve
-from pytest_swarm.cluster.compose.payloads import Given
-from pytest_swarm.cluster.compose.plan import StackPlan, stack_name
-from pytest_swarm.cluster.compose.provisioning import StackCluster, image_sources
+from pytest_swarm.cluster.compose.obstacles import Text
+from pytest_swarm.cluster.compose.plan import StackPlan
 from pytest_swarm.cluster.compose.selection import Selection
-from pytest_swarm.cluster.compose.translation import BadStack, Body
-from pytest_swarm.cluster.images.services import has_image
-from pytest_swarm.cluster.stack_images import HasStackImages
-from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.cluster.compose.translation import Body
 from pytest_swarm.runtime.errors import is_expected
-from pytest_swarm.runtime.nested import lookup
 from pytest_swarm.stack.changes import BuiltVersion, changed_files
 from pytest_swarm.stack.discovery import unread_override
 from pytest_swarm.stack.file_kinds import may_be_released
 from pytest_swarm.stack.git_ref import Versions, built_versions
+from pytest_swarm.stack.initial_data import InitialCommands
 from pytest_swarm.stack.members import planned_members
 from pytest_swarm.stack.migrations import is_setup
-from pytest_swarm.stack.preflight import Preflight, capacity_of
-from pytest_swarm.stack.release_plan import ReleaseRequest, repository_of
+from pytest_swarm.stack.preflight import Preflight
+from pytest_swarm.stack.release_plan import NoChange, ReleaseRequest, main_service, repository_of
 from pytest_swarm.stack.roles import Roles, roles_of
 from pytest_swarm.stack.selected import selecting
 from pytest_swarm.stack.version_plans import VersionPlans
@@ -36,36 +32,83 @@ from pytest_swarm.stack.version_plans import VersionPlans
 __tracebackhide__ = is_expected
 
 
-@dataclasses.dataclass(frozen=True)
+@dataclasses.dataclass(frozen=True, kw_only=True)
 class ProjectOptions:
-    """The arguments of `deploy_stack`."""
+    """The arguments of `deploy_stack`, or the options of `check`."""
 
     files: Sequence[str | Path]
-    name: str
-    from_ref: str
-    migrate: tuple[str, ...] = dataclasses.field(repr=False)
-    seed: Sequence[str] = dataclasses.field(repr=False)
-    service: str
-    without: Sequence[str]
-    profiles: Sequence[str]
-    contents: Given = dataclasses.field(repr=False)
-    """Those of `secrets` and `configs`."""
+    from_ref: str = ""
+    release: ReleaseRequest = dataclasses.field(default_factory=ReleaseRequest)
+    is_only_release: bool = False
+    """Whether `release` is complete, as in a command. A test names its releases later, and may change any service."""
+    through: str = ""
+    """The service that receives the requests, if it is known before the deploy."""
+    seeds: tuple[tuple[str, ...], ...] = dataclasses.field(default=(), repr=False)
+    selection: Selection = dataclasses.field(default_factory=Selection)
+
+
+class Notices(NamedTuple):
+    """How a front end shows a note and a warning."""
+
+    note: Callable[[Text], None]
+    warn: Callable[[str], None]
+
+
+@dataclasses.dataclass(frozen=True)
+class ProjectFiles:
+    """The Compose models of a project. There is no `new` one if a release only names images."""
+
+    options: ProjectOptions
+    old: Merged
+    new: Merged | None
+    request: ReleaseRequest
+    """The release of the options, with the files and the names of the versions."""
+    selection_files: Sequence[Path] = ()
+    versions: Versions | None = None
+    """The exports, if the old version is a git ref."""
 
 
 @dataclasses.dataclass(frozen=True)
 class StackProject:
+    """A planned project: the version to deploy, and what a release without arguments changes."""
+
+    files: ProjectFiles
     plans: VersionPlans
-    """The new version is the working tree, if the deployed one is a git ref."""
     roles: Roles
-    request: ReleaseRequest = dataclasses.field(default_factory=ReleaseRequest)
+    request: ReleaseRequest
     """What a release does unless its arguments say otherwise."""
-    selection_files: Sequence[Path] = ()
-    doubt: Callable[[], str] = str
-    """If the working tree changes no service, this returns why a change may have been missed, or ""."""
 
     @property
     def plan(self) -> StackPlan:
         return self.plans.old
+
+    def with_images(self, images: Mapping[str, Body]) -> StackProject:
+        """Return the project with the roles that the configurations of its images show."""
+        return dataclasses.replace(self, roles=_roles(self.files, self.plan, images))
+
+    def initial_commands(self) -> InitialCommands:
+        """Return the commands that create the old version's data. Raises BadStack if their service is ambiguous."""
+        options = self.files.options
+        request = self.request
+        # Without a ref or seeds, the migration of a command may be meant for the new version alone.
+        if options.is_only_release and not (options.from_ref or options.seeds):
+            return InitialCommands()
+        service = ""
+        if request.service:
+            service = main_service(request, self.roles.members, (), "")
+        elif request.migrate or options.seeds:
+            service = self.roles.command_service()
+        return InitialCommands(service, request.migrate, options.seeds)
+
+    def doubt(self) -> str:
+        """Return why a change may have been missed, given that the working tree changes no service; or ""."""
+        versions = self.files.versions
+        if versions is None:
+            return ""
+        exports = (BuiltVersion(checkout.root, self.files.old, {}) for checkout in versions.checkouts)
+        # A stack of ready-made images has missed nothing if no code differs.
+        may_have_missed = self.roles.own or versions.has_changed or any(map(may_be_released, changed_files(*exports)))
+        return str(versions.nothing_to_release().doubt) if may_have_missed else ""
 
     def restarted_with(self, main: str) -> frozenset[str]:
         """Return the services whose tasks a release without a new version replaces. `main` is under load, if known.
@@ -94,85 +137,87 @@ class StackProject:
 
 
 def read_project(
-    swarm: Swarm, options: ProjectOptions, selection: Selection, resources: contextlib.ExitStack
-) -> StackProject:
-    """Begin to load the images of both versions into the nodes. `resources` gets the checkouts. Raises BadStack."""
-    cluster = cast(StackCluster, swarm)
-    progress = swarm.progress
+    options: ProjectOptions,
+    preflight: Preflight,
+    notices: Notices,
+    resources: contextlib.ExitStack,
+    before_builds: Callable[[Merged], None] = lambda _: None,
+) -> ProjectFiles:
+    """Read the Compose files of both versions. With a git ref, export and build them first. Raises BadStack.
+
+    `resources` gets the exports. `before_builds` is called with the old version once the preflight has passed it.
+    """
+    progress = preflight.progress
     files = [find_file(Path(file)) for file in options.files]
-    if not files:
-        raise BadStack("deploy_stack needs a compose file")
-    name = options.name or stack_name(files[0].parent)
     for override in unread_override(files):
-        progress.note(f"{override.name} is not read, as with `docker compose -f`: name it too if the stack needs it")
-    request = ReleaseRequest(migrate=options.migrate, service=options.service)
-    versions = None
-    preflight = _preflight(swarm, name, options, request)
+        notices.note(f"{override.name} is not read, as with `docker compose -f`: name it too if the stack needs it")
 
-    def before_builds(old: Merged, new: Merged) -> None:
+    def check_exports(old: Merged, new: Merged) -> None:
         preflight.check_exports(old, new)
-        _load_during_builds(cluster, old)
+        before_builds(old)
 
-    with progress.durations.of("preparing the versions"), preflight.completing_errors(tuple(files), selection):
-        added = resources.enter_context(selecting(selection, files, progress.note))
+    request = options.release
+    versions = None
+    with preflight.completing_errors(tuple(files), options.selection):
+        added = resources.enter_context(selecting(options.selection, files, notices.note))
         files += added
         if options.from_ref:
             building = built_versions(
                 options.from_ref,
                 files,
                 request,
-                cluster.host,
+                preflight.host,
                 None,
                 progress,
-                progress.note,
-                before_builds=before_builds,
+                notices.note,
+                before_builds=check_exports,
             )
             versions = resources.enter_context(building)
             files = versions.old_files
             request = versions.request
-        merged = read_stack(files, progress)
-        if versions is None:
-            preflight.check(merged)
-            _load_during_builds(cluster, merged)
-        # A command or a new version must find a service's volumes. Otherwise tasks stay free to move, as in a drain.
-        is_pinned = options.from_ref or options.migrate or options.seed
-        pinned = list(merged.configuration["services"]) if is_pinned else []
-        plans = preflight.plan(merged, read_stack(request.to, progress) if request.to else None, pinned)
-    load_stack_images(cluster, plans.needs)
-    roles = observed_roles(swarm, plans.old, _built_services(merged, request.names))
+        elif request.to:
+            request = dataclasses.replace(request, to=(*map(find_file, request.to), *added))
+        old = read_stack(files, progress)
+    new = read_stack(request.to, progress) if request.to else None
+    return ProjectFiles(options, old, new, request, added, versions)
+
+
+def plan_project(files: ProjectFiles, preflight: Preflight, *, is_checked: bool = False) -> StackProject:
+    """Plan both versions, and run the preflight unless it `is_checked`. Raises BadStack."""
+    options = files.options
+    request = files.request
+    # A pinned service stays with its volumes, where a command or a new version must find them. Others are free to
+    # move, as in a drain.
+    pinned: set[str] = set()
+    if options.is_only_release:
+        main, changed = _released_services(files, preflight.plan(files.old, files.new))
+        request = dataclasses.replace(request, service=main)
+        pinned = {main, *changed}
+    elif options.from_ref or request.migrate or options.seeds:
+        pinned = set(files.old.configuration["services"])
+    if not is_checked:
+        preflight.check(files.old, files.new)
+    plans = preflight.plan(files.old, files.new, pinned)
+    return StackProject(files, plans, _roles(files, plans.old, {}), request)
+
+
+def _released_services(files: ProjectFiles, draft: VersionPlans) -> tuple[str, list[str]]:
+    """Return the service to measure, and all that the release changes. Raises NoChange, and BadStack."""
+    request = files.request
+    changed = draft.changed_by(request)
+    main = _roles(files, draft.old, {}).main(request, changed, files.options.through)
+    if draft.new and draft.new.configuration == draft.old.configuration and not (changed or request.migrate):
+        raise NoChange(f"--to {request.to[-1]} describes the same stack: change an image or a setting in it")
+    return main, changed
+
+
+def _roles(files: ProjectFiles, plan: StackPlan, images: Mapping[str, Body]) -> Roles:
+    """Tell the services apart. The project's own are those that build or mount its code."""
+    merged = files.old
+    built = _built_services(merged, files.request.names)
+    roles = roles_of(planned_members(plan), plan.configuration["services"], images, built)
     mounting = BuiltVersion(merged.folder, merged, {}).with_own_code() - roles.stores - roles.proxies - roles.tools
-    roles = dataclasses.replace(roles, own=roles.own | mounting)
-    project = StackProject(plans, roles, request, added)
-    if versions is None:
-        return project
-    return dataclasses.replace(project, doubt=lambda: _doubt(versions, merged, roles))
-
-
-def _preflight(swarm: Swarm, name: str, options: ProjectOptions, request: ReleaseRequest) -> Preflight:
-    cluster = cast(StackCluster, swarm)
-    roles = [node["Spec"]["Role"] for node in swarm.api.nodes()]
-    others = [service for service in swarm.api.services() if not service["Spec"]["Name"].startswith(f"{name}_")]
-    has_entrance = any(lookup(service, "Spec.EndpointSpec.Ports") for service in others)
-    return Preflight(
-        host=cluster.host,
-        progress=swarm.progress,
-        announce=lambda text: swarm.progress.note(str(text)),
-        name=name,
-        publish_mode=swarm.engine.publish_mode(),
-        capacity=capacity_of(cluster.host, len(roles), roles.count("manager"), has_entrance=has_entrance),
-        given=options.contents,
-        labels=cluster._new_labels(),
-        provided=cluster.given_images,
-        request=request,
-        has_commands=bool(options.migrate or options.seed),
-    )
-
-
-def _doubt(versions: Versions, merged: Merged, roles: Roles) -> str:
-    """A stack of ready-made images has missed nothing if no code differs."""
-    exports = (BuiltVersion(checkout.root, merged, {}) for checkout in versions.checkouts)
-    may_have_missed = roles.own or versions.has_changed or any(map(may_be_released, changed_files(*exports)))
-    return str(versions.nothing_to_release().doubt) if may_have_missed else ""
+    return dataclasses.replace(roles, own=roles.own | mounting)
 
 
 def read_stack(files: Sequence[Path], progress: Callable[[str], None]) -> Merged:
@@ -188,54 +233,9 @@ def read_stack(files: Sequence[Path], progress: Callable[[str], None]) -> Merged
     return dataclasses.replace(merged, configuration=configuration, notes=(*merged.notes, *notes))
 
 
-def observed_roles(swarm: Swarm, plan: StackPlan, own: Collection[str] = ()) -> Roles:
-    return roles_of(planned_members(plan), plan.configuration["services"], image_settings(swarm, plan), own)
-
-
-def image_settings(swarm: Swarm, plan: StackPlan) -> dict[str, Body]:
-    """Return the configuration of each service's image in the nodes, or on its way there."""
-    from docker.errors import NotFound
-
-    found = {}
-    for name, body in plan.configuration["services"].items():
-        pending = swarm._stack_images.pending_settings(body["image"]) if isinstance(swarm, HasStackImages) else None
-        if pending is not None:
-            found[name] = pending
-            continue
-        with contextlib.suppress(NotFound):  # the service's tasks report that
-            found[name] = swarm.api.inspect_image(body["image"]).get("Config") or {}
-    return found
-
-
 def _built_services(merged: Merged, names: VersionNames | None) -> set[str]:
     """A worker often names the image that another service builds."""
     bodies: Mapping[str, Body] = merged.configuration["services"]
     built = {body["image"] for body in bodies.values() if "build" in body and "image" in body}
     built.update(names.old_images if names else ())
     return {name for name, body in bodies.items() if "build" in body or body["image"] in built}
-
-
-def _load_during_builds(cluster: StackCluster, merged: Merged) -> None:
-    """Begin to load the ready-made images. Without a build, one transfer of all images sends shared layers once."""
-    bodies: Collection[Body] = merged.configuration["services"].values()
-    if built := {body.get("image") for body in bodies if "build" in body}:
-        ready_made = {body["image"] for body in bodies if "image" in body} - built - cluster.given_images
-        cast(HasStackImages, cluster)._stack_images.expect(ready_made)
-
-
-def load_stack_images(cluster: StackCluster, plan: StackPlan, *, is_release: bool = False) -> None:
-    """Load the plan's images, except those of `swarm_images`. Raises BadStack."""
-
-    def is_provided(tag: str, name: str) -> bool:
-        if tag in cluster.given_images:
-            return True
-        # The first deploy has built it, and the old version still runs it.
-        return is_release and not has_image(cluster.host, name) and has_image(cluster.nodes[0].client, tag)
-
-    images = {tag: name for tag, name in plan.images.items() if not is_provided(tag, name)}
-    needed = dataclasses.replace(plan, images=images)
-    sources = image_sources(cluster.host, needed, cluster.progress, cluster.progress.note)
-    if is_release:
-        cluster._load_stack_images(sources)
-    else:  # the first deploy waits for each image when it needs it
-        cast(HasStackImages, cluster)._stack_images.begin(sources)

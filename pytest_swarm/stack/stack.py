@@ -12,9 +12,9 @@ from typing import cast
 from pytest_swarm.analysis.audits.release.release import ReleaseCode
 from pytest_swarm.analysis.log_errors import SEARCHED_LINES, excerpt
 from pytest_swarm.cluster.compose.compose_files import find_file
+from pytest_swarm.cluster.compose.plan import StackPlan
 from pytest_swarm.cluster.compose.provisioning import StackCluster
-from pytest_swarm.cluster.compose.selection import Selection
-from pytest_swarm.cluster.compose.translation import BadStack
+from pytest_swarm.cluster.compose.translation import BadStack, note
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.services.conditions import OperationFailed, may_exit, state_of
 from pytest_swarm.cluster.services.service import QUOTED_LINES, Service, removal_steps
@@ -22,17 +22,14 @@ from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import ExpectedError, is_expected
-from pytest_swarm.runtime.messages import Detail
 from pytest_swarm.runtime.values import Duration
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 from pytest_swarm.stack.first_deploy import FirstDeploy
-from pytest_swarm.stack.initial_data import InitialCommands
 from pytest_swarm.stack.preparation import prepare, with_new_images
-from pytest_swarm.stack.project import ProjectOptions as ProjectOptions
-from pytest_swarm.stack.project import StackProject, load_stack_images, read_project, read_stack
+from pytest_swarm.stack.project import Notices, StackProject, read_stack
+from pytest_swarm.stack.project_images import image_settings, load_stack_images
 from pytest_swarm.stack.release import Release, take_steps
-from pytest_swarm.stack.release_plan import ReleaseRequest, main_service, parse_command, repository_of
-from pytest_swarm.stack.selected import names_in
+from pytest_swarm.stack.release_plan import ReleaseRequest, parse_command, repository_of
 from pytest_swarm.stack.under_load import loads_on
 from pytest_swarm.stack.version_plans import plan_after
 
@@ -59,10 +56,17 @@ class Stack(Mapping[str, Service]):
 
     # Not a dict, whose `update` method could be mistaken for a service update.
 
-    def __init__(self, name: str, services: Mapping[str, Service], project: StackProject | None = None) -> None:
+    def __init__(
+        self,
+        name: str,
+        services: Mapping[str, Service],
+        project: StackProject | None = None,
+        notices: Notices | None = None,
+    ) -> None:
         self.name = name
         self._services = dict(services)
         self._project = project  # None on an existing swarm
+        self._notices = notices or Notices(lambda text: self._swarm.progress.note(str(text)), warnings.warn)
         self._releases: list[Release] = []
         self._has_prepared = False  # whether a release has had a new version
 
@@ -112,7 +116,9 @@ class Stack(Mapping[str, Service]):
     def _prepare(self, project: StackProject, given: ReleaseRequest, *, has_arguments: bool) -> Release:
         swarm = self._swarm
         plan = project.plan
+        notices = self._notices
         request = project.with_defaults(given)
+        has_arguments |= project.files.options.is_only_release
         if not has_arguments:
             main = given.service or self._measured() or request.service
             request = dataclasses.replace(request, restart=project.restarted_with(main), service=main)
@@ -121,20 +127,22 @@ class Stack(Mapping[str, Service]):
         next_plan = project.plans.new
         unloaded = dataclasses.replace(plan, images={})
         if given.to:
-            merged = read_stack([*given.to, *project.selection_files], swarm.progress)
+            merged = read_stack([*given.to, *project.files.selection_files], swarm.progress)
             next_plan = unloaded = plan_after(plan, merged, swarm.engine.publish_mode())
             for caveat in next_plan.caveats:
-                swarm.progress.note(str(caveat))
+                notices.note(caveat)
         # A team that deploys with Compose is not affected.
-        tell = warnings.warn if plan.has_swarm_settings else swarm.progress.note
+        tell = notices.warn if plan.has_swarm_settings else notices.note
         for refusal in next_plan.refusals if next_plan else ():
             tell(refusal)
         needed, request = with_new_images(unloaded, request, plan)
         load_stack_images(cast(StackCluster, swarm), needed, is_release=True)
         release = prepare(swarm, self._services, request, plan, next_plan)
+        for text in _notes_on(release, next_plan or plan):
+            notices.note(text)
         if release.is_restart and not project.roles.own:
             image = f"{repository_of(project.roles.members[release.main].image)}:TAG"
-            swarm.progress.note(
+            notices.note(
                 f"nothing is built and nothing differs, so the release only replaces the tasks of "
                 f'{", ".join(release.changes)}: name a new image with release(image="{image}")'
             )
@@ -178,7 +186,8 @@ class Stack(Mapping[str, Service]):
         if not release.under_load.loads:  # otherwise the verdict has the findings
             audit = release.audit()
             has_command = any(step.is_command for step in release.migrations)
-            expected = [ReleaseCode.ONLY_RESTARTED, ReleaseCode.VOLUMES_NOT_SHARED]  # the deploy noted the latter
+            # The deploy and the preparation have noted the last two.
+            expected = [ReleaseCode.ONLY_RESTARTED, ReleaseCode.VOLUMES_NOT_SHARED, ReleaseCode.SERVICE_LEFT_RUNNING]
             if has_command:
                 expected.append(ReleaseCode.NO_REPLICAS)
             for finding in audit.findings():
@@ -207,46 +216,45 @@ class Stack(Mapping[str, Service]):
         return cast(Swarm, next(iter(self.values())).cluster)
 
 
-def find_stack(swarm: Swarm, name: str, project: StackProject | None = None) -> Stack:
+def _notes_on(release: Release, final: StackPlan) -> list[str]:
+    """Say where the steps of a release differ from what its `final` files describe."""
+    one_shots = [step.name for step in release.migrations if not step.is_command]
+    late = [name for name in one_shots if release.main in final.depends_on.get(name, ())]
+    notes = note("the new file lacks {}, which docker stack deploy leaves running", release.left_running)
+    return notes + note(f"{{}} depends on {release.main}, but one-shot services run before its update", late, " and ")
+
+
+def find_stack(swarm: Swarm, name: str, project: StackProject | None = None, notices: Notices | None = None) -> Stack:
     """Return the deployed stack with this name. Raises BadStack if it has no services."""
     found = swarm.api.services(filters={"label": f"{NAMESPACE_LABEL}={name}"})
     names = sorted(str(service["Spec"]["Name"]) for service in found)
     if not names:
         raise BadStack(f"there is no stack {name!r}: docker stack ls lists the stacks")
-    return Stack(name, {service.removeprefix(f"{name}_"): swarm.service(service) for service in names}, project)
+    services = {service.removeprefix(f"{name}_"): swarm.service(service) for service in names}
+    return Stack(name, services, project, notices)
 
 
-def deploy_project(swarm: Swarm, options: ProjectOptions, timeout: float | None) -> Stack:
-    """Implements `Cluster.deploy_stack`."""
-    seeds = tuple(filter(None, (parse_command(line, "seed") for line in options.seed)))
-    selection = Selection(profiles=names_in(options.profiles), without=names_in(options.without))
-    try:
-        project = read_project(swarm, options, selection, cast(StackCluster, swarm)._until_closed)
-    except BadStack as error:  # pytest would show the frames of git, Compose and contextlib
-        raise BadStack(*error.args) from None
+def start_project(
+    swarm: Swarm,
+    project: StackProject,
+    notices: Notices,
+    timeout: float | None = None,
+    one_shot_timeout: float | None = None,
+) -> Stack:
+    """Deploy the old version of a planned project, whose images are in the nodes or on their way.
+
+    Raises BadStack, OperationFailed and DeadlineExceeded.
+    """
     plan = project.plan
-    request = project.request
-    service = ""
-    if options.service:
-        service = main_service(request, project.roles.members, (), "")
-    elif options.migrate or seeds:
-        service = project.roles.command_service()
-    for note in project.plans.notes:
-        show = swarm.progress.detail if isinstance(note, Detail) else swarm.progress.note
-        show(f"stack {plan.name}: {note}")
-    first = FirstDeploy(
-        swarm, plan, project.roles, InitialCommands(service, options.migrate, seeds), warnings.warn, timeout
-    )
+    project = project.with_images(image_settings(swarm, plan))
+    first = FirstDeploy(swarm, plan, project.roles, project.initial_commands(), notices.warn, timeout, one_shot_timeout)
     try:
-        request = first.run(request)
+        request = first.run(project.request)
     except (OperationFailed, DeadlineExceeded) as error:
         for reason in filter(None, [plan.hint, plan.stand_ins]):
             error.add_note(str(reason))
         raise
-    stack = find_stack(swarm, plan.name, dataclasses.replace(project, request=request))
-    for caveat in caveats_of(stack):
-        swarm.progress.note(caveat)
-    return stack
+    return find_stack(swarm, plan.name, dataclasses.replace(project, request=request), notices)
 
 
 def caveats_of(stack: Stack) -> list[str]:

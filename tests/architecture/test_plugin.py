@@ -59,7 +59,7 @@ def plugin_sources() -> list[Path]:
 
 
 def returns_a_stack(module: str, imported: str) -> bool:
-    return module in RETURNING_A_STACK and imported == "pytest_swarm.stack.stack"
+    return module in RETURNING_A_STACK and imported in ("pytest_swarm.stack.stack", "pytest_swarm.stack.deploy_stack")
 
 
 def test_each_part_of_the_plugin_imports_only_lower_layers() -> None:

@@ -62,12 +62,13 @@ def _with_shutdown(result: Result, deployment: DeployedStack, reporter: Reporter
 def _change(deployment: DeployedStack, config: CheckConfig) -> Iterator[ReleaseChange]:
     """Record a visit, if the configuration has a source for one, and make it the deployment's load."""
     release = deployment.release
-    if config.sources is None:
+    sources = deployment.sources
+    if sources is None:
         yield ReleaseChange(functools.partial(take_steps, release, config.hold, rollback=config.choices.rollback))
         return
     workload = deployment.workload
     progress = release.swarm.progress
     with contextlib.closing(Stages(SwarmBackend(release, deployment.through, workload, config.hold))) as stages:
-        skew, control = prepare_check(stages, config.sources, workload, config.given_rate, config.choices, progress)
+        skew, control = prepare_check(stages, sources, workload, config.given_rate, config.choices, progress)
         deployment.workload = control.workload
         yield ReleaseChange(skew.run, skew.audits)

@@ -46,6 +46,10 @@ class DeploymentConfig:
     start_timeout: float | None
     seeds: tuple[tuple[str, ...], ...] = dataclasses.field(repr=False)
     selection: Selection
+    from_ref: str | None
+    """The git ref of the old version; `files` are then those of the new one."""
+    sources: Sources | None
+    """What to record and replay, if anything."""
 
     def require_replicas(self, service: str, replicas: int | None) -> None:
         """Raise BadStack if `hold` cannot work. `replicas` is None for a global service."""
@@ -55,11 +59,7 @@ class DeploymentConfig:
 
 @dataclasses.dataclass(frozen=True)
 class CheckConfig(DeploymentConfig):
-    sources: Sources | None
-    """What to record and replay, if anything."""
     choices: Choices
-    from_ref: str | None
-    """The git ref of the old version; `files` are then those of the new one."""
     given_rate: float | None
 
 
@@ -96,8 +96,8 @@ def check_config(args: argparse.Namespace) -> tuple[CheckConfig, Options]:
     longest_request = parse_settings({"longest_request": args.longest_request}).longest_request
     on_overload: Literal["lower", "stop"] = "lower" if args.rate is None else "stop"
     workload = dataclasses.replace(workload, on_overload=on_overload, longest_request=longest_request)
-    shared = vars(deployment) | {"workload": workload}
-    config = CheckConfig(**shared, sources=sources, choices=choices, from_ref=args.from_ref, given_rate=args.rate)
+    shared = vars(deployment) | {"workload": workload, "sources": sources}
+    config = CheckConfig(**shared, choices=choices, given_rate=args.rate)
     return config, options
 
 
@@ -165,6 +165,8 @@ def _deployment(args: argparse.Namespace) -> tuple[DeploymentConfig, Options]:
         start_timeout=args.start_timeout,
         seeds=tuple(map(_seed, args.seed)),
         selection=Selection(profiles=names_in(args.profile), without=names_in(args.without)),
+        from_ref=args.from_ref,
+        sources=None,
     ), options
 
 

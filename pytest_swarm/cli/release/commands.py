@@ -9,7 +9,6 @@ from pytest_swarm.cli.release.check import check
 from pytest_swarm.cli.release.check_config import AdviseConfig, SkewConfig, config_of
 from pytest_swarm.cli.release.deployment import on_new_cluster
 from pytest_swarm.cli.release.existing_service import on_existing_swarm
-from pytest_swarm.cli.release.from_ref import with_versions
 from pytest_swarm.cli.release.skew import skew
 from pytest_swarm.cli.reporting import Reporter
 from pytest_swarm.runtime.console import Console
@@ -29,8 +28,7 @@ def run(command: str, args: argparse.Namespace, progress: Progress) -> int:
             return skew(config, reporter)
         if isinstance(config, AdviseConfig):
             return advise(deploy(config, reporter), config, reporter)
-        with with_versions(config, reporter) as config:
-            return check(deploy(config, reporter), config, reporter)
+        return check(deploy(config, reporter), config, reporter)
     except NotStarted as error:
         return reporter.write(reporter.unproven(str(error)))
     except NothingToRelease as found:

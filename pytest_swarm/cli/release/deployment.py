@@ -7,13 +7,14 @@ import dataclasses
 import functools
 import os
 from collections.abc import Callable, Iterator
+from typing import TYPE_CHECKING
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.cli.release.check_config import DeploymentConfig
-from pytest_swarm.cli.release.stack_plans import Plans, plan_check, preflight_of
+from pytest_swarm.cli.release.old_tests import with_old_tests
 from pytest_swarm.cli.reporting import Reporter
 from pytest_swarm.cluster.compose.compose_files import find_file
-from pytest_swarm.cluster.compose.plan import StackPlan
+from pytest_swarm.cluster.compose.plan import StackPlan, stack_name
 from pytest_swarm.cluster.compose.provisioning import image_sources
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.cluster.engines import engine_on
@@ -27,19 +28,24 @@ from pytest_swarm.measure.series import Series
 from pytest_swarm.measure.service_target import ServiceTarget
 from pytest_swarm.options import Options
 from pytest_swarm.runtime.host.engine_client import connect_host, docker_host_warning, host_route_warning
+from pytest_swarm.runtime.messages import Message
 from pytest_swarm.session.clusters import session_cluster
 from pytest_swarm.session.comparison import match_baseline
 from pytest_swarm.session.outcome import noting_kept_clusters
+from pytest_swarm.session.session import Session
+from pytest_swarm.skew.replay.recording import Sources
 from pytest_swarm.stack.database.schemas import StackSchemas
-from pytest_swarm.stack.entrance_choice import choose_entrance, published_ports, web_ports
-from pytest_swarm.stack.first_deploy import FirstDeploy
-from pytest_swarm.stack.initial_data import InitialCommands
-from pytest_swarm.stack.port_discovery import discover_port
-from pytest_swarm.stack.preparation import prepare
-from pytest_swarm.stack.project import observed_roles
+from pytest_swarm.stack.entrance import planned_entrance, route_of
+from pytest_swarm.stack.git_ref import releasable
+from pytest_swarm.stack.preflight import Preflight, capacity_of
+from pytest_swarm.stack.preparation import with_new_images
+from pytest_swarm.stack.project import Notices, ProjectFiles, ProjectOptions, plan_project, read_project
 from pytest_swarm.stack.release import MIGRATION_SECONDS, Release
-from pytest_swarm.stack.stack import caveats_of, find_stack, starting
+from pytest_swarm.stack.stack import caveats_of, start_project, starting
 from pytest_swarm.stack.sweeps.load_sweeps import LoadSweeps
+
+if TYPE_CHECKING:
+    import docker
 
 
 @dataclasses.dataclass
@@ -52,6 +58,8 @@ class DeployedStack:
     _: dataclasses.KW_ONLY
     through: Service | None
     workload: LoadSettings
+    sources: Sources | None
+    """What to record and replay, if anything."""
     hint: str = ""  # a note that suggests --reuse
     is_restored: bool = True
     """Set to False at the end if a service of an existing swarm could not be restored."""
@@ -65,75 +73,100 @@ Deploying = contextlib.AbstractContextManager[DeployedStack]
 
 @contextlib.contextmanager
 def on_new_cluster(config: DeploymentConfig, reporter: Reporter) -> Iterator[DeployedStack]:
-    """Boot a cluster, deploy the stack, and remove both at the end unless the options keep them."""
+    """Take the steps of a test's `deploy_stack`, `load(stack)` and `prepare_release`, with a boot after the plan.
+
+    The stack and the cluster are removed at the end, unless the options keep them.
+    """
     session = reporter.session
-    notes = reporter.console.notes
     options = session.options
     progress = session.progress
+    notes = reporter.console.notes
+    notices = Notices(lambda text: notes(Message("{text}", text=text).render(session.dialect)), notes)
     with contextlib.ExitStack() as resources:
         host = resources.enter_context(contextlib.closing(connect_host()))
+        preflight = _preflight(config, session, host, notices)
+        files, sources = _read(config, preflight, notices, resources)
+        reporter.names = files.request.names
         notes(docker_host_warning(host))
-        files = [find_file(path) for path in config.files]
         node_image = usable_node_image(host, progress, options.docker_version, options.engines[:1], notes)
         engine = engine_on(options.engines[0], host, node_image)
         match_baseline(session, engine)
-        plans = plan_check(config, preflight_of(config, reporter, host, engine.publish_mode()))
-        plan = plans.versions.old
-        main = plans.request.service
-        entrance, port = _entrance(plans, config)
+
         # Everything that may be missing is reported before a cluster boots.
-        images = find_images(image_sources(host, plans.needs, progress, progress.note), host, progress)
-        notes(*plans.notes, host_route_warning(host.version()["ApiVersion"]))
+        project = plan_project(files, dataclasses.replace(preflight, publish_mode=engine.publish_mode()))
+        main = project.request.service
+        config.require_replicas(main, project.roles.members[main].replicas)
+        entrance, port = planned_entrance(project, config.workload, config.through)
+        needs, _ = with_new_images(project.plans.needs, project.request, project.plan)
+        images = find_images(image_sources(host, needs, progress, progress.note), host, progress)
+        notes(*project.plans.notes, host_route_warning(host.version()["ApiVersion"]))
 
         resources.enter_context(noting_kept_clusters(session))
         booting = session_cluster(session, engine.name, host, node_image, images, reuse=options.reuse)
         cluster = resources.enter_context(booting)
-        configure = functools.partial(reporter.configure, f"{files[0].name}::{main}")
+        cluster.given_images.update(images)
+        configure = functools.partial(reporter.configure, f"{find_file(config.files[0]).name}::{main}")
         series = Series(cluster, configure, notes, schemas=StackSchemas, sweeps=LoadSweeps)
         resources.callback(series.close)
         if config.workload.locustfile is None:
             series.prepare()
-        _require_free_names(cluster, plan)
-        # Otherwise the command may be meant for the new version alone.
-        is_of_both = bool(config.release.names or config.seeds)
-        commands = InitialCommands(main, config.release.migrate, config.seeds) if is_of_both else InitialCommands()
-        roles = observed_roles(cluster, plan)
-        first = FirstDeploy(cluster, plan, roles, commands, notes, config.start_timeout, MIGRATION_SECONDS)
+        _require_free_names(cluster, project.plan)
+
         with starting():
-            request = first.run(plans.request)
-        stack = find_stack(cluster, plan.name)
+            stack = start_project(cluster, project, notices, config.start_timeout, MIGRATION_SECONDS)
         if has_run_once(stack[main].inspect(), stack[main].tasks()) and not config.release.service:
             main = entrance  # the file did not declare it as one-shot
-        service = stack[main]
-        through = stack[entrance] if entrance != main else None
-        workload, note = discover_port(
-            cluster,
+        route = route_of(
+            stack,
+            dataclasses.replace(config.workload, port=port),
             stack[entrance],
-            config.workload,
-            port,
-            is_proxied=bool(through),
+            measured=stack[main],
+            finds_scheme=True,
             scheme_is_given=config.scheme_is_given,
         )
-        notes(note)
-        hint = _reuse_hint(options, plan.name, cluster.boot_times.total)
-        request = dataclasses.replace(request, service=main)
         with starting():  # this waits for one-shot services that the file does not declare
-            release = prepare(cluster, dict(stack), request, plan, plans.versions.new)
+            release = stack.prepare_release(config.release.images, update=config.release.updates, service=main)
         notes(*caveats_of(stack))
-        yield DeployedStack(series, release, service, through=through, workload=workload, hint=hint)
+        hint = _reuse_hint(options, stack.name, cluster.boot_times.total)
+        yield DeployedStack(
+            series, release, route.service, through=route.through, workload=route.settings, sources=sources, hint=hint
+        )
 
 
-def _entrance(plans: Plans, config: DeploymentConfig) -> tuple[str, int | None]:
-    roles = plans.roles
-    main = plans.request.service
-    ports = {name: published_ports(body) for name, body in plans.versions.old.configuration["services"].items()}
-    destination = config.workload.destination
-    addresses = [("", destination.port)] if destination else []
-    # A store may speak HTTP, and be what the check is about.
-    is_subject = main == config.release.service or not web_ports(roles, ports)
-    if is_subject and main in roles.stores and ports[main] and not (config.through or addresses):
-        return main, None
-    return choose_entrance(roles, ports, addresses, main, config.through)
+def _preflight(config: DeploymentConfig, session: Session, host: docker.DockerClient, notices: Notices) -> Preflight:
+    """Return the preflight for a cluster that has not booted, and whose way to publish ports is not yet known."""
+    return Preflight(
+        host=host,
+        progress=session.progress,
+        announce=notices.note,
+        name=stack_name(find_file(config.files[0]).parent),
+        publish_mode="ingress",
+        capacity=capacity_of(host, session.options.nodes, session.options.managers),
+        given=config.external_files,
+        request=config.release,
+    )
+
+
+def _read(
+    config: DeploymentConfig, preflight: Preflight, notices: Notices, resources: contextlib.ExitStack
+) -> tuple[ProjectFiles, Sources | None]:
+    """Read the project, and find the old version's tests. Raises NothingToRelease, and BadStack."""
+    options = ProjectOptions(
+        files=config.files,
+        from_ref=config.from_ref or "",
+        release=config.release,
+        is_only_release=True,
+        through=config.through.partition(":")[0],
+        seeds=config.seeds,
+        selection=config.selection,
+    )
+    # If there is anything to release, the plan runs the preflight again, with the cluster's way to publish ports.
+    quiet = dataclasses.replace(preflight, announce=lambda _: None, pulls=False)
+    files = read_project(options, quiet, notices, resources)
+    if files.versions is None:
+        return files, config.sources
+    checkout, _, _ = resources.enter_context(releasable(contextlib.nullcontext(files.versions)))
+    return files, config.sources and with_old_tests(config.sources, checkout)
 
 
 def _reuse_hint(options: Options, name: str, boot_seconds: float) -> str:

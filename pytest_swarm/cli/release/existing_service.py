@@ -52,7 +52,7 @@ def on_existing_swarm(config: DeploymentConfig, reporter: Reporter) -> Iterator[
         console.alert(f"{swarm.name}: {_announcement(release, config)}")
         configure = functools.partial(reporter.configure, f"{swarm.name}::{release.main}")
         series = Series(swarm, configure, schemas=StackSchemas, sweeps=LoadSweeps)
-        deployment = DeployedStack(series, release, service, through=through, workload=workload)
+        deployment = DeployedStack(series, release, service, through=through, workload=workload, sources=config.sources)
         try:
             with contextlib.closing(series):
                 yield deployment

@@ -15,7 +15,7 @@ from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
 from pytest_swarm.cli.release.check_config import SkewConfig
 from pytest_swarm.cli.release.first_problem import FirstProblem
-from pytest_swarm.cli.release.from_ref import with_old_tests
+from pytest_swarm.cli.release.old_tests import with_old_tests
 from pytest_swarm.cli.reporting import FAILED, Reporter, exit_status
 from pytest_swarm.cluster.services.conditions import OperationFailed
 from pytest_swarm.measure.result import ChangeOutcome, Observation, Result, evaluate

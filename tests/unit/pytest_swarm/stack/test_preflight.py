@@ -12,14 +12,10 @@ import pytest
 from pytest_swarm.cluster.compose import provisioning
 from pytest_swarm.cluster.compose.capacity import Capacity
 from pytest_swarm.cluster.compose.compose_files import BadStack, Merged, resolve
-from pytest_swarm.cluster.compose.plan import plan_stack
 from pytest_swarm.cluster.compose.selection import Selection
-from pytest_swarm.stack.members import planned_members
 from pytest_swarm.stack.preflight import Preflight
-from pytest_swarm.stack.project import StackProject
-from pytest_swarm.stack.release_plan import ReleaseRequest
-from pytest_swarm.stack.roles import roles_of
-from pytest_swarm.stack.version_plans import VersionPlans
+from pytest_swarm.stack.project import ProjectFiles, ProjectOptions, StackProject, plan_project
+from pytest_swarm.stack.release_plan import NoChange, ReleaseRequest
 from tests.unit.pytest_swarm.stack.test_stack import engine
 
 STACK = """
@@ -143,11 +139,52 @@ def test_the_ref_gets_a_secret_that_is_not_committed(tmp_path: Path) -> None:
     assert (old.folder / "token").read_text() == "t"
 
 
+def planned(services: dict[str, Any], new: dict[str, Any] | None = None, **settings: Any) -> StackProject:
+    def model(bodies: dict[str, Any]) -> Merged:
+        return Merged({"services": bodies}, model={"services": bodies})
+
+    options = ProjectOptions(files=(), **settings)
+    return plan_project(ProjectFiles(options, model(services), new and model(new), options.release), preflight([]))
+
+
 def test_without_a_build_the_applications_of_one_publisher_are_restarted() -> None:
     images = {"web": "acme/web:1", "job": "acme/job:1", "db": "acme/postgres:1", "charts": "grafana/grafana:1"}
     services = {name: {"image": image} for name, image in images.items()}
-    plan = plan_stack("shop", Merged({"services": services}), "ingress")
 
-    project = StackProject(VersionPlans(plan, None), roles_of(planned_members(plan), services, {}, ()))
+    project = planned(services)
 
     assert project.restarted_with("web") == {"web", "job"}
+
+
+def with_volume(image: str, name: str) -> dict[str, Any]:
+    return {"image": image, "volumes": [{"type": "volume", "source": name, "target": "/data"}]}
+
+
+@pytest.mark.parametrize(
+    ("settings", "pinned", "service"),
+    [
+        ({}, set(), ""),
+        ({"from_ref": "main"}, {"web", "db"}, ""),
+        ({"release": ReleaseRequest(images=("shop:2",)), "is_only_release": True}, {"web"}, "web"),
+    ],
+    ids=["no release", "a test", "a command"],
+)
+def test_each_service_that_a_release_may_replace_is_pinned(settings: Any, pinned: set[str], service: str) -> None:
+    project = planned({"web": with_volume("shop:1", "files") | WEB, "db": with_volume("postgres:17", "db")}, **settings)
+
+    assert (set(project.plan.updated), project.request.service) == (pinned, service)
+
+
+@pytest.mark.parametrize(
+    ("settings", "migrates"),
+    [({}, True), ({"is_only_release": True}, False), ({"is_only_release": True, "from_ref": "main"}, True)],
+)
+def test_a_command_migrates_the_old_version_only_if_that_is_a_ref(settings: Any, migrates: bool) -> None:
+    project = planned({"web": WEB}, release=ReleaseRequest(migrate=("up",)), **settings)
+
+    assert bool(project.initial_commands().migrate) == migrates
+
+
+def test_a_command_refuses_new_files_that_change_nothing() -> None:
+    with pytest.raises(NoChange, match="describes the same stack"):
+        planned({"web": WEB}, {"web": WEB}, release=ReleaseRequest(to=(Path("new.yml"),)), is_only_release=True)

@@ -52,8 +52,8 @@ def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     files = dict.fromkeys(["src/app.py", "web.env", "site.conf", "db/1.sql"], "A=1")
     commit(folder := tmp_path / "shop", {"compose.yml": COMPOSE, **files})
     monkeypatch.chdir(folder)
-    host = Mock(info=lambda: {"NCPU": 2, "MemTotal": 2**32})
-    monkeypatch.setattr("pytest_swarm.cli.release.from_ref.connect_host", lambda: host)
+    host = Mock(info=lambda: {"NCPU": 2, "MemTotal": 2**32}, images=Mock(get=lambda _: Mock(attrs={})))
+    monkeypatch.setattr("pytest_swarm.cli.release.deployment.connect_host", lambda: host)
     for module in ("cli.release.skew", "plugin.compose_switch"):
         monkeypatch.setattr(f"pytest_swarm.{module}.connected", lambda: contextlib.nullcontext(Mock()))
     return folder
