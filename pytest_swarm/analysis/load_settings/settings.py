@@ -243,7 +243,7 @@ def parse_settings(keywords: Mapping[str, Any]) -> LoadSettings:
         raise BadLoad(error.args[0] if isinstance(error.args[0], Message) else str(error)) from None
 
 
-def until_stopped(keywords: Mapping[str, Any]) -> Mapping[str, Any]:
+def until_stopped(keywords: dict[str, Any]) -> dict[str, Any]:
     """Make a closed load open-ended, unless its keywords set a number of requests."""
     is_closed = all(keywords.get(name) is None for name in ("locustfile", *_OPEN_ONLY))
     return {"requests": None, **keywords} if is_closed else keywords
