@@ -62,7 +62,6 @@ def observe(
         output = without_early_failures(ended.output, ended.sweeps.early_failures, operations)
         ended = dataclasses.replace(ended, output=output)
     ledger, early_cuts = _ledger_of(load, observers, ended)
-    audits = observers.stack.audits(ledger, ended.warmed_up, operations, observers.logs)
     causes: tuple[LossCause, ...] = ()
     not_saved: list[RunFinding] = []
     if ledger.lost:
@@ -73,7 +72,7 @@ def observe(
             replayed,
             swept,
             has_stale_upstreams=bool(route.has_stale_upstreams),
-            has_new_schema=audits.schema is not None and audits.schema.has_changed,
+            has_new_schema=observers.stack.has_new_schema(),
         )
         not_saved = save_recording(recording, load.config.results / RECORDING_FILE, ended.rows)
         causes = inspection.causes(recording)
@@ -103,6 +102,7 @@ def observe(
     hidden = hidden_losses(load, [observers.measured, *observers.others], ledger, ended.output.reads, operations)
     policy = observers.measured.new.policy
     info = ServiceInfo(engine, deployment.image, deployment.replicas, policy, version, title, hidden)
+    audits = observers.stack.audits(ledger, ended.warmed_up, operations, observers.logs)
     findings += migration_stalls(ledger, audits.metrics())
     orchestration = load.swarm.orchestration.since(observers.earlier_orchestration)
     audits = audits.merged(Audits(orchestration=orchestration, sweeps=ended.sweeps))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Protocol
@@ -85,11 +86,15 @@ class StackWatch:
         services = self._tasks.audit(began, operations) if self._tasks is not None else None
         if exceptions := self._exceptions(ledger, began, logs):
             services = structs.replace(services or ServicesAudit(), exceptions=exceptions)
-        schema = self.schemas.compare() if self.schemas is not None else None
+        schema = self._compared_schemas
         if schema is not None and services is not None:
             lines = [*(exception.line for exception in exceptions), *(failure.line for failure in services.failures)]
             schema = schema.explaining(lines)
         return Audits(services=services, schema=schema.with_requests(ledger) if schema else None)
+
+    def has_new_schema(self) -> bool:
+        """Whether the schema of one of the stack's databases has changed. Call this after the change."""
+        return self._compared_schemas is not None and self._compared_schemas.has_changed
 
     def keep_streamed(self, collector: LogCollector) -> None:
         """Archive the streamed logs: they are all that is left of a deleted task, or one on a failed node."""
@@ -98,6 +103,10 @@ class StackWatch:
         self._swarm.log_archive.add(
             bounded_log(source_of(task, self._spec), output[key]) for key, task in tasks.items() if key in output
         )
+
+    @functools.cached_property
+    def _compared_schemas(self) -> SchemaAudit | None:
+        return self.schemas.compare() if self.schemas is not None else None
 
     def _on_tasks(self, tasks: Sequence[ApiObject]) -> None:
         for task in tasks:

@@ -37,6 +37,7 @@ FixTrial = Callable[[ServiceFacts, Sequence[Entry]], ServiceFacts]
 """Adds what works in a task of the service. Its healthcheck must detect these error responses."""
 _NEED_A_TRIAL = DOWN_CAUSES | START_CAUSES | {Cause.PROXY, Cause.MARKED_DOWN}
 _OF_ONE_SERVICE = _NEED_A_TRIAL | STOP_CAUSES | {Cause.PORT_CHANGED}
+_MIGRATES_AT_START = "the schema changed without a migration step, and these failed while the first new task started"
 _MORE_PRECISE = {
     Cause.OLD_VERSION_MIGRATED: {Cause.NO_WAY_BACK},
     Cause.VERSIONS_CLASH: {Cause.OLD_VERSION_BROKEN, Cause.NEW_VERSION_TOO_EARLY, Cause.NO_WAY_BACK},
@@ -45,7 +46,6 @@ _MORE_PRECISE = {
 }
 """For the cause that a sweep shows, those of a load that agree with it, and also say when or how a request failed."""
 _EXAMPLES = 3
-_MIGRATES_AT_START = "the schema changed without a migration step, and these failed while the first new task started"
 _ONLY_IN_A_SWARM = "`docker compose up` ignores this fix: deploy on a swarm of one node (docs/recipes.md)"
 
 
