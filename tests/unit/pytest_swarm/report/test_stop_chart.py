@@ -145,7 +145,9 @@ def test_an_explicit_check_has_a_chart_and_rows(tmp_path: Path) -> None:
 
 
 def test_an_explicit_pass_has_its_caveats_and_limits(tmp_path: Path) -> None:
-    page = page_of(tmp_path, checks=[audit_of(stop_of(10.0, "finished", was_killed=True), fault=None)])
+    killed = stop_of(10.0, "finished", was_killed=True, requests=stop_of(1.5, "finished").requests)
+
+    page = page_of(tmp_path, checks=[audit_of(killed, fault=None)])
 
     assert page.xpath("//main//p/@class") == ["warning", "note"]
 
