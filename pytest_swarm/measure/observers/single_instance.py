@@ -80,7 +80,7 @@ def _deploy_settings(spec: Mapping[str, Any]) -> dict[str, object]:
     labels = dict(spec.get("Labels") or {})
     labels.pop(_IMAGE_LABEL, None)
     return {
-        "replicas": spec["Mode"],
+        "replicas": spec.get("Mode"),
         "update_config": update_policy(spec),
         "endpoint": (lookup(spec, "EndpointSpec.Mode") or "vip", ports_of(spec)),
         "labels": (labels, lookup(spec, "TaskTemplate.ContainerSpec.Labels") or {}),
