@@ -136,8 +136,11 @@ def _add_cause_of_latency(draft: Draft, run: Measured) -> None:
 
 def _as_problem(draft: Draft, run: Measured, versions: Versions) -> Problem:
     evidence = [Evidence(found.label, versions.shorten(found.text)) for found in draft.evidence]
+    quoted = [found.text for found in draft.evidence if found.label == "log"]
     for logged in _distinct(draft.logged, run.audits.schema_changes()):
-        evidence.append(Evidence("log", f"{logged.source}: {logged.line}".removeprefix(": ")))
+        # The diagnosis may already quote it, as the caller's account of the failure.
+        if not any(text.endswith(logged.line) for text in quoted):
+            evidence.append(Evidence("log", f"{logged.source}: {logged.line}".removeprefix(": ")))
     already_in = ""
     # Only a release has an old version to compare with.
     if draft.preexisting and run.audits.release:

@@ -15,7 +15,8 @@ from pytest_swarm.analysis.connection_tracking import TaskPlace
 from pytest_swarm.analysis.phases import Replacement
 from pytest_swarm.verdict.problems import problems_of
 from swarm_loadgen.record import Shape
-from tests.unit.pytest_swarm.verdict.releases import UPDATE, release
+from tests.unit.pytest_swarm.verdict.releases import UPDATE, logged, release
+from tests.unit.pytest_swarm.verdicts import evidence
 
 
 @pytest.mark.parametrize(
@@ -83,3 +84,12 @@ def test_a_service_that_was_down_behind_another_has_its_own_problem() -> None:
     problems = problems_of(dataclasses.replace(run, causes=(web,)))
 
     assert [(problem.title.partition(",")[0], problem.lost) for problem in problems] == [("At web", 5), ("At api", 0)]
+
+
+def test_an_exception_that_the_diagnosis_quotes_is_shown_once() -> None:
+    run = logged(release(Audits(), (Cause.OWN_FAILURE, range(160, 165))), "OSError: refused")
+    quoting = dataclasses.replace(run.causes[0], evidence=(("log", "web: OSError: refused"),))
+
+    (problem,) = problems_of(dataclasses.replace(run, causes=(quoting,)))
+
+    assert evidence(problem, "log") == ["web: OSError: refused"]
