@@ -21,7 +21,7 @@ from pytest_swarm.analysis.reachability import ServiceRoute, route_findings
 from pytest_swarm.analysis.user_file.audit import audit_locustfile
 from pytest_swarm.analysis.user_file.early_requests import without_early_failures
 from pytest_swarm.analysis.user_file.steady_failures import with_steady_failures
-from pytest_swarm.analysis.user_file.task_errors import after_accepted_losses
+from pytest_swarm.analysis.user_file.task_errors import raised_only_after_losses
 from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.load.first_responses import diagnose
 from pytest_swarm.measure.loss_causes import LossInspection
@@ -70,7 +70,12 @@ def observe(
         inspection = LossInspection(load, [observers.measured, *observers.others], ledger, ended.output.reads)
         replayed = replay.causes() if replay else {}
         swept = ended.sweeps.causes() if ended.sweeps else {}
-        recording = inspection.recording(replayed, swept, has_stale_upstreams=bool(route.has_stale_upstreams))
+        recording = inspection.recording(
+            replayed,
+            swept,
+            has_stale_upstreams=bool(route.has_stale_upstreams),
+            has_new_schema=observers.stack.has_new_schema(),
+        )
         not_saved = save_recording(recording, load.config.results / RECORDING_FILE, ended.rows)
         causes = inspection.causes(recording)
         diagnosed = recording.services
@@ -119,11 +124,11 @@ def _with_users(observed: Observation, expected: Expectations) -> Observation:
     """Add what the users of a Locust file did."""
     output = expected.output
     audit = audit_locustfile(observed.ledger, output.task_errors)
-    # An exception that is a problem, or that an accepted downtime has caused, needs no warning.
-    reported = [f"{task.location}: " for task in audit.failing_tasks]
-    if observed.outside_downtime is not None:
-        locations = after_accepted_losses(output.task_errors, observed.ledger, observed.outside_downtime)
-        reported += [f"{location}: " for location in locations]
+    # An exception that is a problem, or the consequence of a lost request, needs no warning.
+    locations = [task.location for task in audit.failing_tasks]
+    if observed.ledger.lost:
+        locations += raised_only_after_losses(output.task_errors)
+    reported = [f"{location}: " for location in locations]
     errors = tuple(error for error in output.errors if not any(location in error for location in reported))
     settings = observed.settings
     if "users" in settings.left_to_file and output.users >= settings.workers + settings.remote_workers:

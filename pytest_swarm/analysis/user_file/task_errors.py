@@ -6,7 +6,6 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.locustfile import FailingTask
-from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.responses.significance import Share, has_risen
 from swarm_loadgen.record import ACCEPTED, ANSWERED, ClientRecord
 from swarm_loadgen.user_file.accepted import route_of
@@ -56,12 +55,10 @@ def failing_tasks(errors: Sequence[TaskError], records: Sequence[ClientRecord], 
         )
 
 
-def after_accepted_losses(errors: Sequence[TaskError], ledger: Ledger, outside_downtime: Ledger) -> set[str]:
-    """Return the locations whose exceptions all followed a request that an accepted downtime had lost."""
-    accepted = {entry.record.request_id for entry in ledger.losses}
-    accepted -= {entry.record.request_id for entry in outside_downtime.losses}
-    others = {error.location for error in errors if error.request_id not in accepted}
-    return {error.location for error in errors} - others
+def raised_only_after_losses(errors: Sequence[TaskError]) -> set[str]:
+    """Return the locations whose exceptions all followed a lost request."""
+    unprovoked = {error.location for error in errors if not error.follows_failure}
+    return {error.location for error in errors} - unprovoked
 
 
 def _describe(record: ClientRecord, earlier: Sequence[ClientRecord]) -> str:

@@ -23,7 +23,6 @@ from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.outage_logs import unrelated_lines
 from pytest_swarm.analysis.phases import Operation, operations_in, split_into_phases
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
-from pytest_swarm.analysis.user_file.task_errors import after_accepted_losses
 from pytest_swarm.cluster.services.service_spec import update_policy
 from pytest_swarm.measure.recording_file import read_recording
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, ServiceInfo, evaluate
@@ -32,7 +31,6 @@ from pytest_swarm.report.summary import summarize_run
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.verdict.conclusion import verdict_of
 from pytest_swarm.verdict.problems import problems_of
-from swarm_loadgen.user_file.reports import TaskError
 from tests.unit.pytest_swarm.books import record
 from tests.unit.pytest_swarm.rollouts import EXPLAINERS
 
@@ -259,14 +257,6 @@ def test_an_exception_that_shows_no_other_fault_is_accepted(log: list) -> None:
 )
 def test_only_connection_errors_belong_to_a_downtime(lines: list[str], is_unrelated: bool) -> None:
     assert bool(list(unrelated_lines([(0.0, line) for line in lines], "db"))) is is_unrelated
-
-
-def test_an_exception_of_a_task_is_dropped_only_if_it_always_follows_an_accepted_loss() -> None:
-    run = judged(restart_of_cache(), downtime={"cache": 10})
-    places = [("a.py:1", 50), ("a.py:2", 50), ("a.py:2", 100)]
-    errors = [TaskError(0.0, place, "", "KeyError", "", record(number).request_id, True) for place, number in places]
-
-    assert after_accepted_losses(errors, run.ledger, run.judged) == {"a.py:1"}
 
 
 def test_one_line_names_every_service_and_each_needs_its_own_limit() -> None:
