@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeAlias, TypeVar
 from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.phases import Operation, Replacement
+from pytest_swarm.analysis.stack_files import StackFiles
 from pytest_swarm.analysis.volumes import StackVolumes
 from pytest_swarm.cluster.access import RunningLoad, SwarmNode
 from pytest_swarm.cluster.engines import Engine
@@ -112,6 +113,8 @@ class Swarm(abc.ABC):
         """For each stack that was deployed from here, whether its files have no setting that only a swarm reads."""
         self.stack_volumes: dict[str, StackVolumes] = {}
         """For each stack that was deployed from here, how the test treats its volumes."""
+        self.stack_files: dict[str, StackFiles] = {}
+        """For each stack that was deployed from here, what the files of its latest version declare."""
         self.running_loads: list[RunningLoad] = []
         self._services: list[Service] = []
         self._unfinished: list[Operation] = []

@@ -8,7 +8,7 @@ from pytest_swarm.analysis.findings import FindingKind, Severity
 from pytest_swarm.measure.result import Result
 from pytest_swarm.runtime.host.writable import write_atomically
 from pytest_swarm.runtime.one_line import one_line
-from pytest_swarm.verdict.override import override_of
+from pytest_swarm.verdict.override import override_for
 from pytest_swarm.verdict.problems import problems_of
 
 
@@ -20,7 +20,7 @@ class OverrideFinding(FindingKind):
 
 def save_override(result: Result) -> Result:
     """Write the file that the verdict names. Return the result, with a finding for any failure."""
-    override = override_of(problems_of(result))
+    override = override_for(result, problems_of(result))
     if override is None:
         return result
     try:

@@ -75,7 +75,8 @@ def observe(
     elif ended.rows:
         not_saved = save_recording(None, load.config.results / RECORDING_FILE, ended.rows)
     findings = [*route_findings(ledger, operations, route), *load.findings, *early_cuts, *not_saved]
-    if volumes := load.swarm.stack_volumes.get(load.service.deployment.labels.get(NAMESPACE_LABEL, "")):
+    stack = load.service.deployment.labels.get(NAMESPACE_LABEL, "")
+    if volumes := load.swarm.stack_volumes.get(stack):
         findings += volumes.findings()
     if ledger.lost == ledger.sent > 0:
         failures = [entry.record for entry in ledger.entries]
@@ -95,7 +96,8 @@ def observe(
     title = load.swarm.engine.title_on(version)
     hidden = hidden_losses(load, [observers.measured, *observers.others], ledger, ended.output.reads, operations)
     policy = observers.measured.new.policy
-    info = ServiceInfo(engine, deployment.image, deployment.replicas, policy, version, title, hidden)
+    files = load.swarm.stack_files.get(stack)
+    info = ServiceInfo(engine, deployment.image, deployment.replicas, policy, version, title, hidden, files)
     audits = observers.stack.audits(ledger, ended.warmed_up, operations, observers.logs)
     findings += migration_stalls(ledger, audits.metrics())
     orchestration = load.swarm.orchestration.since(observers.earlier_orchestration)

@@ -13,7 +13,7 @@ from pytest_swarm.verdict.explainer import ExplainedRun
 from pytest_swarm.verdict.explainers import COMMON_LIMITS, NOT_DOCKER
 from pytest_swarm.verdict.model import Conclusion, Problem, Safety, Step, Word
 from pytest_swarm.verdict.outcome import Status
-from pytest_swarm.verdict.override import override_of
+from pytest_swarm.verdict.override import override_for
 from pytest_swarm.verdict.problems import problems_of
 from pytest_swarm.verdict.wording import Versions, capitalized
 
@@ -45,7 +45,7 @@ def conclude(run: ExplainedRun, problems: Sequence[Problem], dialect: Dialect) -
     image = run.service.image if run.service else ""
     coverage = first_text(explainer.coverage(run) for explainer in explainers) or scope.tested_by_load(run)
     stated = {evidence.text for problem in problems if not problem.is_allowed for evidence in problem.evidence}
-    override = override_of(problems)
+    override = override_for(run, problems)
     return Conclusion(
         result=Word.INTERRUPTED if run.change.was_interrupted else _WORDS.get(run.status, Word.FAILED),
         subject=subject or str(versions) or image,

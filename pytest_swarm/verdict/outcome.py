@@ -16,6 +16,7 @@ from pytest_swarm.analysis.findings import RunFinding
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.analysis.stack_files import StackFiles
 from pytest_swarm.cluster.services.service_spec import UpdatePolicy
 
 SURVIVED = "the deploy could not be ended before the undo, and may run as another user: check what is deployed"
@@ -34,6 +35,8 @@ class ServiceInfo:
     """How the verdict names the engine."""
     hidden_losses: tuple[HiddenLoss, ...] = ()
     """What Docker's swarm mode would have lost, at this service or another on the requests' paths."""
+    stack_files: StackFiles | None = None
+    """None unless the service's stack was deployed from here."""
 
 
 @dataclasses.dataclass(frozen=True)

@@ -11,10 +11,14 @@ from collections.abc import Iterator, Sequence
 from pathlib import PurePath
 from typing import NamedTuple
 
+from msgspec import structs
+
 from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.analysis.causes.fixes import GRACE_PERIOD, Fix, Form
+from pytest_swarm.analysis.stack_files import StackFiles
 from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.verdict.model import Problem
+from pytest_swarm.verdict.outcome import Measured
 from swarm_loadgen.masking import printable
 
 _WIDTH = 100
@@ -27,16 +31,24 @@ class Override(NamedTuple):
     name: str
     """It follows from the settings, so a run that uses one file never replaces it with its further fixes."""
     text: str
+    edits: str = ""
+    """What the user's own files need before `docker stack deploy` can merge this one."""
 
     def how_to_try(self, folder: PurePath, dialect: Dialect) -> str:
         path = str(folder / self.name)
         if dialect.is_command:
-            return f"To try the Compose settings of the fixes, name this file after yours:\n  {shlex.quote(path)}"
-        literal = json.dumps(path, ensure_ascii=False)
-        return f"To try the Compose settings of the fixes, add this file after yours in deploy_stack():\n  {literal}"
+            how = f"name this file after yours:\n  {shlex.quote(path)}"
+        else:
+            how = f"add this file after yours in deploy_stack():\n  {json.dumps(path, ensure_ascii=False)}"
+        return "\n".join([f"To try the Compose settings of the fixes, {how}", *textwrap.wrap(self.edits, _WIDTH)])
 
 
-def override_of(problems: Sequence[Problem]) -> Override | None:
+def override_for(run: Measured, problems: Sequence[Problem]) -> Override | None:
+    """Return the override that fits the Compose files of the run's stack."""
+    return override_of(problems, run.service.stack_files if run.service else None)
+
+
+def override_of(problems: Sequence[Problem], files: StackFiles | None = None) -> Override | None:
     """Return None if no problem has a fix of Compose settings alone."""
     merged: _Settings = {}
     fixed = []
@@ -50,13 +62,26 @@ def override_of(problems: Sequence[Problem]) -> Override | None:
             left.append(problem)
     if not fixed:
         return None
-    by_service = defaultdict(list)
-    for (service, _), fix in merged.items():
-        by_service[service].append(fix)
-    services = {service: fixes.nested(settings) for service, settings in by_service.items()}
-    body = "\n".join(fixes.yaml_lines({"services": services}))
+    files = files or StackFiles()
+    settings = list(merged.values())
+    body = _body(settings, files.version_for(settings))
+    edits = ", and ".join(files.edits_for(settings))
+    if edits:
+        edits = f"`docker stack deploy` can merge this file only after you edit yours: {edits}."
     digest = hashlib.sha256(body.encode()).hexdigest()[:_DIGITS]
-    return Override(f"compose.fixes-{digest}.yml", "\n".join([*_comments(fixed, left), body, ""]))
+    return Override(f"compose.fixes-{digest}.yml", "\n".join([*_comments(fixed, left, edits), body, ""]), edits)
+
+
+def _body(settings: Sequence[Fix], version: str) -> str:
+    by_service = defaultdict(list)
+    for fix in settings:
+        by_service[fix.service].append(fix)
+    services = {service: fixes.nested(own) for service, own in by_service.items()}
+    for body in services.values():
+        if "healthcheck" in body:  # an earlier `disable: true` would survive the merge
+            body["healthcheck"] = {**body["healthcheck"], "disable": False}
+    header = {"version": version} if version else {}
+    return "\n".join(fixes.yaml_lines({**header, "services": services}))
 
 
 def _fits(option: Sequence[Fix], merged: _Settings) -> bool:
@@ -74,13 +99,14 @@ def _merged(fix: Fix, merged: _Settings) -> Fix:
     earlier = merged.get((fix.service, fix.key))
     if earlier is None or fix.key != GRACE_PERIOD:
         return fix
-    return fixes.stop_grace_period(fixes.seconds_of(earlier) + fixes.seconds_of(fix))
+    total = fixes.stop_grace_period(fixes.seconds_of(earlier) + fixes.seconds_of(fix))
+    return structs.replace(fix, value=total.value)
 
 
-def _comments(fixed: Sequence[Problem], left: Sequence[Problem]) -> Iterator[str]:
+def _comments(fixed: Sequence[Problem], left: Sequence[Problem], edits: str) -> Iterator[str]:
     """The advice has the conditions of its settings."""
     texts = [f"{problem.title}. {problem.fix.rstrip(':.')}." for problem in fixed]
     texts += [f"Not fixed here: {problem.title}." for problem in left]
-    for text in texts:
+    for text in [*texts, edits]:
         words = " ".join(printable(text).split())
         yield from textwrap.wrap(words, _WIDTH, initial_indent="# ", subsequent_indent="#   ")

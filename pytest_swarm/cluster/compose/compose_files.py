@@ -19,7 +19,7 @@ from typing import Any
 import msgspec
 
 from pytest_swarm.cluster.compose.compose_program import compose_command
-from pytest_swarm.cluster.compose.env_errors import env_file_error, missing_env_file
+from pytest_swarm.cluster.compose.env_errors import env_file_error, missing_env_file, reject_bare_cr
 from pytest_swarm.cluster.compose.env_files import readable_values
 from pytest_swarm.cluster.compose.export_view import VIEW_FILE, VIEW_KEY, ExportView
 from pytest_swarm.cluster.compose.hooks import with_one_shots
@@ -53,6 +53,7 @@ _NAMED_SSH_KEY = (
     "`docker compose config` cannot print a build's `ssh` key that has a path: "
     "add the key to your SSH agent, and write `ssh: [default]`"
 )
+_VERSION = re.compile(r"""^\ufeff?["']?version["']? *: *["'](3\.\d{1,3})["']""", re.MULTILINE)
 _WARNING = re.compile(r"^time=\S+ level=(?:warning|info)")
 _ERROR_LINE = re.compile(r"(?:\bL(?=\d+\.C\d)|yaml: line )(\d+)")  # in newer and in older versions of Compose
 
@@ -78,6 +79,8 @@ class Merged:
     """The merged files in Compose's own format."""
     all_services: Mapping[str, Body] = dataclasses.field(default_factory=dict, repr=False)
     """The services and jobs of all profiles, in the same format."""
+    version: str = ""
+    """The format version that the first file declares, if it is one of 3.x."""
 
 
 def find_file(path: Path) -> Path:
@@ -110,6 +113,7 @@ def resolve(files: Sequence[Path], progress: Callable[[str], None], *, needs_dot
     with _masking(compose, files):
         model, warnings = compose.read(needs_dotenv=needs_dotenv)
     whole = compose.read_all_profiles()
+    reject_bare_cr(_env_files_of_active(whole, model), files[0].parent)
     model, hook_notes = with_one_shots(model)
     declared, _ = with_one_shots(whole)
     services = _services_and_jobs(whole) | (model.get("services") or {})
@@ -145,6 +149,7 @@ def resolve(files: Sequence[Path], progress: Callable[[str], None], *, needs_dot
         folder=files[0].parent,
         model=model,
         all_services=services,
+        version=_declared_version(files[0]),
     )
 
 
@@ -176,6 +181,20 @@ def compose_variables(folder: Path, names: Sequence[str], progress: Callable[[st
     """Return the values that Compose sees in a folder, from the environment or else `.env`. Raises BadStack."""
     in_file = _Compose(compose_command(progress), [folder / ".env"]).dotenv_values({}, names)
     return [os.environ.get(name, in_file.get(name, "")) for name in names]
+
+
+def _declared_version(file: Path) -> str:
+    """Compose ignores the key, and omits it from the model."""
+    found = _VERSION.search(_read_text(file))
+    return found[1] if found else ""
+
+
+def _env_files_of_active(whole: Body, model: Body) -> Iterator[Path]:
+    """Only the `whole` model still names the files."""
+    for name, body in (whole.get("services") or {}).items():
+        if name in (model.get("services") or ()):
+            for entry in body.get("env_file") or ():
+                yield Path(entry if isinstance(entry, str) else entry["path"])
 
 
 def _unset_hint(names: Collection[str]) -> str:
@@ -248,6 +267,7 @@ class _Compose:
 
     def read(self, *options: str, needs_dotenv: bool) -> tuple[Body, str]:
         """Return the merged model and Compose's warnings."""
+        reject_bare_cr(map(Path, self.dotenv_file.split(",")), self._files[0].parent)
         try:
             return self._config(*self._select(), *_CONFIG, *options)
         except BadStack as error:
@@ -296,6 +316,7 @@ class _Compose:
             return []
         selection = msgspec.json.decode(file.read_bytes(), type=Selection)
         earlier = self._files[: self._files.index(file)]
+        reject_bare_cr(map(Path, selection.env_files), self._files[0].parent)
         env_files = map(self._view.path_of, selection.env_files) if self._view else selection.env_files
         self._command += [f"--env-file={path}" for path in env_files]
 

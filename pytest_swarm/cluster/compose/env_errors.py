@@ -1,11 +1,14 @@
-"""Rewrites Docker Compose's errors about `.env` and `env_file` so that they name the line without quoting it."""
+"""Words the errors about `.env` and `env_file`. Unlike Docker Compose's own, they name a line without quoting it."""
 
 from __future__ import annotations
 
 import glob
 import os
 import re
+from collections.abc import Iterable
 from pathlib import Path
+
+from pytest_swarm.cluster.compose.translation import BadStack
 
 _FAILURE = re.compile(r"failed to (?:read|parse env_file|load env file) (.+?): (?:line (\d+): )?(.*)")
 _KINDS = {
@@ -19,6 +22,24 @@ _KINDS = {
 }
 """Replacements for Compose's phrases. The rest of its message is dropped, because it may contain secrets."""
 _MIN_VALUE_LENGTH = 3
+_BARE_CR = re.compile(rb"\r[^\r\n\0]")
+"""A CR that more text follows. In UTF-16, a null byte follows that of a CRLF."""
+_CR_ERROR = "{file} has bare CR line ends, so Docker reads its lines as one: save it with LF or CRLF line ends"
+
+
+def reject_bare_cr(files: Iterable[Path], folder: Path) -> None:
+    """Raise BadStack for an env file whose variables Compose would silently lose. `folder` is the project's."""
+    for file in files:
+        if _has_bare_cr(file):
+            raise BadStack(_CR_ERROR.format(file=file.relative_to(folder) if file.is_relative_to(folder) else file))
+
+
+def _has_bare_cr(file: Path) -> bool:
+    try:
+        # A secret manager may provide the file as a pipe, which only Compose may read.
+        return file.is_file() and _BARE_CR.search(file.read_bytes()) is not None
+    except OSError:  # Compose reports that
+        return False
 
 
 def env_file_error(problem: str) -> str:
@@ -30,6 +51,8 @@ def env_file_error(problem: str) -> str:
     file, line, detail = found.groups()
     if r"\xff\xfe" in detail:
         return f"{file} is UTF-16: save the file as UTF-8"
+    if _has_bare_cr(Path(file)):
+        return _CR_ERROR.format(file=file)
     kind = next((ours for theirs, ours in _KINDS.items() if theirs in detail.lower()), "expected NAME=VALUE")
     # For an open quote, Compose names the end of the file; for an invalid variable, no line at all.
     line = _line_quoted_in(detail, Path(file)) or line

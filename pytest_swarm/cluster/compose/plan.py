@@ -13,6 +13,7 @@ from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path, PurePosixPath
 from typing import Any
 
+from pytest_swarm.analysis.stack_files import StackFiles
 from pytest_swarm.analysis.volumes import StackVolumes
 from pytest_swarm.cluster.compose import adaptation, traefik
 from pytest_swarm.cluster.compose.capacity import (
@@ -87,6 +88,7 @@ class StackPlan:
     folder: Path = Path()
     all_services: Mapping[str, Any] = dataclasses.field(default_factory=dict, repr=False)
     """As the files declare them, including those of inactive profiles."""
+    files: StackFiles = dataclasses.field(default_factory=StackFiles)
     left_out: frozenset[Path] = frozenset()
     """The folders whose content the copies of the mounts lack."""
     earlier_copies: Mapping[Path, Path] = dataclasses.field(default_factory=dict)
@@ -196,10 +198,20 @@ def plan_stack(
         updated=updated,
         folder=merged.folder,
         all_services=merged.all_services,
+        files=StackFiles(merged.version, _declared_healthchecks(merged)),
         left_out=left_out,
         earlier_copies=earlier_copies,
     )
     return _fitted(_with_payloads(plan, given or {}, previous), capacity, previous)
+
+
+def _declared_healthchecks(merged: Merged) -> dict[str, list[str]]:
+    declared = {}
+    for service, body in merged.all_services.items():
+        keys = [key for key in ("disable", "test") if lookup(body, f"healthcheck.{key}")]
+        if keys:
+            declared[service] = keys
+    return declared
 
 
 def _with_payloads(plan: StackPlan, given: Given, previous: StackPlan | None) -> StackPlan:

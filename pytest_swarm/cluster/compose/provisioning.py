@@ -15,6 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 
+from pytest_swarm.analysis.stack_files import StackFiles
 from pytest_swarm.analysis.volumes import StackVolumes
 from pytest_swarm.cluster.access import ClusterAccess
 from pytest_swarm.cluster.compose import written_files
@@ -78,6 +79,7 @@ class StackCluster(ClusterAccess, Protocol):
     given_images: set[str]
     is_for_compose_up: dict[str, bool]
     stack_volumes: dict[str, StackVolumes]
+    stack_files: dict[str, StackFiles]
     _until_closed: contextlib.ExitStack
 
     def _load_stack_images(self, images: Mapping[str, Source]) -> None: ...
@@ -153,6 +155,7 @@ def provide(cluster: StackCluster, plan: StackPlan, homes: Mapping[str, str] | N
     cluster.confidential.update(plan.confidential, _secret_values(plan))
     cluster.is_for_compose_up[plan.name] = not plan.has_swarm_settings
     cluster.stack_volumes[plan.name] = plan.volumes_on(len(cluster.nodes))
+    cluster.stack_files[plan.name] = plan.files
     record_stack(cluster.directory, {})
     if plan.mounts or plan.empty:
         archive = _archive(plan.mounts, plan.left_out)

@@ -147,6 +147,7 @@ class Stage:
             confidential=set(),
             is_for_compose_up={},
             stack_volumes={},
+            stack_files={},
             services=(),
             node_ids=lambda: {"n1": "id1"},
             api=SimpleNamespace(services=list, events=lambda **_: (event for event in self.node_events)),

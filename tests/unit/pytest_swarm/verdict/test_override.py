@@ -1,5 +1,7 @@
 """The Compose settings of a verdict become one file that is safe to apply unedited."""
 
+import shutil
+import subprocess
 from dataclasses import replace
 
 import pytest
@@ -9,6 +11,9 @@ from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.analysis.causes.causes import Cause, find_causes
 from pytest_swarm.analysis.causes.fixes import Fix, Form
+from pytest_swarm.analysis.stack_files import StackFiles
+from pytest_swarm.cluster.compose.compose_files import resolve
+from pytest_swarm.cluster.compose.plan import plan_stack
 from pytest_swarm.measure.override_file import save_override
 from pytest_swarm.verdict.model import Problem
 from pytest_swarm.verdict.override import override_of
@@ -60,8 +65,60 @@ def test_a_service_without_a_compose_file_gets_no_override():
     assert override_of([problem(START_FIRST, form=Form.DEPLOY), problem(BY_HAND)]) is None
 
 
-def saved(folder, setting):
+CHECK = fixes.healthcheck(["curl", "/"])
+ALL_SETTINGS = (
+    *(CHECK, START_FIRST, fixes.start_first("rollback_config"), Fix("deploy.endpoint_mode", "vip")),
+    *(fixes.entrypoint(["sh", "-c", "kill $!"]), fixes.stop_signal("SIGQUIT"), fixes.stop_grace_period(20)),
+)
+weekly = pytest.mark.weekly
+
+
+@pytest.mark.skipif(not shutil.which("docker"), reason="needs the docker command, but no engine")
+@pytest.mark.parametrize(
+    ("version", "healthcheck", "edits"),
+    [
+        ("3.8", {"retries": 5}, []),
+        ("3.3", {"disable": True}, ['raise `version` to "3.7"', "remove `healthcheck.disable` from web"]),
+        pytest.param("", {"test": ["CMD", "pgrep", "x"]}, ["remove `healthcheck.test` from web"], marks=weekly),
+        pytest.param("3.10", {"test": ["NONE"]}, ["remove `healthcheck.test` from web"], marks=weekly),
+        pytest.param("3", {}, [], marks=weekly),
+    ],
+)
+def test_compose_merges_it_at_once_and_a_swarm_after_the_edits_that_it_names(tmp_path, version, healthcheck, edits):
+    own = tmp_path / "stack.yml"
+
+    def write_own(version, healthcheck):
+        services = yaml.safe_dump({"services": {"web": {"image": "shop", "healthcheck": healthcheck}}})
+        own.write_text(f'version: "{version}"\n{services}' if version else services)
+
+    write_own(version, healthcheck)
+    override = override_of([problem(*ALL_SETTINGS)], plan_stack("shop", resolve([own], print), "ingress").files)
+    (added := tmp_path / override.name).write_text(override.text)
+
+    by_compose = resolve([own, added], print).configuration
+    assert override.edits.partition("yours: ")[2].rstrip(".") == ", and ".join(edits)
+    if edits:
+        write_own("3.7" if "3.7" in override.edits else version, {})
+    command = ["docker", "stack", "config", "-c", own, "-c", added]
+    by_swarm = yaml.safe_load(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
+
+    for merged in (by_compose, by_swarm):
+        web = merged["services"]["web"]
+        assert (web["healthcheck"]["test"], web["healthcheck"].get("disable")) == (["CMD", "curl", "/"], None)
+        assert web["deploy"]["update_config"]["order"] == web["deploy"]["rollback_config"]["order"] == "start-first"
+
+
+def test_the_verdict_and_the_file_say_what_to_edit_for_a_swarm(tmp_path):
+    run = saved(tmp_path, START_FIRST, StackFiles("3.3"))
+
+    (file,) = tmp_path.iterdir()
+    for text in (run.explain(), file.read_text()):
+        assert 'only after you edit yours: raise `version` to "3.4".' in text
+
+
+def saved(folder, setting, files=None):
     run = release(Audits(), (Cause.ONE_REPLICA, range(160, 165)))
+    run = replace(run, service=replace(run.service, stack_files=files))
     cause = replace(run.causes[0], settings=problem(setting).fixes)
     return save_override(replace(run, causes=(cause,), config=replace(run.config, results=folder)))
 

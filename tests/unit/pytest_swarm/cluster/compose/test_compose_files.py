@@ -108,6 +108,24 @@ def test_unrelated_settings_are_ignored_unless_a_service_needs_them(
         merged(tmp_path, "services: {web: {image: w, env_file: .env}}")
 
 
+@pytest.mark.parametrize(
+    ("name", "content"),
+    [
+        (".env", b"A=secret\rTAG=2\r"),
+        ("web.env", b"# secret\rA=1\rB=2\n"),
+        pytest.param("web.env", b'A="secret"\r!\r', marks=pytest.mark.weekly, id="Compose rejects it"),
+    ],
+)
+def test_an_env_file_with_bare_cr_line_ends_is_named(tmp_path: Path, name: str, content: bytes) -> None:
+    (tmp_path / "web.env").write_bytes(b"A=1\r\nB=2\r")
+    (tmp_path / name).write_bytes(content)
+
+    with pytest.raises(BadStack, match=f"{name} has bare CR line ends, .*: save it with LF") as caught:
+        merged(tmp_path, "services: {web: {image: 'w:${TAG-1}', env_file: web.env}}")
+
+    assert "secret" not in str(caught.value)
+
+
 def test_variables_are_interpolated_anywhere(tmp_path: Path) -> None:
     """A path with a variable cannot be read without its value."""
     (tmp_path / ".env").write_text("FOLDER=parts\nPAIR=A=b\nUNUSED=x\n")
