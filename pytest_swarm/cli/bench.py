@@ -28,7 +28,7 @@ from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.measure.measurement import results_directory
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Result
 from pytest_swarm.measure.series import Series
-from pytest_swarm.report.model import Overview
+from pytest_swarm.report.overview import Overview
 from pytest_swarm.report.terminal import overview_lines
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.host.engine_client import connect_host, docker_host_warning

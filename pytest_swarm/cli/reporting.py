@@ -23,7 +23,7 @@ from pytest_swarm.stack.changes import NothingToRelease
 from pytest_swarm.stack.verdict.explainers import RELEASE_EXPLAINERS
 from pytest_swarm.verdict.conclusion import verdict_of
 from pytest_swarm.verdict.model import Conclusion, Evidence, Problem, Word
-from pytest_swarm.verdict.text import brief, quiet, warnings
+from pytest_swarm.verdict.text import brief, quiet, unabridged, warnings
 from pytest_swarm.verdict.wording import sentence
 from pytest_swarm.watch.verdict import DeployExplainer
 
@@ -104,25 +104,36 @@ class Reporter:
     def nothing_to_release(self, found: NothingToRelease) -> int:
         """Print the verdict of a release that changes no service, and return its exit status."""
         if found.doubt:
-            return self._print_early(Word.UNPROVEN, message_of(found, self.session.dialect), UNPROVEN, found.subject)
-        passed = Conclusion(result=Word.PASSED, subject=found.subject, totals=sentence(str(found)), notes=found.notes)
+            doubt = message_of(found, self.session.dialect)
+            return self._print_early(Word.UNPROVEN, doubt, UNPROVEN, found.subject, found.commits)
+        passed = Conclusion(
+            result=Word.PASSED,
+            subject=found.subject,
+            totals=sentence(str(found)),
+            notes=found.notes,
+            commits=found.commits,
+        )
         self.session.early_pass = passed
-        self.session.early_verdict = [line.text for line in brief(passed, [])]
-        self._verdict = "\n".join(self.session.early_verdict)
+        self.session.early_verdict = passed, []
+        self._verdict = "\n".join(unabridged(passed, []))
         self.console.result(brief(passed, [], self._page))
         return PASSED
 
     def invalid(self, message: str) -> int:
         return self._print_early(Word.INVALID, message, FAILED)
 
-    def _print_early(self, word: Word, message: str, status: int, subject: str = "") -> int:
+    def _print_early(
+        self, word: Word, message: str, status: int, subject: str = "", commits: tuple[str, ...] = ()
+    ) -> int:
         self.session.any_failed = True
         message = self.names.apply(message) if self.names else message
         title, *log = message.strip().splitlines() or ["the command ended without a result"]
         problem = Problem(code=word, title=title, evidence=tuple(Evidence("log", line) for line in log if line.strip()))
-        lines = brief(Conclusion(result=word, subject=subject), [problem], logs=_logs_in(self._results))
-        self.session.early_verdict = [line.text for line in lines]
-        self.console.result(lines)
+        if self.names and self.names.commits:
+            commits = self.names.commits.lines()
+        conclusion = Conclusion(result=word, subject=subject, commits=commits)
+        self.session.early_verdict = conclusion, [problem]
+        self.console.result(brief(conclusion, [problem], logs=_logs_in(self._results)))
         return status
 
     def _print_verdict(self, result: Result) -> None:

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, TypeAlias, TypeVar
 
 from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit
+from pytest_swarm.analysis.audits.release.commits import Commits
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.phases import Operation, Replacement
 from pytest_swarm.analysis.stack_files import StackFiles
@@ -109,6 +110,8 @@ class Swarm(abc.ABC):
         """The results of `Service.check_shutdown` that no report has taken yet."""
         self.old_trees: dict[str, Callable[[Path], Path]] = {}
         """For each stack that runs a git ref, a function that returns the counterpart of a path in its checkout."""
+        self.compared_commits: list[Commits] = []
+        """Those of each stack from a git ref so far, also if its deploy has failed."""
         self.is_for_compose_up: dict[str, bool] = {}
         """For each stack that was deployed from here, whether its files have no setting that only a swarm reads."""
         self.stack_volumes: dict[str, StackVolumes] = {}

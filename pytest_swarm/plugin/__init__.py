@@ -208,11 +208,17 @@ def pytest_runtest_makereport(
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
+    if workers.is_worker(config):  # it would append a verdict of only its own tests to GitHub's step summary
+        return
     session = session_of(config)
     if config.getoption("durations") is not None:
         # pytest lists these among its own durations, and does not count reports under "" as test outcomes.
         steps = [StepReport(step.seconds, step.name) for step in session.progress.durations.steps]
         terminalreporter.stats.setdefault("", []).extend(steps)
+    if terminalreporter.stats.keys() & {"failed", "error"}:
+        from pytest_swarm.plugin.failures import collect_failures
+
+        collect_failures(session, terminalreporter)
     with errors.as_line(session, terminalreporter):
         conclude(session, terminalreporter)
 

@@ -24,7 +24,6 @@ def begin_attempt(item: pytest.Item) -> None:
         session.notes.append(f"{test} ran again, so the reports omit its earlier {run.name}: {run.verdict}")
     session.any_failed = item.stash[_HAD_FAILURE_KEY]
     session.passed_tests.discard(test)
-    session.failed_tests = [failed for failed in session.failed_tests if failed != test]
     session.explained_runs = {run for run in session.explained_runs if run[0] != test}
     session.runs = [run for run in session.runs if run.config.scenario != test]
     session.shutdowns = [check for check in session.shutdowns if check.test != test]

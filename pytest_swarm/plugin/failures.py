@@ -1,13 +1,16 @@
-"""Archives the cluster of a failed test, before anything cleans it up."""
+"""Records a failed test, and archives its cluster before anything cleans it up."""
 
 from __future__ import annotations
 
 import pytest
 
-from pytest_swarm.plugin.markers import LOADS_KEY
+from pytest_swarm.plugin.markers import LOSS_BUDGET
+from pytest_swarm.plugin.workers import is_controller
 from pytest_swarm.session.session import Session
 
 SECTION = "swarm: the cluster when it failed"
+_FIXTURES = frozenset(["swarm", "swarm_host", "watch", "compose_switch"])
+"""A test that uses the plugin has one of these, perhaps through another fixture."""
 
 
 def record_failure(session: Session, item: pytest.Item, report: pytest.TestReport) -> None:
@@ -17,8 +20,7 @@ def record_failure(session: Session, item: pytest.Item, report: pytest.TestRepor
     """
     session.any_failed = True
     cluster = getattr(item, "funcargs", {}).get("swarm")
-    if cluster is not None or item.stash.get(LOADS_KEY, None):
-        session.failed_tests.append(item.nodeid)
+    _describe(report, item, cluster)
     if cluster is None:
         return
     from pytest_swarm.cluster.local import Cluster
@@ -41,3 +43,32 @@ def record_failure(session: Session, item: pytest.Item, report: pytest.TestRepor
             report.sections.append((SECTION, f"{archive.path}\n{archive.digest}\n"))
     finally:
         session.progress.clear()
+
+
+def _describe(report: pytest.TestReport, item: pytest.Item, cluster: object) -> None:
+    """Add what only this process knows. A worker's report takes such attributes to the controller."""
+    fixtures = _FIXTURES.intersection(getattr(item, "fixturenames", ()))
+    uses_plugin = bool(fixtures or item.get_closest_marker(LOSS_BUDGET))
+    vars(report)["swarm_is_used"] = uses_plugin
+    if not uses_plugin:
+        return
+    from pytest_swarm.plugin.failed_tests import masked_error
+
+    # A project may override the fixture `swarm` with something else.
+    vars(report)["swarm_error"] = masked_error(report, getattr(cluster, "confidential", ()))
+    if compared := getattr(cluster, "compared_commits", None):
+        vars(report)["swarm_commits"] = list(compared[-1].lines())
+
+
+def collect_failures(session: Session, reporter: pytest.TerminalReporter) -> None:
+    """Give the session all failed tests, unless it has nothing to do with the plugin."""
+    reports = [*reporter.stats.get("failed", ()), *reporter.stats.get("error", ())]
+    if not is_controller(reporter.config):
+        return
+    # Of a file that was not collected, or a worker that crashed, only the options show whether it needs the plugin.
+    is_requested = session.options.report_dir is not None or session.options.nodes_given
+    if session.is_unused and not any(getattr(report, "swarm_is_used", is_requested) for report in reports):
+        return
+    from pytest_swarm.plugin.failed_tests import summarize_failures
+
+    session.failed_tests = summarize_failures(reports, reporter.config)

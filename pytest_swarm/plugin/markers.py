@@ -79,9 +79,13 @@ def budget_of(item: pytest.Item) -> Budget:
 
 
 def location_of(item: pytest.Item) -> tuple[str, int]:
-    """Return a test's file and line. GitHub's annotations need the path within the checkout."""
-    path = os.path.relpath(item.path, os.environ.get("GITHUB_WORKSPACE") or os.getcwd())
-    return path, (item.location[1] or 0) + 1
+    """Return a test's file and line."""
+    return path_in_checkout(item.path), (item.location[1] or 0) + 1
+
+
+def path_in_checkout(path: os.PathLike[str]) -> str:
+    """Return a path in the form that GitHub's annotations need."""
+    return os.path.relpath(path, os.environ.get("GITHUB_WORKSPACE") or os.getcwd())
 
 
 def ended_runs(item: pytest.Item) -> list[Run]:

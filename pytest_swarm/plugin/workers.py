@@ -37,9 +37,13 @@ class FigureCollector:
             self._session.figures[f"{report.nodeid} {run}"] = figures
 
 
+def is_worker(config: pytest.Config) -> bool:
+    return hasattr(config, "workerinput")
+
+
 def is_controller(config: pytest.Config) -> bool:
     """Whether this process decides the session's outcome: it is no xdist worker, and does not only collect."""
-    return not hasattr(config, "workerinput") and not config.getoption("collectonly")
+    return not is_worker(config) and not config.getoption("collectonly")
 
 
 def send_outcome(config: pytest.Config) -> None:

@@ -1,4 +1,4 @@
-"""Reports to GitHub Actions: a step summary in Markdown, and an annotation for each failed run."""
+"""Reports to GitHub Actions: a step summary in Markdown, and an annotation for each failed run or test."""
 
 from __future__ import annotations
 
@@ -6,13 +6,17 @@ import html
 import re
 from collections.abc import Iterable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from pytest_swarm.analysis.baseline import Comparison
 from pytest_swarm.analysis.findings import Severity
-from pytest_swarm.report.model import RunSummary
+from pytest_swarm.report import run_text
+from pytest_swarm.report.headline import Headline, has_failed, has_passed, headline, is_good, unexplained_failures
+from pytest_swarm.report.model import RunSummary, Summary
 from pytest_swarm.report.terminal import stand_in_footnote
-from pytest_swarm.verdict.text import brief, warnings
+from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.verdict.model import Conclusion, Problem, Word
+from pytest_swarm.verdict.text import unabridged
 from swarm_loadgen.masking import printable
 
 if TYPE_CHECKING:
@@ -26,30 +30,73 @@ _MARKUP = re.compile(r"[\\`*~|]|(?<=\])\(|:(?=//)|(?<=www)\.|(?<!\w)_|_(?!\w)")
 """Characters that Markdown would turn into a link, an image, a column or emphasis."""
 
 
-def step_summary(runs: Sequence[RunSummary], comparison: Comparison | None, baseline: str = "", note: str = "") -> str:
-    """Return the verdicts of the failed runs or of the only one, a table, and the baseline comparison."""
+def step_summary(summary: Summary, comparison: Comparison | None, baseline: str = "", note: str = "") -> str:
+    """Return the result, the failures, a table and the baseline comparison. The other runs' verdicts come last."""
     from tabulate import tabulate
 
-    lines = []
-    explained = runs if len(runs) == 1 else filter(_has_failed, runs)
-    for run in explained:
-        shown = [*brief(run.concluded, run.problems), *warnings(run.concluded, run.problems)]
-        lines += [f"<details open><summary>{_escaped(run.scenario)}</summary>", ""]
-        lines += ["<pre>", *(_escaped(line.text) for line in shown), "</pre>", "</details>", ""]
-    lines += ["### Requests lost", "", tabulate([_row(run) for run in runs], headers="keys", tablefmt="github"), ""]
+    runs = summary.runs
+    failed_tests = {failure.test for failure in summary.failed_tests or ()}
+    lines = _heading(headline(summary))
+    for failure in unexplained_failures(summary):
+        title = f"❌ {failure.test}: {failure.heading}"
+        lines += _details(title, _preformatted([*failure.commits, *failure.error.splitlines()]), is_open=True)
+    folded: list[str] = []
+    for run in runs:
+        is_open = len(runs) == 1 or has_failed(run)
+        target = lines if is_open else folded
+        target += _details(f"{run.scenario} {run.load}", _verdict(run), is_open=is_open)
+    for check in summary.shutdowns or ():
+        explanation = _preformatted(check.result.explain().splitlines())
+        lines += _details(f"{check.test} check_shutdown", explanation, is_open=not has_passed(check))
+    if runs:
+        rows = [_row(run, has_test_failed=run.test in failed_tests) for run in runs]
+        lines += ["### Requests lost", "", tabulate(rows, headers="keys", tablefmt="github", disable_numparse=True), ""]
     lines += [f"{footnote}\n" for footnote in stand_in_footnote(runs)]
     if comparison is not None:
         lines += [f"### Compared with baseline {baseline}", "", *([f"Note: {_cell(note)}.", ""] if note else [])]
         if comparison.rows:
             cells = [{name: _cell(text) for name, text in row.cells().items()} for row in comparison.rows]
             lines += [tabulate(cells, headers="keys", tablefmt="github", disable_numparse=True), ""]
-        lines += [f"- **{_cell(message)}**" for message in comparison.regressions]
-    return "\n".join(lines) + "\n"
+        lines += [*(f"- **{_cell(message)}**" for message in comparison.regressions), ""]
+    return "\n".join([*lines, *folded]) + "\n"
 
 
-def early_summary(lines: Iterable[str]) -> str:
+def early_summary(conclusion: Conclusion, problems: Sequence[Problem]) -> str:
     """Return the verdict of a command that ended before it had a run."""
-    return "\n".join(["<pre>", *map(_escaped, lines), "</pre>", "", ""])
+    heading = _heading(Headline(conclusion.result, conclusion.subject, conclusion.result is Word.PASSED))
+    return "\n".join([*heading, *_preformatted(unabridged(conclusion, problems)), ""])
+
+
+def _heading(result: Headline) -> list[str]:
+    symbol = _symbol(is_failure=result.is_failure, is_good=result.is_good)
+    return [f"## {symbol} {_cell(f'{result.word.upper()} {result.text}')}", ""]
+
+
+def _verdict(run: RunSummary) -> list[str]:
+    conclusion = run.concluded
+    lines = _preformatted(unabridged(conclusion, run.problems))
+    if conclusion.override_text:
+        lines += [_cell(run_text.HOW_TO_TRY.format(name=conclusion.override_name)), ""]
+        lines += _preformatted(conclusion.override_text.splitlines())
+    if listings := run_text.changes_and_routes(run):
+        titles = "".join(f"<th>{listing.title}</th>" for listing in listings)
+        cells = "".join(f'<td valign="top">{"<br>".join(map(_code, listing.items))}</td>' for listing in listings)
+        lines += [run_text.CHANGES_UNKNOWN, "", f"<table><tr>{titles}</tr><tr>{cells}</tr></table>", ""]
+    return lines
+
+
+def _details(title: str, body: Iterable[str], *, is_open: bool) -> list[str]:
+    start = "<details open>" if is_open else "<details>"
+    return [f"{start}<summary>{_escaped(one_line(title))}</summary>", "", *body, "</details>", ""]
+
+
+def _preformatted(lines: Iterable[str]) -> list[str]:
+    return ["<pre>", *map(_escaped, lines), "</pre>", ""]
+
+
+def _code(text: str) -> str:
+    """An empty line would end the block of HTML, and Markdown would resume."""
+    return f"<code>{_escaped(one_line(text))}</code>"
 
 
 def append_summary(path: Path, text: str) -> None:
@@ -68,12 +115,22 @@ def annotations_of(runs: Iterable[Result]) -> list[str]:
     return [_annotation(run) for run in runs if run.messages(Severity.INVALID) or run.broken]
 
 
+def failure_annotations(summary: Summary) -> list[str]:
+    """Return an annotation for each failed test that has none from its runs."""
+    annotated = {run.test for run in summary.runs if (run.violations or run.broken) and not run.expected}
+    return [
+        _error_command(failure.file, failure.line, failure.heading, f"{failure.test}: {failure.error}")
+        for failure in summary.failed_tests or ()
+        if failure.test not in annotated
+    ]
+
+
 def error_commands(annotations: Sequence[str]) -> list[str]:
     """Limit the annotations to the number that GitHub shows; the last one then counts the omitted ones."""
     lines = list(annotations[:ANNOTATIONS_MAX])
     if len(annotations) > ANNOTATIONS_MAX:
         rest = len(annotations) - ANNOTATIONS_MAX + 1
-        lines[-1] = f"::error title=swarm::{rest} more loads were invalid or over budget: see the summary of this step"
+        lines[-1] = f"::error title=swarm::{rest} more loads or tests failed: see the summary of this step"
     return lines
 
 
@@ -83,32 +140,28 @@ def _annotation(run: Result) -> str:
     title = "invalid load" if violations else "loss budget broken"
     causes = "; ".join(violations or map(str, run.broken))
     message = f"{run.config.scenario} {run.config.name}: {causes}\n{run.explain()}"
+    return _error_command(path, line, title, message)
+
+
+def _error_command(path: str, line: int, title: str, message: str) -> str:
     where = f"file={_property(path)},line={line}," if path else ""  # a command-line run has no test location
     return f"::error {where}title={_property(title)}::{_data(message)}"
 
 
-def _row(run: RunSummary) -> dict[str, Any]:
+def _row(run: RunSummary, *, has_test_failed: bool) -> dict[str, str]:
     return {
-        "": _symbol(run),
+        "": _symbol(is_failure=has_test_failed or has_failed(run), is_good=is_good(run)),
         "test": _cell(f"{run.scenario} {run.load}"),
-        "sent": run.sent,
-        "lost": run.lost,
-        "duplicates": run.classes.duplicate,
-        "downtime": f"{run.longest_gap_seconds:.3f} s",
-        "p99": "-" if run.p99_seconds is None else f"{run.p99_seconds:.3f} s",
-        "update": f"{run.operations_seconds:.3f} s",
+        **run_text.request_figures(run),
+        "steps": _cell(", ".join(f"{name} {duration}" for name, duration in run_text.durations(run))),
         "verdict": _cell(run.verdict),
     }
 
 
-def _symbol(run: RunSummary) -> str:
-    if _has_failed(run) and not run.expected:
+def _symbol(*, is_failure: bool, is_good: bool) -> str:
+    if is_failure:
         return "❌"
-    return "⚠️" if run.is_unproven else "✅"
-
-
-def _has_failed(run: RunSummary) -> bool:
-    return bool(run.has_change_failed or run.violations or run.broken)
+    return "✅" if is_good else "⚠️"
 
 
 def _cell(text: str) -> str:

@@ -1,4 +1,4 @@
-"""The types of `summary.json`, and of the outcome that a worker sends to the process that reports.
+"""The types of `summary.json`.
 
 `summary.schema.json` is generated from the classes below: run `make reference` after a change. They are msgspec's
 Structs, because msgspec turns them into plain data for JSON and for pytest-xdist, back again, and into a schema.
@@ -216,6 +216,13 @@ class LossGroupSummary(_Part):
     due: Annotated[float, about("When the first of them was scheduled.")] | UnsetType = UNSET
 
 
+class RoutesSummary(_Part):
+    """The routes that a release was tested with."""
+
+    count: Count
+    names: Annotated[list[str], about("The method and the path of the first few.")]
+
+
 class RunSummary(_Part, kw_only=True):
     """One load on one service."""
 
@@ -302,6 +309,7 @@ class RunSummary(_Part, kw_only=True):
     )
     conclusion: Conclusion | UnsetType = UNSET
     expected: Annotated[bool, about("The run is over budget, as its test expects; else omitted.")] | UnsetType = UNSET
+    routes: Annotated[RoutesSummary, about("Omitted unless the old version is a git ref.")] | UnsetType = UNSET
 
     @property
     def concluded(self) -> Conclusion:
@@ -335,6 +343,27 @@ class FailureSummary(_Part):
     digest: Annotated[str, about("What to read first: each manager's view and the ends of the logs.")]
 
 
+class FailedTest(_Part):
+    """A test that has failed, with or without a load; or a file that pytest could not collect."""
+
+    test: Annotated[str, about("The full node id.")]
+    stage: Annotated[str, limits(enum=["collect", "setup", "call", "teardown"])]
+    error: Annotated[str, about("The start of the error's message, with secrets masked.")]
+    file: Annotated[str, about("Relative to the checkout on GitHub, or else to the working directory.")]
+    line: Annotated[int, limits(minimum=1)]
+    commits: Annotated[list[str], about("A line for each version of the last stack from a git ref.")] = field(
+        default_factory=list
+    )
+
+    @property
+    def heading(self) -> str:
+        return {
+            "collect": "the file could not be collected",
+            "setup": "the test failed in its setup",
+            "teardown": "the test failed in its teardown",
+        }.get(self.stage, "the test failed")
+
+
 class ShutdownSummary(_Part):
     """One call of `Service.check_shutdown`."""
 
@@ -366,42 +395,7 @@ class Summary(_Part):
     conclusion: Annotated[Conclusion | UnsetType, about("Only if there is nothing to release, and so no run.")] = UNSET
     shutdowns: Annotated[list[ShutdownSummary] | UnsetType, about("Omitted if there are none.")] = UNSET
     steps: Annotated[list[StepSummary] | UnsetType, about("Where the time went; omitted if there are none.")] = UNSET
-
-
-class Overview(Struct):
-    """A table that precedes the runs, in the terminal and on the page."""
-
-    title: str
-    rows: list[dict[str, str]]
-    notes: list[str]
-
-
-class Drawing(_Part):
-    """The packed chart of one run, and its time origin in seconds since the epoch."""
-
-    origin: float
-    figure: str
-
-
-class ProcessOutcome(_Part):
-    """What one process has to report."""
-
-    summary: Summary
-    drawings: list[Drawing]
-    """One for each run of the summary; empty if no page is written."""
-    verdicts: list[list[str]]
-    """One for each run of the summary: lines for the terminal."""
-    progress: list[str]
-    annotations: list[str]
-    failed_tests: list[str]
-    """The node ids of the failed tests that used a cluster or a load."""
-    not_archived: list[str]
-    """Why a failure has no archive: lines for the terminal."""
-    hints: list[str]
-    """How to enter the clusters that were kept: lines for the terminal."""
-
-    @property
-    def is_empty(self) -> bool:
-        """Whether there is no cluster, load or failure to report."""
-        summary = self.summary
-        return not (summary.clusters or summary.runs or summary.shutdowns or summary.failures or self.not_archived)
+    failed_tests: Annotated[list[FailedTest] | UnsetType, about("Omitted if there are none.")] = UNSET
+    session_failure: Annotated[str | UnsetType, about("Why the exit status is not 0, if no test or run failed.")] = (
+        UNSET
+    )

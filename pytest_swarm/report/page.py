@@ -20,13 +20,16 @@ from pytest_swarm.analysis.loss_groups import when_lost
 from pytest_swarm.cluster.engines import docker_named
 from pytest_swarm.cluster.logs.log_archive import LOGS_FOLDER
 from pytest_swarm.load.locust_report import REPORT_FILE
+from pytest_swarm.report import headline, run_text
 from pytest_swarm.report.figure import COLOURS, figure_of, packed
-from pytest_swarm.report.model import Drawing, LossGroupSummary, Overview, RunSummary, Summary
+from pytest_swarm.report.model import LossGroupSummary, RunSummary, Summary
+from pytest_swarm.report.overview import Overview
+from pytest_swarm.report.process_outcome import Drawing
 from pytest_swarm.report.stop_chart import stop_chart
 from pytest_swarm.report.timeline import MOST_SUCCESS_BARS, build_timeline
 from pytest_swarm.runtime.host.writable import write_atomically
 from pytest_swarm.runtime.messages import counted
-from pytest_swarm.verdict.model import Problem, Word
+from pytest_swarm.verdict.model import Problem
 from pytest_swarm.verdict.text import split_config
 from swarm_loadgen.record import CLASSES
 
@@ -52,17 +55,11 @@ class Chapter:
 
     @property
     def word(self) -> str:
-        """A test without a budget passes whatever it loses, unless it asserts otherwise."""
-        result = self.summary.concluded.result
-        return "no budget" if result is Word.PASSED and not self.is_good else result
+        return headline.result_word(self.summary)
 
     @property
     def is_good(self) -> bool:
-        """Whether the run is conclusive and within its budget; without a budget, free of losses and duplicates."""
-        run = self.summary
-        has_lost = run.broken and not run.expected if run.budget else run.lost + run.classes.duplicate
-        has_failed = run.concluded.result is Word.FAILED and not run.expected
-        return run.valid and not run.is_unproven and not (has_lost or has_failed or run.has_change_failed)
+        return headline.is_good(self.summary)
 
     def when_lost(self, group: LossGroupSummary) -> str:
         """Return the times of these losses, in the words of the verdict."""
@@ -84,11 +81,7 @@ class Chapter:
 
 
 def write_page(
-    directory: Path,
-    summary: Summary,
-    drawings: Sequence[Drawing],
-    overview: Overview | None = None,
-    failed_tests: Sequence[str] = (),
+    directory: Path, summary: Summary, drawings: Sequence[Drawing], overview: Overview | None = None
 ) -> Path:
     """Write the page and return its path. `drawings` must be in the order of the summary's runs."""
     chapters = [
@@ -98,7 +91,7 @@ def write_page(
         for run, drawing in zip(summary.runs, drawings, strict=True)
     ]
     directory.mkdir(parents=True, exist_ok=True)
-    write_atomically(directory / FILE_NAME, render(summary, chapters, overview, failed_tests))
+    write_atomically(directory / FILE_NAME, render(summary, chapters, overview))
     return directory / FILE_NAME
 
 
@@ -111,16 +104,15 @@ def draw(run: Result) -> Drawing:
     return Drawing(origin=timeline.origin, figure=packed(figure_of(timeline)))
 
 
-def render(
-    summary: Summary, chapters: Sequence[Chapter], overview: Overview | None = None, failed_tests: Sequence[str] = ()
-) -> str:
+def render(summary: Summary, chapters: Sequence[Chapter], overview: Overview | None = None) -> str:
     """Render the page. Text from tests, services and the network is escaped."""
     script = "\n".join((_FOLDER / name).read_text(encoding="utf-8") for name in _SCRIPTS)
     return _template().render(
         summary=summary,
         chapters=chapters,
         overview=overview,
-        failed_tests=list(dict.fromkeys(failed_tests)),  # a test may fail in its call and in its teardown
+        headline=headline.headline(summary),
+        unexplained_failures=headline.unexplained_failures(summary),
         classes=CLASSES,
         loads_of=Counter(chapter.summary.test for chapter in chapters),
         colours=COLOURS,
@@ -142,11 +134,12 @@ def _template() -> Template:
     )
     environment.filters["counted"] = counted
     environment.filters["when"] = lambda moment: time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(moment))
-    environment.filters["seconds"] = lambda value: "-" if value is None else f"{value:.3f} s"
+    environment.filters["seconds"] = run_text.seconds
     environment.filters["docker_named"] = docker_named
     environment.filters["basename"] = lambda path: Path(path).name
     environment.filters["split_at_code"] = _CODE_SPAN.split
     environment.filters["split_config"] = split_config
     environment.filters["stop_chart"] = stop_chart
-    environment.tests["passed_check"] = lambda check: not (check.result.fault or check.result.not_tested)
+    environment.tests["passed_check"] = headline.has_passed
+    environment.globals["run_text"] = run_text
     return environment.get_template("report.html")

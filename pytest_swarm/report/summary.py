@@ -35,6 +35,7 @@ from pytest_swarm.report.model import (
     PhaseSummary,
     Policy,
     ReplacementSummary,
+    RoutesSummary,
     RunSummary,
     ServiceSummary,
     Summary,
@@ -43,6 +44,7 @@ from pytest_swarm.report.model import (
 from pytest_swarm.runtime.host.writable import write_atomically
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.verdict.conclusion import verdict_of
+from pytest_swarm.verdict.scope import tested_routes
 from swarm_loadgen.record import CLASSES
 
 if TYPE_CHECKING:
@@ -53,6 +55,7 @@ if TYPE_CHECKING:
 SCHEMA_FILE = Path(__file__).with_name("summary.schema.json")
 _LOSSES_LISTED = 100
 _GROUPS_LISTED = 50
+_ROUTES_LISTED = 50
 
 
 def write_summary(directory: Path, summary: Summary) -> Path:
@@ -125,10 +128,16 @@ def summarize_run(
         problems=problems,
         conclusion=conclusion,
         expected=is_expected or msgspec.UNSET,
+        routes=_routes(run) if conclusion.commits else msgspec.UNSET,
         audits=run.audits if run.audits.present() else msgspec.UNSET,
         findings=[FindingSummary(finding.code, finding.severity.value, str(finding)) for finding in run.findings]
         or msgspec.UNSET,
     )
+
+
+def _routes(run: Result) -> RoutesSummary:
+    routes = tested_routes(run)
+    return RoutesSummary(count=len(routes), names=routes[:_ROUTES_LISTED])
 
 
 def _target_fields(run: Result) -> dict[str, Any]:

@@ -15,7 +15,8 @@ from pytest_swarm.analysis.ledger import format_sum, share_bound
 from pytest_swarm.analysis.scenario_names import short_names
 from pytest_swarm.cluster.engines import STAND_IN, docker_named, engine_named
 from pytest_swarm.options import ENGINE_NAMES
-from pytest_swarm.report.model import ClusterSummary, FailureSummary, Overview, RunSummary, Summary
+from pytest_swarm.report.model import ClusterSummary, FailureSummary, RunSummary, Summary
+from pytest_swarm.report.overview import Overview
 from pytest_swarm.runtime.messages import counted
 from pytest_swarm.verdict.model import Conclusion
 from pytest_swarm.verdict.text import WIDTH, of_a_test

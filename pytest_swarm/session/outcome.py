@@ -13,7 +13,8 @@ import msgspec
 from pytest_swarm.analysis.scenario_names import name_with_file, short_names
 from pytest_swarm.measure.result import Result
 from pytest_swarm.report.github import annotations_of
-from pytest_swarm.report.model import SCHEMA_VERSION, ProcessOutcome, RunSummary, StepSummary, Summary
+from pytest_swarm.report.model import SCHEMA_VERSION, RunSummary, StepSummary, Summary
+from pytest_swarm.report.process_outcome import ProcessOutcome
 from pytest_swarm.report.summary import summarize_cluster, summarize_failure, summarize_run
 from pytest_swarm.report.terminal import entry_hints, run_lines
 from pytest_swarm.session.session import Session
@@ -35,6 +36,7 @@ def summarize(session: Session) -> Summary:
         failures=[summarize_failure(archive) for archive in session.failure_archives],
         shutdowns=list(session.shutdowns) or msgspec.UNSET,
         steps=[StepSummary(**dataclasses.asdict(step)) for step in session.progress.durations.steps] or msgspec.UNSET,
+        failed_tests=list(session.failed_tests) or msgspec.UNSET,
     )
 
 
@@ -52,7 +54,6 @@ def outcome_of(session: Session) -> ProcessOutcome:
         verdicts=[_verdict(session, *run) for run in zip(session.runs, summary.runs, strict=True)],
         progress=[] if session.dialect.is_command else list(session.progress.history),
         annotations=annotations_of(run for run in session.runs if not session.expects(run)),
-        failed_tests=list(session.failed_tests),
         not_archived=list(session.failures_not_archived),
         hints=[*dict.fromkeys(session.notes), *_hints(session)],
     )
@@ -101,6 +102,7 @@ def joined(outcomes: Sequence[ProcessOutcome]) -> ProcessOutcome:
         failures=[failure for outcome in outcomes for failure in outcome.summary.failures],
         shutdowns=[check for outcome in outcomes for check in outcome.summary.shutdowns or ()] or msgspec.UNSET,
         steps=[step for outcome in outcomes for step in outcome.summary.steps or ()] or msgspec.UNSET,
+        failed_tests=[test for outcome in outcomes for test in outcome.summary.failed_tests or ()] or msgspec.UNSET,
     )
     lists = [name for name in ProcessOutcome.__struct_fields__ if name != "summary"]
     return ProcessOutcome(

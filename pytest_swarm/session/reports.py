@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from msgspec import structs
+from msgspec import UNSET, structs
 
-from pytest_swarm.report.github import append_summary, early_summary, error_commands, step_summary
-from pytest_swarm.report.model import Overview, ProcessOutcome
+from pytest_swarm.report.github import append_summary, early_summary, error_commands, failure_annotations, step_summary
+from pytest_swarm.report.headline import has_failed
+from pytest_swarm.report.model import RunSummary, Summary
+from pytest_swarm.report.overview import Overview
+from pytest_swarm.report.process_outcome import ProcessOutcome
 from pytest_swarm.report.summary import write_summary
 from pytest_swarm.report.terminal import (
     comparison_lines,
@@ -37,9 +40,9 @@ def write_reports(
     outcome = joined([outcome_of(session), *session.outcomes_of_workers])
     if outcome.is_empty and not (session.comparison or session.options.save or session.early_verdict):
         return
-    if session.early_pass:
-        outcome = structs.replace(outcome, summary=structs.replace(outcome.summary, conclusion=session.early_pass))
-    summary = outcome.summary
+    failure = _session_failure(session, outcome.summary.runs)
+    summary = structs.replace(outcome.summary, conclusion=session.early_pass or UNSET, session_failure=failure or UNSET)
+    outcome = structs.replace(outcome, summary=summary)
     baseline = session.options.compare or ""
     docker_version = docker_versions(summary.runs)
     # Only a note: a comparison across versions shows what an upgrade of Docker changes.
@@ -56,18 +59,33 @@ def write_reports(
         yield from regression_lines(session.comparison)
     with _collecting(errors):
         file = os.environ.get("GITHUB_STEP_SUMMARY")
-        if file and (summary.runs or session.comparison is not None):
-            append_summary(Path(file), step_summary(summary.runs, session.comparison, baseline, note))
-        elif file and session.early_verdict:
-            append_summary(Path(file), early_summary(session.early_verdict))
+        if file and session.early_verdict and not summary.runs:
+            append_summary(Path(file), early_summary(*session.early_verdict))
+        elif file and (_has_results(summary) or session.comparison is not None):
+            append_summary(Path(file), step_summary(summary, session.comparison, baseline, note))
     if os.environ.get("GITHUB_ACTIONS") == "true":
-        yield from error_commands(outcome.annotations)
+        yield from error_commands([*outcome.annotations, *failure_annotations(summary)])
     if session.options.save is not None:
         with _collecting(errors):
             yield _save(session, session.options.save, docker_version)
     yield from outcome.hints
     if errors:
         raise ExceptionGroup("reports could not be written", errors)
+
+
+def _session_failure(session: Session, runs: Sequence[RunSummary]) -> str:
+    """Return why the session fails, unless a failed test or run shows that."""
+    if not session.has_failed or session.failed_tests or any(map(has_failed, runs)):
+        return ""
+    if session.comparison and session.comparison.regressions:
+        return "The figures are worse than the baseline"
+    if session.dialect.is_command and any(run.is_unproven for run in runs):  # it has its own exit status
+        return ""
+    return "The session failed or was interrupted: see its output"
+
+
+def _has_results(summary: Summary) -> bool:
+    return bool(summary.runs or summary.shutdowns or summary.conclusion or summary.failed_tests)
 
 
 def remove_reports(directory: Path) -> None:
@@ -91,7 +109,7 @@ def _write_folder(session: Session, outcome: ProcessOutcome, overview: Overview 
     if session.options.report_dir is None:
         if summary.runs and session.has_failed and not session.is_verbose:
             yield "Report: none; --swarm-report-dir=DIR writes one, with every lost request and each service's log"
-    elif summary.clusters or summary.runs or summary.shutdowns or summary.conclusion:
+    elif summary.clusters or _has_results(summary):
         paths = _write_files(outcome, session.options.report_dir, overview)
         if session.is_verbose:
             yield from (f"written: {path}" for path in paths)
@@ -105,11 +123,11 @@ def _write_files(outcome: ProcessOutcome, directory: Path, overview: Overview | 
     yield write_summary(directory, outcome.summary)
     if outcome.progress:
         (directory / _PROGRESS_FILE).write_text("\n".join([*outcome.progress, ""]), "utf-8", "backslashreplace")
-    if outcome.summary.runs or outcome.summary.conclusion or outcome.summary.shutdowns:
+    if _has_results(outcome.summary):
         # Jinja is imported only if there is a page to write.
         from pytest_swarm.report.page import write_page
 
-        yield write_page(directory, outcome.summary, outcome.drawings, overview, outcome.failed_tests)
+        yield write_page(directory, outcome.summary, outcome.drawings, overview)
 
 
 def _save(session: Session, name: str, docker_version: str) -> str:

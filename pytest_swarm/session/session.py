@@ -17,8 +17,9 @@ if TYPE_CHECKING:
     from pytest_swarm.cluster.local import Cluster
     from pytest_swarm.measure.result import Result
     from pytest_swarm.report.failure_archive import FailureArchive
-    from pytest_swarm.report.model import ProcessOutcome, ShutdownSummary
-    from pytest_swarm.verdict.model import Conclusion
+    from pytest_swarm.report.model import FailedTest, ShutdownSummary
+    from pytest_swarm.report.process_outcome import ProcessOutcome
+    from pytest_swarm.verdict.model import Conclusion, Problem
 
 
 @dataclasses.dataclass
@@ -38,7 +39,8 @@ class Session:
     tests_with_loads: set[str] = dataclasses.field(default_factory=set)
     """The node ids of all tests that had a run, valid or not."""
     passed_tests: set[str] = dataclasses.field(default_factory=set)  # the node ids, in this process
-    failed_tests: list[str] = dataclasses.field(default_factory=list)  # only those with a cluster or a load
+    failed_tests: list[FailedTest] = dataclasses.field(default_factory=list)
+    """Those of all processes; set before the reports are written."""
     explained_runs: set[tuple[str, str]] = dataclasses.field(default_factory=set)
     """The test and the name of each run whose problems pytest prints as the test's failure."""
     baseline: Mapping[str, Figures] | None = None
@@ -50,7 +52,7 @@ class Session:
     any_failed: bool = False  # whether a test or a run has failed so far; decides `--keep on-failure`
     has_failed: bool = False
     """Whether the exit status is not 0; set before the reports are written."""
-    early_verdict: list[str] = dataclasses.field(default_factory=list)  # of a command that ended without a run
+    early_verdict: tuple[Conclusion, list[Problem]] | None = None  # of a command that ended without a run
     early_pass: Conclusion | None = None  # of a command that had nothing to release
     lacks_reports: bool = False  # whether writing a report failed
     another_test_follows: bool = False
@@ -80,7 +82,7 @@ class Session:
     @property
     def is_unused(self) -> bool:
         """Whether no test has used the plugin, and no option asks for a report on a baseline."""
-        has_results = self.clusters or self.runs or self.shutdowns or self.outcomes_of_workers
+        has_results = self.clusters or self.runs or self.shutdowns or self.outcomes_of_workers or self.failed_tests
         has_remarks = self.notes or self.kept_clusters or self.failure_archives or self.failures_not_archived
         return not (has_results or has_remarks or self.comparison or self.options.save)
 

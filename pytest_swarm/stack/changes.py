@@ -9,6 +9,7 @@ import os
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
+from pytest_swarm.analysis.audits.release.commits import Commits
 from pytest_swarm.cluster.compose.compose_files import Merged
 from pytest_swarm.cluster.compose.selection import LEFT_OUT, NOT_CHOSEN
 from pytest_swarm.cluster.compose.translation import BadStack, Body
@@ -23,9 +24,12 @@ _DATABASE_SETUP = "/docker-entrypoint-initdb.d"
 class NothingToRelease(BadStack):
     """Both versions have the same services. That is a pass, unless a `doubt` says why a change would not show."""
 
-    def __init__(self, subject: str, doubt: Message | str, notes: Sequence[str]) -> None:
+    def __init__(
+        self, subject: str, doubt: Message | str, notes: Sequence[str], commits: Commits | None = None
+    ) -> None:
         super().__init__(doubt or "nothing to release: no service has changed")
         self.subject = subject
+        self.commits = commits.lines() if commits else ()
         self.doubt = doubt
         self.notes = tuple(filter(None, notes))
 

@@ -10,12 +10,12 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
+from pytest_swarm.analysis.audits.release.commits import SHORT_ID
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.runtime.one_line import failure_line
 from pytest_swarm.runtime.program import run_program
 
 _GIT_SECONDS = 300
-_SHORT_ID = 10
 
 
 class _Refused(BadStack):
@@ -36,14 +36,14 @@ def base_of(ref: str, repository: Path) -> BaseCommit:
     # A clone for CI often has a branch only as that of its remote.
     if not (commit := commit_of(ref, repository) or commit_of(f"origin/{ref}", repository)):
         raise BadStack(_missing_ref_message(ref, is_shallow=is_shallow))
-    name = commit[:_SHORT_ID] if ref == commit else ref
+    name = commit[:SHORT_ID] if ref == commit else ref
     # During a merge, the working tree has both histories.
     heads = [found for head in ("HEAD", "MERGE_HEAD") if (found := commit_of(head, repository))]
     base = _answer(repository, "merge-base", commit, *heads)
     if base == commit or (is_shallow and commit in _parents_of_roots(repository)):
         return BaseCommit(commit, name)
     if base:
-        note = f"{name} is not an ancestor of HEAD, so the old version is their merge base, {base[:_SHORT_ID]}"
+        note = f"{name} is not an ancestor of HEAD, so the old version is their merge base, {base[:SHORT_ID]}"
         return BaseCommit(base, f"the merge base with {name}", note)
     if is_shallow:
         note = f"this shallow clone has no merge base with {name}, so this may test a downgrade"

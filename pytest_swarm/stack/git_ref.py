@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from pytest_swarm.analysis.audits.release.commits import Commits
 from pytest_swarm.analysis.audits.release.release import VersionNames
 from pytest_swarm.cluster.compose.compose_build import NotBuilt
 from pytest_swarm.cluster.compose.compose_files import HINT_KEY, Merged, find_file, resolve
@@ -36,6 +37,7 @@ from pytest_swarm.stack.changes import (
 from pytest_swarm.stack.discovery import files_in
 from pytest_swarm.stack.file_kinds import may_be_migration
 from pytest_swarm.stack.git import BaseCommit, base_of, git
+from pytest_swarm.stack.git_changes import list_changes, read_commits
 from pytest_swarm.stack.git_export import (
     copy_working_tree,
     export_commit,
@@ -202,6 +204,7 @@ def built_versions(
     vet: Callable[[Sequence[Path]], None] = lambda _: None,
     are_default: bool = False,
     before_builds: Callable[[Merged, Merged], None] = lambda *_: None,
+    on_commits: Callable[[Commits], None] = lambda _: None,
 ) -> Iterator[Versions]:
     """Export and build both versions. Raises BadStack. `vet` sees the ref's files, and `before_builds` both versions.
 
@@ -234,6 +237,8 @@ def built_versions(
 
     files = list(map(find_file, paths))
     with checked_out(ref, files[0].parent) as (old, new):
+        commits = read_commits(new.working_tree, old.base.commit)
+        on_commits(commits)
         of_ref = old.compose_files(files, are_default=are_default)
         borrowed = [file for file in of_ref if old.path_of(file) != file]
         if of_ref[0] in borrowed:
@@ -252,7 +257,7 @@ def built_versions(
         old_files, before = built(old, old_files, old_merged)
         new_files, after = built(new, new_files, new_merged)
         changed = changed_services(before, after)
-        names = _names(old.base, before, after, request)
+        names = _names(old.base, commits, before, after, request)
         release = dataclasses.replace(request, to=tuple(new_files), names=names, old_tree=old.counterpart)
         explain = functools.partial(_nothing_to_release, names, new, before, after, changed)
         yield Versions((old, new), old_files, release, bool(changed), explain)
@@ -274,11 +279,14 @@ def _build_in(checkout: Checkout, build: Callable[[], dict[str, str]], hint: str
     raise NotBuilt(failure, hint, ignored_files.missed_data_hint(data, failure))
 
 
-def _names(base: BaseCommit, before: BuiltVersion, after: BuiltVersion, request: ReleaseRequest) -> VersionNames:
+def _names(
+    base: BaseCommit, commits: Commits, before: BuiltVersion, after: BuiltVersion, request: ReleaseRequest
+) -> VersionNames:
     given = ", ".join(dict.fromkeys([*request.images, *request.updates.values()]))
     old, new = (tuple(sorted(set(version.images.values()))) for version in (before, after))
     name = f"the working tree with {given}" if given else "the working tree"
-    return VersionNames(base.name, name, old, new, base.note)
+    files = changed_files(before, after)
+    return VersionNames(base.name, name, old, new, base.note, commits, list_changes(files) if files else None)
 
 
 def _nothing_to_release(
@@ -310,7 +318,7 @@ def _nothing_to_release(
     notes += note("not tested, because they replace no container: the changes to {}", changed)
     notes += note("not built from the repository, so compared by image name: {}", sorted(built.active.keys() - own))
     notes += note("not compared, because they do not start: {}", built.not_started())
-    return NothingToRelease(str(names), doubt, [names.note, *notes, built.merged.hint])
+    return NothingToRelease(str(names), doubt, [names.note, *notes, built.merged.hint], names.commits)
 
 
 def _remedy(built: BuiltVersion, files: Sequence[Path]) -> Message:

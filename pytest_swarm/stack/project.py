@@ -126,6 +126,7 @@ def read_project(
                 progress,
                 progress.note,
                 before_builds=before_builds,
+                on_commits=swarm.compared_commits.append,
             )
             versions = resources.enter_context(building)
             files = versions.old_files

@@ -56,6 +56,9 @@ def conclude(run: ExplainedRun, problems: Sequence[Problem], dialect: Dialect) -
         acceptance=tuple(line for explainer in explainers for line in explainer.acceptance(run)),
         warnings=tuple(warning for warning in distinct(_warnings(run, dialect)) if warning not in stated),
         notes=distinct([*_notes(run, dialect), versions.names.note if versions.names else ""]),
+        commits=versions.names.commits.lines() if versions.names and versions.names.commits else (),
+        override_name=override.name if override else "",
+        override_text=override.text if override else "",
     )
 
 

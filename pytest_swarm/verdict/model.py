@@ -83,3 +83,6 @@ class Conclusion(_VerdictPart, frozen=True, kw_only=True):
     acceptance: Annotated[tuple[str, ...], Meta(description="What the settings accepted, and unused entries.")] = ()
     warnings: Annotated[tuple[str, ...], Meta(description="What may harm users, but does not fail the run.")] = ()
     notes: Annotated[tuple[str, ...], Meta(description="What the run did not test, the most important first.")] = ()
+    commits: Annotated[tuple[str, ...], Meta(description="A line for each version, if the old one is a git ref.")] = ()
+    override_name: Annotated[str, Meta(description="The name of the Compose file with the fixes.")] = ""
+    override_text: Annotated[str, Meta(description="The content of that file.")] = ""

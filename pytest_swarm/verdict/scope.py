@@ -41,18 +41,32 @@ def _login(is_logged_in: bool | None) -> str:
     return "logged in" if is_logged_in else "not logged in"
 
 
+def tested_routes(run: Measured) -> list[str]:
+    """Return the method and the path of each route that the verdict counts as tested."""
+    if run.audits.replay:
+        return [f"{route.method} {route.route}" for route in run.audits.replay.routes]
+    return _routes_of_load(run)
+
+
+def _routes_of_load(run: Measured) -> list[str]:
+    if run.settings.routes:
+        return sorted({f"{route.method} {route.name}" for route in run.settings.routes})
+    records = [entry.record for entry in run.ledger.entries if entry.request_class != UNSENT]
+    if run.settings.locustfile is None:
+        # The built-in load has one route: its other requests load that page's assets, or read a write back.
+        records = records[:1]
+    return sorted({f"{record.method} {path_without_ids(record.path.partition('?')[0])}" for record in records})
+
+
 def _of_load(run: Measured) -> tuple[int, int, bool | None]:
     """Return the routes, the writes, and whether it was logged in, if that is known."""
     records = [entry.record for entry in run.ledger.entries if entry.request_class != UNSENT]
     writes = sum(record.method.upper() not in SAFE_METHODS for record in records)
     has_credentials = any(map(is_secret_name, run.settings.headers))
     is_logged_in = has_credentials or any(record.shape and record.shape.signed_in for record in records)
-    if run.settings.routes:
-        return len({(route.method, route.name) for route in run.settings.routes}), writes, is_logged_in
-    if run.settings.locustfile is None:
-        # The built-in load has one route: its other requests load that page's assets, or read a write back.
-        return min(len(records), 1), writes, is_logged_in
-    routes = {(record.method, path_without_ids(record.path.partition("?")[0])) for record in records}
+    routes = _routes_of_load(run)
+    if run.settings.routes or run.settings.locustfile is None:
+        return len(routes), writes, is_logged_in
     credentials = _credentials(run)
     if is_logged_in or WITH_TOKEN in credentials:
         return len(routes), writes, True

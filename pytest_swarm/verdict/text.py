@@ -130,6 +130,19 @@ def explanation(first_line: str, conclusion: Conclusion, problems: Sequence[Prob
     return "\n".join([first_line, *(line.text for line in lines)]).rstrip()
 
 
+def unabridged(conclusion: Conclusion, problems: Sequence[Problem]) -> list[str]:
+    """Return the whole verdict for a report. The override is left to the caller, whose reader may lack its path."""
+    safety = [f"{step}: {value}" for step, value in conclusion.safety.items()]
+    first = "    ".join([f"{conclusion.result.upper()}  {conclusion.subject}".rstrip(), *safety])
+    failing = [problem for problem in problems if not problem.is_allowed]
+    lines = list(map(Styled, [first, *conclusion.commits, *_wrap(conclusion.totals)]))
+    if failing:
+        lines += [*problem_lines(failing, is_cut=False), Styled("")]
+    lines += warnings(structs.replace(conclusion, warnings=()), problems)
+    lines += footnotes(conclusion)
+    return "\n".join(line.text for line in lines).rstrip().splitlines()
+
+
 def footnotes(conclusion: Conclusion) -> list[Styled]:
     """Return all warnings, facts and notes."""
     notes = [line for note in conclusion.notes for line in _paragraph(note, "note: ")]

@@ -1,16 +1,20 @@
-"""Takes the pictures for the docs from a report.html: the request chart of a load.
+"""Takes the pictures for the docs from a report folder.
 
-    python -m tests.manual.pictures examples/shop/swarm-report docs/images web=old-version web=report
+    python -m tests.manual.pictures REPORT docs/images TEST=NAME ...
 
-Each argument after the folder is a part of a test's name and the name of its picture. The picture `report` is the
-verdict and the matrix instead. Both come from `check compose.yml --image shop:2 --run 'pytest tests' --rollback`.
-The picture `single` is the README's failing test: `report docs/images test_update=single`.
-The picture `grid` is the sweeps of the README's release: `report docs/images test_release=grid`.
+TEST is a part of a test's name. The picture is the chart of its requests, except for three names: `report` is the top
+of the page, `grid` the sweeps, and `locust` the chart in Locust's own report. The reports come from these runs:
+
+- `pytest tests/manual/picture_scenarios.py --swarm-nodes=1 --swarm-no-shutdown-check --swarm-report-dir=REPORT`:
+  single=single not_ready=not-ready stopped=stopped sessions=sessions missing_file=missing-file cache=cache
+- the README's release of examples/shop: test_release=grid test_release=locust test_release=report
+- `swarm-rollout check compose.yml --image shop:2 --run 'pytest tests' --rollback` in that folder: web=old-version
 """
 
 from __future__ import annotations
 
 import sys
+import time
 from pathlib import Path
 
 from tests.support.browser import chrome
@@ -26,33 +30,43 @@ const { plots } = figures.get(arguments[0]);
 for (const name of ["rates", "latency"]) plots[name].root.style.display = "none";
 return arguments[0].querySelector(".plots");
 """
-UP_TO_MATRIX = """
-for (let each = arguments[0].querySelector(".matrix"); (each = each.nextElementSibling); ) each.style.display = "none";
-for (const each of document.querySelectorAll("footer, .legend ul")) each.style.display = "none";
+UP_TO_CHART = """
+for (let each = arguments[0].querySelector(".figure"); (each = each.nextElementSibling); ) each.style.display = "none";
+for (const each of document.querySelectorAll("footer, .legend ul, .tools")) each.style.display = "none";
 return document.body;
 """
+ANIMATION_SECONDS = 2
 
 
 def main(report: str, folder: str, *pictures: str) -> None:
-    from selenium.webdriver.support.wait import WebDriverWait
-
     with chrome() as driver:
         for picture in pictures:
             test, _, name = picture.partition("=")
-            is_page = name == "report"
+            scale = 1.5 if name == "report" else 1
             driver.execute_cdp_cmd(
                 "Emulation.setDeviceMetricsOverride",
-                {"width": WIDTH, "height": 3000, "deviceScaleFactor": 1.5 if is_page else 1, "mobile": False},
+                {"width": WIDTH, "height": 3000, "deviceScaleFactor": scale, "mobile": False},
             )
             driver.get((Path(report) / "report.html").resolve().as_uri())
-            run = driver.execute_script(FIGURE, test)
-            WebDriverWait(driver, 60).until(lambda _, run=run: run.get_attribute("data-drawn"))
-            figure = driver.execute_script(ONLY_REQUESTS, run)
-            if is_page:
-                figure = driver.execute_script(UP_TO_MATRIX, run)
-            elif name == "grid":
-                figure = run.find_element("css selector", ".matrix")
-            figure.screenshot(str(Path(folder) / f"{name}.png"))
+            subject(driver, test, name).screenshot(str(Path(folder) / f"{name}.png"))
+
+
+def subject(driver, test: str, name: str):
+    """Return the element to picture, once it is drawn."""
+    from selenium.webdriver.support.wait import WebDriverWait
+
+    run = driver.execute_script(FIGURE, test)
+    WebDriverWait(driver, 60).until(lambda _: run.get_attribute("data-drawn"))
+    chart = driver.execute_script(ONLY_REQUESTS, run)
+    if name == "report":
+        return driver.execute_script(UP_TO_CHART, run)
+    if name == "grid":
+        return run.find_element("css selector", ".matrix")
+    if name == "locust":
+        driver.get(run.find_element("link text", "Locust's report").get_attribute("href"))
+        chart = WebDriverWait(driver, 60).until(lambda _: driver.find_element("css selector", "canvas"))
+        time.sleep(ANIMATION_SECONDS)
+    return chart
 
 
 if __name__ == "__main__":

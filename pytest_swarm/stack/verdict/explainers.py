@@ -1,6 +1,7 @@
 """The explainers of the release checks. Pure."""
 
 from pytest_swarm.stack.verdict.accepted import AcceptanceExplainer
+from pytest_swarm.stack.verdict.changed_files import ChangedFilesExplainer
 from pytest_swarm.stack.verdict.job_problems import JobExplainer
 from pytest_swarm.stack.verdict.safety import ReleaseExplainer
 from pytest_swarm.stack.verdict.schema_problems import SchemaExplainer
@@ -17,4 +18,5 @@ RELEASE_EXPLAINERS = (
     ChangedRoutesExplainer(),
     ReleaseExplainer(),
     AcceptanceExplainer(),
+    ChangedFilesExplainer(),
 )

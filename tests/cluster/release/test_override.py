@@ -15,6 +15,7 @@ from tests.manual.tutorials import RECIPES
 
 pytestmark = pytest.mark.timeout(600)
 COMPOSE = """\
+version: "3.8"
 services:
   web:
     image: shop:${TAG:-1}
@@ -44,6 +45,8 @@ def shop(tmp_path, swarm_host, monkeypatch) -> Path:
 
 @pytest.mark.loss_budget(lost=0)
 def test_the_override_file_makes_the_next_run_pass(swarm, load, shop):
+    (shop / "compose.yml").write_text(COMPOSE + "    healthcheck: {disable: true}\n")
+    commit(shop)
     edit(shop / "app/web.py", 'os.environ["RELEASE"]', '"next"')
     stack = swarm.deploy_stack("compose.yml", from_ref="main")
     with pytest.raises(BudgetBroken, match="`docker compose up` ignores"), load(stack, rate=20) as run:
@@ -51,11 +54,13 @@ def test_the_override_file_makes_the_next_run_pass(swarm, load, shop):
     stack.remove()
 
     (override,) = run.results.glob("compose.fixes-*.yml")
+    assert 'version: "3.8"' in override.read_text()  # `docker stack deploy` refuses any other
     stack = swarm.deploy_stack("compose.yml", override, from_ref="main")
     with load(stack, rate=20) as run:
         stack.release()
 
     assert run.result.status == "passed"
+    assert stack["web"].inspect()["Spec"]["TaskTemplate"]["ContainerSpec"]["Healthcheck"]["Test"][0] == "CMD"
 
 
 @pytest.mark.loss_budget(lost=0)

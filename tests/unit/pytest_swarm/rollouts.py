@@ -18,6 +18,7 @@ from pytest_swarm.cluster.lifecycle.boot import BootTimes
 from pytest_swarm.cluster.services.service_spec import update_policy
 from pytest_swarm.measure.result import MeasureConfig, Result, ServiceInfo
 from pytest_swarm.plugin.options import resolve
+from pytest_swarm.report.model import FailedTest
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.session.session import Session
 from pytest_swarm.stack.verdict.explainers import RELEASE_EXPLAINERS
@@ -104,6 +105,10 @@ def session_of(*runs: Result) -> Session:
     """A session of a four-node cluster with these runs."""
     options = resolve(lambda name: None, {}, lambda name: None)
     return Session(options, Progress(None), clusters={"orchestrator": cluster_of("orchestrator")}, runs=list(runs))
+
+
+def failed_test(test: str) -> FailedTest:
+    return FailedTest(test=test, stage="call", error="assert 1 == 2", file="tests/test_shop.py", line=7)
 
 
 def cluster_of(engine: str) -> Any:

@@ -8,6 +8,7 @@ from typing import Annotated
 from msgspec import Meta, Struct, field
 
 from pytest_swarm.analysis.audits.base import Audit
+from pytest_swarm.analysis.audits.release.commits import ChangedFiles, Commits
 from pytest_swarm.analysis.findings import Code, FindingKind, RunFinding, Severity
 
 
@@ -135,6 +136,8 @@ class VersionNames(Struct, frozen=True, forbid_unknown_fields=True):
     old_images: tuple[str, ...] = ()
     new_images: tuple[str, ...] = ()
     note: Annotated[str, Meta(description="Set if the ref is not known to be an ancestor of the working tree.")] = ""
+    commits: Commits | None = None
+    changed_files: Annotated[ChangedFiles | None, Meta(description="Null if no file differs.")] = None
 
     @property
     def pair(self) -> tuple[str, str]:

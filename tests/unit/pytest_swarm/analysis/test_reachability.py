@@ -153,8 +153,8 @@ def test_every_report_says_that_a_run_is_unproven() -> None:
     assert summary.findings == [FindingSummary("service-not-reached", "unproven", UNREACHED)]
     assert dict(properties_of([run]))["swarm.load1.verdict"] == line
     assert dict(properties_of([run]))["swarm.load1.proves"] == "no"
-    assert "⚠️" in step_summary([summary], None)
-    assert line in step_summary([summary], None)
+    assert "⚠️" in step_summary(summarize(session_of(run)), None)
+    assert line in step_summary(summarize(session_of(run)), None)
     assert not Chapter(summary, drawing=Any).is_good  # type: ignore[arg-type]
     assert run_table(summarize(session_of(run))).endswith("unproven")
 

@@ -18,12 +18,13 @@ from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
 from pytest_swarm.measure.result import ChangeOutcome
 from pytest_swarm.report.github import SUMMARY_BYTES_MAX, annotations_of, append_summary, error_commands, step_summary
-from pytest_swarm.report.model import Drawing, RunSummary
+from pytest_swarm.report.model import Summary
 from pytest_swarm.report.page import Chapter
-from pytest_swarm.report.summary import summarize_run
+from pytest_swarm.report.process_outcome import Drawing
+from pytest_swarm.session.outcome import summarize
 from tests.support.printed import unwrapped
 from tests.unit.pytest_swarm.books import record
-from tests.unit.pytest_swarm.rollouts import load_run
+from tests.unit.pytest_swarm.rollouts import load_run, session_of
 
 
 def run(
@@ -34,19 +35,19 @@ def run(
     return load_run(ledger, [], scenario=scenario, violations=violations, findings=unproven)
 
 
-def summarized(*runs: Result) -> list[RunSummary]:
-    return [summarize_run(each) for each in runs]
+def summarized(*runs: Result) -> Summary:
+    return summarize(session_of(*runs))
 
 
 def test_a_good_run_is_a_row() -> None:
     text = step_summary(summarized(run(), run()), None)
-    header, _, row = text.splitlines()[2:5]
+    header, _, row = text.splitlines()[4:7]
 
     assert [cell.strip() for cell in header.split("|")][1:5] == ["", "test", "sent", "lost"]
     assert "✅" in row
     assert "test_it[a\\|b] load1" in row
     assert "0 of 1 lost with no recorded operation" in row
-    assert "<details" not in text
+    assert "<details open" not in text
 
 
 def test_the_table_names_a_stand_in_for_ipvs() -> None:
@@ -64,7 +65,8 @@ def test_a_bad_run_is_unfolded_with_its_losses() -> None:
     text = step_summary(summarized(run("reset", violations=["too thin"])), None)
 
     assert "❌" in text
-    assert "<pre> INVALID shop:1 1. too thin 2. " in unwrapped(text)
+    assert "<details open>" in text
+    assert " 1. too thin 2. " in unwrapped(text)
     assert "(1 request lost) lost GET /: connection reset, once" in unwrapped(text)
 
 
@@ -77,7 +79,7 @@ def test_what_tests_and_services_say_stays_text() -> None:
     document = MarkdownIt("gfm-like", {"linkify": False}).parse(text)
     kinds = {token.type for each in document for token in (each, *(each.children or []))}
     assert not kinds & {"image", "link_open", "code_inline", "em_open", "strong_open", "html_inline", "fence"}
-    assert [each.content for each in document if each.type == "heading_open"] == [""]
+    assert [each.content for each in document if each.type == "heading_open"] == ["", ""]
     row = next(each.content for each in document if each.type == "inline" and "test_it" in each.content)
     assert "&lt;img src=z&gt;" in row
     blocks = "".join(each.content for each in document if each.type == "html_block")
@@ -130,14 +132,15 @@ def test_ten_annotations_are_the_most() -> None:
     lines = error_commands(annotations_of([run("reset") for _ in range(25)]))
 
     assert len(lines) == 10
-    assert lines[-1].endswith("::16 more loads were invalid or over budget: see the summary of this step")
+    assert lines[-1].endswith("::16 more loads or tests failed: see the summary of this step")
     assert len(error_commands(annotations_of([run("reset") for _ in range(10)]))) == 10
     assert "more loads" not in error_commands(annotations_of([run("reset") for _ in range(10)]))[-1]
 
 
 def test_a_failed_deploy_is_not_shown_as_good_even_without_losses() -> None:
-    (summary,) = summarized(dataclasses.replace(run(), change=ChangeOutcome(exit_status=3)))
+    whole = summarized(dataclasses.replace(run(), change=ChangeOutcome(exit_status=3)))
+    (summary,) = whole.runs
 
     assert (summary.status, summary.lost) == ("change-failed", 0)
-    assert "❌" in step_summary([summary], None)
+    assert "❌" in step_summary(whole, None)
     assert not Chapter(summary, Drawing(0.0, "")).is_good

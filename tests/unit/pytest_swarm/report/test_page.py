@@ -29,7 +29,7 @@ from pytest_swarm.session.outcome import from_message, joined, outcome_of, summa
 from pytest_swarm.session.reports import write_reports
 from pytest_swarm.verdict.problems import problems_of
 from tests.unit.pytest_swarm.drawings import a_loss, any_drawing
-from tests.unit.pytest_swarm.rollouts import books, load_run, session_of
+from tests.unit.pytest_swarm.rollouts import books, failed_test, load_run, session_of
 from tests.unit.pytest_swarm.verdict.releases import three_problems
 
 HOSTILE = "</script><img src=x onerror=alert(1)>&amp;"
@@ -94,7 +94,7 @@ def test_the_problems_come_before_the_matrix_and_the_chart(tmp_path: Path) -> No
 
     page = words_of(tmp_path, run)
 
-    order = [*(each.heading for each in problems_of(run)), "50 routes in 12 combinations", "Requests"]
+    order = [*(each.heading for each in problems_of(run)), "50 routes in 12 combinations", "Requests", "Details"]
     assert [each for each in page.text if each in order] == order
     (link,) = [attributes["href"] for tag, attributes in page.tags if tag == "a"]
     assert (tmp_path / unquote(link)).samefile(logs / "web.log")
@@ -141,26 +141,29 @@ def test_the_heading_counts_every_failed_test(tmp_path: Path) -> None:
     ledger, update = books(60)
     passed = load_run(ledger, [update], scenario="test_own_assertion")
     lossy = a_loss()
-    failed = [lossy.config.scenario, "test_own_assertion", "test_without_result", "test_without_result"]
+    failed = [lossy.config.scenario, "test_own_assertion", "test_without_result"]
+    session = session_of(passed, lossy)
+    session.failed_tests = list(map(failed_test, failed))
 
-    path = write_page(tmp_path, summarize(session_of(passed, lossy)), [any_drawing()] * 2, failed_tests=failed)
+    path = write_page(tmp_path, summarize(session), [any_drawing()] * 2)
 
     page = Elements(path.read_text(encoding="utf-8"))
-    assert page.text[1:3] == [
+    assert page.text[1:4] == [
+        "FAILED",
         "3 tests failed. 2 loads: 1 with problems",
         "1 of 120 requests lost, not counting 1 failed test without a finished load",
     ]
     assert page.text.count("the test failed") == 2
 
 
-@pytest.mark.parametrize(("fates", "title"), [({}, "1 test failed. 1 load: all passed"), ({30: "reset"}, "FAILED web")])
+@pytest.mark.parametrize(("fates", "title"), [({}, "FAILED 1 test failed. 1 load"), ({30: "reset"}, "FAILED web")])
 def test_the_only_load_is_the_heading_unless_that_hides_a_failure(
     tmp_path: Path, fates: dict[int, str], title: str
 ) -> None:
     ledger, update = books(60, fates)
     session = session_of(run := load_run(ledger, [update]))
     session.options = dataclasses.replace(session.options, report_dir=tmp_path)
-    session.failed_tests.append(run.config.scenario)
+    session.failed_tests.append(failed_test(run.config.scenario))
 
     list(write_reports(session))
 

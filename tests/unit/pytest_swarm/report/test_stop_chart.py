@@ -21,7 +21,7 @@ from pytest_swarm.report.stop_chart import StopChart, stop_chart
 from pytest_swarm.session.outcome import summarize
 from pytest_swarm.verdict.model import Evidence, Problem
 from tests.unit.pytest_swarm.drawings import any_drawing
-from tests.unit.pytest_swarm.rollouts import books, load_run, session_of
+from tests.unit.pytest_swarm.rollouts import books, failed_test, load_run, session_of
 
 TEST = "test_shop.py::test_update"
 HOSTILE = '"></svg><img src=x onerror=alert(1)>'
@@ -66,6 +66,7 @@ def page_of(
         summarize(session_of(*runs)),
         shutdowns=[ShutdownSummary(test=TEST, result=audit) for audit in checks],
         failures=[FailureSummary(test=TEST, archive="a.tar.gz", missing=[], digest="n1: leads")] if has_archive else [],
+        failed_tests=[failed_test(TEST)] if has_archive else [],
     )
     return lxml.html.fromstring(write_page(directory, summary, [any_drawing()] * len(runs)).read_bytes())
 
@@ -191,5 +192,5 @@ def test_the_archive_of_a_failed_test_is_in_its_card(tmp_path: Path, is_explicit
 def test_a_test_that_failed_after_a_good_load_is_still_shown_as_failed(tmp_path: Path) -> None:
     page = page_of(tmp_path, run_of(audit_of(stop_of(1.5, "finished"), fault=None)), has_archive=True)
 
-    assert page.xpath("//main/details/@class") == ["run good", "failure"]
+    assert page.xpath("//main/details/@class") == ["failure", "run good"]
     assert page.xpath("//a/@href") == ["failures/a.tar.gz"]

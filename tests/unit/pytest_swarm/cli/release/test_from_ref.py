@@ -73,6 +73,7 @@ def test_nothing_to_release_passes_in_every_report(shop: Path, command: str, mon
 
     for name in ("step.md", "junit.xml", "out/report.html", "out/summary.json"):
         assert "Nothing to release" in Path(name).read_text()
+        assert git(shop, "rev-parse", "main")[:10] in Path(name).read_text()
     assert 'failures="0" errors="0"' in Path("junit.xml").read_text()
     assert json.loads(Path("out/summary.json").read_text())["conclusion"]["subject"] == "main -> the working tree"
 

@@ -1,0 +1,53 @@
+"""Summarizes the failed tests for the reports, from pytest's own reports. Those of workers and collectors count too."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection, Iterable
+
+import pytest
+
+from pytest_swarm.plugin.markers import path_in_checkout
+from pytest_swarm.report.model import FailedTest
+from pytest_swarm.runtime.secret_values import secret_values
+from swarm_loadgen.masking import Mask
+
+_MAX_LINES = 20
+_MAX_CHARACTERS = 3000
+_STAGES = ("collect", "setup", "call", "teardown")
+
+
+def summarize_failures(
+    reports: Iterable[pytest.TestReport | pytest.CollectReport], config: pytest.Config
+) -> list[FailedTest]:
+    """Return the first failure of each test."""
+    failures: dict[str, FailedTest] = {}
+    for report in sorted(reports, key=lambda report: report.when == "teardown"):
+        file, line, _ = report.location
+        test = report.nodeid or "the session"
+        failure = FailedTest(
+            test=test,
+            stage=report.when if report.when in _STAGES else "call",  # a worker that crashed names none
+            error=getattr(report, "swarm_error", None) or masked_error(report, ()),
+            file=path_in_checkout(config.rootpath / file),
+            line=(line or 0) + 1,
+            commits=list(getattr(report, "swarm_commits", ())),
+        )
+        failures.setdefault(test, failure)
+    return list(failures.values())
+
+
+def masked_error(report: pytest.TestReport | pytest.CollectReport, confidential: Collection[str]) -> str:
+    """Return the start of the error's message, without the traceback."""
+    mask = Mask.of([*confidential, *secret_values(os.environ.items())])
+    whole = mask.redact(_message(report)).strip()
+    shown = "\n".join(whole.splitlines()[:_MAX_LINES])[:_MAX_CHARACTERS]
+    return shown if shown == whole else f"{shown}\n(the output of pytest has the rest)"
+
+
+def _message(report: pytest.TestReport | pytest.CollectReport) -> str:
+    if crash := getattr(report.longrepr, "reprcrash", None):
+        return str(crash.message)
+    # An error at collection and a missing fixture are only text, in which pytest marks the error's lines.
+    marked = [line[1:].strip() for line in report.longreprtext.splitlines() if line.startswith("E ")]
+    return "\n".join(marked) or report.longreprtext

@@ -1,0 +1,26 @@
+"""States that a passing release may never have run the code that it changes. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from pytest_swarm.runtime.messages import Dialect
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Routine, Topic
+from pytest_swarm.verdict.outcome import Measured, Status
+from pytest_swarm.verdict.wording import Versions
+
+_NOTE = "the changed code may not have run: the report lists the changed files beside the tested routes"
+
+
+class ChangedFilesExplainer(Explainer):
+    topic = Topic.CHANGE
+
+    def applies_to(self, run: Measured) -> bool:
+        names = Versions.of(run).names
+        return run.status is Status.PASSED and bool(names and names.changed_files)
+
+    def closing_notes(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
+        yield _NOTE
+
+    def routine(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Routine]:
+        yield Routine(_NOTE, ("whether the changed code ran",))

@@ -1,0 +1,38 @@
+"""What the reports say about the commits and the files of a release."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+from pytest_swarm.stack.git_changes import list_changes, read_commits
+from tests.unit.pytest_swarm.stack.test_git_ref import git, write
+
+
+def test_the_commits_are_named_with_the_state_of_the_working_tree(tmp_path: Path) -> None:
+    git(tmp_path, "init", "-qb", "main")
+    for subject in ("Add the shop", "Send invoices"):
+        write(tmp_path, {"web.py": subject})
+        git(tmp_path, "add", ".")
+        git(tmp_path, "commit", "-qm", f"{subject}\n\nA body.")
+    new, old = git(tmp_path, "rev-list", "HEAD").split()
+    write(tmp_path, {"swarm-report/junit.xml": ""})
+    os.utime(tmp_path / "web.py", (0, 0))
+    index = (tmp_path / ".git/index").read_bytes()
+
+    assert read_commits(tmp_path, old).lines() == (
+        f'old: {old[:10]} "Add the shop"',
+        f'new: {new[:10]} "Send invoices", without uncommitted changes',
+    )
+    assert (tmp_path / ".git/index").read_bytes() == index
+
+    write(tmp_path, {"invoice.py": ""})
+    assert read_commits(tmp_path, old).has_uncommitted_changes
+    git(tmp_path, "add", "invoice.py")
+    assert read_commits(tmp_path, old).has_uncommitted_changes
+
+
+def test_documents_displace_no_code_from_the_list() -> None:
+    changes = list_changes([*(Path(f"docs/{number}.md") for number in range(60)), Path("web/caf\udce9.py")])
+
+    assert (changes.count, len(changes.paths), changes.paths[0]) == (61, 50, "web/caf\ufffd.py")
