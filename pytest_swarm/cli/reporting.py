@@ -142,8 +142,8 @@ class Reporter:
             self.console.alert(line)
         lines = brief(conclusion, problems, self._page, _logs_in(result.config.results))
         self.console.result(quiet(conclusion) if self.console.is_quiet else lines)
-        whole = [*brief(conclusion, problems)[1:], *warnings(conclusion, problems)]
-        self._verdict = "\n".join([result.verdict(self.session.dialect), *(line.text for line in whole)])
+        whole = [*unabridged(conclusion, problems), *conclusion.override.splitlines()]
+        self._verdict = "\n".join([result.verdict(self.session.dialect), *whole])
 
     @property
     def _page(self) -> str:

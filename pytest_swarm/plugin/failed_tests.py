@@ -15,6 +15,8 @@ from swarm_loadgen.masking import Mask
 _MAX_LINES = 20
 _MAX_CHARACTERS = 3000
 _STAGES = ("collect", "setup", "call", "teardown")
+_FOLDER_VARIABLES = ("PWD", "OLDPWD")
+"""Their names suggest a password, but an error's paths must stay readable."""
 
 
 def summarize_failures(
@@ -39,7 +41,8 @@ def summarize_failures(
 
 def masked_error(report: pytest.TestReport | pytest.CollectReport, confidential: Collection[str]) -> str:
     """Return the start of the error's message, without the traceback."""
-    mask = Mask.of([*confidential, *secret_values(os.environ.items())])
+    variables = [(name, value) for name, value in os.environ.items() if name not in _FOLDER_VARIABLES]
+    mask = Mask.of([*confidential, *secret_values(variables)])
     whole = mask.redact(_message(report)).strip()
     shown = "\n".join(whole.splitlines()[:_MAX_LINES])[:_MAX_CHARACTERS]
     return shown if shown == whole else f"{shown}\n(the output of pytest has the rest)"

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 import pytest
 
 from pytest_swarm.plugin.markers import LOSS_BUDGET
@@ -20,7 +22,7 @@ def record_failure(session: Session, item: pytest.Item, report: pytest.TestRepor
     """
     session.any_failed = True
     cluster = getattr(item, "funcargs", {}).get("swarm")
-    _describe(report, item, cluster)
+    _describe(report, item, [*session.clusters.values(), cluster])
     if cluster is None:
         return
     from pytest_swarm.cluster.local import Cluster
@@ -45,7 +47,7 @@ def record_failure(session: Session, item: pytest.Item, report: pytest.TestRepor
         session.progress.clear()
 
 
-def _describe(report: pytest.TestReport, item: pytest.Item, cluster: object) -> None:
+def _describe(report: pytest.TestReport, item: pytest.Item, clusters: Sequence[object]) -> None:
     """Add what only this process knows. A worker's report takes such attributes to the controller."""
     fixtures = _FIXTURES.intersection(getattr(item, "fixturenames", ()))
     uses_plugin = bool(fixtures or item.get_closest_marker(LOSS_BUDGET))
@@ -55,8 +57,10 @@ def _describe(report: pytest.TestReport, item: pytest.Item, cluster: object) -> 
     from pytest_swarm.plugin.failed_tests import masked_error
 
     # A project may override the fixture `swarm` with something else.
-    vars(report)["swarm_error"] = masked_error(report, getattr(cluster, "confidential", ()))
-    if compared := getattr(cluster, "compared_commits", None):
+    confidential = [value for cluster in clusters for value in tuple(getattr(cluster, "confidential", ()))]
+    compared = [commits for cluster in clusters for commits in getattr(cluster, "compared_commits", ())]
+    vars(report)["swarm_error"] = masked_error(report, confidential)
+    if compared:
         vars(report)["swarm_commits"] = list(compared[-1].lines())
 
 

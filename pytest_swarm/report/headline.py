@@ -51,8 +51,9 @@ def _measured(summary: Summary) -> str:
 
 
 def unexplained_failures(summary: Summary) -> list[FailedTest]:
-    """Return the failed tests that have no failed run to show why."""
+    """Return the failed tests that have no failed run or shutdown check to show why."""
     explained = {run.test for run in summary.runs if has_failed(run)}
+    explained |= {check.test for check in summary.shutdowns or () if check.result.fault}
     return [failure for failure in summary.failed_tests or () if failure.test not in explained]
 
 

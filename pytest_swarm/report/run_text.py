@@ -7,11 +7,8 @@ from typing import NamedTuple
 
 from pytest_swarm.report.model import RunSummary
 
-CHANGES_UNKNOWN = (
-    "We do not know whether the changed files ran. Only code that the tested routes, their jobs or a start reach was "
-    "tested."
-)
-HOW_TO_TRY = "To try the Compose settings of the fixes, save this as {name}, and name it after your own files:"
+CHANGES_UNKNOWN = "We do not know whether the changed files ran. If no tested route reaches a change, it is untested."
+HOW_TO_TRY = "To try the Compose settings of the fixes, save this as {name}, and add it after your own files:"
 
 
 class Listing(NamedTuple):

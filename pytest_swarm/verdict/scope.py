@@ -43,7 +43,7 @@ def _login(is_logged_in: bool | None) -> str:
 
 def tested_routes(run: Measured) -> list[str]:
     """Return the method and the path of each route that the verdict counts as tested."""
-    if run.audits.replay:
+    if run.audits.replay and run.audits.replay.combinations:
         return [f"{route.method} {route.route}" for route in run.audits.replay.routes]
     return _routes_of_load(run)
 

@@ -203,7 +203,7 @@ def test_reports_say_that_a_test_expects_its_exceeded_budget(
     assert " ".join(result.stdout.str().split()).count("(expected by the test)") == 1
     (annotation,) = [line for line in result.outlines if line.startswith("::error")]
     assert "test_it[False]" in annotation
-    assert (project.path / "step.md").read_text().count("❌") == 1
+    assert (project.path / "step.md").read_text().count("| ❌") == 1
     assert (project.path / "report/report.html").read_text().count('<details class="run bad"') == 1
 
 
