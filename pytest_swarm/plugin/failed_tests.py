@@ -25,7 +25,7 @@ def summarize_failures(
     """Return the first failure of each test."""
     failures: dict[str, FailedTest] = {}
     for report in sorted(reports, key=lambda report: report.when == "teardown"):
-        file, line, _ = report.location
+        file, line, _ = report.location or ("", None, "")
         test = report.nodeid or "the session"
         failure = FailedTest(
             test=test,
