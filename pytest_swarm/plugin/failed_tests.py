@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Collection, Iterable
 
 import pytest
@@ -15,6 +16,8 @@ from swarm_loadgen.masking import Mask
 _MAX_LINES = 20
 _MAX_CHARACTERS = 3000
 _STAGES = ("collect", "setup", "call", "teardown")
+_OWN_MODULE = re.compile(r"^pytest_swarm(\.\w+)*\.(?=\w+: )")
+"""Precedes the name of one of the plugin's errors."""
 _FOLDER_VARIABLES = ("PWD", "OLDPWD")
 """Their names suggest a password, but an error's paths must stay readable."""
 
@@ -50,7 +53,7 @@ def masked_error(report: pytest.TestReport | pytest.CollectReport, confidential:
 
 def _message(report: pytest.TestReport | pytest.CollectReport) -> str:
     if crash := getattr(report.longrepr, "reprcrash", None):
-        return str(crash.message)
+        return _OWN_MODULE.sub("", crash.message)
     # An error at collection and a missing fixture are only text, in which pytest marks the error's lines.
     marked = [line[1:].strip() for line in report.longreprtext.splitlines() if line.startswith("E ")]
     return "\n".join(marked) or report.longreprtext

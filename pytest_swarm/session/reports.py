@@ -79,13 +79,15 @@ def _session_failure(session: Session, runs: Sequence[RunSummary]) -> str:
         return ""
     if session.comparison and session.comparison.regressions:
         return "The figures are worse than the baseline"
-    if session.dialect.is_command and any(run.is_unproven for run in runs):  # it has its own exit status
+    # A command has a verdict of its own for an unproven run, and for an end before its run.
+    if session.early_verdict or (session.dialect.is_command and all(run.is_unproven for run in runs)):
         return ""
     return "The session failed or was interrupted: see its output"
 
 
 def _has_results(summary: Summary) -> bool:
-    return bool(summary.runs or summary.shutdowns or summary.conclusion or summary.failed_tests)
+    has_failure = summary.failed_tests or summary.session_failure
+    return bool(summary.runs or summary.shutdowns or summary.conclusion or has_failure)
 
 
 def remove_reports(directory: Path) -> None:

@@ -129,6 +129,11 @@ def test_a_passing_load_does_not_hide_a_failed_session(reports, state: dict[str,
     assert [(text(h1), h1.get("class")) for h1 in page.iter("h1")] == [(heading, "bad")]
 
 
+def test_a_session_that_is_interrupted_in_its_first_load_is_red(reports) -> None:
+    for report in reports(has_failed=True):
+        assert "FAILED The session failed or was interrupted: see its output. No load completed" in text(report)
+
+
 def test_an_unproven_load_is_red_if_it_fails_its_test(reports) -> None:
     run = dataclasses.replace(from_a_ref(), findings=(Code.SERVICE_NOT_REACHED(service="web", advice="try"),))
 
