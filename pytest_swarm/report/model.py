@@ -303,13 +303,13 @@ class RunSummary(_Part, kw_only=True):
 
     findings: list[FindingSummary] | UnsetType = UNSET
     status: Annotated[str, about("passed, over-budget, unproven, invalid or change-failed.")] | UnsetType = UNSET
+    routes: Annotated[RoutesSummary, about("Omitted unless the old version is a git ref.")] | UnsetType = UNSET
     audits: Audits | UnsetType = UNSET
     problems: Annotated[list[Problem], about("Everything that went wrong, by root cause, worst first.")] = field(
         default_factory=list
     )
     conclusion: Conclusion | UnsetType = UNSET
     expected: Annotated[bool, about("The run is over budget, as its test expects; else omitted.")] | UnsetType = UNSET
-    routes: Annotated[RoutesSummary, about("Omitted unless the old version is a git ref.")] | UnsetType = UNSET
 
     @property
     def concluded(self) -> Conclusion:

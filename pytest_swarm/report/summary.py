@@ -124,11 +124,11 @@ def summarize_run(
         loss_groups=msgspec.convert(groups, list[LossGroupSummary], from_attributes=True) or msgspec.UNSET,
         changes=ledger.told_changes or msgspec.UNSET,
         gaps=run.messages(Severity.UNPROVEN) or msgspec.UNSET,
+        routes=_routes(run) if conclusion.commits else msgspec.UNSET,
         status=run.status.value,
         problems=problems,
         conclusion=conclusion,
         expected=is_expected or msgspec.UNSET,
-        routes=_routes(run) if conclusion.commits else msgspec.UNSET,
         audits=run.audits if run.audits.present() else msgspec.UNSET,
         findings=[FindingSummary(finding.code, finding.severity.value, str(finding)) for finding in run.findings]
         or msgspec.UNSET,

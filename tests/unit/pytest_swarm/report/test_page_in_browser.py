@@ -194,7 +194,7 @@ def test_what_a_peer_sent_is_shown_and_not_run(browser: Browser, page: Path) -> 
     (story,) = browser.stories_at("refused")
 
     assert HOSTILE in story
-    assert browser.run("return [document.title, document.images.length]") == ["2 loads: 1 with problems", 0]
+    assert browser.run("return [document.title, document.images.length]") == ["FAILED 2 loads: 1 with problems", 0]
 
 
 def test_locust_s_report_draws_a_fault(driver: Chrome, tmp_path: Path) -> None:

@@ -53,7 +53,6 @@ def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     commit(folder := tmp_path / "shop", {"compose.yml": COMPOSE, **files})
     monkeypatch.chdir(folder)
     host = Mock(info=lambda: {"NCPU": 2, "MemTotal": 2**32})
-    host.images.get.return_value.attrs = {}
     monkeypatch.setattr("pytest_swarm.cli.release.from_ref.connect_host", lambda: host)
     for module in ("cli.release.skew", "plugin.compose_switch"):
         monkeypatch.setattr(f"pytest_swarm.{module}.connected", lambda: contextlib.nullcontext(Mock()))
