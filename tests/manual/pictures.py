@@ -21,7 +21,8 @@ from tests.support.browser import chrome
 
 WIDTH = 1050
 FIGURE = """
-const run = [...document.querySelectorAll(".run")].find((each) => each.innerText.includes(arguments[0]));
+const names = [...document.querySelectorAll(".run .scenario")];
+const run = names.find((name) => name.innerText.includes(arguments[0])).closest(".run");
 for (const each of document.querySelectorAll(".run")) each.open = each === run;
 return run;
 """
