@@ -10,8 +10,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, TypeAlias, TypeVar
 
 from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit
+from pytest_swarm.analysis.audits.release.commits import Commits
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.phases import Operation, Replacement
+from pytest_swarm.analysis.stack_files import StackFiles
 from pytest_swarm.analysis.volumes import StackVolumes
 from pytest_swarm.cluster.access import RunningLoad, SwarmNode
 from pytest_swarm.cluster.engines import Engine
@@ -108,6 +110,8 @@ class Swarm(abc.ABC):
         """The results of `Service.check_shutdown` that no report has taken yet."""
         self.old_trees: dict[str, Callable[[Path], Path]] = {}
         """For each stack that runs a git ref, a function that returns the counterpart of a path in its checkout."""
+        self.compared_commits: list[Commits] = []
+        """Those of each stack from a git ref so far, also if its deploy has failed."""
         self.is_for_compose_up: dict[str, bool] = {}
         """For each stack that was deployed from here, whether its files have no setting that only a swarm reads."""
         self.declared_services: dict[str, frozenset[str]] = {}
@@ -116,6 +120,8 @@ class Swarm(abc.ABC):
         """The services whose downtime the running test accepts, so that a deploy need not warn of it."""
         self.stack_volumes: dict[str, StackVolumes] = {}
         """For each stack that was deployed from here, how the test treats its volumes."""
+        self.stack_files: dict[str, StackFiles] = {}
+        """For each stack that was deployed from here, what the files of its latest version declare."""
         self.running_loads: list[RunningLoad] = []
         self._services: list[Service] = []
         self._unfinished: list[Operation] = []

@@ -35,6 +35,7 @@ from pytest_swarm.report.model import (
     PhaseSummary,
     Policy,
     ReplacementSummary,
+    RoutesSummary,
     RunSummary,
     ServiceSummary,
     Summary,
@@ -43,6 +44,7 @@ from pytest_swarm.report.model import (
 from pytest_swarm.runtime.host.writable import write_atomically
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.verdict.conclusion import verdict_of
+from pytest_swarm.verdict.scope import tested_routes
 from swarm_loadgen.record import CLASSES
 
 if TYPE_CHECKING:
@@ -53,6 +55,7 @@ if TYPE_CHECKING:
 SCHEMA_FILE = Path(__file__).with_name("summary.schema.json")
 _LOSSES_LISTED = 100
 _GROUPS_LISTED = 50
+_ROUTES_LISTED = 50
 
 
 def write_summary(directory: Path, summary: Summary) -> Path:
@@ -121,6 +124,7 @@ def summarize_run(
         loss_groups=msgspec.convert(groups, list[LossGroupSummary], from_attributes=True) or msgspec.UNSET,
         changes=ledger.told_changes or msgspec.UNSET,
         gaps=run.messages(Severity.UNPROVEN) or msgspec.UNSET,
+        routes=_routes(run) if conclusion.commits else msgspec.UNSET,
         status=run.status.value,
         problems=problems,
         conclusion=conclusion,
@@ -130,6 +134,11 @@ def summarize_run(
         findings=[FindingSummary(finding.code, finding.severity.value, str(finding)) for finding in run.findings]
         or msgspec.UNSET,
     )
+
+
+def _routes(run: Result) -> RoutesSummary:
+    routes = tested_routes(run)
+    return RoutesSummary(count=len(routes), names=routes[:_ROUTES_LISTED])
 
 
 def _target_fields(run: Result) -> dict[str, Any]:

@@ -68,7 +68,8 @@ def deploy_project(swarm: Swarm, arguments: StackArguments, timeout: float | Non
         preflight = _preflight(swarm, options, name, arguments.contents, notices)
         with progress.durations.of("preparing the versions"):
             before_builds = functools.partial(load_during_builds, cluster)
-            files = read_project(options, preflight, notices, cluster._until_closed, before_builds)
+            on_commits = swarm.compared_commits.append
+            files = read_project(options, preflight, notices, cluster._until_closed, before_builds, on_commits)
             project = plan_project(files, preflight, is_checked=bool(options.from_ref))
         load_during_builds(cluster, files.old)  # without a git ref, the builds are still to come
         load_stack_images(cluster, project.plans.needs)

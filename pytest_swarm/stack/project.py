@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from pytest_swarm.analysis.audits.release.commits import Commits
 from pytest_swarm.analysis.audits.release.release import VersionNames
 from pytest_swarm.cluster.compose.compose_files import Merged, find_file, resolve
 from pytest_swarm.cluster.compose.obstacles import Text
@@ -142,10 +143,12 @@ def read_project(
     notices: Notices,
     resources: contextlib.ExitStack,
     before_builds: Callable[[Merged], None] = lambda _: None,
+    on_commits: Callable[[Commits], None] = lambda _: None,
 ) -> ProjectFiles:
     """Read the Compose files of both versions. With a git ref, export and build them first. Raises BadStack.
 
     `resources` gets the exports. `before_builds` is called with the old version once the preflight has passed it.
+    `on_commits` is called before any build, so that the report of a failed one can name the commits.
     """
     progress = preflight.progress
     files = [find_file(Path(file)) for file in options.files]
@@ -171,6 +174,7 @@ def read_project(
                 progress,
                 notices.note,
                 before_builds=check_exports,
+                on_commits=on_commits,
             )
             versions = resources.enter_context(building)
             files = versions.old_files
