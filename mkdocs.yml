@@ -17,56 +17,44 @@ validation:
 
 nav:
   - README.md
-  - Tutorial:
-      - first-test.md
-  - Guides:
-      - your-stack.md
-      - recipes.md
-      - ci.md
-      - locust-files.md
-      - locust-imports.md
-      - services.md
-      - loads.md
-      - workers.md
-      - writes.md
-      - dns.md
-      - faults.md
-      - report.md
-      - proxies.md
-      - engines.md
-      - bench.md
-      - pull-requests.md
-      - stacks.md
-      - watch.md
-      - own-machines.md
-      - upgrading.md
-      - development.md
+  - Use the plugin:
+      - Tutorial: guide/tutorial.md
+      - guide/test-a-release.md
+      - guide/what-a-pass-means.md
+      - guide/loads.md
+      - Scaling, DNS and failover: guide/scaling-dns-failover.md
+      - guide/read-a-failure.md
+      - CI and machines: guide/ci.md
+      - guide/recipes.md
+      - Benchmark: guide/benchmark.md
   - Reference:
-      - reference.md
-      - options.md
-      - reference-commands.md
-      - reference-findings.md
-      - reference-rules.md
-  - Explanation:
-      - sweeps.md
-      - jobs.md
-      - shutdown.md
-      - version-skew.md
-      - orchestrator.md
-      - measurements.md
-  - Benchmarks:
-      - benchmarks/sweeps.md
-      - benchmarks/jobs.md
-      - benchmarks/causes.md
-      - benchmarks/teams.md
-      - benchmarks/locust-files.md
-      - benchmarks/shutdown.md
-      - benchmarks/results.md
-      - benchmarks/mesh.md
-      - benchmarks/planned-changes.md
-      - benchmarks/faults.md
-      - benchmarks/scale.md
-      - benchmarks/releases.md
-      - benchmarks/pull-requests.md
-      - benchmarks/incidents.md
-      - benchmarks/deploys.md
+      - Python API: reference/api.md
+      - reference/options.md
+      - reference/budgets.md
+      - reference/reports.md
+      - reference/causes.md
+      - reference/findings.md
+      - reference/compose-files.md
+      - reference/services.md
+      - reference/clusters.md
+      - reference/locust-files.md
+      - reference/load-generator.md
+      - reference/read-back.md
+      - reference/sweeps.md
+      - reference/jobs.md
+      - reference/shutdown.md
+      - reference/heuristics.md
+      - reference/upgrading.md
+  - Other commands:
+      - commands/check.md
+      - commands/skew.md
+      - commands/version-skew.md
+      - commands/skew-rules.md
+      - commands/watch.md
+      - commands/options.md
+  - swarmd:
+      - swarmd/updates.md
+      - swarmd/install.md
+  - The project:
+      - results.md
+      - development.md

@@ -1,6 +1,6 @@
 """A pytest plugin that boots a swarm cluster and proves, request by request, what a rolling update loses.
 
-docs/reference.md describes the names below. They are imported on first use, to keep `pytest --help` fast.
+docs/reference/api.md describes the names below. They are imported on first use, to keep `pytest --help` fast.
 """
 
 from __future__ import annotations

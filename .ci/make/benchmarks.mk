@@ -1,4 +1,4 @@
-# The measurements of docs/benchmarks.
+# The measurements of docs/results.md, and of the README.md beside each benchmark.
 
 BENCH ?= short
 MESH_REPORT ?= mesh-report
@@ -14,7 +14,7 @@ MESH_PROXIES := (traefik or nginx) and first and not volume and not two
 INTERRUPTED := 130
 MESH := mesh-article mesh-changes mesh-proxies mesh-names mesh-latency
 
-## Rewrite docs/benchmarks/results.md: losses, DNS and costs. Takes an hour, and needs wrk.
+## Rewrite docs/results.md: losses, DNS and costs. Takes an hour, and needs wrk.
 # A failure leaves the page as it is. BENCH=full tries all pairs of settings, and takes hours.
 bench-publish: images
 	@rm -f $(BENCH_REPORT)/rows.jsonl
@@ -22,21 +22,21 @@ bench-publish: images
 	BENCH=$(BENCH) $(BOTH) $(addprefix tests/benchmarks/test_,matrix.py costs.py published_ports.py shared_connections.py)
 	$(BOTH) --swarm-repeat=3 tests/benchmarks/test_names.py
 	.venv/bin/python -m tests.benchmarks.suite_page $(BENCH_REPORT)/suite
-	.venv/bin/python -m tests.benchmarks.results $(BENCH_REPORT) --write docs/benchmarks/results.md \
+	.venv/bin/python -m tests.benchmarks.results $(BENCH_REPORT) --write docs/results.md \
 	  --command "make bench-publish$(patsubst %, BENCH=%,$(filter-out short,$(BENCH)))"
 
-## Rewrite the latency section of docs/benchmarks/results.md.
+## Rewrite the latency section of docs/results.md.
 # The orchestrators take TURNS turns, on a quiet and on a busy machine.
 bench-latency: images
 	@$(call LATENCY,$(BENCH_REPORT)/latency)
 	@.venv/bin/python -m tests.benchmarks.latency_page $(BENCH_REPORT)/latency
 
-# The benchmarks that are not part of docs/benchmarks/results.md. Each writes its figures to the report folder.
+# The benchmarks that are not part of docs/results.md. Each writes its figures to the report folder.
 bench-parts: images
 	$(CLUSTER) -m benchmark \
 	  $(addprefix tests/benchmarks/test_,agents.py diagnosis_cost.py keep_alive.py long_runs.py overhead.py replaced_tasks.py ruler.py scale.py statement_log.py workers.py)
 
-## Rewrite the proxy section of docs/benchmarks/results.md: losses behind Traefik, nginx, haproxy and Caddy.
+## Rewrite the proxy section of docs/results.md: losses behind Traefik, nginx, haproxy and Caddy.
 # PROXY=traefik measures only that one. An interrupted run keeps its results so far.
 bench-proxies: images
 	@status=0; for proxy in $(or $(PROXY),traefik nginx haproxy caddy); do \
@@ -44,13 +44,13 @@ bench-proxies: images
 	  .venv/bin/python -m tests.cluster.proxies.page; \
 	done; exit $$status
 
-## Rewrite docs/benchmarks/deploys.md: the requests that single-machine deploy methods lose. Takes an hour.
+## Rewrite tests/benchmarks/deploys/README.md: the requests that single-machine deploy methods lose. Takes an hour.
 # Each runs TIMES times; DEPLOY=nginx measures only that one. REMARK adds a note about the machine to the page.
 bench-deploys: images
 	@TIMES=$(TIMES) REMARK='$(REMARK)' $(BOTH) tests/benchmarks/deploys $(if $(DEPLOY),-k '$(DEPLOY)'); status=$$?; \
 	.venv/bin/python -m tests.benchmarks.deploys.page && exit $$status
 
-## Rewrite docs/benchmarks/releases.md: `skew` on releases of real applications. Takes hours, and needs micromamba.
+## Rewrite tests/benchmarks/releases/README.md: `skew` on releases of real applications. Takes hours, and needs micromamba.
 # PAIR=wagtail checks only those pairs. REMARK adds a note about the machine to the page.
 bench-releases: images browser
 	.venv/bin/python -m tests.benchmarks.releases $(PAIR) --times $(TIMES) --remark '$(REMARK)'
@@ -65,7 +65,7 @@ bench-pull-requests: images
 bench-jobs: images
 	.venv/bin/python -m tests.benchmarks.jobs --output $(BENCH_REPORT)/jobs $(OPTIONS)
 
-## Rewrite the tables of docs/benchmarks/shutdown.md. Takes three hours, and needs root and micromamba.
+## Rewrite the tables of tests/benchmarks/shutdown/README.md. Takes three hours, and needs root and micromamba.
 bench-shutdown: images
 	@rm -f $(BENCH_REPORT)/shutdown/rows.jsonl
 	.venv/bin/python -m tests.benchmarks.shutdown.slow_request
@@ -76,7 +76,7 @@ bench-shutdown: images
 	.venv/bin/python -m tests.benchmarks.shutdown.page $(BENCH_REPORT)/shutdown
 	$(ON_CLUSTERS) -s -m benchmark --swarm-nodes=3 --swarm-engine=swarmd,docker tests/benchmarks/shutdown/test_cost.py
 
-## Rewrite docs/benchmarks/mesh.md: both orchestrators on a guest kernel with IPVS. Takes two hours.
+## Rewrite tests/benchmarks/mesh/README.md: both orchestrators on a guest kernel with IPVS. Takes two hours.
 # PART=article measures only that part. An interrupted run keeps its results so far. REMARK adds a note about the
 # machine to the page.
 bench-mesh: images
@@ -91,9 +91,9 @@ bench-mesh: images
 	  echo '$(REMARK)' >$(MESH_REPORT)/$$part/remark; \
 	  .venv/bin/python -m tests.benchmarks.mesh.page $(MESH_REPORT); \
 	  [ $$status != $(INTERRUPTED) ] || break; \
-	done; echo "after $$((SECONDS / 60)) minutes, docs/benchmarks/mesh.md has what was measured"; exit $$status
+	done; echo "after $$((SECONDS / 60)) minutes, tests/benchmarks/mesh/README.md has what was measured"; exit $$status
 
-## Rewrite the stand-in's section of docs/benchmarks/mesh.md: the planned changes with IPVS and with nftables.
+## Rewrite the stand-in's section of tests/benchmarks/mesh/README.md: the planned changes with IPVS and with nftables.
 # Both run on the guest kernel, which takes 40 minutes. Fails if they disagree on more than one change.
 bench-stand-in: images
 	@rm -rf $(MESH_REPORT)/ipvs $(MESH_REPORT)/nftables

@@ -12,7 +12,7 @@ lock-lowest: environment
 lock-locust: environment
 	@.ci/lock-versions locust
 
-## Build swarmd as a Debian package, to install on your own machines: docs/own-machines.md.
+## Build swarmd as a Debian package, to install on your own machines: docs/swarmd/install.md.
 package: environment
 	@.venv/bin/python -m pytest_swarm.cluster.images.debian_package dist
 

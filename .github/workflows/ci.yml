@@ -218,7 +218,7 @@ jobs:
           name: mesh-report
           path: |
             mesh-report
-            docs/benchmarks/mesh.md
+            tests/benchmarks/mesh/README.md
           if-no-files-found: ignore
 
   # An example of the reusable workflow: rolling updates with a loss budget, compared with the main branch.

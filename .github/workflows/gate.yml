@@ -2,7 +2,7 @@
 #
 #   jobs:
 #     loss-budget:
-#       uses: OWNER/REPO/.github/workflows/gate.yml@REF # see docs/ci.md
+#       uses: OWNER/REPO/.github/workflows/gate.yml@REF # see docs/guide/ci.md
 #       with:
 #         plugin: git+https://github.com/OWNER/REPO@REF
 #         tests: tests/rollout

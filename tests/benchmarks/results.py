@@ -1,6 +1,6 @@
 """Renders a benchmark run as Markdown, an HTML heat map and results.json.
 
-python -m tests.benchmarks.results bench-report [--write docs/benchmarks/results.md]
+python -m tests.benchmarks.results bench-report [--write docs/results.md]
 """
 
 from __future__ import annotations
@@ -24,8 +24,7 @@ from tests.benchmarks.markdown import narrow_table_of, replace_section, spread, 
 from tests.benchmarks.result_log import ENGINES, FILE_NAME, Row
 
 SCHEMA_FILE = Path(__file__).with_name("results.schema.json")
-PAGES = Path(__file__).parents[2] / "docs" / "benchmarks"
-PAGE = PAGES / "results.md"
+PAGE = Path(__file__).parents[2] / "docs/results.md"
 
 
 def read_rows(directory: Path) -> list[dict[str, Any]]:
@@ -221,7 +220,7 @@ def _answered(runs: Sequence[Row]) -> str:
 
 
 def markdown(results: Mapping[str, Any]) -> str:
-    """Render docs/benchmarks/results.md."""
+    """Render docs/results.md."""
     rows, machine = results["rows"], results["machine"]
     day = time.strftime("%Y-%m-%d", time.gmtime(results["created"]))
     setup = [machine["system"], docker_of(rows), f"{machine['processors']} CPUs", f"Python {machine['python']}"]
@@ -232,8 +231,9 @@ def markdown(results: Mapping[str, Any]) -> str:
         f"Command: `{results['command']}`. Both orchestrators ran on the same nodes, in turn.",
         "",
         "- A cell with several runs shows min/median/max. No row with losses is omitted.",
-        "- Without IPVS, Docker's ports are in [host mode](../engines.md#without-ipvs), which loses less than",
-        "  [its mesh](mesh.md#planned-changes). The load avoids a killed node, unlike in [the fault tests](faults.md).",
+        "- Without IPVS, Docker's ports are in [host mode](reference/clusters.md#without-ipvs), which loses less than",
+        "  [its mesh](../tests/benchmarks/mesh/README.md#planned-changes). The load avoids a killed node,",
+        "  unlike in [the fault tests](../tests/benchmarks/README.md#faults).",
         "",
         *_section("The correctness matrix", _MATRIX_EXPLAINED, matrix_table(rows)),
         *(f"- {line}" for line in (*latency_differences(rows), *reasons(rows))),
@@ -248,11 +248,8 @@ def markdown(results: Mapping[str, Any]) -> str:
 
 
 def _merged_into(page: str, text: str) -> str:
-    """Replace the page's introduction and the sections in `text`. Keep the rest, which other commands wrote."""
-    _, heading, others = page.partition("\n## ")
-    beginning, *sections = text.split("\n## ")
-    page = f"{beginning.rstrip()}\n{heading}{others}"
-    for section in sections:
+    """Replace the page's sections that `text` has, and keep the others. The title of `text` heads a section too."""
+    for section in text.removeprefix("# ").split("\n## "):
         title, _, content = section.partition("\n")
         page = replace_section(page, title, content.strip() + "\n")
     return page

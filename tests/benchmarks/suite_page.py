@@ -1,4 +1,4 @@
-"""Writes the section of docs/benchmarks/results.md with the table of `swarm-rollout bench`.
+"""Writes the section of docs/results.md with the table of `swarm-rollout bench`.
 
 python -m tests.benchmarks.suite_page FOLDER
 """
@@ -26,7 +26,8 @@ def main(folder: Path) -> None:
     day = time.strftime("%Y-%m-%d", time.gmtime(results["created"]))
     content = [
         f"Measured on {day} with {results['setup']}.",
-        f"Command: `swarm-rollout bench --repeat {len(rows[0].runs)}`. [The manual](../bench.md) explains the table.",
+        f"Command: `swarm-rollout bench --repeat {len(rows[0].runs)}`.",
+        "[The manual](guide/benchmark.md) explains the table.",
         "",
         table_of(list(map(cells, rows))),
         "",

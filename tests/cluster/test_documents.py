@@ -20,12 +20,16 @@ from tests.manual.tutorials import RECIPES, TUTORIALS
 pytestmark = [pytest.mark.cluster, pytest.mark.shutdown_check]
 
 EXAMPLES = {
-    "docs/dns.md": ("test_names_during_an_update",),
-    "docs/shutdown.md": ("test_the_new_version_shuts_down_gracefully", "test_an_export_survives_a_stop"),
-    "docs/services.md": ("test_a_new_setting_loses_nothing",),
-    "docs/faults.md": ("test_a_worker_dies", "test_failover"),
-    "docs/locust-files.md": ("test_update",),
-    "docs/your-stack.md": ("test_release_and_rollback_lose_nothing",),
+    "docs/guide/loads.md": ("test_update", "test_orders_stay_fast"),
+    "docs/guide/test-a-release.md": ("test_release_and_rollback_lose_nothing",),
+    "docs/guide/what-a-pass-means.md": ("test_an_export_survives_a_stop",),
+    "docs/reference/shutdown.md": ("test_the_new_version_shuts_down_gracefully",),
+    "docs/reference/services.md": (
+        "test_a_new_setting_loses_nothing",
+        "test_names_during_an_update",
+        "test_a_worker_dies",
+        "test_failover",
+    ),
 }
 COMPOSE_FILE = """
 services:
@@ -71,7 +75,7 @@ def test_an_example_runs(
     path: str,
     name: str,
 ) -> None:
-    if path == "docs/faults.md" and len(swarm.nodes) < 4:
+    if name in ("test_a_worker_dies", "test_failover") and len(swarm.nodes) < 4:
         pytest.skip("these examples need four nodes")
     monkeypatch.chdir(shop_images)
     function = example_named(path, name)
@@ -99,7 +103,7 @@ def test_the_example_with_a_proxy_blames_the_inner_service(
         runs.append(load(*services, url="http://web.test/items", **settings))  # the servers' only route
         return runs[-1]
 
-    example_named("docs/proxies.md", "test_release")(swarm, recorded_load)
+    example_named("docs/guide/read-a-failure.md", "test_release")(swarm, recorded_load)
 
     assert "1. At api, the only replica was stopped before its replacement was ready" in runs[0].explain()
 
@@ -108,10 +112,10 @@ def test_the_example_with_a_proxy_blames_the_inner_service(
 def test_every_example_with_a_test_is_covered() -> None:
     left_out = [example for example in examples("python") if "def test_" in example.source and not is_run(example)]
     # The examples of budgets have no body, and the fixture `watch` needs no cluster: test_watch_fixture.py covers it.
-    # test_replay.py and test_lost_jobs.py have the applications that these pages need.
-    left_out = [each for each in left_out if each.path.name not in ("version-skew.md", "writes.md")]
+    # test_replay.py and test_lost_jobs.py have the applications that these examples need.
+    left_out = [each for each in left_out if each.path.name != "version-skew.md" and "read_back=" not in each.source]
     # That page has its own test above.
-    left_out = [example for example in left_out if example.path.name != "proxies.md"]
+    left_out = [example for example in left_out if example.path.name != "read-a-failure.md"]
     # test_tutorials.py runs these pages as a whole.
     left_out = [example for example in left_out if example.path not in (*TUTORIALS, RECIPES)]
     left_out = [example for example in left_out if example.source != (SHOP / "test_release.py").read_text()]

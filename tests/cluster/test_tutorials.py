@@ -1,4 +1,4 @@
-"""The README, the tutorial and the recipes run as printed for a new user, and show their real output."""
+"""The README and the guides run as printed for a new user, and show their real output."""
 
 from __future__ import annotations
 
@@ -18,12 +18,18 @@ from tests.cluster.correct_service import write_build_folder
 from tests.cluster.example_shop import SHOP, copy_shop, edit
 from tests.cluster.new_user import Project, chown_to, install_wheel, unprivileged_user
 from tests.cluster.proxies.images import CADDY, ensure_archive
-from tests.manual.documents import examples
-from tests.manual.tutorials import RECIPES, TUTORIALS, Step, missing_passages, steps_of
+from tests.manual.documents import examples, name_in_tests
+from tests.manual.tutorials import CLUSTER_GUIDE, RECIPES, RELEASE_GUIDES, TUTORIALS, Step, missing_passages, steps_of
 
 pytestmark = [pytest.mark.cluster, pytest.mark.weekly, pytest.mark.usefixtures("caddy_image")]
 
-STEPS = {f"{page.stem}-{number}": step for page in TUTORIALS for number, step in enumerate(steps_of(page), 1)}
+STEPS = {
+    f"{name_in_tests(page)}-{number}": step
+    for page in (*TUTORIALS, *RELEASE_GUIDES)
+    for number, step in enumerate(steps_of(page), 1)
+}
+# An example that names no file in its first line is for the reader's own stack.
+SHOP_EXAMPLES = [each for each in examples("python", [RECIPES, CLUSTER_GUIDE]) if not each.source.startswith("# ")]
 
 
 @pytest.fixture(scope="module")
@@ -69,8 +75,8 @@ def _nodes_for(recipe: str) -> int:
 @pytest.mark.parametrize("nodes", [1, 4])
 def test_every_recipe_passes(shop: Project, nodes: int) -> None:
     subprocess.run([sys.executable, SHOP / "build_images.py"], check=True)
-    recipes = [example for example in examples("python", [RECIPES]) if _nodes_for(example.source) == nodes]
-    files = {f"test_recipe_{example.line}.py": example.source for example in recipes}
+    recipes = [example for example in SHOP_EXAMPLES if _nodes_for(example.source) == nodes]
+    files = {f"test_recipe_{number}.py": example.source for number, example in enumerate(recipes)}
     for name, source in files.items():
         (shop.directory / name).write_text(source)
 
@@ -82,16 +88,19 @@ def test_every_recipe_passes(shop: Project, nodes: int) -> None:
 
 @pytest.mark.parametrize("step", STEPS.values(), ids=STEPS)
 def test_a_step_prints_what_its_page_shows(project: Project, shop: Project, step: Step, request) -> None:
+    should_pass = "1 passed" in step.shown
     if "test_release.py" in step.arguments:
-        assert step.files["test_release.py"].endswith((SHOP / "test_release.py").read_text())
         project = shop
-        edit(shop.directory / "Dockerfile", "RELEASE=1", "RELEASE=2")
-        request.addfinalizer(lambda: edit(shop.directory / "Dockerfile", "RELEASE=2", "RELEASE=1"))
+        release = "RELEASE=3" if should_pass else "RELEASE=2"
+        edit(shop.directory / "Dockerfile", "RELEASE=1", release)
+        request.addfinalizer(lambda: edit(shop.directory / "Dockerfile", release, "RELEASE=1"))
     for name, source in step.files.items():
         (project.directory / name).write_text(source)
+    # A page's conftest.py must not help the steps of another page.
+    request.addfinalizer(lambda: (project.directory / "conftest.py").unlink(missing_ok=True))
 
     result = project.pytest(*step.arguments)
 
-    expected = pytest.ExitCode.OK if "1 passed" in step.shown else pytest.ExitCode.TESTS_FAILED
+    expected = pytest.ExitCode.OK if should_pass else pytest.ExitCode.TESTS_FAILED
     assert result.returncode == expected, result.stdout + result.stderr
     assert missing_passages(step.shown, result.stdout) == [], result.stdout

@@ -1,4 +1,4 @@
-"""Renders `docs/reference-commands.md` from the commands' parsers; `tests/manual/reference.py` writes it.
+"""Renders `docs/commands/options.md` from the commands' parsers; `tests/manual/reference.py` writes it.
 
 It does not use argparse's formatter, whose output depends on the terminal's width and on the Python version.
 """
@@ -13,12 +13,13 @@ from typing import NamedTuple
 
 from tests.manual.commands import COMMANDS, PROGRAMS
 
-PAGE = Path(__file__).parents[2] / "docs" / "reference-commands.md"
+PAGE = Path(__file__).parents[2] / "docs/commands/options.md"
 INTRODUCTION = """\
 # Command reference
 
 Every option of `swarm-rollout` and `swarmd`; `--help` also has examples.
-See also [the exit statuses](ci.md#exit-statuses) and [the options of pytest](options.md)."""
+See also [the exit statuses](../reference/budgets.md#exit-statuses) and
+[the options of pytest](../reference/options.md)."""
 _EXIT_STATUS = re.compile(r" (The exit status is|Exit status:) .*")
 """The end of a description, which the manual has in one table."""
 

@@ -20,8 +20,13 @@ DOCUMENTS = (
     CHECKOUT / "README.md",
     CHECKOUT / "CONTRIBUTING.md",
     CHECKOUT / "SECURITY.md",
-    *sorted((CHECKOUT / "docs").glob("*.md")),
+    *sorted((CHECKOUT / "docs").rglob("*.md")),
 )
+
+
+def name_in_tests(page: Path) -> str:
+    """Name a page with its folder, because several folders have a README.md or an options.md."""
+    return page.stem if page.parent == CHECKOUT else f"{page.parent.name}-{page.stem}"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -35,7 +40,7 @@ class Example:
 
     @property
     def name(self) -> str:
-        return f"{self.path.stem}-{self.line}"
+        return f"{name_in_tests(self.path)}-{self.line}"
 
     @property
     def is_module(self) -> bool:

@@ -1,4 +1,4 @@
-"""Renders `docs/reference-findings.md` from every `FindingKind` of the package."""
+"""Renders `docs/reference/findings.md` from every `FindingKind` of the package."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from pytest_swarm.runtime.messages import KEYWORDS, Dialect, Message
 from tests.architecture.imports import ROOT, module_name
 from tests.manual.commands import COMMANDS
 
-PAGE = Path(__file__).parents[2] / "docs" / "reference-findings.md"
+PAGE = Path(__file__).parents[2] / "docs/reference/findings.md"
 _INTRODUCTION = """\
 # Codes of findings
 
 A finding says why a run is invalid or unproven, or what it could not check. A test has them in `run.result.findings`,
 and `summary.json` in each run's `findings`. Match on the `code`, because a message may change. Words in capitals stand
-for the values of a run. The [causes of lost requests](report.md#causes) and [of version skew](version-skew.md#causes)
-have other codes."""
+for the values of a run. The [causes of lost requests](causes.md) and
+[of version skew](../commands/version-skew.md#causes) have other codes."""
 _MEANINGS = {
     Severity.INVALID: "The measurement itself failed, so its counts mean nothing.",
     Severity.UNPROVEN: "The counts are right, but say nothing about the change.",

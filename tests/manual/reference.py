@@ -1,4 +1,4 @@
-"""Writes `docs/reference.md` from the code: the fixtures, and what `tests/manual/reference_contents.py` selects.
+"""Writes `docs/reference/api.md` from the code: the fixtures, and what `tests/manual/reference_contents.py` selects.
 
 It also writes the pages that `tests/manual/command_reference.py` and `tests/manual/finding_reference.py` render.
 
@@ -25,7 +25,7 @@ from pytest_swarm.watch.url_workload import WatchOptions
 from tests.manual import command_reference, finding_reference
 from tests.manual import reference_contents as contents
 
-PAGE = Path(__file__).parents[2] / "docs" / "reference.md"
+PAGE = Path(__file__).parents[2] / "docs/reference/api.md"
 _SCOPES = ("session", "module", "function")
 
 
@@ -89,7 +89,7 @@ def _section(cls: type) -> Iterator[str]:
         yield f"{description} {contents.NOTES.get(cls, '')}".strip()
     yield "\n".join(_item(*members[name]) for name in contents.MEMBERS[cls].split())
     if cls is pytest_swarm.Cluster:
-        yield "These methods [inject faults](faults.md):"
+        yield "These methods [inject faults](../guide/scaling-dns-failover.md#inject-other-faults):"
         yield "\n".join(_item(members[name].code, "") for name in contents.FAULTS.split())
         settings = _definition(pytest_swarm.ServiceOptions)
         yield "### Service settings"

@@ -1,4 +1,4 @@
-"""What `docs/reference.md` lists: each name is a promise. `tests/manual/reference.py` renders it."""
+"""What `docs/reference/api.md` lists: each name is a promise. `tests/manual/reference.py` renders it."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ INTRODUCTION = """\
 Fixtures need no import; import the classes as in `from pytest_swarm import Cluster`. Times are in seconds. An argument
 may also be a duration such as `"30s"`, one item for a list, or `KEY=VALUE` texts for a dict. Any other type, or a
 misspelt keyword, raises `BadArgument` (a load: `BadLoad`) at once. The names here [are stable](upgrading.md).
-The [codes of findings](reference-findings.md) have their own page."""
+The [codes of findings](findings.md) have their own page."""
 
 MEMBERS: dict[type, str] = {
     pytest_swarm.Cluster: """deploy create_network deploy_stack service dns nodes leader node api load_images drain
@@ -40,7 +40,7 @@ FAULTS = (
     "kill kill_leader lose_node_of restart pause resume kill_swarmd kill_engine partition isolate drop fill_disk "
     "skew_clock"
 )
-"""The methods of `Cluster` that `docs/faults.md` describes."""
+"""The methods of `Cluster` that `docs/guide/scaling-dns-failover.md` describes."""
 
 BRIEF_MEMBERS: dict[type, str] = {
     pytest_swarm.DnsWatch: "ledger",
@@ -76,9 +76,9 @@ SHARED_SETTINGS = {
     "connect_to": "Connect to another address than that of the URL, as curl's `--connect-to` does.",
     "insecure": "Accept any TLS certificate.",
     "cacert": "The CA certificates to verify the server with: the `Path` of a PEM file, or its text.",
-    "read_back read_back_contains read_back_timeout": "[Read each write back](writes.md).",
-    "websocket websocket_message websocket_heartbeat": "[Keep WebSockets open](services.md).",
-    "workers remote_workers master_address": "[Share the load among processes](workers.md).",
+    "read_back read_back_contains read_back_timeout": "[Read each write back](read-back.md).",
+    "websocket websocket_message websocket_heartbeat": "[Keep WebSockets open](../guide/loads.md).",
+    "workers remote_workers master_address": "[Share the load among processes](load-generator.md#several-processes).",
 }
 """The keywords of both `load` and `watch`. They share a row only if one description fits all."""
 

@@ -11,8 +11,13 @@ from typing import NamedTuple
 from tests.manual.documents import CHECKOUT, tokens
 from tests.support.printed import unwrapped
 
-TUTORIALS = (CHECKOUT / "README.md", CHECKOUT / "docs/first-test.md")
-RECIPES = CHECKOUT / "docs/recipes.md"
+FIRST_TESTS = (CHECKOUT / "README.md", CHECKOUT / "docs/guide/tutorial.md")
+"""The pages that begin with a failing update, and fix it."""
+CLUSTER_GUIDE = CHECKOUT / "docs/guide/scaling-dns-failover.md"
+TUTORIALS = (*FIRST_TESTS, CLUSTER_GUIDE)
+RELEASE_GUIDES = (CHECKOUT / "docs/guide/what-a-pass-means.md", CHECKOUT / "docs/guide/read-a-failure.md")
+"""The pages that show the output of the example shop's test."""
+RECIPES = CHECKOUT / "docs/guide/recipes.md"
 
 
 class Step(NamedTuple):

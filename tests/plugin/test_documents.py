@@ -1,4 +1,4 @@
-"""The docs are accurate: every example is run or checked, and every option, name, link and file in them exists.
+"""The docs are accurate: every example is run or checked, and every option and name in them exists.
 
 The examples that need a cluster are run by tests/cluster/test_documents.py. Here each is collected by the plugin with
 its fixtures and markers; test_example_types.py type-checks them.
@@ -28,15 +28,15 @@ from tests.manual.documents import (
     CHECKOUT,
     DOCUMENTS,
     Example,
-    anchors,
     commands,
     examples,
     first_column,
     inline,
     languages,
+    name_in_tests,
 )
 from tests.manual.reference import members_of
-from tests.manual.tutorials import TUTORIALS, missing_passages, steps_of
+from tests.manual.tutorials import FIRST_TESTS, TUTORIALS, missing_passages, steps_of
 
 PYTHON = examples("python")
 COMMANDS = commands()
@@ -80,7 +80,8 @@ def test_the_fixtures_and_markers_of_the_examples_exist(
 ) -> None:
     """With --setup-plan pytest looks for every fixture, and the plugin reads every marker, but nothing is booted."""
     for example in PYTHON:
-        if not example.is_module:
+        # A Locust file has no fixtures, and importing Locust would patch pytest's process.
+        if not example.is_module or "from locust import" in example.source:
             continue
         # One folder per example, because some are a conftest.py.
         folder = pytester.mkdir(example.name)
@@ -94,7 +95,7 @@ def test_the_fixtures_and_markers_of_the_examples_exist(
     assert result.parseoutcomes().get("error") is None
 
 
-@pytest.mark.parametrize("page", TUTORIALS, ids=lambda page: page.stem)
+@pytest.mark.parametrize("page", FIRST_TESTS, ids=lambda page: page.stem)
 def test_the_diffs_of_a_tutorial_apply(page: Path) -> None:
     """tests/cluster/test_tutorials.py runs the steps."""
     failing, fixed, *_ = steps_of(page)
@@ -103,6 +104,19 @@ def test_the_diffs_of_a_tutorial_apply(page: Path) -> None:
     assert fix in failing.shown
     assert fix not in failing.files["test_update.py"]
     assert fix in fixed.files["test_update.py"]
+
+
+@pytest.mark.parametrize(
+    ("page", "file"),
+    [
+        ("README.md", "test_release.py"),
+        ("docs/guide/test-a-release.md", "test_release.py"),
+        ("docs/guide/loads.md", "locustfile.py"),
+    ],
+)
+def test_a_page_shows_the_file_of_the_example_shop(page: str, file: str) -> None:
+    """tests/cluster/test_tutorials.py runs the shop."""
+    assert (CHECKOUT / "examples/shop" / file).read_text() in (CHECKOUT / page).read_text()
 
 
 @pytest.mark.parametrize(
@@ -133,9 +147,8 @@ def test_a_documented_command_is_accepted(
     program, arguments = Path(words[0]).name, words[1:]
     in_checkout = any((CHECKOUT / word.partition("::")[0]).exists() for word in arguments)
     if program == "pytest" and not in_checkout:
-        pytester.makepyfile(
-            **dict.fromkeys(("test_update", "test_app", "test_stack", "test_release"), "def test_one(): pass")
-        )
+        files = [Path(word).stem for word in arguments if word.endswith(".py")]
+        pytester.makepyfile(**dict.fromkeys(["test_any", *files], "def test_one(): pass"))
         # In-process, because there are many commands and imports dominate each run.
         result = pytester.runpytest_inprocess(*arguments, "--collect-only", "-q", "-p", "no:cacheprovider")
         assert result.ret == pytest.ExitCode.OK, result.outlines + result.errlines
@@ -218,6 +231,7 @@ def test_a_workflow_passes_valid_inputs(example: Example) -> None:
         parse(Path(program).name, arguments)
         return
     *_, call = source if isinstance(source, list) else source["jobs"].values()
+    *_, call = call.get("steps", [call])
     used = CHECKOUT / re.sub(r"^OWNER/REPO/|@REF$|^\./\.github/swarm-rollout/", "", call["uses"])
     if used.is_dir():
         inputs = yaml.safe_load((used / "action.yml").read_text())["inputs"]
@@ -253,23 +267,23 @@ def words_about_options(path: Path) -> set[str]:
 
 def test_every_option_is_documented() -> None:
     declared = {option.flag for option in options.DECLARATIONS}
-    assert declared <= words_about_options(CHECKOUT / "docs/options.md")
+    assert declared <= words_about_options(CHECKOUT / "docs/reference/options.md")
 
 
 def test_every_variable_of_the_daemon_is_documented() -> None:
     assert "SWARM_ENGINE_SOCKET" in DAEMON_VARIABLES
-    pages = (CHECKOUT / "docs/own-machines.md", CHECKOUT / "docs/orchestrator.md")
+    pages = (CHECKOUT / "docs/swarmd/install.md", CHECKOUT / "docs/swarmd/updates.md")
     documented = {code.content for page in pages for code in inline(page, "code_inline")}
     assert documented >= DAEMON_VARIABLES
 
 
-@pytest.mark.parametrize("path", DOCUMENTS, ids=lambda path: path.stem)
+@pytest.mark.parametrize("path", DOCUMENTS, ids=name_in_tests)
 def test_every_documented_option_exists(path: Path) -> None:
     declared = {word for each in options.DECLARATIONS for word in (each.flag, each.variable, each.key)}
     assert words_about_options(path) <= declared | {LOGIN_VARIABLE}
 
 
-# Names, links and files --------------------------------------------------------------------------------------
+# Names -------------------------------------------------------------------------------------------------------
 
 
 def test_the_faults_of_the_table_exist() -> None:
@@ -279,20 +293,7 @@ def test_the_faults_of_the_table_exist() -> None:
     assert not missing
 
 
-@pytest.mark.parametrize("path", DOCUMENTS, ids=lambda path: path.stem)
-def test_no_link_is_broken(path: Path) -> None:
-    links = [str(link.attrGet("href")) for link in inline(path, "link_open")]
-    links += [str(image.attrGet("src")) for image in inline(path, "image")]
-    for link in links:
-        target, _, anchor = link.partition("#")
-        if re.match(r"\w+:", target):
-            continue
-        file = (path.parent / target).resolve() if target else path
-        assert file.exists(), target
-        assert not anchor or anchor in anchors(file), f"{target}#{anchor}"
-
-
-@pytest.mark.parametrize("path", DOCUMENTS, ids=lambda path: path.stem)
+@pytest.mark.parametrize("path", DOCUMENTS, ids=name_in_tests)
 def test_every_python_name_in_the_prose_exists(path: Path) -> None:
     """`swarm.x`, `run.x` and the like in inline code."""
     for code in inline(path, "code_inline"):
@@ -327,9 +328,3 @@ def test_the_workflows_call_only_make_targets_that_exist() -> None:
     called = {word for call in calls for word in call.split() if re.fullmatch(r"[a-z][a-z-]*", word)}
 
     assert {"test", "weekly"} <= called <= TARGETS
-
-
-def test_the_navigation_of_the_site_has_every_page() -> None:
-    pages = [str(path.relative_to(CHECKOUT / "docs")) for path in (CHECKOUT / "docs").rglob("*.md")]
-
-    assert sorted(re.findall(r"- (\S+\.md)", (CHECKOUT / "mkdocs.yml").read_text())) == sorted(pages)

@@ -5,7 +5,7 @@
 #     with:
 #       python-version: "3.13"
 #   - run: cp .env.example .env # or log in to a registry, or build
-#   - uses: OWNER/REPO/.github/actions/gate@REF # see docs/ci.md
+#   - uses: OWNER/REPO/.github/actions/gate@REF # see docs/guide/ci.md
 #     with:
 #       tests: tests/rollout
 name: enforce a loss budget

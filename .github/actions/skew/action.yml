@@ -1,7 +1,7 @@
 # Checks a pull request for version skew with its base branch. Usage:
 #
 #   - uses: actions/checkout@v6
-#   - uses: OWNER/REPO/.github/actions/skew@REF # see docs/ci.md
+#   - uses: OWNER/REPO/.github/actions/skew@REF # see docs/guide/ci.md
 #     with:
 #       run: pytest tests/e2e
 name: check for version skew

@@ -1,7 +1,7 @@
 # Sends requests to your service while a step deploys it, and fails if too many are lost. Usage:
 #
 #   - uses: actions/checkout@v6
-#   - uses: OWNER/REPO/.github/actions/watch@REF # see docs/ci.md
+#   - uses: OWNER/REPO/.github/actions/watch@REF # see docs/guide/ci.md
 #     with:
 #       url: https://staging.example.com/
 #       run: ./deploy.sh

@@ -44,7 +44,7 @@ _MORE_PRECISE = {
 }
 """For the cause that a sweep shows, those of a load that agree with it, and also say when or how a request failed."""
 _EXAMPLES = 3
-_ONLY_IN_A_SWARM = "`docker compose up` ignores this fix: deploy on a swarm of one node (docs/recipes.md)"
+_ONLY_IN_A_SWARM = "`docker compose up` ignores this fix: deploy on a swarm of one node (docs/guide/recipes.md)"
 
 
 @dataclasses.dataclass(frozen=True)

@@ -76,7 +76,7 @@ def keep_alive_hint(spec: Mapping[str, Any], drain_seconds: float) -> str:
         return ""
     return (
         f"old tasks kept running for up to {drain_seconds:.0f} s because of keep-alive connections: if the clients use "
-        f"HTTP, the label swarm.ingress=http on {spec['Name']} ends this wait (docs/orchestrator.md)"
+        f"HTTP, the label swarm.ingress=http on {spec['Name']} ends this wait (docs/swarmd/updates.md)"
     )
 
 

@@ -1,4 +1,4 @@
-"""Writes docs/benchmarks/deploys.md from the latest measurement of each deploy method.
+"""Writes tests/benchmarks/deploys/README.md from the latest measurement of each deploy method.
 
 python -m tests.benchmarks.deploys.page
 """
@@ -14,14 +14,13 @@ from pathlib import Path
 from tabulate import tabulate
 
 from tests.benchmarks.markdown import spread
-from tests.benchmarks.results import PAGES, docker_of
+from tests.benchmarks.results import docker_of
 from tests.benchmarks.watched import Row
 
 FOLDER = Path(__file__).parent
-PAGE = PAGES / "deploys.md"
+PAGE = Path(__file__).with_name("README.md")
 MEASURED = FOLDER / "measured"
 """One file per method, so that each can be remeasured separately."""
-_SOURCES = "../../tests/benchmarks/deploys"
 SWARM_COMMAND = "docker service update --quiet --image docker-swarm-test:2 web"
 
 
@@ -71,7 +70,7 @@ def read_rows(directory: Path) -> dict[str, list[Row]]:
 
 
 def page_of(measured: Mapping[str, Sequence[Row]]) -> str:
-    """Render docs/benchmarks/deploys.md."""
+    """Render tests/benchmarks/deploys/README.md."""
     lines = [_line(WAYS[way], rows) for way, rows in measured.items()]
     dates = sorted({row.date for rows in measured.values() for row in rows})
 
@@ -105,7 +104,7 @@ def _line(way: Way, rows: Sequence[Row]) -> dict[str, str]:
 
 def _linked(way: Way) -> str:
     """Link a method's title to its script and configuration."""
-    return f"[{way.title}]({_SOURCES}/ways/{way.folder})" if way.folder else way.title
+    return f"[{way.title}](ways/{way.folder})" if way.folder else way.title
 
 
 def _file(directory: Path, way: str) -> Path:
@@ -115,7 +114,8 @@ def _file(directory: Path, way: str) -> Path:
 _PAGE = """\
 # What a deploy loses
 
-Single-machine deploy methods, measured with [`swarm-rollout watch`](../watch.md) at 100 requests per second.
+Single-machine deploy methods, measured with [`swarm-rollout watch`](../../../docs/commands/watch.md)
+at 100 requests per second.
 Measured {dates} on {machines}.
 The machine ran {host}, and the nodes of the clusters {nodes}.
 Command: `make bench-deploys`; `DEPLOY=nginx` selects one method.

@@ -1,4 +1,4 @@
-"""The incidents, each with the causes that a check should name. See docs/benchmarks/incidents.md."""
+"""The incidents, each with the causes that a check should name. See tests/benchmarks/incidents/README.md."""
 
 from __future__ import annotations
 

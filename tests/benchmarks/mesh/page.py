@@ -1,4 +1,4 @@
-"""Writes docs/benchmarks/mesh.md, both engines' losses on a kernel with IPVS, from the latest measurement of each part.
+"""Writes this folder's README.md: both engines' losses on a kernel with IPVS, from each part's latest measurement.
 
 python -m tests.benchmarks.mesh.page FOLDER
 """
@@ -17,11 +17,11 @@ from tests.benchmarks.latency_page import latency_table
 from tests.benchmarks.markdown import narrow_table_of, replace_section, spread, table_of
 from tests.benchmarks.mesh.guest import KERNEL
 from tests.benchmarks.result_log import FILE_NAME, Row
-from tests.benchmarks.results import PAGES, cost_table, docker_of, matrix_table, names_table, read_rows, reasons
+from tests.benchmarks.results import cost_table, docker_of, matrix_table, names_table, read_rows, reasons
 from tests.cluster.proxies.page import all_rows, changes_table
 from tests.cluster.proxies.page import read_rows as read_proxies
 
-PAGE = PAGES / "mesh.md"
+PAGE = Path(__file__).with_name("README.md")
 
 
 def article(rows: Sequence[Row]) -> str:
@@ -77,7 +77,8 @@ PARTS: Mapping[str, tuple[str, str, Callable[[Sequence[Row]], str]]] = {
     "article": (
         "The article's run",
         """\
-[The article](../README.md#glossary) lost 8 of 500 requests. As there, three replicas are updated while ten clients
+[The article](../../../docs/README.md#glossary) lost 8 of 500 requests.
+As there, three replicas are updated while ten clients
 send one-second requests to one node. The load runs for at least 50 s, and until the update completes.
 Cells with three values show min/median/max.""",
         article,
@@ -85,18 +86,19 @@ Cells with three values show min/median/max.""",
     "changes": (
         "Planned changes",
         """\
-The scenarios come from [the matrix](results.md#the-correctness-matrix). Each load lasts as long as its change.""",
+The scenarios come from [the matrix](../../../docs/results.md#the-correctness-matrix).
+Each load lasts as long as its change.""",
         changes,
     ),
     "names": (
         "DNS during changes",
-        "The columns are the same as [without IPVS](results.md#dns-during-changes).",
+        "The columns are the same as [without IPVS](../../../docs/results.md#dns-during-changes).",
         names,
     ),
     "latency": (
         "Latency during an update",
         """\
-The setup is the same as [without IPVS](results.md#latency-during-an-update).""",
+The setup is the same as [without IPVS](../../../docs/results.md#latency-during-an-update).""",
         lambda rows: table_of(latency_table(cost_table(rows))),
     ),
 }
@@ -106,7 +108,7 @@ PROXIES = "proxies"
 INTRODUCTION = """\
 # Both orchestrators, with Docker's routing mesh
 
-Docker's mesh and virtual IPs need IPVS, which [the benchmark machine](results.md) lacks, so both ran on a
+Docker's mesh and virtual IPs need IPVS, which [the benchmark machine](../../../docs/results.md) lacks, so both ran on a
 User-Mode Linux kernel. Command: `make bench-mesh`; `PART=article` selects one part.
 
 - System calls and task startup are ten times slower there. That widens the interval in which Docker routes to a task
@@ -134,7 +136,7 @@ def main(folder: Path) -> None:
 
 _PROXIES_EXPLAINED = """\
 Clients reach the proxy through the mesh, and nginx reaches the service at its virtual IP. Otherwise the setup is the
-same as [without IPVS](results.md#behind-a-real-proxy)."""
+same as [without IPVS](../../../docs/results.md#behind-a-real-proxy)."""
 
 
 def measured_on(folder: Path, docker: str) -> str:

@@ -1,4 +1,4 @@
-"""Writes the section of docs/benchmarks/mesh.md that compares the stand-in with real IPVS.
+"""Writes the section of tests/benchmarks/mesh/README.md that compares the stand-in with real IPVS.
 
 python -m tests.benchmarks.mesh.stand_in FOLDER
 """
@@ -18,8 +18,8 @@ TITLE = "The stand-in beside real IPVS"
 MAX_DISAGREEMENTS = 1
 EXPLAINED = """\
 `make bench-stand-in` runs the planned changes on Docker's swarm mode, once with IPVS, and once on the same kernel with
-IPVS switched off, which starts [the stand-in](../engines.md#without-ipvs). Two runs agree if both are valid, and either
-both lose nothing, or the largest share of their losses has the same cause."""
+IPVS switched off, which starts [the stand-in](../../../docs/reference/clusters.md#without-ipvs). Two runs agree if
+both are valid, and either both lose nothing, or the largest share of their losses has the same cause."""
 
 
 def main_cause(row: Row) -> str:

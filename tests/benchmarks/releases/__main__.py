@@ -1,4 +1,4 @@
-"""Checks pairs of real releases, and writes docs/benchmarks/releases.md."""
+"""Checks pairs of real releases, and writes tests/benchmarks/releases/README.md."""
 
 from __future__ import annotations
 
@@ -17,10 +17,9 @@ from tests.benchmarks.releases.pairs import PAIRS, Pair
 from tests.benchmarks.releases.programs import ProgramError, say
 from tests.benchmarks.releases.scoring import score
 from tests.benchmarks.releases.truth import establish
-from tests.benchmarks.results import PAGES
 from tests.benchmarks.watched import machine_named
 
-PAGE = PAGES / "releases.md"
+PAGE = Path(__file__).with_name("README.md")
 MODES = ("images", "truth", "root", "recorded", "page")
 
 

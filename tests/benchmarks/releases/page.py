@@ -1,4 +1,4 @@
-"""Renders docs/benchmarks/releases.md from the stored results. Pure."""
+"""Renders tests/benchmarks/releases/README.md from the stored results. Pure."""
 
 from __future__ import annotations
 
@@ -18,7 +18,6 @@ ENGINES = {"compose": "`skew`", "orchestrator": "`check`", "docker": "`check --e
 Mode = tuple[str, bool]
 """An engine, and whether the check had a recording."""
 _GROUPS = {False: "Applications that the check was developed on", True: "Applications that it was not developed on"}
-_SOURCES = "../../tests/benchmarks/releases"
 _MEANINGS = {
     Score.FOUND: "the check failed, and named a request or an exception that the truth script also saw",
     Score.WARNED: "the check passed with a warning; this counts as a miss",
@@ -74,7 +73,7 @@ def _totals(known: Mapping[Pair, Measured], engine: str, recorded: bool) -> str:
 
 def _row(pair: Pair, measured: Measured, modes: Sequence[Mode]) -> dict[str, str]:
     return {
-        "release": f"[{pair.application.title} {pair.old} to {pair.new}]({_SOURCES}/measured/{pair.name}.json)",
+        "release": f"[{pair.application.title} {pair.old} to {pair.new}](measured/{pair.name}.json)",
         "change": pair.change,
         "truth": "breaks" if measured.truth else "safe",
         **{_name(mode): _cell(_scores(measured, *mode)) for mode in modes},
@@ -127,8 +126,8 @@ Seconds are medians, one for each command, and routes are min/median/max: a run 
   On an overloaded machine, a safe release can get a warning that requests stalled during the migration.
 - The pairs were chosen by their migrations, so breaking releases are more frequent here than in practice.
 - One model, which knew each migration, wrote the Compose files, the tests and
-  [the truth script](../../tests/benchmarks/releases/truth.py). "Safe" means only that each version worked alone and on
+  [the truth script](truth.py). "Safe" means only that each version worked alone and on
   what the other wrote or served, and that the old one restarted. The script can miss a break.
-- [The applications](../../tests/benchmarks/releases/applications) are built from pinned packages of PyPI, conda-forge
+- [The applications](applications) are built from pinned packages of PyPI, conda-forge
   and Debian, whose mirrors drop superseded versions in time.
 """

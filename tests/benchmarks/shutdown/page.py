@@ -1,4 +1,4 @@
-"""Rewrites the tables of docs/benchmarks/shutdown.md from the rows of `make bench-shutdown`."""
+"""Rewrites the tables of tests/benchmarks/shutdown/README.md from the rows of `make bench-shutdown`."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.benchmarks.markdown import table_of
 from tests.benchmarks.shutdown.cases import CASES, VARIANTS
 from tests.benchmarks.shutdown.programs import APPLICATIONS, PROGRAMS
 
-PAGE = Path(__file__).parents[3] / "docs/benchmarks/shutdown.md"
+PAGE = Path(__file__).with_name("README.md")
 Row = dict[str, Any]
 
 

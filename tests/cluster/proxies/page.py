@@ -1,4 +1,4 @@
-"""Writes the proxy section of docs/benchmarks/results.md from the latest measurement of each proxy.
+"""Writes the proxy section of docs/results.md from the latest measurement of each proxy.
 
 python -m tests.cluster.proxies.page
 """
@@ -113,12 +113,13 @@ Losses while a three-replica service changes behind common proxies, at 100 reque
 Measured {dates} with {docker} on {machines}
 Command: `make bench-proxies`; `PROXY=nginx` selects one proxy.
 
-- The client is [`swarm-rollout watch`](../watch.md).
+- The client is [`swarm-rollout watch`](commands/watch.md).
 - The service responds after 50 ms. On SIGTERM it exits immediately, dropping in-flight requests.
 - Traefik uses its default settings; nginx, haproxy and Caddy use the configuration that the report suggests.
 - Traefik notices an update up to 15 s late, the others within a second or two. `swarmd`
-  [waits for that](../orchestrator.md#behind-a-proxy), so its stop-first update takes longer.
-- On Docker, nginx gets the tasks' addresses here. [With a virtual IP](mesh.md#behind-a-real-proxy), it loses requests.
+  [waits for that](swarmd/updates.md#behind-a-proxy), so its stop-first update takes longer.
+- On Docker, nginx gets the tasks' addresses here.
+  [With a virtual IP](../tests/benchmarks/mesh/README.md#behind-a-real-proxy), it loses requests.
 
 {table}
 """

@@ -101,7 +101,7 @@ def test_the_version_is_chosen_behind_the_stacks_own_proxy(tmp_path: Path, swarm
 
 
 def test_the_example_runs_a_test_against_each_combination(tmp_path: Path, swarm_engine: str) -> None:
-    page = CHECKOUT / "docs/version-skew.md"
+    page = CHECKOUT / "docs/commands/version-skew.md"
     sources = [each.source for each in examples("python") if each.path == page]
     example = "\n".join(each for each in sources if "_switch" in each)  # the last base_url wins
     source = example.replace('"compose.yml"', repr(str(COMPOSE))).replace("shop:2", "stack-shop:2")

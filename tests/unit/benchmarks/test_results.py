@@ -204,7 +204,7 @@ def test_a_run_is_rendered(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -
     assert main([str(tmp_path), "--write", str(tmp_path / "copy.md")]) == 0
 
     assert capsys.readouterr().out.startswith("# What an update loses")
-    assert (tmp_path / "copy.md").read_text() == (tmp_path / "RESULTS.md").read_text()
+    assert (tmp_path / "RESULTS.md").read_text() in (tmp_path / "copy.md").read_text()
     assert "Requests lost" in (tmp_path / "results.html").read_text()
 
 
@@ -217,8 +217,9 @@ def test_results_that_a_run_did_not_measure_stay_in_place(tmp_path: Path) -> Non
 
     assert main([str(tmp_path), "--write", str(page)]) == 0
 
-    beginning, matrix, cost, another = page.read_text().split("\n## ")
-    assert beginning.startswith("# What an update loses")
+    beginning, matrix, cost, another, setup = page.read_text().split("\n## ")
+    assert beginning == "# Old\n"
+    assert setup.startswith("What an update loses")
     assert (matrix, another) == ("The correctness matrix\n\nkept\n", "Another\n\nkept\n")
     assert "| boot " in cost
 

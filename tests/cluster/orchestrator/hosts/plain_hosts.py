@@ -48,9 +48,9 @@ exec /sbin/init "$@"
 """
 
 
-def commands(section: str, page: str = "own-machines.md") -> list[str]:
+def commands(section: str) -> list[str]:
     """The commands in this section of the page. The page is read once, because it may be edited during the tests."""
-    every = tokens(CHECKOUT / "docs" / page)
+    every = tokens(CHECKOUT / "docs/swarmd/install.md")
     found: list[str] = []
     heading = ""
     for place, token in enumerate(every):
@@ -58,7 +58,7 @@ def commands(section: str, page: str = "own-machines.md") -> list[str]:
             heading = every[place + 1].content
         elif token.type == "fence" and heading == section:
             found += [line.removeprefix("$ ") for line in token.content.splitlines()]
-    assert found, f"{page} has no commands in a section {section!r}"
+    assert found, f"the page has no commands in a section {section!r}"
     return found
 
 

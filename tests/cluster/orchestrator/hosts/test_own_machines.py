@@ -1,4 +1,4 @@
-"""Runs the commands of docs/own-machines.md verbatim on plain Debian hosts."""
+"""Runs the commands of docs/swarmd/install.md verbatim on plain Debian hosts."""
 
 from __future__ import annotations
 
@@ -92,7 +92,7 @@ def test_an_upgrade_loses_nothing(hosts: Hosts, package: Path, no_request_lost: 
     for service in (SERVICE, HTTP_SERVICE):
         first.run(f"{service} docker-swarm-test:1")
     until_running(first, 3)
-    (upgrade,) = commands("swarmd", "upgrading.md")
+    (upgrade,) = commands("Upgrade")
     with no_request_lost("upgrade", outside, first, second):
         for host in (first, second):
             copy(host.container, package)

@@ -21,7 +21,7 @@ def test_a_method_that_is_measured_again_replaces_only_its_own_rows(tmp_path: Pa
 
     first, second = [line.split("|")[1:-1] for line in page.splitlines() if line.startswith("| ")][1:]
     assert [cell.strip() for cell in first] == [
-        "[`docker compose up` recreates the container](../../tests/benchmarks/deploys/ways/recreate)",
+        "[`docker compose up` recreates the container](ways/recreate)",
         "0/7/9",
         "0.50/0.50/1.50",
         "2.0",

@@ -108,7 +108,7 @@ def test_every_class_of_loss_has_a_limit_of_its_own(name: str) -> None:
 
 
 def test_every_key_is_documented() -> None:
-    page = (Path(__file__).parents[4] / "docs/ci.md").read_text()
+    page = (Path(__file__).parents[4] / "docs/reference/budgets.md").read_text()
 
     assert [
         key for key in figures_of(ledger_of("answered")) if not key.startswith("p") and f"`{key}`" not in page

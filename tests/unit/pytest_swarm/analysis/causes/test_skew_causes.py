@@ -20,7 +20,7 @@ def test_each_fault_has_a_detector() -> None:
 
 
 def test_the_table_has_the_codes_of_one_fault_in_one_row() -> None:
-    page = (CHECKOUT / "docs/version-skew.md").read_text("utf-8")
+    page = (CHECKOUT / "docs/commands/version-skew.md").read_text("utf-8")
     _, _, *rows = page[page.index("| code | code of lost requests |") :].partition("\n\n")[0].splitlines()
     cells = [[re.findall(r"`(.+?)`", cell) for cell in row.split("|")[1:3]] for row in rows]
     code_of = {each: code for code, causes in CAUSES_BY_CODE.items() for each in causes}
@@ -32,4 +32,6 @@ def test_the_table_has_the_codes_of_one_fault_in_one_row() -> None:
 
 
 def test_the_other_causes_of_losses_have_their_own_table() -> None:
-    assert set(first_column(CHECKOUT / "docs/report.md", "cause")) == {each.code for each in Cause if not each.skew}
+    listed = first_column(CHECKOUT / "docs/reference/causes.md", "cause")
+
+    assert set(listed) == {each.code for each in Cause if not each.skew}

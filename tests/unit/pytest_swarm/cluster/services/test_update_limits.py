@@ -63,7 +63,7 @@ def test_a_drain_lasts_while_a_stopping_task_keeps_running() -> None:
 def test_keep_alive_connections_are_reported_with_the_fix() -> None:
     assert keep_alive_hint(spec(), 59.0) == (
         "old tasks kept running for up to 59 s because of keep-alive connections: if the clients use HTTP, "
-        "the label swarm.ingress=http on web ends this wait (docs/orchestrator.md)"
+        "the label swarm.ingress=http on web ends this wait (docs/swarmd/updates.md)"
     )
 
 
