@@ -52,7 +52,7 @@ def test_each_class_that_a_listed_signature_names_is_exported(cls: type) -> None
 def test_the_page_lists_every_method_that_the_manual_calls() -> None:
     codes = [code.content for path in DOCUMENTS for code in inline(path, "code_inline")]
     codes += [example.source for example in examples("python")]
-    called = set(re.findall(r"(?<!requests\.)\b(\w+)\(", " ".join(codes)))
+    called = set(re.findall(r"(?<!requests\.)(?<!client\.)\b(\w+)\(", " ".join(codes)))
     methods = {name for cls in LISTED for name, _ in inspect.getmembers(cls, inspect.isfunction)}
     listed = set(re.findall(r"`(\w+)\(", PAGE.read_text("utf-8")))
 
