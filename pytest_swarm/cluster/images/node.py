@@ -89,8 +89,8 @@ python3 -m orchestrator.compiled
 IMAGES_KEPT = 8  # several checkouts may share an engine, and each needs its latest images
 LOCK_SECONDS = 1200.0
 DATA = Path(__file__).parent / "node_image"
-_BALANCER = ROOT / "pytest_swarm" / "cluster" / "balancer"
-_BALANCER_PATH = "opt/balancer"
+_BALANCER = Path(__file__).parents[1] / "balancer"
+_BALANCER_PATH = "opt/balancer/pytest_swarm/cluster/balancer"
 
 
 class ImageError(ExpectedError):
@@ -314,7 +314,7 @@ def _source_files() -> dict[str, Path]:
     files = {ENTRYPOINT: DATA / "entrypoint.sh"}
     for folder, package in ((SITE_PACKAGES, ROOT / "orchestrator"), (GENERATOR_MOUNT[1:], GENERATOR)):
         files |= {f"{folder}/{path.relative_to(package.parent)}": path for path in package.rglob("*.py")}
-    files |= {f"{_BALANCER_PATH}/{path.relative_to(ROOT)}": path for path in _BALANCER.glob("*.py")}
+    files |= {f"{_BALANCER_PATH}/{path.name}": path for path in _BALANCER.glob("*.py")}
     return files
 
 

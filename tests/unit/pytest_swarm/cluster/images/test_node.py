@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import importlib.metadata
 import os
+import subprocess
+import sys
 from pathlib import Path
 from unittest import mock
 
@@ -11,6 +13,7 @@ import pytest
 from requests import ReadTimeout
 
 from pytest_swarm.cluster.images import node as image
+from tests.support.wheel import unpack_wheel
 
 NODE_EXTRA = ["aiohttp>=3.11", "pysyncobj<0.4,>=0.3.17"]
 
@@ -49,6 +52,18 @@ def test_the_node_gets_every_source_file_and_an_entrypoint_it_can_run() -> None:
     assert f"{image.SITE_PACKAGES}/orchestrator/__main__.py" in files
     assert "opt/generator/swarm_loadgen/launch.py" in files
     assert os.access(files[image.ENTRYPOINT], os.X_OK)
+
+
+def test_an_installed_wheel_gives_the_node_the_same_files(tmp_path: Path) -> None:
+    site = unpack_wheel(tmp_path)
+    source = "from pytest_swarm.cluster.images import node; print(node.__file__, *node._source_files())"
+
+    printed = subprocess.check_output([sys.executable, "-c", source], cwd=site, text=True, timeout=60)
+
+    module, *files = printed.split()
+    assert Path(module).is_relative_to(site)
+    assert "opt/balancer/pytest_swarm/cluster/balancer/__main__.py" in files
+    assert sorted(files) == sorted(image._source_files())
 
 
 def test_a_timeout_while_removing_old_images_does_not_fail_the_build(monkeypatch: pytest.MonkeyPatch) -> None:
