@@ -117,7 +117,7 @@ def pytest_report_collectionfinish(config: pytest.Config, items: Sequence[pytest
     has_header = config.getoption("verbose") >= 0 and not config.getoption("no_header")
     if chosen.is_existing:
         return [] if has_header else _existing_swarm(chosen)
-    boots = any("swarm_node_image" in getattr(item, "fixturenames", ()) for item in items)
+    boots = any(map(markers.uses_cluster, items))
     return _local_cluster(chosen) if boots and has_header else []
 
 
@@ -147,6 +147,11 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     if repeat > 1 and "swarm" in metafunc.fixturenames:
         metafunc.fixturenames.append("swarm_repetition")
         metafunc.parametrize("swarm_repetition", range(1, repeat + 1), ids=lambda number: f"run{number}")
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    if markers.uses_cluster(item):
+        item.add_marker(markers.CLUSTER)
 
 
 @pytest.hookimpl(tryfirst=True)

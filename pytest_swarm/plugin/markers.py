@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from pytest_swarm.plugin.shutdown import ShutdownAfterTest
     from pytest_swarm.plugin.watch import Watch
 
+CLUSTER = "cluster"
 LOSS_BUDGET = "loss_budget"
 VERSION_SKEW = "version_skew"
 CONTROL = "control"
@@ -26,7 +27,8 @@ COMBINATIONS = (
 )
 """In the order of a release. Spelled out, because importing the audits would slow down every start of pytest."""
 MARKERS = (
-    "cluster: the test boots a cluster, so it needs a Docker Engine; deselect with -m 'not cluster'",
+    f"{CLUSTER}: the test uses a cluster, so it needs a Docker Engine; set on every test that uses the fixture swarm "
+    "or fresh_swarm; deselect with -m 'not cluster'",
     f"{LOSS_BUDGET}(lost=0, duplicates=0, p99='2s', ...): limits that each load of the test must stay within; "
     "overrides the same keys of --swarm-loss-budget",
     f"{VERSION_SKEW}: run the test against each combination of the old and the new version, through base_url",
@@ -42,6 +44,12 @@ SHUTDOWN_KEY: pytest.StashKey[ShutdownAfterTest] = pytest.StashKey()
 def register(config: pytest.Config) -> None:
     for line in MARKERS:
         config.addinivalue_line("markers", line)
+
+
+def uses_cluster(item: pytest.Item) -> bool:
+    """Return whether the test uses `swarm` or `fresh_swarm`, directly or through another fixture."""
+    # Both need this fixture. An unrelated fixture of the project may also be called `swarm`.
+    return "swarm_node_image" in getattr(item, "fixturenames", ())
 
 
 def restore_release_order(items: list[pytest.Item]) -> None:

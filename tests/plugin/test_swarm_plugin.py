@@ -36,6 +36,29 @@ def test_the_marker_is_registered(project: pytest.Pytester) -> None:
     assert project.runpytest_inprocess("--strict-markers", "--collect-only").ret == 0
 
 
+def test_every_test_that_uses_a_cluster_gets_the_marker(project: pytest.Pytester) -> None:
+    project.makepyfile(
+        test_unmarked="""
+        import pytest
+
+        def test_shared(swarm): pass
+        def test_separate(fresh_swarm): pass
+        def test_through_another_fixture(load): pass
+        def test_url(watch): pass
+
+        class TestBees:
+            @pytest.fixture(scope="session")
+            def swarm(self): return []
+
+            def test_unrelated(self, swarm): pass
+        """
+    )
+
+    result = project.runpytest_inprocess("test_unmarked.py", "--collect-only", "-q", "-m", "not cluster")
+
+    assert [line.rpartition("::")[2] for line in result.outlines if "::" in line] == ["test_url", "test_unrelated"]
+
+
 def test_a_cluster_test_is_skipped_with_the_reason(project: pytest.Pytester) -> None:
     result = project.runpytest_inprocess("-rs")
 
