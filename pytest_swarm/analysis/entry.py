@@ -88,7 +88,17 @@ class Entry(msgspec.Struct, frozen=True, gc=False):
         return describe_kind(self.kind)
 
     def story(self) -> str:
-        """Return the request details in one line, omitting what is unknown."""
+        """Return the request details in one line, omitting what is unknown.
+
+        Examples:
+            ```python
+            def test_a_restart_causes_no_server_error(swarm, load):
+                web = swarm.deploy("app:1", replicas=1, order="stop-first")
+                with load(web, rate=20) as run:
+                    web.update(force=True)
+                assert [entry.story() for entry in run.ledger.losses if entry.request_class == "http-error"] == []
+            ```
+        """
         record = self.record
         held = f" ({record.held_seconds:.3f} s held)" if record.held_seconds else ""
         age = f" {record.connection_age:.3f} s old" if record.reused else ""

@@ -23,6 +23,7 @@ from pytest_swarm.analysis.phases import MIGRATION, ROLLBACK, Phase, is_named, o
 from pytest_swarm.analysis.responses.changes import Change
 from pytest_swarm.analysis.responses.classification import DEFAULT_RULES, Rules, classify
 from pytest_swarm.analysis.responses.rejections import rejection_notes
+from pytest_swarm.runtime.aliases import with_aliases
 from pytest_swarm.runtime.messages import counted
 from swarm_loadgen.reading_limits import limit_caveats
 from swarm_loadgen.record import ANSWERED, CLASSES, DUPLICATE, LOST_CLASSES, UNSENT, ClientRecord
@@ -46,6 +47,7 @@ class TaskCounts:
     finished: int
 
 
+@with_aliases(kinds_line="_kinds_line")
 @dataclasses.dataclass(frozen=True)
 class Ledger:
     """All requests of a run and their outcomes."""
@@ -213,7 +215,20 @@ class Ledger:
     def percentile(self, percent: float, phase: str | None = None) -> float | None:
         """Return a latency percentile (nearest rank) of the successful requests, or None if there were none.
 
-        `phase` selects the requests that were scheduled in phases of that name.
+        Args:
+            percent: The percentile, such as 99.
+            phase: Count only the requests that were scheduled in phases of this name: `"before"`, `"after"`, or an
+                operation such as `"update"`.
+
+        Examples:
+            ```python
+            def test_an_update_stays_fast(swarm, load):
+                web = swarm.deploy("app:1", replicas=1, order="start-first")
+                with load(web, rate=20) as run:
+                    web.update(image="app:2")
+                seconds = run.ledger.percentile(99, phase="update")
+                assert seconds is not None and seconds < 5
+            ```
         """
         if phase is None:
             return _at_rank(self._latencies, percent)
@@ -223,7 +238,7 @@ class Ledger:
         """Format the counts by class, such as `sent 500 = 492 answered + 8 reset`. Empty classes are omitted."""
         return format_sum(self.sent, self.requested, self.counts)
 
-    def kinds_line(self) -> str:
+    def _kinds_line(self) -> str:
         """Format the counts of lost requests by kind. Kept for users: an earlier reference lists it."""
         return f"lost: {format_kinds(self.kinds)}"
 

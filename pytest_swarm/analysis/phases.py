@@ -53,7 +53,7 @@ class Operation:
 
     @property
     def seconds(self) -> float:
-        """The duration."""
+        """How long the operation took."""
         return self.finished - self.started
 
 

@@ -117,10 +117,10 @@ class ExistingService(Service):
 
 @reads_arguments
 class ExistingSwarm(Swarm):
-    """A swarm that the tests did not create. They can update its services and, with `--swarm-allow-faults`, drain
-    nodes and kill tasks. The other methods of `Cluster` raise `Refused`.
+    """A swarm that the tests did not create. With `--swarm-context` or `--swarm-host`, it is the fixture `swarm`.
 
-    Use it as a context manager: on exit, the availability of every node is restored.
+    Tests can update its services and, with `--swarm-allow-faults`, drain nodes and kill tasks. The other methods of
+    `Cluster` raise `Refused`. Updates persist, but the availability of every node is restored.
     """
 
     network = None
@@ -169,7 +169,23 @@ class ExistingSwarm(Swarm):
         return self._client.api
 
     def stack(self, name: str) -> Stack:
-        """Return the services that `docker stack deploy` has deployed under this name. Raises BadStack if none."""
+        """Return a stack that `docker stack deploy` has deployed. Its updates persist, so end a test with a rollback.
+
+        Args:
+            name: The stack's name, as `docker stack ls` lists it.
+
+        Raises:
+            BadStack: The swarm has no such stack.
+
+        Examples:
+            ```python
+            from pytest_swarm import ExistingSwarm
+
+
+            def test_staging_runs_the_shop(swarm: ExistingSwarm):
+                assert swarm.stack("shop")["web"].nodes()
+            ```
+        """
         from pytest_swarm.stack.stack import find_stack
 
         return find_stack(self, name)

@@ -113,13 +113,42 @@ class Cluster(Swarm, FaultMethods):
         return self.wait_for_leader()
 
     def wait_for_leader(self, timeout: Duration = 30.0) -> Node:
-        """Wait until a manager that no fault has cut off reports a leader, and return it. Raises DeadlineExceeded."""
+        """Wait until a manager that no fault has cut off reports a leader, and return that leader.
+
+        Args:
+            timeout: How long to wait (default: 30 s).
+
+        Raises:
+            DeadlineExceeded: There is still no leader.
+
+        Examples:
+            ```python
+            def test_another_manager_takes_over(swarm):
+                with swarm.kill_leader() as fault:
+                    assert swarm.wait_for_leader() is not fault.node
+            ```
+        """
         return wait_until(self._find_leader, what="a leader", timeout=timeout, interval=0.02)
 
     def failover_seconds(self, fault: Fault, timeout: Duration = 30.0) -> float:
-        """Wait for a leader and return the seconds since `fault` began. Call it right after injecting the fault.
+        """Wait for a leader, and return the seconds since a fault began. Call it right after injecting the fault.
 
-        Only polling detects a failover. The remaining managers never report a leader that they cannot reach.
+        Only polling detects a failover, so a later call returns too long a time. The remaining managers never report a
+        leader that they cannot reach. Inside a load's `with` block, the budget key `failover` limits the result.
+
+        Args:
+            fault: The fault that took the leader away.
+            timeout: How long to wait (default: 30 s).
+
+        Raises:
+            DeadlineExceeded: There is still no leader.
+
+        Examples:
+            ```python
+            def test_failover(swarm):
+                with swarm.kill_leader() as fault:
+                    assert swarm.failover_seconds(fault) < 30
+            ```
         """
         self.wait_for_leader(timeout)
         seconds = clock.now() - fault.started
@@ -128,7 +157,20 @@ class Cluster(Swarm, FaultMethods):
         return seconds
 
     def node(self, name: str | SwarmNode) -> Node:
-        """Return the node with this name: `n1`, `n2` and so on, managers first. Raises ValueError if there is none."""
+        """Return the node with this name.
+
+        Args:
+            name: `"n1"`, `"n2"` and so on; the managers come first.
+
+        Raises:
+            ValueError: There is no such node.
+
+        Examples:
+            ```python
+            def test_the_first_node_is_a_manager(swarm):
+                assert swarm.node("n1").client.info()["Swarm"]["ControlAvailable"]
+            ```
+        """
         return node_named(self.nodes, name)
 
     def node_of(self, task: Task) -> Node:
@@ -150,7 +192,25 @@ class Cluster(Swarm, FaultMethods):
             self.wait_for_leader(timeout)  # a restarted daemon has yet to rejoin the swarm
 
     def load_images(self, images: Mapping[str, Source]) -> None:
-        """Load images into all nodes in parallel, each tagged with its key. Raises BadImage for an invalid source."""
+        """Load images into all nodes in parallel. For images that every test needs, override `swarm_images` instead.
+
+        Args:
+            images: The source of each `"name:tag"`: the name of an image in the local engine, or the `Path` of a folder
+                with a Dockerfile, or of an archive from `docker export` or `docker save`.
+
+        Raises:
+            BadImage: A source cannot be found, built or loaded.
+
+        Examples:
+            ```python
+            from pathlib import Path
+
+
+            def test_a_build_starts(swarm):
+                swarm.load_images({"app:candidate": Path("v2")})
+                assert swarm.deploy("app:candidate", replicas=1).nodes()
+            ```
+        """
         self.load_archives(as_archives(images, self.host, cache_directory(), self.progress))
         self.given_images.update(images)
 
@@ -179,14 +239,59 @@ class Cluster(Swarm, FaultMethods):
         timeout: Duration | None = None,
         **settings: Unpack[ServiceOptions],
     ) -> Service:
-        """Create a service, and wait until all replicas are running. `publish` maps published to target TCP ports
-        (`{}` for none). By default, the service is published on port 8080. Its target is the task's port 8080 if that
-        listens, and otherwise the image's lowest exposed port that speaks HTTP. If the first task shows that the target
-        was wrong, the service is removed and created again; `publish` avoids that.
-        `endpoint_mode` is `"vip"` (the default) or `"dnsrr"`.
+        """Create a service, and wait until all its replicas are running. It is removed after the test.
 
-        Raises BadArgument, docker.errors.APIError if the swarm rejects the service, and DeadlineExceeded after
-        `timeout` seconds (default: 120 plus the time that the healthcheck allows).
+        Args:
+            image: An image of `swarm_images` or `load_images`.
+            name: The service's name, which is also its DNS name on its `networks` (default: `web` and a number).
+            replicas: The number of tasks (default: 3).
+            publish: The published TCP ports with their targets, such as `{80: 8080}` or `"80:8080"`; `{}` for none. By
+                default, the service is published on port 8080. The target is then the task's port 8080 if that listens,
+                and otherwise the image's lowest exposed port that speaks HTTP. If the first task shows that the target
+                was wrong, the service is removed and created again.
+            endpoint_mode: What the service's name resolves to: a virtual IP with `"vip"` (the default), or the tasks
+                with `"dnsrr"`.
+            timeout: How long to wait (default: 120 s plus the time that the healthcheck allows).
+
+        Keyword Args:
+            command: A command line or its arguments, which replace the image's ENTRYPOINT.
+            args: A command line or its arguments, which replace the image's CMD.
+            env: Environment variables: `{"POOL": "5"}` or `["POOL=5"]`.
+            secrets: Files in /run/secrets: `{"db_password": "its text", "key.pem": Path("key.pem")}`.
+            configs: Files at any path, as text or a `Path`: `{"/etc/app.toml": Path("app.toml")}`.
+            volumes: Volumes and mounts in Compose's short or long syntax: `["data:/data", "./static:/static:ro"]`. Each
+                node has its own volumes, so a service with one replica, a writable volume and no `constraints` stays on
+                one node.
+            networks: Networks from `create_network`, on which services reach each other by name.
+            healthcheck: A `Healthcheck`, its `test` alone, or a dict of its fields.
+            stop_signal: The signal that begins the shutdown, such as `"SIGQUIT"` (default: the image's, or SIGTERM).
+            stop_grace_period: The time from that signal to SIGKILL (default: 10 s).
+            init: Run an init process as PID 1, which forwards signals.
+            user: The user, or `"user:group"`, by name or ID.
+            cpus: The CPU limit of each task, such as 0.5.
+            mem_limit: The memory limit of each task, such as `"512m"`.
+            mem_reservation: The memory that a node must have free for each task.
+            pids_limit: The most processes that each task may have.
+            labels: The labels of the service.
+            constraints: Placement constraints, such as `"node.role == worker"`.
+            order: Whether an update stops the old task before it starts the new one: `"stop-first"` (the default) or
+                `"start-first"`.
+            parallelism: How many tasks an update replaces at once (default: 1; 0 for all).
+            delay: The pause between those batches.
+            monitor: How long an update monitors a new task for failure (default: the orchestrator's).
+
+        Raises:
+            BadArgument: A keyword is unknown, or its value is invalid.
+            docker.errors.APIError: The swarm rejects the service.
+            OperationFailed: The tasks keep failing.
+            DeadlineExceeded: The replicas are not running in time.
+
+        Examples:
+            ```python
+            def test_the_service_starts(swarm):
+                web = swarm.deploy("app:1", name="web", replicas=2, env={"POOL": "5"}, order="start-first")
+                assert web.inspect()["Spec"]["UpdateConfig"]["Order"] == "start-first"
+            ```
         """
         options = read_options("deploy", settings, ("image", "name", "replicas", "publish", "endpoint_mode", "timeout"))
         options = {keyword: value for keyword, value in options.items() if value is not None}
@@ -218,7 +323,20 @@ class Cluster(Swarm, FaultMethods):
         return service
 
     def create_network(self, name: str) -> str:
-        """Create an overlay network unless it exists, and return its name, for `networks=` and `dns`."""
+        """Create an overlay network unless it exists, and return its name, for `networks=` and `dns`.
+
+        Args:
+            name: The network's name. Services on one network reach each other by their names.
+
+        Examples:
+            ```python
+            def test_two_services_share_a_network(swarm):
+                backend = swarm.create_network("backend")
+                api = swarm.deploy("app:1", name="api", replicas=1, publish={}, networks=backend)
+                web = swarm.deploy("app:1", name="web", replicas=1, env={"API_HOST": api.name}, networks=backend)
+                assert web.nodes()
+            ```
+        """
         if _read_name(name) not in (network["Name"] for network in self.api.networks()):
             self.api.create_network(name, driver="overlay", attachable=True, labels=self._resources.labels())
         return name
@@ -251,16 +369,47 @@ class Cluster(Swarm, FaultMethods):
         secrets: Mapping[str, str | Path] | None = None,
         configs: Mapping[str, str | Path] | None = None,
     ) -> Stack:
-        """Deploy Compose files with `docker stack deploy`, and wait until every service is running. Images come from
-        the local engine, which builds or pulls missing ones. `name` defaults to the first file's folder.
+        """Deploy Compose files as `docker stack deploy` does, and wait until every service is running.
 
-        `from_ref` deploys the project as it is at a git ref, and `Stack.release` then releases the working tree.
-        The command `migrate` runs before each release, and now if the database has no tables. Each command line of
-        `seed` runs once, now. `service` says where they run, if that is ambiguous. `without` names services to leave
-        out, and `profiles` the Compose profiles to enable. `secrets` and `configs` give those of the files, such as
-        external ones, a text or a Path.
+        Images come from the local engine, which builds or pulls missing ones. Databases, caches and queues start first.
+        The stack and its volumes are removed after the test.
 
-        Raises BadStack with every obstacle that the files show, and the errors of `deploy`.
+        Args:
+            *files: The Compose files, which are merged. An override file is read only if you name it.
+            name: The stack's name (default: the first file's folder).
+            timeout: How long to wait for each service (default: 120 s plus the time that its healthcheck allows).
+            from_ref: The git ref of the old version, such as `"main"`. The project is built and deployed as it is at
+                that ref, or at its merge base with `HEAD`, and `Stack.release` then releases the working tree. Without
+                a ref, the stack is that of `docker compose up`, which builds only missing images.
+            migrate: The command that migrates the database, such as `"alembic upgrade head"`. It runs before each
+                release, and now if the database has no tables. It runs in a temporary copy of its service, and without
+                a shell: write `sh -c "..."` for `&&`.
+            seed: Command lines that run once, when the old version has started, such as
+                `["python manage.py loaddata demo"]`.
+            service: The service in which `migrate` and `seed` run, if several applications could be meant.
+                `load(stack)` prefers that application too.
+            without: Services to leave out, even if others depend on them.
+            profiles: The Compose profiles to enable.
+            secrets: The text or the `Path` of secrets that the files name, such as external ones. Both versions get
+                them.
+            configs: The text or the `Path` of configs that the files name.
+
+        Raises:
+            BadStack: The files cannot be deployed. The message lists every obstacle that they show.
+            OperationFailed: The tasks of a service keep failing, or a command fails.
+            DeadlineExceeded: A service is not running in time.
+
+        Examples:
+            ```python
+            import pytest
+
+
+            @pytest.mark.loss_budget(lost=0, abandoned=0)
+            def test_release(swarm, load):
+                stack = swarm.deploy_stack("compose.yml", from_ref="main", migrate="python3 migrate.py")
+                with load(stack, locustfile="locustfile.py"):
+                    stack.release()
+            ```
         """
         from pytest_swarm.stack.stack import ProjectOptions, deploy_project
 
@@ -280,8 +429,30 @@ class Cluster(Swarm, FaultMethods):
         return next(name for name in (f"web{number}" for number in numbers) if name not in self.names_of_others)
 
     def dns(self, service: Service, name: str = "", *, network: str = "", image: str = "") -> DnsWatch:
-        """Query a DNS name (default: the service's) repeatedly from a task on every node. The tasks run `image`
-        (default: the service's), which must contain Python. `network` is needed only if the service has several.
+        """Prepare a watch that queries a DNS name from a task on every node, 20 times per second.
+
+        The watch runs inside its `with` block. Afterwards, its `ledger` compares each response with the containers that
+        ran at the time.
+
+        Args:
+            service: The service whose containers the responses should name.
+            name: The name to query (default: the service's). `"tasks.NAME"` resolves to the service's ready tasks.
+            network: The network to query on, if the service has several. In a stack, give its key in the Compose file.
+            image: The image of the querying tasks, which must contain Python (default: the service's).
+
+        Raises:
+            BadArgument: The service has no such network, or has several and none is given.
+
+        Examples:
+            ```python
+            def test_dns_while_scaling(swarm):
+                backend = swarm.create_network("backend")
+                web = swarm.deploy("app:1", name="web", replicas=1, publish={}, networks=backend)
+                with swarm.dns(web, "tasks.web") as watch:
+                    web.scale(2)
+                assert watch.ledger.changes > 0
+                assert watch.ledger.wrong_answers == 0, watch.ledger.explain()
+            ```
         """
         image = image or service.deployment.image
         return DnsWatch(self, service, name or service.name, network, image, self._record_dns)

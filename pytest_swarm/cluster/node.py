@@ -14,6 +14,7 @@ from pytest_swarm.cluster.images.unpacked import VOLUME_MOUNT, Unpacked
 from pytest_swarm.cluster.lifecycle.link import SOCKET_NAME as SOCKET_NAME
 from pytest_swarm.cluster.lifecycle.link import Link, socket_mount, volume_mount
 from pytest_swarm.cluster.services.submission import api_errors
+from pytest_swarm.runtime.aliases import with_aliases
 from pytest_swarm.runtime.host.containers import define_container, without_reaper
 from pytest_swarm.runtime.host.engine_client import API_MOUNT, connect_node
 from pytest_swarm.runtime.host.ownership import Owner
@@ -59,18 +60,18 @@ class NodePlan:
     address: str | None = None
 
 
+@with_aliases(open_socket_to_owner="_open_socket_to_owner")
 class Node:
-    """A node of a local cluster: a container that runs a Docker engine.
-
-    `address` is its IP address on the cluster's network, which only the engine's machine can reach; see `forward`.
-    `is_down` is true while a fault makes its API unreachable.
-    """
+    """A node of a local cluster: a container that runs a Docker engine."""
 
     def __init__(self, name: str, container: Any, address: str, socket: Path, link: Link | None = None) -> None:
         self.name = name
+        """The host name: `n1`, `n2` and so on."""
         self.container = container
         self.address = address
+        """The IP address on the cluster's network, which only the engine's machine can reach; see `forward`."""
         self.is_down = False
+        """Whether a fault makes the node's API unreachable."""
         self._socket = socket
         self._link = link
         self._client: docker.DockerClient | None = None
@@ -87,7 +88,22 @@ class Node:
         return self._client
 
     def forward(self, port: int) -> tuple[str, int]:
-        """Return the host and port at which this machine reaches a TCP port of the node, wherever the engine runs."""
+        """Return the host and port at which this machine reaches a TCP port of the node, wherever the engine runs.
+
+        Args:
+            port: A port of the node, such as one that a service publishes.
+
+        Examples:
+            ```python
+            import requests
+
+
+            def test_the_service_responds(swarm):
+                web = swarm.deploy("app:1", replicas=1)
+                host, port = swarm.node(web.nodes()[0]).forward(8080)
+                assert requests.get(f"http://{host}:{port}/", timeout=10).ok
+            ```
+        """
         return self._link.forward(self.address, port) if self._link else (self.address, port)
 
     def answers(self) -> Done[None] | NotYet:
@@ -134,7 +150,7 @@ class Node:
                 return text
         raise RuntimeError(f"{self.name}: {command} printed nothing")
 
-    def open_socket_to_owner(self) -> None:
+    def _open_socket_to_owner(self) -> None:
         """Do nothing: the API socket always belongs to the user who runs pytest. An earlier reference lists this."""
 
     def close(self) -> None:

@@ -129,7 +129,21 @@ class Swarm(abc.ABC):
         return tuple(self._services)
 
     def service(self, name: str) -> Service:
-        """Return the service with this name or ID, however it was deployed. Raises NoSuchService."""
+        """Return a service of the swarm, however it was deployed.
+
+        Args:
+            name: The service's full name or its ID. In a stack, the full name has the form `STACK_SERVICE`.
+
+        Raises:
+            NoSuchService: There is no such service. The message lists those that exist.
+
+        Examples:
+            ```python
+            def test_a_service_is_found_by_name(swarm):
+                web = swarm.deploy("app:1", name="web", replicas=1)
+                assert swarm.service("web") is web
+            ```
+        """
         from docker.errors import NotFound
 
         for known in self._services:
@@ -175,15 +189,27 @@ class Swarm(abc.ABC):
     def drain(
         self, name: str | SwarmNode, *, reactivate: bool = False, timeout: Duration = CONVERGE_SECONDS
     ) -> Operation:
-        """Drain the node `name`, and wait until it has no tasks and every service has converged on the other nodes.
+        """Drain a node, and wait until it has no tasks and every service has converged on the other nodes.
 
-        With `reactivate`, the node is activated again once its tasks have moved, as after maintenance. A task that no
-        other node can run, such as a database with a local volume, is down until then; otherwise it is an error.
+        Args:
+            name: The node or its name.
+            reactivate: Activate the node again once its tasks have moved, as after maintenance. A task that no other
+                node can run, such as a database with a local volume, is down until then. Without `reactivate`, such a
+                task is an error.
+            timeout: How long each wait may take (default: 120 s).
 
-            for node in swarm.nodes:
+        Raises:
+            OperationFailed: The moved tasks keep failing.
+            DeadlineExceeded: A wait took too long, or no other node can run a task.
+
+        Examples:
+            ```python
+            def test_the_task_leaves_a_drained_node(swarm):
+                web = swarm.deploy("app:1", replicas=1)
+                (node,) = web.nodes()
                 swarm.drain(node, reactivate=True)
-
-        Raises DeadlineExceeded if a wait takes more than `timeout` seconds, and OperationFailed if tasks keep failing.
+                assert node not in web.nodes()
+            ```
         """
         name = self.node(name).name
         stranded: set[str] = set()
@@ -211,11 +237,41 @@ class Swarm(abc.ABC):
         return operation
 
     def activate(self, name: str, *, timeout: Duration = CONVERGE_SECONDS) -> None:
-        """Make a drained node available for tasks again."""
+        """Make a drained node available for tasks again. The tasks that left it do not move back.
+
+        Args:
+            name: The node's name.
+            timeout: How long the swarm may take to accept the change (default: 120 s).
+
+        Examples:
+            ```python
+            def test_an_activated_node_takes_tasks(swarm):
+                swarm.drain("n4")
+                swarm.activate("n4")
+                web = swarm.deploy("app:1", replicas=1, constraints="node.hostname == n4")
+                assert web.nodes() == ["n4"]
+            ```
+        """
         self._set_availability(name, "active", timeout)
 
     def kill_task(self, task: Task, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
-        """Kill the container of a running task from `service.tasks()`, and wait until the task is replaced."""
+        """Kill the container of a running task, and wait until the task is replaced.
+
+        Args:
+            task: An item of `Service.tasks()`.
+            timeout: How long to wait (default: 120 s).
+
+        Raises:
+            BadArgument: The task is not running.
+            DeadlineExceeded: The task is not replaced in time.
+
+        Examples:
+            ```python
+            def test_a_killed_task_is_replaced(swarm):
+                web = swarm.deploy("app:1", replicas=1)
+                assert swarm.kill_task(web.tasks()[0]).seconds < 30
+            ```
+        """
         if not is_running(task):
             raise BadArgument(f"task {task['ID']} is not running: its state is {task['Status']['State']}")
         service = self.service(task["ServiceID"])

@@ -57,8 +57,48 @@ class ComposeSwitch:
         insecure: bool = False,
         cacert: str | Path | None = None,
     ) -> str:
-        """Start the old version, and return the base URL. Each argument has the meaning of that option of
-        `swarm-rollout skew`. `update` maps services to their new images.
+        """Start the old version of a Compose project, and return the base URL for the tests marked `version_skew`.
+
+        Name the new version with `images`, `update`, `to` or `from_ref`. If it changes nothing that the stack uses, the
+        tests are skipped.
+
+        Args:
+            files: The Compose files of the old version, which are merged (default: those that `docker compose` finds).
+            *images: New images, each for all services that run its repository.
+            update: New images for single services, such as `{"web": "shop:3"}`.
+            to: The Compose files of the new version.
+            from_ref: The git ref of the old version. The new version is then the working tree.
+            migrate: A command to run in the new version before the update. An old version without tables may run it
+                first.
+            seed: Command lines that fill the old version's database, once that has its schema.
+            service: The service to test, and to run `migrate` in (default: the changed one that gets the requests).
+            profiles: The Compose profiles to enable.
+            services: The services to start, with their dependencies (default: all).
+            without: Services to leave out, even if others depend on them.
+            through: The service that receives the requests, as `"SERVICE"` or `"SERVICE:PORT"` (default: the one that
+                publishes a port).
+            start_timeout: How long each service may take to start (default: 2 minutes).
+            url: The URL as users request it, whose origin the application sees.
+            path: The path that is requested until the site responds, if there is no `url` (default: `"/"`).
+            headers: Headers to add to each request, or to replace in it.
+            insecure: Accept any TLS certificate.
+            cacert: The CA certificates to verify the server with: the `Path` of a PEM file, or its text.
+
+        Examples:
+            ```python
+            import pytest
+            import requests
+
+
+            @pytest.fixture(scope="session")
+            def base_url(compose_switch):
+                return compose_switch.serve("compose.yml", "shop:3")
+
+
+            @pytest.mark.version_skew
+            def test_order(base_url):
+                assert requests.post(f"{base_url}/orders", {"item": "tea", "address": "1 Main Street"}, timeout=10).ok
+            ```
         """
         progress = self._session.progress
         enter = self._cleanup.enter_context

@@ -49,17 +49,41 @@ _NOT_RESET_KEY: pytest.StashKey[tuple[Swarm, set[Service]]] = pytest.StashKey()
 
 @pytest.fixture(scope="session")
 def swarm_images() -> Mapping[str, Path | str]:
-    """The images for every node, as {"name:tag": source}. Override this fixture to add your own.
+    """The images that every node gets, as {"name:tag": source}. Override this session fixture to add your own.
 
-    A source is the name of an image in the local engine, or the Path of a folder with a Dockerfile, or of an archive
-    from `docker export` or `docker save`.
+    The cluster cannot pull images, so `swarm.deploy` can run only these. A source is the name of an image in the local
+    engine, or the `Path` of a folder with a Dockerfile, or of an archive from `docker export` or `docker save`.
+    `swarm.deploy_stack` loads the images of a Compose file by itself.
+
+    Examples:
+        ```python
+        # conftest.py
+        from pathlib import Path
+
+        import pytest
+
+
+        @pytest.fixture(scope="session")
+        def swarm_images():
+            return {"app:1": Path("v1"), "app:2": Path("v2")}
+        ```
     """
     return {}
 
 
 @pytest.fixture(scope="session")
 def swarm_host(request: pytest.FixtureRequest) -> Iterator[docker.DockerClient]:
-    """A docker-py client of the engine that hosts the clusters. Without an engine, the test is skipped or fails."""
+    """A docker-py client of the Docker Engine that hosts the nodes. Its scope is the session.
+
+    Without an engine, the test is skipped, or fails if --swarm-nodes is set. The option --swarm-host is unrelated: it
+    names an existing swarm, and this fixture is then None.
+
+    Examples:
+        ```python
+        def test_the_engine_runs_linux(swarm_host):
+            assert swarm_host.info()["OSType"] == "linux"
+        ```
+    """
     from pytest_swarm.runtime.host.engine_client import connect_host, docker_host_warning
 
     session = session_of(request.config)
@@ -75,7 +99,26 @@ def swarm_host(request: pytest.FixtureRequest) -> Iterator[docker.DockerClient]:
 
 @pytest.fixture(scope="session")
 def swarm_sample_images(request: pytest.FixtureRequest, swarm_host: docker.DockerClient) -> Mapping[str, Path]:
-    """The sample service, as docker-swarm-test:1 and :2, for `swarm_images`. It listens on port 8080."""
+    """The sample service, as docker-swarm-test:1 and :2, for `swarm_images`. Its scope is the session.
+
+    The service listens on port 8080, takes a second for each request, and drops its in-flight requests when it is
+    stopped.
+
+    Examples:
+        ```python
+        import pytest
+
+
+        @pytest.fixture(scope="session")
+        def swarm_images(swarm_sample_images):
+            return swarm_sample_images
+
+
+        def test_the_sample_starts(swarm):
+            web = swarm.deploy("docker-swarm-test:1", command="/docker-swarm-test", replicas=1)
+            assert len(web.nodes()) == 1
+        ```
+    """
     from pytest_swarm.cluster.images.node import ensure_service_images
 
     session = session_of(request.config)
@@ -85,7 +128,16 @@ def swarm_sample_images(request: pytest.FixtureRequest, swarm_host: docker.Docke
 
 @pytest.fixture(scope="session")
 def swarm_node_image(request: pytest.FixtureRequest, swarm_host: docker.DockerClient) -> str:
-    """The tag of the image that every node runs, which is built if necessary."""
+    """The tag of the image that every node runs, which is built if necessary. Its scope is the session.
+
+    On an existing swarm, it is empty.
+
+    Examples:
+        ```python
+        def test_the_node_image_is_built(swarm_host, swarm_node_image):
+            assert swarm_node_image in swarm_host.images.get(swarm_node_image).tags
+        ```
+    """
     from pytest_swarm.cluster.lifecycle.preflight import usable_node_image
     from pytest_swarm.runtime.host.folders import cache_path
     from pytest_swarm.runtime.host.writable import write_problem
@@ -105,7 +157,18 @@ def swarm_node_image(request: pytest.FixtureRequest, swarm_host: docker.DockerCl
 
 @pytest.fixture(scope="session")
 def swarm_engine(request: pytest.FixtureRequest) -> str:
-    """The orchestrator of this test's cluster: "orchestrator" (swarmd) or "docker"."""
+    """The orchestrator of this test's cluster: "orchestrator" (swarmd) or "docker". Its scope is the session.
+
+    With --swarm-engine=swarmd,docker, each test that uses a cluster runs once for each.
+
+    Examples:
+        ```python
+        def test_failover(swarm, swarm_engine):
+            limit = 30 if swarm_engine == "docker" else 10
+            with swarm.kill_leader() as fault:
+                assert swarm.failover_seconds(fault) < limit
+        ```
+    """
     return str(getattr(request, "param", session_of(request.config).options.engines[0]))
 
 
@@ -117,9 +180,20 @@ def swarm(
     swarm_node_image: str,
     swarm_images: Mapping[str, Path | str],
 ) -> Iterator[Cluster | ExistingSwarm]:
-    """A running swarm cluster (see --swarm-nodes). What a test deploys and creates is removed after it.
+    """A running `Cluster` (see --swarm-nodes), which all tests of the session share.
 
-    With --swarm-context or --swarm-host, this is an `ExistingSwarm`.
+    After each test, the plugin removes what the test deployed and created, heals its faults and activates drained
+    nodes. What a fixture with a wider scope created stays. With --swarm-context or --swarm-host, this is an
+    `ExistingSwarm`.
+
+    A test that uses this fixture, also through another one, gets the marker `cluster`.
+
+    Examples:
+        ```python
+        def test_two_replicas_start(swarm):
+            web = swarm.deploy("app:1", replicas=2)
+            assert [task["Status"]["State"] for task in web.tasks()] == ["running", "running"]
+        ```
     """
     from pytest_swarm.session.clusters import existing_swarm
 
@@ -139,9 +213,27 @@ def fresh_swarm(
     swarm_node_image: str,
     swarm_images: Mapping[str, Path | str],
 ) -> Iterator[Cluster]:
-    """A separate cluster for one module, for tests that change or break the nodes themselves.
+    """A separate `Cluster` for one module, for tests that change or break the nodes themselves.
 
-    To let `load` use it, define a module-scoped fixture `swarm` that returns it.
+    To let `load` use it, define a module-scoped fixture `swarm` that returns it. On an existing swarm, the test is
+    skipped.
+
+    Examples:
+        ```python
+        import pytest
+
+
+        @pytest.fixture(scope="module")
+        def swarm(fresh_swarm):
+            return fresh_swarm
+
+
+        def test_a_labelled_node_gets_the_task(swarm):
+            node = swarm.leader.client.nodes.get("n1")
+            node.update(node.attrs["Spec"] | {"Labels": {"disk": "ssd"}})
+            web = swarm.deploy("app:1", replicas=1, constraints="node.labels.disk == ssd")
+            assert web.nodes() == ["n1"]
+        ```
     """
     if session_of(request.config).options.is_existing:
         pytest.skip("the test needs a separate cluster, but an existing swarm is being tested")
@@ -181,7 +273,23 @@ def _boot(
 
 @pytest.fixture
 def load(request: pytest.FixtureRequest, swarm: Swarm, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Load]:
-    """Measure a service during a change: `with load(service, users=10, requests=500) as run:`."""
+    """Send requests to a service or a stack while the test changes it: `with load(web, rate=20) as run:`.
+
+    The fixture is a `Load`, whose call explains every setting. A test may run several loads, in turn or at once. The
+    marker `loss_budget` fails the test if one of them exceeds its limits.
+
+    Examples:
+        ```python
+        import pytest
+
+
+        @pytest.mark.loss_budget(lost=0)
+        def test_update(swarm, load):
+            web = swarm.deploy("app:1", replicas=1, order="start-first")
+            with load(web, rate=20):
+                web.update(image="app:2")
+        ```
+    """
     from pytest_swarm.measure.series import Series
     from pytest_swarm.plugin.load import Load
 
@@ -198,7 +306,21 @@ def load(request: pytest.FixtureRequest, swarm: Swarm, tmp_path_factory: pytest.
 
 @pytest.fixture
 def watch(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Watch]:
-    """Measure any URL during any deploy, without Docker: `with watch("http://localhost:8080/") as run:`."""
+    """Send requests to any URL during any deploy, without Docker: `with watch("http://localhost:8080/") as run:`.
+
+    The fixture is a `Watch`, whose call explains its settings. The marker `loss_budget` applies as it does to `load`.
+
+    Examples:
+        ```python
+        import subprocess
+
+
+        def test_the_deploy_has_little_downtime(watch):
+            with watch("http://127.0.0.1:8080/") as run:
+                subprocess.run(["./deploy.sh", "3"], check=True)
+            assert run.longest_gap < 10, run.explain()
+        ```
+    """
     from pytest_swarm.plugin.watch import Watch
     from pytest_swarm.runtime.console import Console
 
@@ -211,7 +333,23 @@ def watch(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
 
 @pytest.fixture
 def record(load: Load) -> Iterator[Record]:
-    """Record requests to the old version, to replay them during a release: `with record(release) as recording:`."""
+    """Record requests to the old version, to replay them during a release: `with record(release) as recording:`.
+
+    The fixture is a `Record`, whose call explains its settings.
+
+    Examples:
+        ```python
+        import requests
+
+
+        def test_old_requests_still_work(swarm, record):
+            stack = swarm.deploy_stack("compose.yml")
+            with record(stack.prepare_release("shop:3")) as recording:
+                requests.get(f"{recording.base_url}/login", timeout=10)
+            run = recording.replay(rollback=True)
+            assert run.result.audits.replay.headline() == "", run.explain()
+        ```
+    """
     from pytest_swarm.plugin.version_skew import Record
 
     with contextlib.ExitStack() as cleanup:
@@ -220,7 +358,27 @@ def record(load: Load) -> Iterator[Record]:
 
 @pytest.fixture(scope="session")
 def version_switch(swarm: Swarm, request: pytest.FixtureRequest) -> Iterator[VersionSwitch]:
-    """Provides the `base_url` for tests marked `version_skew`: `version_switch.serve(release)`."""
+    """A `VersionSwitch`, which provides the `base_url` of the tests marked `version_skew`. Its scope is the session.
+
+    Each marked test runs once for each combination of the old and the new version of a stack.
+
+    Examples:
+        ```python
+        import pytest
+        import requests
+
+
+        @pytest.fixture(scope="session")
+        def base_url(swarm, version_switch):
+            stack = swarm.deploy_stack("compose.yml")
+            return version_switch.serve(stack.prepare_release("shop:3"))
+
+
+        @pytest.mark.version_skew
+        def test_order(base_url):
+            assert requests.post(f"{base_url}/orders", {"item": "tea", "address": "1 Main Street"}, timeout=10).ok
+        ```
+    """
     from pytest_swarm.plugin.version_skew import VersionSwitch, require_evidence
 
     with contextlib.ExitStack() as cleanup:
@@ -230,7 +388,26 @@ def version_switch(swarm: Swarm, request: pytest.FixtureRequest) -> Iterator[Ver
 
 @pytest.fixture(scope="session")
 def compose_switch(request: pytest.FixtureRequest) -> Iterator[ComposeSwitch]:
-    """As `version_switch`, on any Docker Engine and without a cluster: `compose_switch.serve(file, image)`."""
+    """A `ComposeSwitch`, which provides the `base_url` of the tests marked `version_skew`. Its scope is the session.
+
+    Unlike `version_switch`, it runs on any Docker Engine, without a cluster.
+
+    Examples:
+        ```python
+        import pytest
+        import requests
+
+
+        @pytest.fixture(scope="session")
+        def base_url(compose_switch):
+            return compose_switch.serve("compose.yml", "shop:3")
+
+
+        @pytest.mark.version_skew
+        def test_order(base_url):
+            assert requests.post(f"{base_url}/orders", {"item": "tea", "address": "1 Main Street"}, timeout=10).ok
+        ```
+    """
     from pytest_swarm.plugin.compose_switch import ComposeSwitch
     from pytest_swarm.plugin.version_skew import require_evidence
 
@@ -241,7 +418,28 @@ def compose_switch(request: pytest.FixtureRequest) -> Iterator[ComposeSwitch]:
 
 @pytest.fixture(scope="session")
 def version_combination(request: pytest.FixtureRequest) -> str:
-    """The combination of versions that a test marked `version_skew` runs against, such as `new-writes`."""
+    """The combination of versions that a test marked `version_skew` runs against, such as `new-writes`.
+
+    The first is `control`: the old version alone, before the release. Tests without the marker get that value too. The
+    scope is the session.
+
+    Examples:
+        ```python
+        import pytest
+        import requests
+
+
+        @pytest.fixture(scope="session")
+        def base_url(compose_switch):
+            return compose_switch.serve("compose.yml", "shop:3")
+
+
+        @pytest.mark.version_skew
+        def test_order(base_url, version_combination):
+            order = {"item": "tea", "address": f"1 {version_combination} Street"}
+            assert order["address"] in requests.post(f"{base_url}/orders", order, timeout=10).text
+        ```
+    """
     return str(getattr(request, "param", CONTROL))
 
 

@@ -97,10 +97,10 @@ class LoadRun(Run):
         self.breach.args = (breach_report(self.broken, self.explain()),)
 
     @property
-    def results(self) -> Path:
+    def folder(self) -> Path:
         """The folder with the run's files. After the `with` block, this waits until Locust has written its reports."""
         self._target.close()
-        return super().results
+        return super().folder
 
     @property
     def policy(self) -> UpdatePolicy:
@@ -130,12 +130,104 @@ class Load:
         expect_change: bool = True,
         **settings: Unpack[LoadOptions],
     ) -> LoadRun:
-        """Prepare a load on a stack, a service or its name, sent `through` a proxy if one is given. Under a loss
-        budget, the run is unproven if nothing changes, unless `expect_change` is false.
-        Raises BadLoad for bad settings.
+        """Prepare a load on a service or a stack. The load runs inside the `with` block, which makes the change.
 
-        For a stack, the requests go to the service that publishes `port`, the port of `url`, or that of the Locust
-        file's `host`. Otherwise they go to the application if it publishes a port, or else to its proxy.
+        There are three kinds of load:
+
+        - A closed load has `users`, each of which sends its next request when the previous one has ended.
+        - An open load has a `rate`, and keeps that schedule even if the service stalls.
+        - A `locustfile` runs your own Locust file. The settings of a single request, such as `method`, do not apply.
+
+        A load without a number of `requests` or a `duration` lasts until five seconds after the block, and at most an
+        hour. Any other load ends by itself, and must outlast the change. Times are seconds, or texts such as `"30s"`.
+
+        Args:
+            service: A `Service`, its name, or a `Stack`. For a stack, the requests go to the service that publishes
+                `port`, the port of `url`, or that of the Locust file's `host`. Otherwise they go to the application if
+                it publishes a port, or else to its proxy.
+            through: A proxy, or its name, that receives the requests and forwards them to the service.
+            expect_change: Whether a run under a loss budget is unproven if nothing changed during it.
+
+        Keyword Args:
+            rate: Requests per second, on a fixed schedule: an open load. Latency counts from when a request was due.
+            users: The number of clients in a closed load, or of a Locust file's users (default: 10).
+            requests: How many requests a closed load sends in total (default: 500). With `None`, it outlasts the block.
+            duration: How long a load with `rate`, `users` or `locustfile` lasts.
+            deadline: The time after which a closed load sends no further request (default: 300 s).
+            failure_pause: How long a client of a closed load pauses after a failed request (default: 0.2 s).
+            late_after: How far a request of an open load may fall behind its schedule (default: 0.5 s). A later one is
+                not sent, which makes the run invalid.
+            minimum_rate: The run is invalid if it averages fewer requests per second.
+            locustfile: The path of your Locust file, which runs unchanged. Its `duration` begins with the block.
+            env: Environment variables for the Locust file.
+            options: Further arguments for Locust's command line, such as `"--spawn-rate 2"`.
+            tags: Run only the Locust tasks with one of these tags.
+            exclude_tags: Leave out the Locust tasks with one of these tags.
+            before: How long a Locust file's users measure the old version before the block begins (default: 4 s).
+            sweep: Under a loss budget, each task of a Locust file also runs in each state of a stack's release, and
+                writes data there. `False` turns that off.
+            url: The URL as users request it, which sets the scheme, the path, and the name in the `Host` header and in
+                TLS. Requests go to its port if that is published. It replaces a Locust file's `host`.
+            scheme: `"http"` (the default) or `"https"`, if there is no `url`. Any certificate is then accepted.
+            port: The published port that gets the requests (default: the first one).
+            path: The path and query, if there is no `url` (default: `"/"`). With a Locust file, it names the request of
+                the shutdown check.
+            targets: The nodes that get requests, in turn: `"one-node"` (the default: the first, or another once that is
+                killed), `"all-nodes"`, `"task-nodes"` (those that run a task), or node names. For host-mode ports,
+                nodes without a task are skipped. A Locust file uses only the first target.
+            connect_to: Connect to another address than that of `url`, as curl does: `"shop.example:443::8443"`.
+            insecure: Accept any TLS certificate. Otherwise it must be valid for the host of `url`.
+            cacert: The CA certificates to verify the server with: the `Path` of a PEM file, or its text.
+            method: The HTTP method (default: GET, or POST with a body).
+            headers: The headers of each request. With a Locust file, they add to or replace those of the file.
+            body: The body, as text or bytes. It is sent as it is, so give its Content-Type in `headers`.
+            json: A value to send as a JSON body, with that Content-Type.
+            body_bytes: The size of the filler that a POST, PUT or PATCH without a body sends (default: 1).
+            body_seconds: Spread the upload of the body over this time, as a slow client does.
+            cookies: Give each client a cookie jar.
+            keep_alive: Reuse connections. By default, each request opens its own.
+            first_source_port: The first of the fixed ports from which the clients of a closed load connect.
+            connect_timeout: How long a request may wait for its connection (default: 5 s).
+            read_timeout: How long a request may wait for its response (default: 30 s).
+            expect: The successful statuses, such as `307`, `(200, 404)` or `"200-399"` (default: 2xx). Redirects are
+                not followed, but without `expect`, a load on `/` moves to the page of the same origin to which that
+                redirects. For a Locust file, the error statuses to accept, also by route: `{"POST /bookings": 409}`.
+            contains: Text that a response must contain.
+            until: Text that a response must end with, ignoring whitespace. Without it, a stream that a stopping task
+                ends early but cleanly counts as a success.
+            status_only: Infer no losses from other content, such as a maintenance page with the status 200.
+            assets: With a `rate`, also request the page's scripts, styles and images, up to five times per second. With
+                a Locust file, a missing script or style fails the release instead of warning.
+            read_back: The path at which to read each write back, such as `"/orders/{id}"`. `{id}` in the request's
+                path, headers and body becomes a unique marker. An acknowledged write must appear at this path, and must
+                still be there at the end. `run.writes` has the counts.
+            read_back_contains: Text that shows a write as stored, or its job as done.
+            read_back_timeout: How long an acknowledged write may take to appear (default: 30 s).
+            websocket: A path at which ten further clients keep a WebSocket open.
+            websocket_message: Text that each WebSocket sends when it connects.
+            websocket_heartbeat: Text that each WebSocket sends every five seconds.
+            stream: A path at which ten further clients keep an event stream open.
+            longest_request: How long a request must survive a task's stop signal in the shutdown check.
+            workers: The number of processes on this machine that share the users or the rate (default: 1).
+            remote_workers: The number of further processes, which join from other machines with `swarm-rollout worker`.
+            master_address: The address at which they join (default: `"127.0.0.1:5557"`). It has no authentication, so
+                use a trusted network.
+
+        Returns:
+            A context manager, which has the results after its block. Leaving the block raises `BudgetBroken` if the run
+                exceeded the test's loss budget, and `InvalidRun` if the run proves nothing.
+
+        Raises:
+            BadLoad: A setting is invalid, or contradicts another.
+
+        Examples:
+            ```python
+            def test_orders_survive_an_update(swarm, load):
+                web = swarm.deploy("app:1", replicas=1, order="start-first")
+                with load(web, rate=20, path="/orders", json={"item": "tea"}) as run:
+                    web.update(image="app:2")
+                assert run.lost == 0, run.explain()
+            ```
         """
         workload = parse_settings(with_files_read(settings))
         if workload.reads_root and settings.get("expect") is None:

@@ -19,6 +19,7 @@ from pytest_swarm.cluster.logs.log_archive import LOGS_FOLDER
 from pytest_swarm.load.generator import InvalidRun
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.result import ChangeOutcome, Location, Result, Status
+from pytest_swarm.runtime.aliases import with_aliases
 from pytest_swarm.runtime.errors import SwarmError
 
 
@@ -26,6 +27,7 @@ class BudgetBroken(SwarmError, AssertionError):
     """The run exceeded its loss budget; the message has the limits, the measured values and the first losses."""
 
 
+@with_aliases(gaps="unproven_reasons", unproven="not_checked", results="folder")
 class Run:
     """One measurement. The load runs inside the `with` block, and the results are available after it."""
 
@@ -67,7 +69,7 @@ class Run:
             self._outcome = change(self._measurement.target)
 
     @property
-    def results(self) -> Path:
+    def folder(self) -> Path:
         """The folder with the run's files."""
         return self._measurement.config.results
 
@@ -117,9 +119,6 @@ class Run:
     def not_checked(self) -> list[str]:
         """What the run could not check."""
         return self._messages(Severity.NOTE, Severity.CAVEAT)
-
-    gaps = unproven_reasons
-    unproven = not_checked
 
     @property
     def doubt(self) -> str:
@@ -177,6 +176,16 @@ class Run:
         return self.result.verdict()
 
     def explain(self) -> str:
-        """Return the verdict, each problem with its evidence and fix, the counts, and the first lost requests."""
+        """Return the verdict, each problem with its evidence and fix, the counts, and the first lost requests.
+
+        Examples:
+            ```python
+            def test_scaling_loses_nothing(swarm, load):
+                web = swarm.deploy("app:1", replicas=1)
+                with load(web, rate=20) as run:
+                    web.scale(2)
+                assert run.lost == 0, run.explain()
+            ```
+        """
         logs = self._measurement.config.results / LOGS_FOLDER
         return self.result.explain() + (f"\nLogs: {logs}" if logs.is_dir() else "")

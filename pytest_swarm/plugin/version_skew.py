@@ -70,7 +70,30 @@ class Recording:
     def replay(self, *, hold: Duration = 0.0, rollback: bool = False) -> LoadRun:
         """Apply the release with the recording as its load, and replay it against each combination of versions.
 
-        `run.result.audits.replay` has the matrix. Raises NothingRecorded, and the errors of `load` and the release.
+        Args:
+            hold: How long half of each service's tasks run the new version before the update goes on.
+            rollback: Also roll the release back, and replay the recording then.
+
+        Returns:
+            The ended run. Its `result.audits.replay` has the result of each route in each combination.
+
+        Raises:
+            NothingRecorded: The visit gave nothing to replay.
+            BudgetBroken: The run exceeded the test's loss budget.
+            InvalidRun: The run proves nothing.
+
+        Examples:
+            ```python
+            import requests
+
+
+            def test_old_requests_still_work(swarm, record):
+                stack = swarm.deploy_stack("compose.yml")
+                with record(stack.prepare_release("shop:3")) as recording:
+                    requests.get(f"{recording.base_url}/login", timeout=10)
+                run = recording.replay(rollback=True)
+                assert run.result.audits.replay.headline() == "", run.explain()
+            ```
         """
         release = self._release
         self._backend.hold = hold
@@ -103,7 +126,30 @@ class Record:
         allow_writes: bool = False,
         **settings: Unpack[LoadOptions],
     ) -> Recording:
-        """Prepare a recording. On an existing swarm, writes are replayed only with `allow_writes`."""
+        """Prepare a recording of the requests that the `with` block sends to the old version.
+
+        Args:
+            release: The result of `Stack.prepare_release`, which the replay applies.
+            through: A proxy that receives the requests and forwards them to the application.
+            allow_writes: Also replay requests that may write on an existing swarm. A local cluster always replays them.
+            **settings: Any setting of `load`, such as `url`, `headers` or `rate`.
+
+        Raises:
+            BadLoad: A setting is invalid.
+
+        Examples:
+            ```python
+            import requests
+
+
+            def test_old_requests_still_work(swarm, record):
+                stack = swarm.deploy_stack("compose.yml")
+                with record(stack.prepare_release("shop:3")) as recording:
+                    requests.get(f"{recording.base_url}/login", timeout=10)
+                run = recording.replay(rollback=True)
+                assert run.result.audits.replay.headline() == "", run.explain()
+            ```
+        """
         recording = Recording(self._load, release, through, settings, allow_writes)
         return self._cleanup.enter_context(contextlib.closing(recording))
 
@@ -117,9 +163,30 @@ class VersionSwitch:
         self._switch: Switch | None = None
 
     def serve(self, release: Release, *, through: Service | None = None, **settings: Unpack[LoadOptions]) -> str:
-        """Return the base URL for a prepared release. It takes every setting of `load`.
+        """Return the base URL at which the tests marked `version_skew` reach each combination of a release's versions.
 
-        Those that say how to reach the site apply, such as `url`, `port`, `scheme` and `headers`. No load runs.
+        Args:
+            release: The result of `Stack.prepare_release`. Its steps are taken as the combinations need them.
+            through: A proxy that receives the requests and forwards them to the application.
+            **settings: Any setting of `load`. No load runs, so only those apply that say how to reach the site, such as
+                `url`, `port`, `scheme` and `headers`.
+
+        Examples:
+            ```python
+            import pytest
+            import requests
+
+
+            @pytest.fixture(scope="session")
+            def base_url(swarm, version_switch):
+                stack = swarm.deploy_stack("compose.yml")
+                return version_switch.serve(stack.prepare_release("shop:3"))
+
+
+            @pytest.mark.version_skew
+            def test_order(base_url):
+                assert requests.post(f"{base_url}/orders", {"item": "tea", "address": "1 Main Street"}, timeout=10).ok
+            ```
         """
         workload = parse_settings(with_files_read(settings))
         switch = Switch(SwarmBackend(release, through, workload), tuple(workload.headers.items()))

@@ -21,7 +21,7 @@ from pytest_swarm.watch.url_workload import WatchOptions, url_workload
 
 
 class WatchKeywords(SharedOptions, total=False):
-    """The keywords of `watch(...)`."""
+    """The keywords of `watch()`, whose docstring explains them."""
 
     after: Duration | None
     timeout: Duration | None
@@ -40,9 +40,41 @@ class Watch:
         self.runs: list[Run] = []
 
     def __call__(self, url: str, **settings: Unpack[WatchKeywords]) -> Run:
-        """Prepare a load on the URL, whose run raises InvalidRun if it is invalid or unproven.
+        """Prepare an open load on a URL. The load runs inside the `with` block, which makes the deploy.
 
-        It takes the request keywords of `load()`, and the options `after` and `timeout` of `swarm-rollout watch`.
+        Args:
+            url: The URL to request.
+            **settings: The keywords below, and these of `load`: `method`, `headers`, `body`, `json`, `body_bytes`,
+                `body_seconds`, `cookies`, `assets`, `connect_to`, `insecure`, `cacert`, `contains`, `until`,
+                `status_only`, `read_back`, `read_back_contains`, `read_back_timeout`, `websocket`, `websocket_message`,
+                `websocket_heartbeat`, `workers`, `remote_workers` and `master_address`.
+
+        Keyword Args:
+            rate: Requests per second, from 1 to 1,000 for each worker. By default, the URL's latency decides.
+            after: How long requests continue after the block (default: 5 s).
+            timeout: The default of both `connect_timeout` and `read_timeout` (default: 10 s).
+            connect_timeout: How long a request may wait for its connection.
+            read_timeout: How long a request may wait for its response.
+            expect: The successful statuses, such as `(200, 404)` (default: `"200-399"`).
+
+        Returns:
+            A context manager with the members of a `LoadRun`. Leaving the block raises `BudgetBroken` if the run
+                exceeded the test's loss budget, and `InvalidRun` if it is invalid, or if nothing shows that a deploy
+                took place.
+
+        Raises:
+            BadLoad: The URL or a setting is invalid.
+
+        Examples:
+            ```python
+            import subprocess
+
+
+            def test_the_login_page_returns_after_a_deploy(watch):
+                with watch("http://127.0.0.1:8080/login", rate=50, contains="Log in", after="2s") as run:
+                    subprocess.run(["./deploy.sh", "3"], check=True)
+                assert run.longest_gap < 10, run.explain()
+            ```
         """
         __tracebackhide__ = True
         try:

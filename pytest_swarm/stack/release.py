@@ -125,7 +125,24 @@ class Release:
         self._old_tasks: dict[str, frozenset[str]] = {}  # of the services whose update has begun
 
     def migrate(self, *, timeout: Duration = MIGRATION_SECONDS) -> list[Operation]:
-        """Run each migration once, for at most `timeout` seconds. Raises MigrationFailed at the first that fails."""
+        """Run each migration once, in order, and return an operation for each.
+
+        The migrations are the one-shot services that the release changes, and the `migrate` command.
+
+        Args:
+            timeout: How long each migration may take (default: 900 s).
+
+        Raises:
+            MigrationFailed: A migration failed, so the later ones did not run.
+
+        Examples:
+            ```python
+            def test_the_migration_is_quick(swarm):
+                release = swarm.deploy_stack("compose.yml").prepare_release("shop:3")
+                (migration,) = release.migrate(timeout="2m")
+                assert migration.seconds < 60
+            ```
+        """
         self._join_loads()
         if not self.migrations:
             return []
@@ -137,10 +154,28 @@ class Release:
     def update(
         self, hold: Duration = 0.0, *, during: Callable[[], object] | None = None, timeout: Duration | None = None
     ) -> Operation | None:
-        """Update all changed services at once, and start the new ones. Returns None if there are neither.
+        """Update all changed services at once, start the new ones, and wait for them.
 
-        `hold` and `during` are as for `Stack.release`. Raises OperationFailed, and DeadlineExceeded after `timeout`
-        seconds (default: as long as the update policies may need).
+        Args:
+            hold: How long half of each service's tasks run the new version before the update goes on.
+            during: A function without arguments, which is called while the update is in progress. If it returns a
+                fault, that is healed when the update has ended.
+            timeout: How long to wait (default: as long as the services' update policies may need).
+
+        Returns:
+            The operation, or None if the release neither changes nor adds a service.
+
+        Raises:
+            OperationFailed: The swarm paused the update or rolled it back.
+            DeadlineExceeded: A service has not converged in time.
+
+        Examples:
+            ```python
+            def test_the_update_outlives_the_leader(swarm):
+                release = swarm.deploy_stack("compose.yml").prepare_release("shop:3")
+                release.migrate()
+                assert release.update(during=swarm.kill_leader) is not None
+            ```
         """
         if during and not (self.changes or self.added):
             raise BadArgument("during= needs a release that updates a service, and this one only migrates")
@@ -167,8 +202,29 @@ class Release:
         return operation
 
     def rollback(self, *, timeout: Duration | None = None) -> Operation | None:
-        """Return the changed services to their old specifications, and remove the new ones. The data stays migrated,
-        and no one-shot service runs again. Returns None if nothing was changed. Raises as `update` does.
+        """Return the changed services to their old specifications, and remove the new ones.
+
+        The data stays migrated, and no one-shot service runs again.
+
+        Args:
+            timeout: How long to wait (default: as long as the services' update policies may need).
+
+        Returns:
+            The operation, or None if nothing was changed.
+
+        Raises:
+            OperationFailed: The swarm paused the rollback.
+            DeadlineExceeded: A service has not converged in time.
+
+        Examples:
+            ```python
+            def test_the_steps_of_a_release(swarm):
+                stack = swarm.deploy_stack("compose.yml")
+                release = stack.prepare_release(update={"migrate": "shop:3", "web": "shop:3"})
+                assert sum(migration.seconds for migration in release.migrate(timeout="2m")) < 60
+                assert release.update() is not None
+                assert release.rollback() is not None
+            ```
         """
         if not self._old_tasks and not self._created:
             return None

@@ -86,15 +86,31 @@ class Stack(Mapping[str, Service]):
         migrate: str | Sequence[str] = (),
         service: str = "",
     ) -> Release:
-        """Return a release without applying it, and load its images into the nodes. Raises BadStack.
+        """Plan a release and load its images into the nodes, without applying it.
 
-        Without arguments, it is the working tree over the `from_ref` of `deploy_stack`. If there is no ref or no
-        change, it replaces every task of the services that the project builds, except for its databases; if it
-        builds none, those of its application.
+        Use it to act between the steps of the release, or to pass it to `record` or `version_switch`. Without
+        arguments, it is the same release as that of `release()`.
 
-        Each `image` is for all services that run its repository, and `update` maps single services to images. `to`
-        names the compose files of the new version. `migrate` is a command to run in the new version of `service`,
-        which is the one under load (default: those of `deploy_stack`, or the changed service that publishes a port).
+        Args:
+            image: One new image or several. Each is for all services that run its repository.
+            update: New images for single services, by their names in the Compose file: `{"web": "shop:3"}`.
+            to: The Compose files of the new version, which are merged.
+            migrate: A command to run in the new version before the update (default: that of `deploy_stack`).
+            service: The service under load, in which `migrate` runs (default: that of `deploy_stack`, or the changed
+                service that publishes a port).
+
+        Raises:
+            BadStack: The arguments name no valid release of this stack.
+
+        Examples:
+            ```python
+            def test_the_steps_of_a_release(swarm):
+                stack = swarm.deploy_stack("compose.yml")
+                release = stack.prepare_release(update={"migrate": "shop:3", "web": "shop:3"})
+                assert sum(migration.seconds for migration in release.migrate(timeout="2m")) < 60
+                assert release.update() is not None
+                assert release.rollback() is not None
+            ```
         """
         images = (image,) if isinstance(image, str) else tuple(image)
         files = tuple(find_file(Path(path)) for path in ([to] if isinstance(to, str | Path) else to))
@@ -161,16 +177,44 @@ class Stack(Mapping[str, Service]):
         hold: Duration = 0.0,
         during: Callable[[], object] | None = None,
     ) -> Release:
-        """Apply the release that `prepare_release` returns: run its migrations, then update its services at once.
-        With `hold`, half of each service's tasks run the new version for that many seconds. Under a load, the steps
-        and the verdict are those of `swarm-rollout check`.
+        """Release a new version: run its migrations, then update all changed services at once, and wait for them.
 
-        `during` is a function without arguments. It is called once the swarm has accepted the whole update, and while
-        that is in progress. If it returns a fault, that is healed when the update has ended:
+        Without arguments, the new version is the working tree, and the old one is the `from_ref` of `deploy_stack`. If
+        there is no ref or no change, the release replaces every task of the services that the project builds, except
+        for its databases; if it builds none, those of its application.
 
-            stack.release(during=swarm.kill_leader)
+        Under a load, the steps and the verdict are those of `swarm-rollout check`.
 
-        Raises BadStack, MigrationFailed, and the errors of `Service.update`.
+        Args:
+            image: One new image or several. Each is for all services that run its repository: `"shop:3"` replaces
+                `shop:1` wherever that runs.
+            update: New images for single services, by their names in the Compose file: `{"web": "shop:3"}`.
+            to: The Compose files of the new version, which are merged. Every service that differs in them is updated,
+                and new services are started. This needs a stack from `deploy_stack`.
+            migrate: A command to run in the new version before the update (default: that of `deploy_stack`).
+            service: The service under load, in which `migrate` runs (default: that of `deploy_stack`, or the changed
+                service that publishes a port).
+            hold: How long half of each service's tasks run the new version before the update goes on. A service needs
+                two replicas for that.
+            during: A function without arguments, such as `swarm.kill_leader`. It is called once the swarm has accepted
+                the whole update, and while that is in progress. If it returns a fault, that is healed when the update
+                has ended.
+
+        Raises:
+            BadStack: The arguments name no valid release of this stack.
+            MigrationFailed: A one-shot service or the migration command failed.
+            OperationFailed: The swarm paused the update or rolled it back.
+            DeadlineExceeded: A service has not converged in time.
+
+        Examples:
+            ```python
+            def test_release_and_rollback(swarm, load):
+                stack = swarm.deploy_stack("compose.yml")
+                with load(stack, rate=20) as run:
+                    stack.release(image="shop:3")
+                    stack.rollback()
+                assert run.lost == 0, run.explain()
+            ```
         """
         release = self.prepare_release(image, update=update, to=to, migrate=migrate, service=service)
         if self._project is None:
@@ -191,14 +235,38 @@ class Stack(Mapping[str, Service]):
         return release
 
     def rollback(self) -> None:
-        """Roll back the last `release`, also a failed one. The data stays migrated: no one-shot service runs again."""
+        """Roll back the last `release`, also a failed one. The data stays migrated: no one-shot service runs again.
+
+        Raises:
+            ValueError: There is no release to roll back.
+            OperationFailed: The swarm paused the rollback.
+            DeadlineExceeded: A service has not converged in time.
+
+        Examples:
+            ```python
+            def test_release_and_rollback(swarm, load):
+                stack = swarm.deploy_stack("compose.yml")
+                with load(stack, rate=20) as run:
+                    stack.release(image="shop:3")
+                    stack.rollback()
+                assert run.lost == 0, run.explain()
+            ```
+        """
         if not self._releases:
             raise ValueError(f"stack {self.name} has no release to roll back: call release() first")
         self._releases[-1].rollback()
         self._releases.pop()
 
     def remove(self) -> None:
-        """Remove the services. Their volumes and networks are removed after the test, or with the cluster."""
+        """Remove the services. Their volumes and networks are removed after the test, or with the cluster.
+
+        Examples:
+            ```python
+            def test_a_stack_is_removed(swarm):
+                swarm.deploy_stack("compose.yml", name="shop").remove()
+                assert swarm.api.services(filters={"name": "shop_"}) == []
+            ```
+        """
         for step in removal_steps(self.values()):
             step()
 

@@ -50,7 +50,7 @@ def test_accepted_conflicts_pass(bookings: Service, load: Load) -> None:
 
     assert run.result.audits.locustfile.accepted > 10
     assert not run.doubt
-    assert not [file for file in run.results.rglob("*") if file.is_file() and b"otter-swims" in file.read_bytes()]
+    assert not [file for file in run.folder.rglob("*") if file.is_file() and b"otter-swims" in file.read_bytes()]
 
 
 @pytest.mark.loss_budget(lost=0)

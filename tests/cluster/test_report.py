@@ -28,5 +28,5 @@ def test_figures_and_files_of_a_load(deploy: Callable[..., Service], load: Load)
     schema = json.loads(SCHEMA_FILE.read_text())
     jsonschema.validate(figures, {"$ref": "#/$defs/RunSummary", "$defs": schema["$defs"]})
     assert (figures["sent"], figures["classes"]["answered"]) == (REQUESTS, REQUESTS)
-    assert len((run.results / "requests.jsonl").read_text().splitlines()) == REQUESTS
-    assert "<html" in (run.results / "locust.html").read_text()
+    assert len((run.folder / "requests.jsonl").read_text().splitlines()) == REQUESTS
+    assert "<html" in (run.folder / "locust.html").read_text()

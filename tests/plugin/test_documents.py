@@ -23,6 +23,7 @@ from pytest_swarm.cli.release.check_config import skew_config
 from pytest_swarm.cli.release.replay_options import LOGIN_VARIABLE
 from pytest_swarm.cli.release.settings import apply_settings
 from pytest_swarm.cluster.faults.methods import FaultMethods
+from tests.manual.api import attribute_names
 from tests.manual.commands import PROGRAMS, parse, words_of
 from tests.manual.documents import (
     CHECKOUT,
@@ -35,7 +36,6 @@ from tests.manual.documents import (
     inline,
     languages,
 )
-from tests.manual.reference import members_of
 from tests.manual.tutorials import TUTORIALS, missing_passages, steps_of
 
 PYTHON = examples("python")
@@ -317,7 +317,7 @@ LABELS = {"swarm.readiness", "swarm.withdraw", "swarm.drain", "swarm.ingress", "
 @functools.cache
 def names_of(owner: str) -> set[str]:
     """The attributes of the classes that the manual calls by this name."""
-    return {name for cls in OWNERS[owner] for name in (*dir(cls), *members_of(cls))}
+    return {name for cls in OWNERS[owner] for name in (*attribute_names(cls), *getattr(cls, "_aliases", ()))}
 
 
 def test_the_workflows_call_only_make_targets_that_exist() -> None:

@@ -1,4 +1,4 @@
-"""The Python examples of today's manual and of earlier ones agree with the types of today's package."""
+"""The Python examples of the docstrings and of all manuals agree with the types of today's package."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+from tests.manual.api import docstring_examples, fixture_types
 from tests.manual.documents import CHECKOUT, Example, examples, examples_at
-from tests.manual.reference import fixture_types
 from tests.support.earlier_code import MANUALS
 
 ARGUMENT_TYPES = {
@@ -47,7 +47,7 @@ MISSPELT = ["Klaster", "keep_alife", "ratee", "hedline"]
 
 def test_the_examples_of_all_manuals_agree_with_the_types_of_the_plugin(tmp_path: Path) -> None:
     """One run of mypy, which is slow to start. The planted mistakes show that it sees the types."""
-    manuals = {"today": examples("python")}
+    manuals = {"today": examples("python"), "docstrings": list(docstring_examples().values())}
     for commit in MANUALS:
         manuals[commit[:7]] = examples_at(commit, "python", tmp_path / commit)
     names = {annotated(Example(Path("mistakes"), 1, "python", MISTAKES)): "mistakes"}

@@ -23,6 +23,8 @@ PUBLISHED = "aadecd6586f8b92ce4d1853924952dc366127c77"
 """The version whose interface every later version keeps. Only its identifiers differ, not its wire names."""
 REFERENCES = ("f9e499754e2470ce91f76766da29b724ecf62427", "ed73db28b75c9774fb08c5fe5b5753c268058598")
 """Versions whose `docs/reference.md` promised every public member, including those that it no longer lists."""
+LAST_GENERATED = "5b3a3b3c6fd8300b699b2235a6b1889772289129"
+"""The last version whose `docs/reference.md` spells out each signature. Later ones take them from the code."""
 MANUALS = (OLDEST, PUBLISHED, *REFERENCES)
 """Versions whose manual users may have copied examples from."""
 PACKAGE = "orchestrator"

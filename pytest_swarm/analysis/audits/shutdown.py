@@ -218,7 +218,16 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
         return limits
 
     def explain(self) -> str:
-        """Return the result with its evidence and its fix, or with what it did not test."""
+        """Return the result with its evidence and its fix, or with what it did not test.
+
+        Examples:
+            ```python
+            def test_the_shutdown_is_graceful(swarm):
+                web = swarm.deploy("app:1", replicas=1)
+                shutdown = web.check_shutdown(path="/health")
+                assert shutdown.abandoned == 0, shutdown.explain()
+            ```
+        """
         rows = [*self.evidence(), *(("warning", text) for text in self.caveats())]
         if self.fault is not None:
             rows.append(("fix", self.fault.fix))

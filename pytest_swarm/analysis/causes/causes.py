@@ -53,13 +53,16 @@ class LossCause:
 
     cause: Cause
     count: int
+    """The number of lost requests."""
     requests: tuple[str, ...]
     advice: str
+    """What to change, in words."""
     settings: Sequence[Fix] = dataclasses.field(default=(), hash=False)
     """The fixes that belong to the advice."""
     first: str = ""
     """Describes the first failed response, if that explains the others."""
     losses: Sequence[Entry] = dataclasses.field(default=(), repr=False, compare=False)
+    """The lost requests."""
     stopped_images: tuple[str, ...] = ()
     """For losses at a stop, the images of the tasks that stopped."""
     difference: str = ""
@@ -77,6 +80,7 @@ class LossCause:
 
     @property
     def code(self) -> str:
+        """A stable identifier of the cause, such as `only-replica-stopped`."""
         return self.cause.code
 
     @property

@@ -86,7 +86,7 @@ class SharedOptions(TypedDict, total=False):
 
 
 class LoadOptions(SharedOptions, total=False):
-    """The keywords of `load(...)`, which LoadSettings describes."""
+    """The keywords of `load()`, whose docstring explains them."""
 
     users: Annotated[int, integer_between(1, 100_000)]
     requests: Annotated[int, integer_between(1, 10**9)] | None

@@ -48,58 +48,7 @@ class BadLoad(ExpectedError, TypeError):
 
 @dataclasses.dataclass(frozen=True)
 class LoadSettings:
-    """The settings of a load. Times are seconds.
-
-    A closed load has `users`. Each sends its next request when the previous one has ended, or `failure_pause` after it
-    has failed, until all together have sent `requests`, or for a `duration`. Nothing is sent after `deadline`.
-
-    An open load sends `rate` requests a second for a `duration`. Latency counts from when a request was due. A request
-    that is more than `late_after` overdue is not sent, which makes the run invalid.
-
-    A load with `requests=None`, or with a `rate` or `locustfile` but no `duration`, is open-ended: it lasts until five
-    seconds after the `with` block, at most an hour. A run that averages less than `minimum_rate` is invalid.
-
-    `locustfile` runs your Locust file unchanged, with `users` for a `duration` from the start of the `with` block.
-    `env` sets its environment variables; `options`, `tags` and `exclude_tags` go to Locust's command line. `url`
-    replaces its host, `expect` accepts error statuses, also by route, and `path` names the shutdown check's request.
-    Its users run their tasks for the time `before` until the block begins. Under a loss budget, each task also runs in
-    each state of a stack's release, unless `sweep` is false; `assets` then makes a missing script or style a failure.
-
-    Requests go to `port`, by default the first that the service publishes, with `headers` and a `body` or `json`, which
-    make POST the default method. A POST, PUT or PATCH without one sends `body_bytes` of filler. The upload takes
-    `body_seconds`.
-
-    `expect` lists the successful statuses, by default 2xx: 307, (200, 404), range(200, 400) or "200-399". Without it, a
-    load on `/` moves to the page of the same origin to which that redirects. Other redirects are not followed.
-
-    A response must also contain `contains` and end with `until`, ignoring whitespace. Without `until`, a stream that a
-    stopping task ends cleanly counts as a success. With `status_only`, no other content makes a response lost, such as
-    a maintenance page or a login form.
-
-    With `read_back`, such as "/orders/{id}", each request is a write: `{id}` in its path, headers and body becomes a
-    unique marker. An acknowledged write must appear at that path within `read_back_timeout`, with the text
-    `read_back_contains` if that is set, and must still be there at the end.
-
-    `url` sets the scheme, the host name and the path, as a proxy in front of the service sees them. Requests go to the
-    URL's port if it is published. `connect_to` redirects them, as in curl: "shop.example:443::8443". Unless `insecure`
-    is set, the certificate must be valid for the host name; `cacert` is the Path or the text of a PEM file with CAs.
-    `scheme="https"` without a URL accepts any certificate.
-
-    With `cookies`, each client has a cookie jar. With `assets`, an open load also requests the scripts, styles and
-    images of a page, up to five times a second.
-
-    Beside the requests, ten clients hold a WebSocket open at the path `websocket`, and ten an event stream at `stream`.
-    Each WebSocket sends `websocket_message` when it connects, and `websocket_heartbeat` every five seconds.
-
-    `targets` selects the nodes, which get requests in turn: one-node (the first, or another once that is killed),
-    all-nodes, task-nodes (those that run a task, according to the managers), or node names. For host-mode ports, nodes
-    without a task are always skipped. A locustfile uses only the first target.
-
-    `longest_request` is how long a request must survive after a task's stop signal, in the shutdown check.
-
-    `workers` processes on this machine share the users or the rate, with `remote_workers` that join from other machines
-    at `master_address`.
-    """
+    """The parsed settings of a load. Times are seconds. `Load.__call__` in plugin/load.py explains each keyword."""
 
     users: int = DEFAULT_USERS
     requests: int | None = 500

@@ -113,7 +113,21 @@ class DnsLedger:
     """The results of each watcher, by node name. Empty in those per-watcher ledgers."""
 
     def explain(self, most: int = 20) -> str:
-        """Return the overall summary, each watcher's summary, and the first `most` entries of `faults`."""
+        """Return the overall summary, each watcher's summary, and the first stale, wrong or incomplete responses.
+
+        Args:
+            most: How many of those responses to list (default: 20).
+
+        Examples:
+            ```python
+            def test_no_stopped_task_is_resolved(swarm):
+                backend = swarm.create_network("backend")
+                web = swarm.deploy("app:1", name="web", replicas=2, publish={}, networks=backend)
+                with swarm.dns(web, "tasks.web") as watch:
+                    web.scale(1)
+                assert watch.ledger.stale_answers == 0, watch.ledger.explain(most=5)
+            ```
+        """
         watchers = (f"  {name}: {ledger.summary}" for name, ledger in sorted(self.by_watcher.items()))
         return "\n".join([self.summary, *watchers, *(str(fault) for fault in self.faults[:most])])
 

@@ -48,7 +48,10 @@ class FaultRegistry(Protocol):
 
 
 class Fault:
-    """An injected fault. As a context manager, it is healed at the end of the block. `nodes` are the affected nodes."""
+    """An injected fault, which is active as soon as the method that injects it returns.
+
+    It ends with its `with` block, its `heal()`, the end of the test or its `limit`, whichever comes first.
+    """
 
     def __init__(
         self,
@@ -101,7 +104,16 @@ class Fault:
     def heal(self) -> None:
         """Undo the fault and, if no other fault is active, wait for the cluster to recover. Safe to call twice.
 
-        Raises DeadlineExceeded if the affected component does not recover; the fault then stays active.
+        Raises:
+            DeadlineExceeded: The affected component does not recover. The fault then stays active.
+
+        Examples:
+            ```python
+            def test_a_node_returns(swarm):
+                fault = swarm.pause("n4")
+                fault.heal()
+                assert fault.node.client.ping()
+            ```
         """
         self.end()
         self._registry.settle()

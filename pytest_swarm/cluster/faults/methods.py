@@ -29,27 +29,67 @@ class FaultMethods:
     faults: Faults
 
     def kill(self, node: NodeLike, *, limit: Duration = LIMIT_SECONDS) -> Fault:
-        """Kill all processes of a node at once, as a power failure does. Its disk is preserved.
+        """Kill all processes of a node at once, as a power failure does.
 
-        Healing restarts the node with the same address and identity.
+        Healing restarts the node with the same disk, address and identity.
+
+        Args:
+            node: The node or its name.
+            limit: The time after which the fault heals by itself (default: 60 s).
+
+        Examples:
+            ```python
+            def test_scaling_while_a_node_is_dead(swarm):
+                web = swarm.deploy("app:1", replicas=1, constraints="node.hostname != n4")
+                with swarm.kill("n4"):
+                    assert web.scale(2).seconds < 30
+            ```
         """
         target = self.faults.cluster.node(node)
         return self.faults.kill(target, f"{target.name} killed", limit)
 
     def kill_leader(self, *, limit: Duration = LIMIT_SECONDS) -> Fault:
-        """Kill the current leader, which becomes `fault.node`. Raises DeadlineExceeded if there is no leader."""
+        """Kill the node of the current leader, as `kill` does. That node is the fault's `node`.
+
+        Args:
+            limit: The time after which the fault heals by itself (default: 60 s).
+
+        Raises:
+            DeadlineExceeded: There is no leader.
+
+        Examples:
+            ```python
+            def test_failover(swarm):
+                with swarm.kill_leader() as fault:
+                    assert swarm.failover_seconds(fault) < 30
+            ```
+        """
         leader = self.faults.cluster.leader
         return self.faults.kill(leader, f"leader {leader.name} killed", limit)
 
     def lose_node_of(self, service: Service, *, timeout: Duration = CONVERGE_SECONDS) -> Fault:
-        """Kill a node that runs `service`, and keep it down until the swarm has moved its tasks. Then restart it, and
-        wait until every service has converged. A task that no other node can run is down until then.
+        """Kill a node that runs a service, keep it down until the swarm has moved its tasks, and then restart it.
 
-            with load(stack, locustfile="locustfile.py"):
-                swarm.lose_node_of(stack["web"])
+        It returns once every service has converged. A task that no other node can run is down until then.
 
-        If `service` runs on several nodes, the first by name is killed; it is `node` of the returned, healed fault.
-        Raises DeadlineExceeded if a wait takes more than `timeout` seconds.
+        Args:
+            service: The service. If it runs on several nodes, the first by name is killed.
+            timeout: How long each wait may take (default: 120 s).
+
+        Returns:
+            The healed fault, whose `node` is the one that was killed.
+
+        Raises:
+            BadArgument: The service has no running task.
+            DeadlineExceeded: A wait took too long.
+
+        Examples:
+            ```python
+            def test_the_task_moves_to_another_node(swarm):
+                web = swarm.deploy("app:1", replicas=1)
+                fault = swarm.lose_node_of(web)
+                assert fault.node.name not in web.nodes()
+            ```
         """
         cluster = self.faults.cluster
         running = [name for name in service.nodes() if not cluster.node(name).is_down]
@@ -64,7 +104,22 @@ class FaultMethods:
     def restart(self, node: NodeLike) -> Fault:
         """Restart a node, killing it first if it is running, and wait for the cluster to recover.
 
-        While other faults are active, wait only for the node's API. Raises DeadlineExceeded.
+        While other faults are active, it waits only for the node's API.
+
+        Args:
+            node: The node or its name.
+
+        Returns:
+            The healed fault.
+
+        Raises:
+            DeadlineExceeded: The node or the cluster does not recover.
+
+        Examples:
+            ```python
+            def test_a_node_rejoins(swarm):
+                assert swarm.restart("n4").seconds < 60
+            ```
         """
         target = self.faults.cluster.node(node)
         fault = self.faults.find(target, Kind.KILLED) or self.kill(target)
@@ -72,14 +127,41 @@ class FaultMethods:
         return fault
 
     def pause(self, node: NodeLike, *, limit: Duration = LIMIT_SECONDS) -> Fault:
-        """Freeze all processes of a node. Its kernel still acknowledges and forwards packets."""
+        """Freeze all processes of a node. Its kernel still acknowledges and forwards packets.
+
+        Args:
+            node: The node or its name.
+            limit: The time after which the fault heals by itself (default: 60 s).
+
+        Examples:
+            ```python
+            def test_a_frozen_leader_is_replaced(swarm):
+                with swarm.pause(swarm.leader) as fault:
+                    assert swarm.wait_for_leader() is not fault.node
+            ```
+        """
         target = self.faults.require_up(node)
         inject = functools.partial(freeze, target)
         undo = functools.partial(self.faults.resume, target)
         return self.faults.begin(Kind.PAUSED, f"{target.name} paused", [target], inject, undo, limit)
 
     def resume(self, node: NodeLike) -> None:
-        """Unfreeze a paused node."""
+        """Unfreeze a paused node, as healing its fault does.
+
+        Args:
+            node: The node or its name.
+
+        Raises:
+            BadArgument: The node is not paused.
+
+        Examples:
+            ```python
+            def test_a_resumed_node_responds(swarm):
+                swarm.pause("n4")
+                swarm.resume("n4")
+                assert swarm.node("n4").client.ping()
+            ```
+        """
         target = self.faults.cluster.node(node)
         fault = self.faults.find(target, Kind.PAUSED)
         if fault is None:
@@ -87,19 +169,61 @@ class FaultMethods:
         fault.heal()
 
     def kill_swarmd(self, node: NodeLike, *, limit: Duration = LIMIT_SECONDS) -> Fault:
-        """Kill the orchestrator daemon on a node. The node restarts it automatically; healing waits for that."""
+        """Kill `swarmd` on a node. The node restarts it automatically; healing waits for that.
+
+        Args:
+            node: The node or its name.
+            limit: The time after which the fault heals by itself (default: 60 s).
+
+        Raises:
+            BadArgument: The cluster runs Docker's swarm mode, which has no separate daemon.
+
+        Examples:
+            ```python
+            def test_a_task_outlives_its_daemon(swarm):
+                web = swarm.deploy("app:1", replicas=1, constraints="node.hostname == n4")
+                swarm.kill_swarmd("n4").heal()
+                assert web.nodes() == ["n4"]
+            ```
+        """
         if self.faults.cluster.engine.name == "docker":
             raise BadArgument("Docker's swarm mode has no separate daemon: use kill_engine")
         return self.faults.kill_process(self.faults.cluster.node(node), SWARMD, limit)
 
     def kill_engine(self, node: NodeLike, *, limit: Duration = LIMIT_SECONDS) -> Fault:
-        """Kill the Docker Engine on a node. The node restarts it automatically; healing waits for that."""
+        """Kill the Docker Engine on a node. The node restarts it automatically; healing waits for that.
+
+        Args:
+            node: The node or its name.
+            limit: The time after which the fault heals by itself (default: 60 s).
+
+        Examples:
+            ```python
+            def test_a_node_takes_tasks_after_a_crash(swarm):
+                swarm.kill_engine("n4").heal()
+                web = swarm.deploy("app:1", replicas=1, constraints="node.hostname == n4")
+                assert web.nodes() == ["n4"]
+            ```
+        """
         return self.faults.kill_process(self.faults.cluster.node(node), DOCKERD, limit)
 
     def fill_disk(self, node: NodeLike, *, limit: Duration = LIMIT_SECONDS) -> Fault:
         """Fill the small disk that holds a node's swarm state. Other disks are not affected.
 
-        Raises RuntimeError if the machine has no loop devices for that disk.
+        Args:
+            node: The node or its name.
+            limit: The time after which the fault heals by itself (default: 60 s).
+
+        Raises:
+            RuntimeError: The machine has no loop devices for that disk.
+
+        Examples:
+            ```python
+            def test_a_deploy_with_a_full_disk(swarm):
+                with swarm.fill_disk("n4"):
+                    web = swarm.deploy("app:1", replicas=1, constraints="node.hostname != n4")
+                assert web.nodes()
+            ```
         """
         target = self.faults.require_up(node)
         directory = self.faults.cluster.engine.state_directory
@@ -108,10 +232,26 @@ class FaultMethods:
         return self.faults.begin(Kind.DISK, f"disk of {target.name} full", [target], inject, undo, limit)
 
     def skew_clock(self, node: NodeLike, seconds: float, *, limit: Duration = LIMIT_SECONDS) -> Fault:
-        """Shift the wall clock of a node's daemon by `seconds` (negative: back). Its monotonic clock is unaffected.
+        """Shift the wall clock of `swarmd` on a node. Its monotonic clock is unaffected.
 
         The engine and the tasks keep the machine's clock. The first skew on a node restarts its daemon beforehand;
         `skew_clock(node, 0)` does only that.
+
+        Args:
+            node: The node or its name.
+            seconds: How far the clock moves forward, or back if it is negative.
+            limit: The time after which the fault heals by itself (default: 60 s).
+
+        Raises:
+            BadArgument: The cluster runs Docker's swarm mode, or the node's clock is already skewed.
+
+        Examples:
+            ```python
+            def test_a_node_with_a_wrong_clock_takes_tasks(swarm):
+                with swarm.skew_clock("n4", 300):
+                    web = swarm.deploy("app:1", replicas=1, constraints="node.hostname == n4")
+                    assert web.nodes() == ["n4"]
+            ```
         """
         if self.faults.cluster.engine.name == "docker":
             raise BadArgument("the clock of Docker's engine cannot be skewed: it reads the machine's clock directly")
@@ -126,14 +266,40 @@ class FaultMethods:
         return self.faults.begin(Kind.CLOCK, f"clock of {target.name} {seconds:+g} s", [target], inject, undo, limit)
 
     def partition(self, a: Group, b: Group, *, one_way: bool = False, limit: Duration = LIMIT_SECONDS) -> Fault:
-        """Drop all packets between two groups of nodes. With `one_way`, drop only those from `a` to `b`."""
+        """Drop all packets between two groups of nodes. Clients outside the cluster can still reach every node.
+
+        Args:
+            a: One node or several, or their names.
+            b: The nodes on the other side.
+            one_way: Drop only the packets from `a` to `b`.
+            limit: The time after which the fault heals by itself (default: 60 s).
+
+        Examples:
+            ```python
+            def test_the_majority_has_a_leader(swarm):
+                with swarm.partition(["n1", "n2"], ["n3", "n4"]):
+                    assert swarm.wait_for_leader().name in ("n1", "n2")
+            ```
+        """
         left = self.faults.names(a)
         right = self.faults.names(b)
         cuts = partition_cuts(left, right, one_way=one_way)
         return self.faults.cut(f"partition {','.join(left)} {'->' if one_way else '|'} {','.join(right)}", cuts, limit)
 
     def isolate(self, node: NodeLike, *, limit: Duration = LIMIT_SECONDS) -> Fault:
-        """Drop all packets between a node and the other nodes. Clients outside the cluster can still reach it."""
+        """Drop all packets between a node and the other nodes. Clients outside the cluster can still reach it.
+
+        Args:
+            node: The node or its name.
+            limit: The time after which the fault heals by itself (default: 60 s).
+
+        Examples:
+            ```python
+            def test_an_isolated_leader_is_replaced(swarm):
+                with swarm.isolate(swarm.leader) as fault:
+                    assert swarm.failover_seconds(fault) < 30
+            ```
+        """
         (name,) = self.faults.names(node)
         cuts = partition_cuts([name], self.faults.others([name]), one_way=False)
         return self.faults.cut(f"{name} isolated", cuts, limit)
@@ -141,9 +307,21 @@ class FaultMethods:
     def drop(
         self, percent: float, a: Group | None = None, b: Group | None = None, *, limit: Duration = LIMIT_SECONDS
     ) -> Fault:
-        """Randomly drop `percent` of the packets between two groups of nodes.
+        """Drop a share of the packets between two groups of nodes at random, in both directions.
 
-        Without `b`, the loss is between `a` and all other nodes. Without `a`, it is between all nodes.
+        Args:
+            percent: The share of the packets, up to 100.
+            a: One node or several, or their names. By default, packets are dropped between all nodes.
+            b: The nodes on the other side (default: all others).
+            limit: The time after which the fault heals by itself (default: 60 s).
+
+        Examples:
+            ```python
+            def test_a_deploy_on_a_lossy_network(swarm):
+                with swarm.drop(5, "n4"):
+                    web = swarm.deploy("app:1", replicas=1, constraints="node.hostname == n4")
+                assert web.nodes() == ["n4"]
+            ```
         """
         if a is None:
             names = self.faults.others([])
@@ -156,5 +334,18 @@ class FaultMethods:
         return self.faults.cut(name, drop_cuts(percent, left, right), limit)
 
     def heal(self, *, wait: bool = True) -> None:
-        """Heal all faults. With `wait`, also wait until every node is Ready and every manager is reachable."""
+        """Heal all faults. The plugin does this after every test.
+
+        Args:
+            wait: Also wait until every node is Ready and every manager is reachable.
+
+        Examples:
+            ```python
+            def test_the_cluster_recovers_from_two_faults(swarm):
+                swarm.isolate("n3")
+                swarm.pause("n4")
+                swarm.heal()
+                assert {node["Status"]["State"] for node in swarm.api.nodes()} == {"ready"}
+            ```
+        """
         self.faults.heal(wait=wait)

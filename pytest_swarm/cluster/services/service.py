@@ -65,20 +65,55 @@ class Service:
         return list(self.deployment.publish)
 
     def inspect(self) -> dict[str, Any]:
-        """Return the service's JSON, as `docker service inspect` shows it."""
+        """Return the service's JSON, as `docker service inspect` shows it.
+
+        Examples:
+            ```python
+            def test_the_number_of_replicas(swarm):
+                web = swarm.deploy("app:1", replicas=1)
+                assert web.inspect()["Spec"]["Mode"]["Replicated"]["Replicas"] == 1
+            ```
+        """
         return dict(self.cluster.api.inspect_service(self.id))
 
     def tasks(self) -> list[dict[str, Any]]:
-        """Return the JSON of the service's tasks, including stopped tasks that the swarm still lists."""
+        """Return the JSON of the service's tasks, including stopped tasks that the swarm still lists.
+
+        Examples:
+            ```python
+            def test_two_replicas_start(swarm):
+                web = swarm.deploy("app:1", replicas=2)
+                assert [task["Status"]["State"] for task in web.tasks()] == ["running", "running"]
+            ```
+        """
         return list(self.cluster.api.tasks(filters={"service": self.id}))
 
     def nodes(self) -> list[str]:
-        """Return the names of the nodes that currently run a task of the service."""
+        """Return the sorted names of the nodes that currently run a task of the service.
+
+        Examples:
+            ```python
+            def test_the_replicas_are_spread(swarm):
+                web = swarm.deploy("app:1", replicas=2)
+                assert len(web.nodes()) == 2
+            ```
+        """
         used = {task["NodeID"] for task in self.tasks() if task["Status"]["State"] == "running"}
         return sorted(name for name, node_id in self.cluster.node_ids().items() if node_id in used)
 
     def logs(self) -> str:
-        """Return the logs of all tasks, each line prefixed with its task's name. Raises DeadlineExceeded."""
+        """Return the logs of all tasks, each line prefixed with its task's name.
+
+        Raises:
+            DeadlineExceeded: The swarm does not deliver the logs in time.
+
+        Examples:
+            ```python
+            def test_the_start_logs_no_exception(swarm):
+                web = swarm.deploy("app:1", replicas=1)
+                assert "Traceback" not in web.logs()
+            ```
+        """
         log = b"".join(LogReader(self.cluster.api, f"services/{self.id}", {"details": 1}, API_TIMEOUT_SECONDS))
         return plain_log(log.decode(errors="replace"), self.name, self.tasks())
 
@@ -95,11 +130,32 @@ class Service:
         timeout: Duration | None = None,
         **settings: Unpack[ServiceOptions],
     ) -> Operation:
-        """Roll out `image` or other settings, or with `force` replace the tasks unchanged, and wait until the service
-        has converged. With `hold`, the update pauses halfway for that many seconds while both versions serve requests.
+        """Roll out a new image or new settings, and wait until the service has converged.
 
-        Raises OperationFailed if the update is paused or rolled back, and DeadlineExceeded after `timeout` seconds
-        (default: 120 plus what its tasks may need to start, drain and stop).
+        Args:
+            image: The new image (default: the current one).
+            force: Replace the tasks even if nothing changes.
+            hold: How long the update pauses halfway, while both versions serve requests. It needs two replicas.
+            timeout: How long to wait (default: 120 s plus what the tasks may need to start, drain and stop).
+            **settings: These keywords of `deploy`: `command`, `args`, `env`, `secrets`, `configs`, `volumes`,
+                `networks`, `healthcheck`, `stop_signal`, `stop_grace_period`, `init`, `user`, `cpus`, `mem_limit`,
+                `mem_reservation`, `pids_limit`, `labels`, `constraints`, `order`, `parallelism`, `delay` and `monitor`.
+                A dict is merged into the old one, and any other value replaces it. `None` removes a key or a setting.
+                New `constraints` replace all tasks.
+
+        Raises:
+            BadArgument: Nothing is to change, or a setting is invalid.
+            OperationFailed: The swarm paused the update or rolled it back.
+            DeadlineExceeded: The service has not converged in time.
+
+        Examples:
+            ```python
+            def test_both_versions_respond(swarm, load):
+                web = swarm.deploy("app:1", replicas=2)
+                with load(web, rate=20) as run:
+                    web.update(image="app:2", env={"POOL": "5"}, hold="2s")
+                assert run.versions == {"1", "2"}
+            ```
         """
         options = read_options("update", settings, ("image", "force", "hold", "timeout"))
         if not (image or options or force):
@@ -128,8 +184,22 @@ class Service:
     def rollback(self, *, timeout: Duration | None = None) -> Operation:
         """Roll back the service's last change, and wait until the service has converged.
 
-        Raises DeadlineExceeded after `timeout` seconds (default: as for `update`), OperationFailed if the rollback is
-        paused, and docker.errors.APIError if the service has no previous specification.
+        Args:
+            timeout: How long to wait (default: as for `update`).
+
+        Raises:
+            docker.errors.APIError: The service has no previous specification.
+            OperationFailed: The swarm paused the rollback.
+            DeadlineExceeded: The service has not converged in time.
+
+        Examples:
+            ```python
+            def test_a_rollback_restores_the_image(swarm):
+                web = swarm.deploy("app:1", replicas=1)
+                web.update(image="app:2")
+                web.rollback()
+                assert web.inspect()["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] == "app:1"
+            ```
         """
         if timeout is None:
             timeout = self._time_limit(dict)
@@ -146,7 +216,20 @@ class Service:
         return self._apply("rollback", None, image, timeout, ends=ROLLED_BACK, superseded=superseded)
 
     def reconfigure(self, change: Callable[[Spec], Spec], *, timeout: Duration = CONVERGE_SECONDS) -> None:
-        """Apply `change` to the specification, and do not wait for the tasks. `update` changes settings and waits."""
+        """Change any field of the service's specification, and do not wait for its tasks, unlike `update`.
+
+        Args:
+            change: A function that gets the specification in the Engine API's format, and returns the new one.
+            timeout: How long the swarm may take to accept the change (default: 120 s).
+
+        Examples:
+            ```python
+            def test_a_failed_update_would_roll_back(swarm):
+                web = swarm.deploy("app:1", replicas=1)
+                web.reconfigure(lambda spec: spec | {"UpdateConfig": {"Parallelism": 1, "FailureAction": "rollback"}})
+                assert web.inspect()["Spec"]["UpdateConfig"]["FailureAction"] == "rollback"
+            ```
+        """
         submit(lambda: self._send(self.inspect(), change), what=f"change of service {self.name}", timeout=timeout)
 
     def put_back(self, spec: Spec, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
@@ -164,22 +247,77 @@ class Service:
         )
 
     def scale(self, replicas: Replicas, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
-        """Set the number of replicas, and wait until exactly that many are running."""
+        """Set the number of replicas, and wait until exactly that many are running.
+
+        Args:
+            replicas: The new number of tasks, which may be 0.
+            timeout: How long to wait (default: 120 s).
+
+        Raises:
+            OperationFailed: The new tasks keep failing.
+            DeadlineExceeded: The service has not converged in time.
+
+        Examples:
+            ```python
+            def test_scaling_loses_nothing(swarm, load):
+                web = swarm.deploy("app:1", replicas=1)
+                with load(web, rate=20) as run:
+                    web.scale(2)
+                assert run.lost == 0, run.explain()
+            ```
+        """
         name = f"scale {conditions.replicas_of(self.inspect())} to {replicas}"
         return self._apply(name, lambda spec: service_spec.with_replicas(spec, replicas), None, timeout)
 
     def check_shutdown(self, **request: Unpack[RequestOptions]) -> ShutdownAudit:
-        """Stop a task with its own signal and grace period while it serves this request (default: `GET /`), and return
-        what it abandoned, and why. `port` may be a published port or the container's. It returns once the
-        task is replaced.
+        """Stop a task while it has requests in flight, and return how many it abandoned, and why.
 
-        Raises BadLoad for bad settings, and ShutdownNotTested if the task does not serve the request, if no request
-        stays in flight, or if the swarm is an existing one.
+        The task gets its own stop signal and grace period. The method returns once the task is replaced. A fault fails
+        the test only if its loss budget has the key `abandoned`.
+
+        Keyword Args:
+            path: The path and query of the request, if there is no `url` (default: `"/"`).
+            url: The URL as users request it, which sets the scheme, the path and the `Host` header.
+            port: A published port or the container's (default: the first published one, or else any that the task
+                listens on).
+            scheme: `"http"` (the default) or `"https"`, if there is no `url`.
+            method: The HTTP method (default: GET, or POST with a body).
+            headers: The headers of the request.
+            body: The body, as text or bytes.
+            json: A value to send as a JSON body, with that Content-Type.
+            expect: The successful statuses, such as `(200, 404)` (default: 2xx).
+            read_timeout: How long a request may wait for its response (default: 30 s).
+            longest_request: How long a request must survive the stop signal. By default, the requests stay in flight
+                for 1.5 s, or for half of a shorter grace period.
+
+        Raises:
+            BadLoad: A keyword is invalid.
+            ShutdownNotTested: The task does not serve the request, no request stays in flight, or the swarm is an
+                existing one.
+
+        Examples:
+            ```python
+            def test_the_shutdown_is_graceful(swarm):
+                web = swarm.deploy("app:1", replicas=1)
+                shutdown = web.check_shutdown(path="/health")
+                assert shutdown.abandoned == 0, shutdown.explain()
+            ```
         """
         return self.cluster._check_shutdown(self, request)
 
     def remove(self, *, timeout: Duration = CONVERGE_SECONDS) -> None:
-        """Remove the service, and wait until its containers are gone from every node."""
+        """Remove the service, and wait until its containers are gone from every node.
+
+        Args:
+            timeout: How long to wait (default: 120 s).
+
+        Examples:
+            ```python
+            def test_a_service_is_removed(swarm):
+                swarm.deploy("app:1", name="blue", replicas=1).remove()
+                assert swarm.api.services(filters={"name": "blue"}) == []
+            ```
+        """
         self.request_removal(timeout)
         self.wait_removed(timeout)
 

@@ -61,7 +61,26 @@ def _read_test(name: str, value: object) -> list[str]:
 
 @dataclasses.dataclass(frozen=True)
 class Healthcheck:
-    """A container healthcheck. `test` is a shell command, or a list such as `["CMD", "curl", "-f", URL]`."""
+    """A container's healthcheck. A task that has one counts as running, and gets requests, only once it is healthy.
+
+    Args:
+        test: A shell command, or a list such as `["CMD", "curl", "-f", URL]`. It must exit with 0.
+        interval: The time between two checks (default: 1 s).
+        timeout: How long one check may take (default: 5 s).
+        retries: How many checks in a row must fail until the task is unhealthy (default: 3).
+        start_period: How long after the task's start failed checks do not count.
+
+    Examples:
+        ```python
+        from pytest_swarm import Healthcheck
+
+
+        def test_the_service_becomes_healthy(swarm):
+            listens = ["CMD", "python3", "-c", "import socket; socket.socket().connect(('127.0.0.1', 8080))"]
+            web = swarm.deploy("app:1", replicas=1, healthcheck=Healthcheck(listens, start_period="30s"))
+            assert len(web.nodes()) == 1
+        ```
+    """
 
     test: Annotated[str | Sequence[str], _read_test]
     interval: Duration = 1.0
@@ -116,52 +135,30 @@ _Text: TypeAlias = Annotated[str | int, read_text]
 
 
 class ServiceOptions(TypedDict, total=False):
-    """`update` merges a dict into the old one, and replaces any other value. None removes a key or a setting."""
+    """The keywords that `Cluster.deploy` and `Service.update` share. The docstring of `deploy` explains them."""
 
     command: Command | None
-    """Replaces the image's ENTRYPOINT."""
     args: Command | None
-    """Replaces the image's CMD."""
     env: _Texts | None
-    """Environment variables: `{"POOL": "5"}` or `["POOL=5"]`."""
     secrets: Mapping[str, str | Path | None] | None
-    """Files in /run/secrets: `{"db_password": "its text", "key.pem": Path("key.pem")}`."""
     configs: Mapping[str, str | Path | None] | None
-    """The same for files at any path: `{"/etc/app.toml": Path("app.toml")}`."""
     volumes: _Volumes | None
-    """Volumes and mounts in Compose's short or long syntax: `["data:/data", "./static:/static:ro"]`."""
     networks: _Names | None
-    """Networks from `create_network`, on which services reach each other by name."""
     healthcheck: _Check | None
-    """A `Healthcheck`, its `test` alone, or a dict of its fields."""
     stop_signal: Annotated[str | int, _read_signal] | None
-    """The signal that begins the shutdown, such as `"SIGQUIT"` (default: the image's, or SIGTERM)."""
     stop_grace_period: Duration | None
-    """The time from that signal to SIGKILL (default: 10 s)."""
     init: bool | None
-    """Run an init process as PID 1, which forwards signals."""
     user: _Text | None
-    """The user, or `"user:group"`, by name or ID."""
     cpus: float | None
-    """The CPU limit of each task, such as 0.5."""
     mem_limit: _Text | None
-    """Its memory limit, such as `"512m"`."""
     mem_reservation: _Text | None
-    """The memory that its node must have free."""
     pids_limit: int | None
-    """Its limit of processes."""
     labels: _Texts | None
-    """The labels of the service."""
     constraints: _Names | None
-    """Placement constraints, such as `"node.role == worker"`."""
     order: Order
-    """`"stop-first"` (default) or `"start-first"`."""
     parallelism: int
-    """How many tasks are updated at once (default: 1; 0 for all)."""
     delay: Duration
-    """The pause between those batches."""
     monitor: Duration | None
-    """How long a new task is monitored for failure (default: the orchestrator's)."""
 
 
 def read_options(method: str, keywords: Mapping[str, object], own: Sequence[str]) -> dict[str, Any]:

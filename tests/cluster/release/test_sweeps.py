@@ -77,7 +77,7 @@ def test_a_route_may_arrive_with_its_task_and_the_stack_stays_as_it_is(swarm, lo
     assert run.result.audits.sweeps.coverage() == "3 of 3 tasks in 5 states"
     assert "the old version fails GET /status" in run.doubt
     assert task_ids(stack) == tasks
-    assert not list(run.results.glob("sweep*"))
+    assert not list(run.folder.glob("sweep*"))
 
 
 def test_a_user_class_that_the_load_never_starts_finds_a_removed_route(swarm, load, shop):
@@ -92,7 +92,7 @@ def test_a_user_class_that_the_load_never_starts_finds_a_removed_route(swarm, lo
         stack.release()
 
     assert run.lost == 0
-    assert "/export" not in (run.results / "locust_stats.csv").read_text()
+    assert "/export" not in (run.folder / "locust_stats.csv").read_text()
 
 
 @pytest.mark.parametrize("rolls_back", [False, True])

@@ -154,7 +154,21 @@ class ReplayAudit(Audit, frozen=True, kw_only=True):
     seconds: Annotated[float, Meta(description="How long the control and all replays took.")] = 0.0
 
     def headline(self) -> str:
-        """Return one line with what failed: routes, the old version's restart, or assets. Empty if nothing did."""
+        """Return one line with what failed: routes, the old version's restart, or assets. Empty if nothing did.
+
+        Examples:
+            ```python
+            import requests
+
+
+            def test_old_requests_still_work(swarm, record):
+                stack = swarm.deploy_stack("compose.yml")
+                with record(stack.prepare_release("shop:3")) as recording:
+                    requests.get(f"{recording.base_url}/login", timeout=10)
+                run = recording.replay(rollback=True)
+                assert run.result.audits.replay.headline() == "", run.explain()
+            ```
+        """
         clauses = []
         if self.failures:
             first = self.failures[0]
