@@ -52,7 +52,7 @@ class VolumeCopy(NamedTuple):
 
 @dataclasses.dataclass(frozen=True)
 class EmptyVolume:
-    """The `tasks` got a new volume on `node`, and lack the files of the older one on `origin`."""
+    """A new volume on `node`, in which the `tasks` lack the files of the older one on `origin`."""
 
     name: str
     node: str

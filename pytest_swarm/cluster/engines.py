@@ -77,7 +77,7 @@ def engine_named(name: str) -> Engine:
 
 
 def engine_on(name: str, host: docker.DockerClient, node_image: str) -> Engine:
-    """As `engine_named`, within the limits of the host's kernel."""
+    """Return the engine with this name, with the stand-in if it needs IPVS and the host's kernel lacks that."""
     engine = engine_named(name)
     engine.has_stand_in = engine.needs_ipvs and not has_ipvs(host, node_image)
     return engine

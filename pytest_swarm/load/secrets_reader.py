@@ -14,7 +14,10 @@ _POLL_SECONDS = 0.1
 
 
 class SecretsReader:
-    """Adds to `confidential` while the load runs, because a failing change quotes logs before the load ends."""
+    """Adds the secrets that a load sends to `confidential`.
+
+    It does so while the load runs, because a failing change quotes logs before the load ends.
+    """
 
     def __init__(self, results: Path, confidential: set[str]) -> None:
         self._file = results / SECRETS_FILE

@@ -99,7 +99,7 @@ class ServiceLoad:
             self.swarm.progress.note(Mask.of(self.swarm.confidential).clean(errors))
 
     def stop_in_background(self, operations: Sequence[Operation]) -> None:
-        """Locust takes seconds to write its own reports, and the verdict needs none of them."""
+        """Stop the load without waiting: Locust takes seconds to write its reports, and the verdict needs none."""
         self.status.stop()
         threads = ThreadPoolExecutor(1, self.config.name)
         self._stopping = threads.submit(self._stop, operations)

@@ -321,7 +321,8 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
         return failure.sent <= 0 or not self.has_paused or self.path_reuses_connections
 
     def _has_real_client(self, failure: FailedRequest) -> bool:
-        """Until the listener closes, the same request could have come on a new connection."""
+        """Return whether the service's real clients could have had this failure."""
+        # Until the listener closes, the same request could have come on a new connection.
         needs_keep_alive = failure.previous is not None and failure.sent > max(0.0, self.first_closed)
         return not (needs_keep_alive and self.path_lacks_keep_alive)
 

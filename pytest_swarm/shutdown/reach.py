@@ -28,7 +28,10 @@ class Clients(enum.Enum):
 
 
 def clients_of(swarm: Swarm, connections: RecentConnections, service: Service, entrance: Service) -> Clients:
-    """Call this before any task is stopped: its connections are forgotten with it."""
+    """Return which kind of clients the service has.
+
+    Call this before any task is stopped: its connections are forgotten with it.
+    """
     if service is entrance or not has_local_network(swarm):
         return Clients.ANY
     if not connections.reach(service):
@@ -42,7 +45,10 @@ def clients_of(swarm: Swarm, connections: RecentConnections, service: Service, e
 
 
 def never_reuses_connections(proxy: ProxyProcess) -> bool:
-    """Only its configuration proves that: an idle keep-alive connection may have been closed since the load."""
+    """Return whether the proxy is an nginx without upstream keep-alive.
+
+    Only its configuration proves that: an idle keep-alive connection may have been closed since the load.
+    """
     config = _COMMENT.sub("", proxy.config)
     if proxy.program != "nginx" or "proxy_pass" not in config or _MAY_REUSE.search(config):
         return False

@@ -17,7 +17,7 @@ MAX_LAG_SECONDS = 0.5
 
 
 class Synchronization(NamedTuple):
-    """The stand-in began to read Docker's endpoints, and finished with them in the kernel."""
+    """One pass of the stand-in: when it began to read Docker's endpoints, and when they were in the kernel."""
 
     began: float
     finished: float

@@ -169,6 +169,6 @@ def adapt_placement(services: Mapping[str, Any], machine_of: Mapping[str, str]) 
 
 
 def _mounts_engine_socket(body: Mapping[str, Any]) -> bool:
-    """Such a service may call the swarm's API, which only a manager serves."""
+    """Return whether the service mounts Docker's socket. It may then call the API that only a manager serves."""
     sources = [str(volume.get("source")).rstrip("/") for volume in body.get("volumes") or ()]
     return any(source.endswith("/docker.sock") or source in ("/run", "/var/run") for source in sources)

@@ -107,7 +107,7 @@ def _may_satisfy(node: _Node, constraint: str) -> bool:
 
 
 def needs_manager(body: Body) -> bool:
-    """Such a service may call the swarm's API, so no worker can stand in."""
+    """Return whether the service is constrained to managers. It may call the swarm's API, so no worker can stand in."""
     constraints = lookup(body, "deploy.placement.constraints") or ()
     return any(constraint.replace(" ", "") in _ON_MANAGER for constraint in constraints)
 

@@ -12,7 +12,7 @@ class KilledNodes:
         self._listeners: list[Callable[[str], None]] = []
 
     def add(self, name: str) -> None:
-        """Call this just before the node is killed."""
+        """Record a node as killed, and notify the listeners. Call this just before the node is killed."""
         self.names.add(name)
         for listener in tuple(self._listeners):
             listener(name)

@@ -51,7 +51,7 @@ class RecentConnections:
         self._by_task: dict[str, _TaskConnections] = {}
 
     def reach(self, service: Service) -> bool:
-        """See `gets_requests`."""
+        """Return whether another container has lately connected to the service. True if that cannot be read."""
         with contextlib.suppress(*inspection_errors()):
             if own := self._tasks_of(service):
                 # A new task may have had no request yet, but the callers remember those to its predecessor.

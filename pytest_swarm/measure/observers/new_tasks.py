@@ -23,7 +23,10 @@ from pytest_swarm.runtime.nested import lookup
 
 
 class NewTasks:
-    """`on_tasks` follows the service's observer. `inspect` returns the service's JSON, and `before` is the first."""
+    """Records the update policy of each new task of a service, and how long swarmd waited for the task.
+
+    `on_tasks` follows the service's observer. `inspect` returns the service's JSON, and `before` is the first.
+    """
 
     def __init__(self, inspect: Callable[[], ApiObject], before: ApiObject) -> None:
         self._inspect = inspect
@@ -50,9 +53,10 @@ class NewTasks:
             self._time_start(task)
 
     def _add(self, tasks: Sequence[ApiObject], service: ApiObject, replicas: int) -> None:
-        """Read the policy now: a rollback or a further update replaces it."""
+        """Record new tasks with the policy under which they were created."""
         spec = service["Spec"]
         is_rollback = update_state(service).startswith("rollback")
+        # Read the policy now: a rollback or a further update replaces it.
         policy = update_policy({"UpdateConfig": spec.get("RollbackConfig")} if is_rollback else spec)
         for task in tasks:
             if not (is_updating(service) or was_updating_at(service, parse_timestamp(task["CreatedAt"]))):
@@ -66,9 +70,10 @@ class NewTasks:
                 self.policy = policy
 
     def _time_start(self, task: ApiObject) -> None:
-        """Both times are the node's own: swarmd reports the container's process at once, and then waits for it."""
+        """Record how long swarmd waited between the start of a task's container and its state `running`."""
         task_id = task["ID"]
         status = task["Status"]
+        # Both times are the node's own: swarmd reports the container's process at once, and then waits for it.
         if state_of(task) == "starting" and lookup(status, "ContainerStatus.PID"):
             self._container_started.setdefault(task_id, parse_timestamp(status["Timestamp"]))
         elif state_of(task) == "running" and task_id in self._tasks and task_id in self._container_started:
@@ -79,5 +84,5 @@ class NewTasks:
 
 
 def _slots_wanted(tasks: Sequence[ApiObject]) -> int:
-    """The specification of a global service has no number of replicas."""
+    """Count the slots that should have a task. The specification of a global service has no number of replicas."""
     return len({slot_of(task) for task in tasks if task["DesiredState"] in ("ready", "running")})

@@ -19,7 +19,11 @@ _LAST_READ_SECONDS = 5.0
 
 
 class NodeStates:
-    """Polls the events, because a stream would end with its manager. A node may be down for less than an interval."""
+    """Collects the moments at which the swarm marked a node as down.
+
+    It reads the events, since a node may be down for less than an interval. It polls them, since a stream would end
+    with its manager.
+    """
 
     def __init__(self, swarm: Swarm) -> None:
         self._swarm = swarm

@@ -75,7 +75,10 @@ def _proxy_below(main: str) -> str:
 
 
 def _nginx_version(pid: str) -> list[int]:
-    """An image's tag need not be the version, and `server_tokens off` hides it in the responses."""
+    """Return the version in the program of an nginx process, or an empty list.
+
+    An image's tag need not be the version, and `server_tokens off` hides it in the responses.
+    """
     with contextlib.suppress(OSError):
         if found := re.search(rb"nginx version: \w+/(\d+)\.(\d+)\.(\d+)", Path(f"/proc/{pid}/exe").read_bytes()):
             return list(map(int, found.groups()))

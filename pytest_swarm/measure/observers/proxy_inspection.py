@@ -45,7 +45,7 @@ class Caller:
 
 
 def inspect_caller(swarm: Swarm, caller: WatchedService, banners: Sequence[str]) -> Caller:
-    """`banners` are the Server and Via headers of its responses."""
+    """Return a caller's proxy, configuration and upstream errors. `banners` are its Server and Via headers."""
     process = _read_process(swarm, caller)
     image = caller.service.deployment.image
     # Services may share an image, so its name counts only if the process is unknown.
@@ -55,7 +55,7 @@ def inspect_caller(swarm: Swarm, caller: WatchedService, banners: Sequence[str])
 
 
 def read_proxy(cluster: Cluster, task: ApiObject) -> ProxyProcess:
-    """Raises the errors of `inspection_errors`."""
+    """Read a task's proxy process and its configuration on the node. Raises the errors of `inspection_errors`."""
     source = Path(proxy_files.__file__).read_text("utf-8")
     output = cluster.node_of(task).read_command(["python3", "-ISc", source, str(pid_of(task))])
     return msgspec.json.decode(output, type=ProxyProcess)

@@ -42,7 +42,7 @@ def has_own_network(pid: int) -> bool:
 
 
 class Destinations(NamedTuple):
-    """These ports of any host but the excluded ones."""
+    """The addresses with one of these ports, on any host but the excluded ones."""
 
     ports: Sequence[int]
     excluded: Sequence[str]

@@ -161,7 +161,7 @@ def _copy_descriptor(pid: int, descriptor: int) -> socket.socket:
 
 
 def signal_number(given: str) -> int:
-    """Docker accepts `SIGQUIT`, `quit`, `3` and `RTMIN+3`."""
+    """Return the number of a signal in any form that Docker accepts: `SIGQUIT`, `quit`, `3` or `RTMIN+3`."""
     if given.isdecimal():
         return int(given)
     name = given.upper().removeprefix("SIG")

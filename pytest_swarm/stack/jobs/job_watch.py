@@ -18,7 +18,7 @@ from pytest_swarm.stack.release import Release
 
 
 class JobWatch:
-    """`state_at` returns the release's state at a time."""
+    """Follows each job of a release from its broker to its fate. `state_at` returns the release's state at a time."""
 
     def __init__(self, release: Release, brokers: Brokers, state_at: Callable[[float], State]) -> None:
         self.brokers = brokers

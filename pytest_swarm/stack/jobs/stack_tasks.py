@@ -99,7 +99,7 @@ class StackTasks:
         return False
 
     def _by_address(self, client: str, moment: float) -> StackTask | None:
-        """A later task may get the address of one that has ended."""
+        """Return the task that had the client's address at that moment: a later one may get the same address."""
         host = client.rpartition(":")[0]
         for key, task in self.tasks.items():
             if host in self._addresses[key] and parse_timestamp(self._latest[key]["CreatedAt"]) <= moment <= task.ended:

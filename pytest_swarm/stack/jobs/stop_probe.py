@@ -42,7 +42,7 @@ def _held_queries(databases: Dependencies, seconds: float) -> int:
 
 
 def _waits_for_signals(pid: int) -> bool:
-    """A process in sigwait(3), as most inits are, shows neither a handler nor a blocked signal."""
+    """Return whether a process is in sigwait(3), as most inits are. It then shows no handler or blocked signal."""
     return any("sigtimedwait" in path.read_text("ascii") for path in Path(f"/proc/{pid}/task").glob("*/wchan"))
 
 

@@ -29,7 +29,10 @@ def probe_modules(own: Sequence[str]) -> list[str]:
 
 
 class BrokerProbe:
-    """`start` and `request` raise what `read_errors` lists. After a failure, the reports are empty."""
+    """Runs the probe of one broker on its node, and collects the jobs that it reports.
+
+    `start` and `request` raise what `read_errors` lists. After a failure, the reports are empty.
+    """
 
     def __init__(self, container: Container, node: Node, modules: Sequence[str]) -> None:
         self.container = container

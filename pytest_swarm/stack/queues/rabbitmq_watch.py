@@ -18,7 +18,7 @@ _PORT = 5672
 
 
 class RabbitWatch:
-    """The methods raise what `read_errors` lists."""
+    """Watches the queues and jobs of one RabbitMQ container. The methods raise what `read_errors` lists."""
 
     def __init__(self, container: Container, node: Node) -> None:
         self._container = container

@@ -22,7 +22,7 @@ KnownKeys = dict[tuple[int, str], str]
 
 
 class RedisWatch:
-    """The methods raise what `read_errors` lists.
+    """Watches the queues and jobs of one Redis container. The methods raise what `read_errors` lists.
 
     `known` outlasts the watch: without its consumer, nothing shows that a sorted set is a queue.
     """

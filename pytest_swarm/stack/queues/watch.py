@@ -156,7 +156,8 @@ class Brokers:
                 self._note(service, error)
 
     def _shown(self, service: str, name: str) -> str:
-        """Mask a name only once: a run keeps learning secrets, and two periods must agree on it."""
+        """Return a queue's name with its secrets masked."""
+        # Mask a name only once: a run keeps learning secrets, and two periods must agree on it.
         if name and (service, name) not in self._names:
             self._names[service, name] = name_of(self._mask(service)(name))[:_MAX_LENGTH]
         return self._names.get((service, name), "")

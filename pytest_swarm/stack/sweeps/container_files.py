@@ -15,7 +15,10 @@ _MAX_FILES = 10_000
 
 
 class ContainerFiles:
-    """Call `begin` and `end` around a sweep of the old version, so that the files of its start do not count."""
+    """Finds the files that a sweep writes inside the containers.
+
+    Call `begin` and `end` around a sweep of the old version, so that the files of its start do not count.
+    """
 
     def __init__(self, containers: Mapping[str, Sequence[WorkerContainer]]) -> None:
         self._containers = containers

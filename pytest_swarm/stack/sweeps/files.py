@@ -32,7 +32,7 @@ from swarm_loadgen.user_file.accepted import route_of
 
 @dataclasses.dataclass
 class Revisited:
-    """`served` and `refusals` are by the numbers of the URLs."""
+    """The results of requesting earlier URLs again. `served` and `refusals` are by the numbers of the URLs."""
 
     rows: list[Row]
     served: set[int]

@@ -79,7 +79,7 @@ class LoadSweeps:
             self._sweeps.stop_workers()
 
     def audit(self) -> SweepAudit | None:
-        """Call this when the logs have been read for the last time."""
+        """Return the sweeps' audit, or None if none was due. Call this after the logs' last read."""
         if self._sweeps is not None:
             return self._sweeps.audit(list(dict.fromkeys(self._limits)))
         if self._not_swept:

@@ -56,7 +56,7 @@ _LIVE = Setting()
 
 
 class Trials:
-    """The methods raise SweepFailed."""
+    """Sweeps each state until its cells are decided, and collects the rows. The methods raise SweepFailed."""
 
     def __init__(self, files: LocustFiles, logs: StackLogs, background: BackgroundWork) -> None:
         self.rows: list[Row] = []
@@ -133,9 +133,10 @@ class Trials:
             self._revisit(state)
 
     def try_refusals_on_old(self, state: State, target: str = "") -> None:
-        """If the old version still serves a refused URL, the data is there, and the new version is at fault."""
+        """Request the URLs that the new version refused from the old version."""
         served = self._files.revisit(state, target).served if self.refusals else ()
         for number, refusal in list(self.refusals.items()):
+            # If the old version still serves the URL, the data is there, and the new version is at fault.
             if refusal.state is State.NEW and number in served:
                 self.confirm_refusal(number)
 

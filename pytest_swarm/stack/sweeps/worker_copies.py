@@ -107,7 +107,7 @@ class WorkerCopies:
         self._jobs.withhold_from(self._specs)
 
     def _remove(self) -> None:
-        """One that remains has the stack's label, and is removed with the stack."""
+        """Kill the copies, keep their logs, and remove their services."""
         for copy in self.containers.values():
             # A graceful stop would take jobs of the next state.
             with contextlib.suppress(*api_errors(RuntimeError)):  # it has ended
@@ -116,6 +116,7 @@ class WorkerCopies:
         while self._services:
             name, key = self._services.popitem()
             keep_log(self._cluster, LoggedService(key, self._specs[name], "copy"))
+            # A service that remains has the stack's label, and is removed with the stack.
             with contextlib.suppress(*api_errors()):
                 self._cluster.api.remove_service(key)
 

@@ -54,7 +54,8 @@ def _count_taken(jobs: JobWatch, trials: Sequence[StopTrial]) -> int:
 
 
 def _sweep_and_stop(files: LocustFiles, jobs: JobWatch, trials: Sequence[StopTrial]) -> None:
-    """A task may wait for its job's result, so the stops begin during the sweep, which has its own time limit."""
+    """Cause jobs with a sweep, and stop each copy once it has taken one."""
+    # A task may wait for its job's result, so the stops begin during the sweep, which has its own time limit.
     sweep = in_background(files.cause_jobs, "jobs")
     deadline = time.monotonic() + _FETCH_SECONDS
     try:

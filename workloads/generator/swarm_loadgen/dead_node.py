@@ -34,7 +34,8 @@ def _poll(file: Path) -> None:
 
 
 def end_connections_to(address: str) -> None:
-    """The process's descriptors cover every client library, also with TLS."""
+    """Shut down this process's connections to an IPv4 address."""
+    # The process's descriptors cover every client library, also with TLS.
     for name in os.listdir("/dev/fd"):
         with contextlib.suppress(OSError):  # most descriptors are no connected sockets
             # Unlike gevent's class, this one leaves the descriptor's blocking mode to its owner.

@@ -125,7 +125,10 @@ def _key(row: Row) -> _Key:
 
 
 def _judgment(trial: _Trial, confirmed: set[_Key], masked: set[_Key]) -> Judgment:
-    """`confirmed` has the failures of this state and earlier ones, and `masked` those that a mix has inherited."""
+    """Judge one trial.
+
+    `confirmed` has the failures of this state and earlier ones, and `masked` those that a mix has inherited.
+    """
     row = trial.first
     if row.weight is Weight.GAP or _key(row) in masked:
         return Judgment.UNTESTED

@@ -14,7 +14,7 @@ class _Versions(NamedTuple):
 
 
 class State(enum.StrEnum):
-    """In the order of a release. Those after `after-load` need private copies of services."""
+    """A state of a release, in their order. Those after `after-load` need private copies of services."""
 
     OLD = "old"
     MIGRATION = "migration"

@@ -85,7 +85,7 @@ def _was_not_routed_to(task: TaskLifetime, loss: Loss) -> bool:
 
 
 def _fails_like_tasks_in_service(task: TaskLifetime, loss: Loss) -> bool:
-    """The pattern of the errors is not that of a warm-up, and the tasks' own histories do not contradict it."""
+    """Return whether the errors' pattern is not that of a warm-up, and the tasks' own histories agree with that."""
     if loss.skew_cause is None:
         return False
     run = loss.run

@@ -16,7 +16,7 @@ _RESPONDED = Symptom.ERROR | Symptom.REJECTION
 
 
 def empty_volumes(run: Circumstances) -> Iterator[Candidate]:
-    """Many volumes hold only logs or a cache, so the responses must also look like missing data."""
+    """Yield the candidates for each volume that a task got empty on another node."""
     for volume in run.facts.empty_volumes:
         since = min((task.started - task.near for task in run.tasks if task.task in volume.tasks), default=math.inf)
         yield Candidate(
@@ -24,6 +24,7 @@ def empty_volumes(run: Circumstances) -> Iterator[Candidate]:
             _RESPONDED,
             since,
             basis=Basis.PATTERN,
+            # Many volumes hold only logs or a cache, so the responses must also look like missing data.
             refuted_by=[_is_of_a_version, lambda loss: not may_lack_a_file(loss)],
             unproven_by=[lambda loss: not _is_served_since(loss.began, loss)],
         )
@@ -46,7 +47,7 @@ def _is_of_a_version(loss: Loss) -> bool:
 
 
 def _is_passed_on(loss: Loss) -> bool:
-    """A proxy's error response is about the services behind it."""
+    """Return whether the loss is a proxy's server error, which is about the services behind it."""
     return loss.facts.is_proxy and loss.is_server_error
 
 

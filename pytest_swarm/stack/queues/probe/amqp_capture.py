@@ -25,7 +25,7 @@ _PACKETS_PER_READ = 10_000
 
 
 class Capture:
-    """The methods raise OSError."""
+    """Follows the jobs in the packets of an AMQP broker's port. The methods raise OSError."""
 
     def __init__(self, plan: Mapping[str, Any]) -> None:
         self._port = plan["port"]

@@ -25,7 +25,7 @@ _Channel = tuple[str, int]
 
 
 class AmqpJobs:
-    """A delivery names no queue, so its routing key stands for that."""
+    """Derives each job's fate from AMQP frames. A delivery names no queue, so its routing key stands for that."""
 
     def __init__(self) -> None:
         self._jobs: dict[int, Job] = {}
@@ -67,7 +67,7 @@ class AmqpJobs:
             self._close(channel, moment)
 
     def jobs(self) -> list[Job]:
-        """Leave out the events, which nothing acknowledges, and whose routing key is no queue."""
+        """Return the jobs, without the events, which nothing acknowledges, and whose routing key is no queue."""
         jobs = []
         for job in self._jobs.values():
             if job.queue in self._acknowledged_keys or job.number in self._of_celery:
@@ -117,7 +117,7 @@ class AmqpJobs:
                 self._end(number, Fate.UNKNOWN if number in self._of_celery else Fate.FINISHED, moment)
 
     def _close(self, channel: _Channel, moment: float) -> None:
-        """The broker puts back what a closed channel has not acknowledged."""
+        """Mark a closed channel's unacknowledged jobs as returned: the broker requeues them."""
         for number in self._unacknowledged.pop(channel, {}).values():
             self._end(number, Fate.RETURNED, moment)
 

@@ -14,14 +14,14 @@ class Refused(OSError):
 
 
 class Connection:
-    """The methods raise OSError."""
+    """A connection to a Redis server. The methods raise OSError."""
 
     def __init__(self, host: str, port: int) -> None:
         self.socket = socket.create_connection((host, port), TIMEOUT_SECONDS)
         self._buffer = bytearray()
 
     def call(self, *command: object) -> Any:
-        """Raises Refused."""
+        """Send one command, and return its reply. Raises Refused."""
         (reply,) = self.pipeline([command])
         if isinstance(reply, Refused):
             raise reply

@@ -277,7 +277,7 @@ class RedisJobs:
         self._marks.remove(key, mark, command.client, command.time)
 
     def _acknowledge(self, command: Command, added: float) -> None:
-        """The id of a stream's entry is the time at which it was added."""
+        """End the job of the stream entry that was `added` at this time, which is the entry's id."""
         key = command.key
         taken = [self._entries[mark.job] for mark in self._marks.in_key(key)]
         entry = min((*taken, *self._waiting.get(key, ())), key=lambda entry: abs(entry.enqueued - added), default=None)
@@ -329,8 +329,9 @@ def _elements_of(push: Command) -> Sequence[str]:
 
 
 def _names(key: Key, element: str, message: Message) -> Sequence[object]:
-    """Without a unique id, an element names a job only in the keys beside its queue, as `7` does in `bull:mail:*`."""
+    """Return the names by which other commands may refer to an element's job."""
     database, name = key
+    # Without a unique id, an element names a job only in the keys beside its queue, as `7` does in `bull:mail:*`.
     return message.ids or [(database, name.rpartition(":")[0] or name, fingerprint(element))]
 
 

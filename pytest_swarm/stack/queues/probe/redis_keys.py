@@ -64,8 +64,9 @@ class KeyUses:
         use.is_feed |= is_capped or command.name.endswith("pushx")
 
     def _use(self, key: Key, kind: str = "", *, is_certain: bool = False) -> Use:
-        """A new key is kept only with a `kind`. A certain queue still finds room among many other keys."""
+        """Return the record of a key's use. That of a new key is kept only with a `kind`."""
         if kind and key not in self.uses and len(key[1]) <= _MAX_KEY_LENGTH:
+            # A certain queue still finds room among many other keys.
             if len(self.uses) < _MAX_KEYS * (2 if is_certain else 1):
                 self.uses[key] = Use(kind)
             else:

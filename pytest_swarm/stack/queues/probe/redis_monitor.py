@@ -28,7 +28,7 @@ _CLIENT = re.compile(r"^id=(\d+) addr=(\S+) ", re.MULTILINE)
 
 
 class Monitor:
-    """The methods raise OSError."""
+    """Follows the queues and jobs of a Redis server through MONITOR. The methods raise OSError."""
 
     def __init__(self, plan: Mapping[str, Any]) -> None:
         self._keys = KeyUses(())
@@ -72,7 +72,10 @@ class Monitor:
                 corrected = time.monotonic()
 
     def report(self, request: Mapping[str, Any]) -> dict[str, Any]:
-        """With `known`, a new period begins for the queues. `paused` are clients that must get no job."""
+        """Return the queues, the jobs and their consumers.
+
+        If the request has `known`, a new period begins for the queues. Its `paused` are clients that must get no job.
+        """
         self._correct(request.get("paused", ()))
         if "known" in request:
             self._keys = KeyUses(request["known"])

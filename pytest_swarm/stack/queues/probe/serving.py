@@ -18,7 +18,7 @@ _IDLE_SECONDS = 1800
 
 
 class Probe(Protocol):
-    """The methods raise OSError."""
+    """Follows one kind of broker, and reports on request. The methods raise OSError."""
 
     def follow_until_input(self) -> None: ...
 

@@ -38,8 +38,9 @@ class Node:
         return names <= _SILENT_NAMES and code.co_argcount == 1 and not any(map(inspect.iscode, code.co_consts))
 
     def is_skipped(self, skipped: Collection[str]) -> bool:
-        """A user class or a set without any task is never skipped: it may do all its work in `on_start`."""
+        """Return whether this node is skipped, or all of its tasks are."""
         names = list(self.task_names())
+        # A user class or a set without any task may do all its work in `on_start`, so it runs.
         return self.name in skipped or (bool(names) and all(name in skipped for name in names))
 
     def contains(self, task: str) -> bool:

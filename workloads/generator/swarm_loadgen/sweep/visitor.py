@@ -248,7 +248,7 @@ class Visitor:
         return None
 
     def _run_task(self, node: Node, child: Node, parent: Any) -> Step | None:
-        """A task that fails with shortened sleeps runs again with its own, and keeps them from then on."""
+        """Run a task, record its habits, and return its step. Raises _UserStopped."""
         previous = [step for step in self.steps[-1:] if not step.is_start]
         follows_write = any(is_write(record) for step in previous for record in step.records)
         self._think_time = ThinkTime(is_needed=follows_write or child.name in self._habits.sleepers)
@@ -258,6 +258,7 @@ class Visitor:
             self._habits.senders.add(child.name)
             self._habits.unreachable.discard(child.name)
         needs_sleeps = self._think_time.shortened and _has_failed(step)
+        # A task that fails with shortened sleeps runs again with its own, and keeps them from then on.
         if needs_sleeps:
             self._habits.sleepers.add(child.name)
             step.may_need_sleeps = not self._think_time.has_earlier_failure
@@ -271,8 +272,9 @@ class Visitor:
         return self._run_child(node, child, parent) if needs_sleeps else step
 
     def _is_explained_by_pace(self, step: Step) -> bool:
-        """If the task has passed at this pace before, the release may be at fault."""
+        """Return whether the shortened sleeps explain the step's failure."""
         is_rate_limited = any(record.status == HTTPStatus.TOO_MANY_REQUESTS for record in step.records)
+        # If the task has passed at this pace before, the release may be at fault.
         return is_rate_limited or step.task not in self._habits.sleepless
 
     def _is_stopper(self, child: Node, step: Step) -> bool:
