@@ -6,7 +6,7 @@ import dataclasses
 from collections.abc import Collection
 
 from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
-from pytest_swarm.skew.core.evidence import Occurrence, Symptom, Symptoms, VersionAge, tests_of
+from pytest_swarm.skew.core.evidence import Occurrence, SkewSymptom, Symptoms, VersionAge, tests_of
 from pytest_swarm.skew.core.intent import Intent
 from pytest_swarm.skew.core.reference import Reference
 from pytest_swarm.skew.core.stages import Pair
@@ -62,10 +62,10 @@ class Clients:
                     tests=recorded.senders_of(served),
                     is_foreign=True,
                 )
-                self._tally.add(Combination.NEW, {Symptom.route(baseline.name_of(served)): evidence})
+                self._tally.add(Combination.NEW, {SkewSymptom.route(baseline.name_of(served)): evidence})
 
     def _failed_on_fresh_data(self, route: str) -> set[Combination]:
-        occurrences = self._tally.failures.get(Symptom.route(route), {})
+        occurrences = self._tally.failures.get(SkewSymptom.route(route), {})
         return {combination for combination in occurrences if not occurrences[combination].is_of_old_data}
 
     def run_new_tests(self) -> None:
@@ -131,7 +131,7 @@ class Clients:
                 is_excused = evidence.is_unknown_address or baseline.has_errors(baseline.name_of(served))
                 if served.age is VersionAge.OLD and not is_excused:
                     evidence = dataclasses.replace(evidence, message=f"returns {served.result}")
-                    found[Symptom.route(baseline.name_beside(served, control.served))] = evidence
+                    found[SkewSymptom.route(baseline.name_beside(served, control.served))] = evidence
                 if served.request.is_write or not evidence.is_unknown_address:
                     break  # later failures may be consequences
         return found

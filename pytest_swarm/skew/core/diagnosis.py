@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Mapping
 from pytest_swarm.analysis.audits.release.combinations import Combination
 from pytest_swarm.analysis.audits.release.skew import CODES, LoggedError, SkewProblem, TestFailure
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
-from pytest_swarm.skew.core.evidence import Failures, Occurrence, Symptom, SymptomKind, VersionAge
+from pytest_swarm.skew.core.evidence import Failures, Occurrence, SkewSymptom, SymptomKind, VersionAge
 from pytest_swarm.skew.core.plan import Layout
 
 Occurrences = Mapping[Combination, Occurrence]
@@ -90,21 +90,21 @@ def _data_cause(evidence: Occurrence, reader: VersionAge) -> SkewCause:
 
 
 def problems_of(
-    failures: Failures, passed: Callable[[Symptom], Collection[Combination]], layout: Layout
+    failures: Failures, passed: Callable[[SkewSymptom], Collection[Combination]], layout: Layout
 ) -> list[SkewProblem]:
     """Group the symptoms by cause, in the order in which the release meets them.
 
     A test stops at its first error, and an error may be logged late, so their patterns are incomplete. A route or an
     error therefore belongs to the cause of a test or route that fails wherever it occurs.
     """
-    causes: dict[Symptom, SkewCause] = {}
+    causes: dict[SkewSymptom, SkewCause] = {}
     has_failed = any(_is_of_old_service(occurrences, layout) for occurrences in failures.values())
     for symptom in sorted(failures, key=lambda symptom: symptom.kind.value):
         own = failures[symptom]
         others = (other for other in causes if other.kind is not symptom.kind)
         inherited = next((causes[other] for other in others if _explains(failures[other], symptom, own)), None)
         causes[symptom] = inherited or diagnose(own, passed(symptom), layout, has_old_service_failed=has_failed)
-    groups: dict[SkewCause, dict[Symptom, dict[Combination, Occurrence]]] = {}
+    groups: dict[SkewCause, dict[SkewSymptom, dict[Combination, Occurrence]]] = {}
     for symptom, cause in causes.items():
         for combination, evidence in failures[symptom].items():
             # Neither version may be able to read what the other writes.
@@ -137,7 +137,7 @@ def _outlasts_rollback(cause: SkewCause, occurrences: Occurrences) -> bool:
     return any(failure.is_unknown_address or not failure.is_rejection for failure in of_old)
 
 
-def _explains(wider: Occurrences, symptom: Symptom, own: Occurrences) -> bool:
+def _explains(wider: Occurrences, symptom: SkewSymptom, own: Occurrences) -> bool:
     if symptom.is_logged:
         return not wider.keys().isdisjoint(own)
     # No test reads old data, so those failures matter only if the route has no others.

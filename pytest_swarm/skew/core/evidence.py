@@ -25,18 +25,18 @@ class SymptomKind(enum.Enum):
     LOG = enum.auto()
 
 
-class Symptom(NamedTuple):
+class SkewSymptom(NamedTuple):
     """A failed test, a failed route or a logged error. Its name is the same in every run."""
 
     kind: SymptomKind
     name: str
 
     @classmethod
-    def test(cls, name: str) -> Symptom:
+    def test(cls, name: str) -> SkewSymptom:
         return cls(SymptomKind.TEST, name)
 
     @classmethod
-    def route(cls, name: str) -> Symptom:
+    def route(cls, name: str) -> SkewSymptom:
         return cls(SymptomKind.ROUTE, name)
 
     @property
@@ -85,16 +85,16 @@ class Occurrence:
         return self.status is not None and not self.is_rejection
 
 
-Symptoms = Mapping[Symptom, Occurrence]
-Failures = Mapping[Symptom, Mapping[Combination, Occurrence]]
+Symptoms = Mapping[SkewSymptom, Occurrence]
+Failures = Mapping[SkewSymptom, Mapping[Combination, Occurrence]]
 """The symptoms that count, with the combinations in which they occurred."""
 
 
-def among(found: Symptoms, symptoms: Container[Symptom]) -> dict[Symptom, Occurrence]:
+def among(found: Symptoms, symptoms: Container[SkewSymptom]) -> dict[SkewSymptom, Occurrence]:
     return {symptom: found[symptom] for symptom in found if symptom in symptoms}
 
 
-def without(found: Symptoms, symptoms: Container[Symptom]) -> dict[Symptom, Occurrence]:
+def without(found: Symptoms, symptoms: Container[SkewSymptom]) -> dict[SkewSymptom, Occurrence]:
     return {symptom: found[symptom] for symptom in found if symptom not in symptoms}
 
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Hashable, Mapping
 from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
 from pytest_swarm.skew.core.evidence import (
     Occurrence,
-    Symptom,
+    SkewSymptom,
     SymptomKind,
     Symptoms,
     VersionAge,
@@ -71,22 +71,24 @@ class Intent:
         added = {name for name in new.cases.keys() - recorded.cases.keys() if new.requests[name]}
         return (added | self._beyond(new, recorded)) & new.having(Outcome.PASSED) - recorded.having(Outcome.FAILED)
 
-    def review(self, combination: Combination, pair: Pair, trial: Trial, found: Symptoms) -> dict[Symptom, Occurrence]:
+    def review(
+        self, combination: Combination, pair: Pair, trial: Trial, found: Symptoms
+    ) -> dict[SkewSymptom, Occurrence]:
         """Waive the assertions of outdated tests against the new version. Their requests count instead."""
         reference = self._reference
         kept = dict(found)
         unjudged = {symptom.name for symptom in reference.unjudged(combination)}
-        failing = {name for name in reference.counted if Symptom.test(name) in found} - unjudged
+        failing = {name for name in reference.counted if SkewSymptom.test(name) in found} - unjudged
         if combination in _ALL_OLD or not failing:
             return kept
         self._find_outdated(combination, pair, failing)
         examination = reference.examine(trial)
         outdated = [test for test in {**trial.cases, **self.outdated} if test in failing and test in self.outdated]
         for name in outdated:
-            del kept[Symptom.test(name)]
+            del kept[SkewSymptom.test(name)]
             self.waived |= {(combination, name), (self._tally.all_new, name)}
             for served in examination.setbacks(name)[:1]:
-                kept.setdefault(Symptom.route(reference.baseline.name_of(served)), examination.of_request(served))
+                kept.setdefault(SkewSymptom.route(reference.baseline.name_of(served)), examination.of_request(served))
         kept = self._without_consequences(kept, trial)
         later = self._after_outdated(trial) & failing - set(outdated)
         if outdated and later and reference.trials.can_select:
@@ -114,7 +116,7 @@ class Intent:
         failed = trial.having(Outcome.FAILED) & self.outdated.keys()
         return set([*itertools.dropwhile(lambda test: test not in failed, trial.cases)][1:])
 
-    def _without_consequences(self, found: Symptoms, trial: Trial) -> dict[Symptom, Occurrence]:
+    def _without_consequences(self, found: Symptoms, trial: Trial) -> dict[SkewSymptom, Occurrence]:
         """After an outdated test has stopped, others may lack its ids and tokens. A replay judges their requests."""
         later = self._after_outdated(trial) & self.outdated.keys()
         kept = dict(found)
@@ -128,7 +130,7 @@ class Intent:
         names = {test for test in failing - self.outdated.keys() if (combination, test) not in self._reviewed}
         self._reviewed |= {(combination, name) for name in names}
         if combination not in (Combination.NEW, Combination.UPDATED):
-            names = {name for name in names if Symptom.test(name) not in self._tally.failures}
+            names = {name for name in names if SkewSymptom.test(name) not in self._tally.failures}
         if not names or (pair.old is pair.new and combination.choose(*VersionAge)[1] is VersionAge.OLD):
             return
         if self._pair is None:  # --combinations has left out `new`
@@ -193,7 +195,7 @@ class Intent:
             has_old = failing and pair.old is not pair.new
             alone = self.trials.run(Combination.OLD, pair, failing).cases if has_old else {}
         real = (
-            Symptom.test(name)
+            SkewSymptom.test(name)
             for name in failing
             if name in own.having(Outcome.FAILED) and not _fail_alike(own.cases[name], alone.get(name))
             if not combination.is_split or _ends_with_read(own, name)

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Sequence
 
 from pytest_swarm.analysis.audits.release.combinations import Combination
 from pytest_swarm.analysis.log_errors import errors_in, may_be_handled, relevant_line, shortened, shows_wrong_schema
-from pytest_swarm.skew.core.evidence import Occurrence, Symptom, SymptomKind, Symptoms, VersionAge
+from pytest_swarm.skew.core.evidence import Occurrence, SkewSymptom, SymptomKind, Symptoms, VersionAge
 from pytest_swarm.skew.core.plan import Layout
 from pytest_swarm.stack.client.messages import Response
 from pytest_swarm.stack.client.versions import JOB_SECONDS, LOG_DELAY_SECONDS, ServiceLine
@@ -41,14 +41,14 @@ def with_effects(found: Symptoms, layout: Layout) -> Symptoms:
 
 def logged_errors(lines: Iterable[ServiceLine], redact: Redact = str) -> Symptoms:
     """Return the distinct errors. Repetitions with other times and ids are one error."""
-    found: dict[Symptom, Occurrence] = {}
+    found: dict[SkewSymptom, Occurrence] = {}
     logs: dict[tuple[str, bool | None], list[ServiceLine]] = {}
     for line in lines:
         logs.setdefault((line.service, line.is_new), []).append(line)
     for log in logs.values():
         source = log[0]
         for text in errors_in([line.text for line in log]):
-            symptom = Symptom(SymptomKind.LOG, f"{source.service}: {without_ids(_VARYING.sub(' ', text)).split()}")
+            symptom = SkewSymptom(SymptomKind.LOG, f"{source.service}: {without_ids(_VARYING.sub(' ', text)).split()}")
             # If both versions log it, the old one's counts: the new one's may be excused.
             is_known = symptom in found and (found[symptom].age is VersionAge.OLD or source.is_new is not False)
             if not is_known and len(found) < _MAX_ERRORS:

@@ -6,7 +6,7 @@ import dataclasses
 from collections.abc import Callable, Collection, Iterable
 
 from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
-from pytest_swarm.skew.core.evidence import Symptom, Symptoms, tests_of, without
+from pytest_swarm.skew.core.evidence import SkewSymptom, Symptoms, tests_of, without
 from pytest_swarm.skew.core.logged_errors import logged_errors
 from pytest_swarm.skew.core.plan import needs_copy
 from pytest_swarm.skew.core.stages import Pair, Stages
@@ -31,8 +31,8 @@ class Reference:
         self.baseline = RouteBaseline(recorded.served, mask)
         self.on_own_stack = [recorded]
         self.history: dict[str, list[Outcome]] = {}
-        self.between_tasks: set[Symptom] = set()
-        self.on_second_task: set[Symptom] = set()
+        self.between_tasks: set[SkewSymptom] = set()
+        self.on_second_task: set[SkewSymptom] = set()
         self.fresh = fresh
         self.unavailable = ""
         """Why the fresh stack did not start."""
@@ -45,7 +45,7 @@ class Reference:
     def counted(self) -> list[str]:
         """The tests that have passed in every run without the release."""
         names = (test for test in self.recorded.cases if self.trials.subset is None or test in self.trials.subset)
-        return [name for name in names if Symptom.test(name) not in self._tally.excused]
+        return [name for name in names if SkewSymptom.test(name) not in self._tally.excused]
 
     @property
     def is_complete(self) -> bool:
@@ -59,7 +59,7 @@ class Reference:
 
     def note_not_repeating(self, tests: Collection[str]) -> None:
         self._repeats |= dict.fromkeys(tests, False)
-        self._tally.excused |= {Symptom.test(test) for test in tests}
+        self._tally.excused |= {SkewSymptom.test(test) for test in tests}
 
     def examine(self, trial: Trial) -> Examination:
         return Examination(trial, self.recorded, self.baseline, self.trials.mask)
@@ -76,13 +76,13 @@ class Reference:
     def compare_tasks(self, pair: Pair) -> None:
         self._compare_tasks(self.trials, pair, (Combination.NEW_WRITES, Combination.ALTERNATING_OLD), None)
 
-    def explained(self, combination: Combination, found: Symptoms, times: int) -> set[Symptom]:
+    def explained(self, combination: Combination, found: Symptoms, times: int) -> set[SkewSymptom]:
         """Return the symptoms that also occur on the fresh stack, where a second old task takes the new one's place."""
         if self.fresh is None or self.unavailable:
             return set()
         is_new = self._stages is None
         only = tests_of(found)
-        seen = set[Symptom]()
+        seen = set[SkewSymptom]()
         try:
             stages = self._stages = self._stages or self.fresh()
             trials = dataclasses.replace(self.trials, backend=stages.backend, before_deletion={})
@@ -100,7 +100,7 @@ class Reference:
             self.unavailable = str(error)
         return found.keys() & (seen | self._tally.excused | self.unjudged(combination))
 
-    def unjudged(self, combination: Combination) -> set[Symptom]:
+    def unjudged(self, combination: Combination) -> set[SkewSymptom]:
         split = self.between_tasks if combination.is_split else set()
         return split | (self.on_second_task if needs_copy(combination) else set())
 
@@ -115,7 +115,7 @@ class Reference:
         found = self.examine(trial).symptoms(self.counted)
         return {symptom: found[symptom] for symptom in found if not symptom.is_logged}
 
-    def _add(self, trial: Trial, suspects: Symptoms, *, is_first: bool = False) -> set[Symptom]:
+    def _add(self, trial: Trial, suspects: Symptoms, *, is_first: bool = False) -> set[SkewSymptom]:
         """Take a run as usual, and return the suspects that it shares."""
         if trial.only is None:
             self.baseline.learn_variation(trial.requests)
@@ -134,19 +134,19 @@ class Reference:
     def _excuse(self, trial: Trial) -> None:
         self.remember(trial)
         repeated = trial.having(Outcome.PASSED).intersection(self.recorded.cases)
-        self._tally.excused |= {Symptom.test(test) for test in {*self._selected(trial), *trial.cases} - repeated}
+        self._tally.excused |= {SkewSymptom.test(test) for test in {*self._selected(trial), *trial.cases} - repeated}
 
     def _compare_tasks(self, trials: Trials, pair: Pair, routings: Iterable[Combination], only: Selection) -> None:
         tally = Tally(self._tally.excused)
 
-        def recurring(routing: Combination, known: set[Symptom], limit: int) -> Symptoms:
+        def recurring(routing: Combination, known: set[SkewSymptom], limit: int) -> Symptoms:
             def observe(_: Symptoms) -> Symptoms:
                 self.remember(trial := trials.run(routing, pair, only, with_logs=routing is Combination.NEW))
                 return self._symptoms(trial)
 
             return tally.recurring(routing, observe({}), observe, known, limit)
 
-        between: set[Symptom] = set()
+        between: set[SkewSymptom] = set()
         for routing in routings:
             between.update(recurring(routing, between, TOGETHER_TIMES))
         alone = recurring(Combination.NEW, set(), ALONE_TIMES) if between else {}

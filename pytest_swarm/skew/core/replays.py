@@ -11,7 +11,7 @@ from http import HTTPStatus
 from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
 from pytest_swarm.analysis.audits.release.replay import Notice, ReplayCode
 from pytest_swarm.runtime import clock
-from pytest_swarm.skew.core.evidence import Occurrence, Symptom, SymptomKind, Symptoms, VersionAge
+from pytest_swarm.skew.core.evidence import Occurrence, SkewSymptom, SymptomKind, Symptoms, VersionAge
 from pytest_swarm.skew.core.logged_errors import log_delay, logged_during, logged_errors, with_effects
 from pytest_swarm.skew.core.plan import needs_copy
 from pytest_swarm.skew.core.stable_reads import Read
@@ -52,8 +52,8 @@ class Replays:
         return self._on_copies != self.control.steps
 
     @property
-    def corrected_routes(self) -> set[Symptom]:
-        return {Symptom.route(" ".join(step.name)) for step, _ in self._corrected}
+    def corrected_routes(self) -> set[SkewSymptom]:
+        return {SkewSymptom.route(" ".join(step.name)) for step, _ in self._corrected}
 
     def reads(self) -> list[Read]:
         """Return the exchanges of the recording and of the control."""
@@ -152,7 +152,7 @@ class Replays:
         found = dict(logged_errors(logs, redact)) if is_judged else {}
         last_write: Attempt | None = None
         for attempt in attempts:
-            symptom = Symptom.route(" ".join(attempt.step.name))
+            symptom = SkewSymptom.route(" ".join(attempt.step.name))
             response = attempt.response
             if attempt.judgement.outcome is Outcome.FAILED and attempt.receiver and symptom not in found:
                 is_other = last_write is not None and last_write.receiver != attempt.receiver

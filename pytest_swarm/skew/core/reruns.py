@@ -10,7 +10,7 @@ from pytest_swarm.analysis.audits.release.skew import TestResult
 from pytest_swarm.skew.core import selection
 from pytest_swarm.skew.core.evidence import (
     Occurrence,
-    Symptom,
+    SkewSymptom,
     SymptomKind,
     Symptoms,
     VersionAge,
@@ -48,9 +48,9 @@ class Reruns:
         self._ran: set[Combination] = set()
         self._alternated: list[ServedExchange] = []
         """What the restarted task of the old version has served in the alternations."""
-        self._stopped: set[Symptom] = set()
-        self._unexplained: set[Symptom] = set()
-        self._passed: dict[Combination, set[Symptom]] = {}
+        self._stopped: set[SkewSymptom] = set()
+        self._unexplained: set[SkewSymptom] = set()
+        self._passed: dict[Combination, set[SkewSymptom]] = {}
 
     @property
     def is_limited_on_copies(self) -> bool:
@@ -91,7 +91,7 @@ class Reruns:
         is_tested = Combination.OLD_RESTARTED in self._ran and not self.is_limited_on_copies
         return combination is Combination.ROLLED_BACK and is_plain and is_tested
 
-    def cells(self, symptom: Symptom, ran: list[Combination]) -> dict[Combination, Outcome]:
+    def cells(self, symptom: SkewSymptom, ran: list[Combination]) -> dict[Combination, Outcome]:
         waived = self._intent.waived if self._intent and symptom.kind is SymptomKind.TEST else ()
         cells = dict.fromkeys(ran, Outcome.SKIPPED)
         for combination in ran:
@@ -101,7 +101,7 @@ class Reruns:
                 cells[combination] = Outcome.PASSED
         return cells | dict.fromkeys(self._tally.failures.get(symptom, ()), Outcome.FAILED)
 
-    def why_not_judged(self, symptom: Symptom) -> str:
+    def why_not_judged(self, symptom: SkewSymptom) -> str:
         reference = self.reference
         is_excused = symptom in self._tally.excused
         if symptom.kind is SymptomKind.ROUTE and (is_excused or self.baseline.has_errors(symptom.name)):
@@ -121,7 +121,7 @@ class Reruns:
         known = [test for test in self.reference.recorded.cases if subset is None or test in subset]
         failed = [symptom.name for symptom in tally.failures if symptom.kind is SymptomKind.TEST]
         for name in dict.fromkeys(known + failed):
-            symptom = Symptom.test(name)
+            symptom = SkewSymptom.test(name)
             history = self.reference.history[name]
             cells = self.cells(symptom, ran)
             has_recovered = Outcome.FAILED in history and Outcome.PASSED in history[history.index(Outcome.FAILED) :]
@@ -206,15 +206,15 @@ class Reruns:
         """Only a fresh stack can show that these tests pass without the others."""
         return tests_of(symptoms) if self.reference.fresh else None
 
-    def _unjudged(self, combination: Combination) -> set[Symptom]:
+    def _unjudged(self, combination: Combination) -> set[SkewSymptom]:
         return self._stopped | self._tally.excused | self.reference.unjudged(combination)
 
-    def _doubtful(self, combination: Combination, found: Symptoms) -> dict[Symptom, Occurrence]:
+    def _doubtful(self, combination: Combination, found: Symptoms) -> dict[SkewSymptom, Occurrence]:
         return self._tally.doubtful(without(found, self._unjudged(combination)))
 
-    def _seen_in(self, trial: Trial) -> set[Symptom]:
-        tests = {Symptom.test(test) for test in trial.cases.keys() - trial.having(Outcome.SKIPPED)}
-        return tests | {Symptom.route(self.baseline.name_of(served)) for served in trial.served}
+    def _seen_in(self, trial: Trial) -> set[SkewSymptom]:
+        tests = {SkewSymptom.test(test) for test in trial.cases.keys() - trial.having(Outcome.SKIPPED)}
+        return tests | {SkewSymptom.route(self.baseline.name_of(served)) for served in trial.served}
 
     def _observe(self, combination: Combination, pair: Pair, only: Selection) -> tuple[Trial, Symptoms]:
         trial = self.trials.run(combination, pair, only, with_logs=True)
@@ -230,7 +230,9 @@ class Reruns:
     def _alone(self, routing: Combination, pair: Pair, only: Selection) -> Symptoms:
         return self.reference.examine(self.trials.run(routing, pair, only)).symptoms(self.reference.counted)
 
-    def _stopped_repeating(self, combination: Combination, pair: Pair, trial: Trial, found: Symptoms) -> set[Symptom]:
+    def _stopped_repeating(
+        self, combination: Combination, pair: Pair, trial: Trial, found: Symptoms
+    ) -> set[SkewSymptom]:
         """Return the new failures that earlier runs explain: each version alone now has them, without an error."""
         fresh = {symptom for symptom in found if symptom not in self._tally.failures and not symptom.is_logged}
         has_error = any(served.result.is_server_error and self.baseline.is_unusual(served) for served in trial.served)

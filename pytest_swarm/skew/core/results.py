@@ -24,7 +24,7 @@ from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.skew.core.clients import Clients
 from pytest_swarm.skew.core.control import SkewControl
 from pytest_swarm.skew.core.diagnosis import failures_of_test, logged_error, problem_of, problems_of
-from pytest_swarm.skew.core.evidence import Failures, Symptom, SymptomKind, VersionAge
+from pytest_swarm.skew.core.evidence import Failures, SkewSymptom, SymptomKind, VersionAge
 from pytest_swarm.skew.core.plan import Layout
 from pytest_swarm.skew.core.trials import Effort
 from pytest_swarm.skew.replay.matrix import notice
@@ -85,7 +85,7 @@ def audits_of(control: SkewControl, coverage: Coverage, layout: Layout) -> Audit
     return Audits(replay=replay, skew=skew)
 
 
-def _shown(symptom: Symptom, control: SkewControl) -> Symptom:
+def _shown(symptom: SkewSymptom, control: SkewControl) -> SkewSymptom:
     """The name of a test may hold a secret."""
     if control.reruns and symptom.kind is SymptomKind.TEST:
         return symptom._replace(name=control.reruns.shown(symptom.name))
@@ -140,10 +140,10 @@ def _skew_audit(
 def _problems(
     failures: Failures, rows: Sequence[RouteResult], results: Sequence[TestResult], coverage: Coverage, layout: Layout
 ) -> Iterator[SkewProblem]:
-    cells = {Symptom.route(f"{row.method} {row.route}"): row.cells for row in rows}
-    cells |= {Symptom.test(result.name): result.cells for result in results}
+    cells = {SkewSymptom.route(f"{row.method} {row.route}"): row.cells for row in rows}
+    cells |= {SkewSymptom.test(result.name): result.cells for result in results}
 
-    def passed(symptom: Symptom) -> list[Combination]:
+    def passed(symptom: SkewSymptom) -> list[Combination]:
         """A route that was skipped, as after a failed login, has not passed."""
         outcomes = cells.get(symptom, {})
         judged = [combination for combination in coverage.ran if outcomes.get(combination) is not Outcome.SKIPPED]
@@ -198,7 +198,7 @@ def _rows(control: SkewControl, ran: list[Combination]) -> tuple[list[RouteResul
     rows = []
     excluded = []
     for name in control.reruns.baseline.results:
-        symptom = Symptom.route(name)
+        symptom = SkewSymptom.route(name)
         (method, _, route) = name.partition(" ")
         cells = control.reruns.cells(symptom, ran)
         reason = control.reruns.why_not_judged(symptom)
@@ -216,7 +216,7 @@ def _rows(control: SkewControl, ran: list[Combination]) -> tuple[list[RouteResul
 
 
 def _with_ignored(row: RouteResult, ignored: Failures) -> RouteResult:
-    for combination, evidence in ignored.get(Symptom.route(f"{row.method} {row.route}"), {}).items():
+    for combination, evidence in ignored.get(SkewSymptom.route(f"{row.method} {row.route}"), {}).items():
         return structs.replace(row, skipped=f"{evidence.message} in {combination}, but not in every run")
     return row
 
@@ -246,7 +246,7 @@ def _notices(control: SkewControl, coverage: Coverage, layout: Layout) -> Iterat
     if control.intent:
         failed = control.intent.on_new.having(Outcome.FAILED)
         uncounted = {*control.tally.excused, *control.tally.ignored}
-        if count := sum(Symptom.test(name) not in uncounted for name in failed):
+        if count := sum(SkewSymptom.test(name) not in uncounted for name in failed):
             yield notice(ReplayCode.NEW_TESTS_FAILED, count=count)
     if coverage.clients and (names := coverage.clients.unjudged):
         yield notice(ReplayCode.CHANGES_NOT_JUDGED, count=len(names), example=control.mask(min(names)))

@@ -12,7 +12,7 @@ from pytest_swarm.analysis.audits.release.combinations import Combination
 from pytest_swarm.analysis.audits.release.skew import OldReads
 from pytest_swarm.runtime import clock
 from pytest_swarm.skew.core.backend import Backend
-from pytest_swarm.skew.core.evidence import Occurrence, Symptom, Symptoms, VersionAge, without
+from pytest_swarm.skew.core.evidence import Occurrence, SkewSymptom, Symptoms, VersionAge, without
 from pytest_swarm.skew.core.logged_errors import Redact, log_delay, logged_during, logged_errors, with_effects
 from pytest_swarm.skew.core.stable_reads import MAX_READS, Read, may_have_expired, sample
 from pytest_swarm.skew.core.stages import Pair
@@ -174,7 +174,7 @@ class StoredData:
     ) -> Symptoms:
         redact = self._redaction()
         return {
-            Symptom.route(read.name): Occurrence(
+            SkewSymptom.route(read.name): Occurrence(
                 message=redact(judgement.detail),
                 age=reader,
                 status=response.status,

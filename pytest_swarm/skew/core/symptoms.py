@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Sequence
 
 from pytest_swarm.analysis.audits.release.combinations import Outcome
 from pytest_swarm.analysis.log_errors import shortened, shows_wrong_schema
-from pytest_swarm.skew.core.evidence import Occurrence, Symptom
+from pytest_swarm.skew.core.evidence import Occurrence, SkewSymptom
 from pytest_swarm.skew.core.logged_errors import logged_during, logged_errors
 from pytest_swarm.skew.core.traffic import RouteBaseline, ServedExchange
 from pytest_swarm.skew.core.trials import Trial
@@ -29,14 +29,14 @@ class Examination:
         self._baseline = baseline
         self._mask = functools.cache(mask)
 
-    def symptoms(self, expected: Collection[str]) -> dict[Symptom, Occurrence]:
+    def symptoms(self, expected: Collection[str]) -> dict[SkewSymptom, Occurrence]:
         """The `expected` tests must pass if they were selected: a suite may skip them if the site is down."""
         trial = self._trial
         failed = [case for case in trial.cases.values() if case.outcome is Outcome.FAILED]
         if not any(case.name in expected or case.name == WHOLE for case in failed):  # a failure may end the run
             missing = set(expected).intersection(trial.only or expected) - trial.having(Outcome.PASSED)
             failed += [Case(name, Outcome.FAILED, "it was skipped or did not run") for name in sorted(missing)]
-        tests = {Symptom.test(case.name): self._of_test(case) for case in failed}
+        tests = {SkewSymptom.test(case.name): self._of_test(case) for case in failed}
         return {**tests, **self._routes(), **logged_errors(trial.logs, self._redact)}
 
     def setbacks(self, test: str) -> list[ServedExchange]:
@@ -50,13 +50,13 @@ class Examination:
     def of_request(self, failed: ServedExchange) -> Occurrence:
         return dataclasses.replace(self._evidence(self._trial.served, failed), tests=self._trial.senders_of(failed))
 
-    def _routes(self) -> dict[Symptom, Occurrence]:
-        found: dict[Symptom, Occurrence] = {}
+    def _routes(self) -> dict[SkewSymptom, Occurrence]:
+        found: dict[SkewSymptom, Occurrence] = {}
         failing = self._control.having(Outcome.FAILED)
         for served in filter(self._baseline.has_failed, self._trial.served):
             # A test that failed in the control may have waited for this very rejection.
             may_be_fix = not served.result.is_server_error and self._trial.senders_of(served) & failing
-            if not may_be_fix and (symptom := Symptom.route(self._baseline.name_of(served))) not in found:
+            if not may_be_fix and (symptom := SkewSymptom.route(self._baseline.name_of(served))) not in found:
                 found[symptom] = self.of_request(served)
         return found
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection
 from pytest_swarm.analysis.audits.release.combinations import Combination
 from pytest_swarm.skew.core.evidence import (
     Occurrence,
-    Symptom,
+    SkewSymptom,
     SymptomKind,
     Symptoms,
     VersionAge,
@@ -22,14 +22,14 @@ TOGETHER_TIMES = 3
 AFTER_FAILURE_TIMES = 2
 """The same once the release has failed anyway."""
 
-Occurred = dict[Symptom, dict[Combination, Occurrence]]
+Occurred = dict[SkewSymptom, dict[Combination, Occurrence]]
 
 
 @dataclasses.dataclass
 class Tally:
     """The symptoms of all runs so far."""
 
-    excused: set[Symptom] = dataclasses.field(default_factory=set)
+    excused: set[SkewSymptom] = dataclasses.field(default_factory=set)
     """Those that need no version skew."""
     failures: Occurred = dataclasses.field(default_factory=dict)
     ignored: Occurred = dataclasses.field(default_factory=dict)
@@ -55,9 +55,9 @@ class Tally:
         combination: Combination,
         first: Symptoms,
         again: Callable[[Symptoms], Symptoms],
-        unjudged: Collection[Symptom] = (),
+        unjudged: Collection[SkewSymptom] = (),
         limit: int = ALONE_TIMES,
-    ) -> dict[Symptom, Occurrence]:
+    ) -> dict[SkewSymptom, Occurrence]:
         """Return the symptoms of a run that count. `again` tries to reproduce some, in up to `limit` runs in all."""
         if combination is self.all_new:
             self._excuse_errors_of_new(combination, first)
@@ -73,7 +73,7 @@ class Tally:
             self.ignore(combination, without(later, first.keys() | self.excused))
         return self.without_recovered(combination, counted | doubtful)
 
-    def doubtful(self, found: Symptoms) -> dict[Symptom, Occurrence]:
+    def doubtful(self, found: Symptoms) -> dict[SkewSymptom, Occurrence]:
         """Return the symptoms that count only if they are confirmed. The errors beside a failure are its evidence."""
         settled = {symptom for symptom in found if symptom in self.failures or found[symptom].is_certain}
         has_failure = any(not symptom.is_logged for symptom in settled)
@@ -86,7 +86,7 @@ class Tally:
         is_together = sum(symptom.kind is SymptomKind.TEST for symptom in doubtful) >= TOGETHER_TIMES
         return TOGETHER_TIMES if is_together else ALONE_TIMES
 
-    def without_recovered(self, combination: Combination, found: Symptoms) -> dict[Symptom, Occurrence]:
+    def without_recovered(self, combination: Combination, found: Symptoms) -> dict[SkewSymptom, Occurrence]:
         """Set the errors in a database's log aside if nothing has failed with them."""
         if not all(occurrence.may_be_handled for occurrence in found.values()):
             return dict(found)

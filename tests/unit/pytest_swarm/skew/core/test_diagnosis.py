@@ -5,7 +5,7 @@ import pytest
 from pytest_swarm.analysis.audits.release.combinations import Combination
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.skew.core.diagnosis import diagnose, problems_of
-from pytest_swarm.skew.core.evidence import Occurrence, Symptom, SymptomKind, VersionAge
+from pytest_swarm.skew.core.evidence import Occurrence, SkewSymptom, SymptomKind, VersionAge
 from pytest_swarm.skew.core.plan import Layout
 
 
@@ -55,9 +55,9 @@ def test_a_failure_of_the_new_version_alone(evidence, cause):
 )
 def test_later_combinations_inherit_the_damage(combinations, logger, cause, outlasts_rollback):
     failing = [Combination(each) for each in combinations.split()]
-    failures = {Symptom(SymptomKind.TEST, "test_job"): dict.fromkeys(failing, Occurrence())}
+    failures = {SkewSymptom(SymptomKind.TEST, "test_job"): dict.fromkeys(failing, Occurrence())}
     if logger:
-        failures[Symptom(SymptomKind.LOG, "TypeError")] = {failing[0]: Occurrence(age=logger, service="worker")}
+        failures[SkewSymptom(SymptomKind.LOG, "TypeError")] = {failing[0]: Occurrence(age=logger, service="worker")}
 
     (problem,) = problems_of(failures, lambda _: set(Combination) - set(failing), LAYOUT)
 

@@ -16,7 +16,7 @@ from pytest_swarm.analysis.audits.release.acceptance import FAILED_RESTART
 from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
 from pytest_swarm.analysis.audits.release.skew import Method
 from pytest_swarm.runtime.messages import Dialect
-from pytest_swarm.skew.core.evidence import Occurrence, Symptom, SymptomKind
+from pytest_swarm.skew.core.evidence import Occurrence, SkewSymptom, SymptomKind
 from pytest_swarm.skew.core.tally import Tally
 from pytest_swarm.skew.replay.junit_results import Case
 from pytest_swarm.skew.replay.recording import NothingRecorded
@@ -145,7 +145,7 @@ def test_a_flaky_test_is_named_and_raises_no_alarm(check: Callable[..., Audits],
 
 
 def test_a_test_that_fails_one_time_in_five_almost_never_counts() -> None:
-    chance, symptom, alarms = random.Random(1), Symptom(SymptomKind.TEST, "flaky"), 0
+    chance, symptom, alarms = random.Random(1), SkewSymptom(SymptomKind.TEST, "flaky"), 0
 
     def run(*_: object) -> dict:
         return {symptom: Occurrence()} if chance.random() < 0.2 else {}
