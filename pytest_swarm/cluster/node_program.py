@@ -5,14 +5,12 @@ from __future__ import annotations
 import contextlib
 import importlib.resources
 import json
-import struct
 from collections.abc import Mapping, Sequence
 
 from pytest_swarm.cluster.node import Node
+from pytest_swarm.runtime.host.frames import STDOUT, read_frames
 from pytest_swarm.runtime.one_line import failure_line
 
-_FRAME = struct.Struct(">BxxxL")
-_STDOUT = 1
 _LOADER = """\
 import json, os, sys, types
 for name, source in json.loads(os.environ["MODULES"]):
@@ -55,16 +53,14 @@ class NodeProgram:
         self._connection.settimeout(timeout)
         output = b""
         errors = b""
-        while not output.endswith(b"\n"):
-            header = self._read(_FRAME.size)
-            if len(header) < _FRAME.size:
-                raise RuntimeError(f"the probe on {self._node.name} ended: {failure_line(errors)}")
-            stream, size = _FRAME.unpack(header)
-            if stream == _STDOUT:
-                output += self._read(size)
+        for stream, data in read_frames(self._read):
+            if stream == STDOUT:
+                output += data
             else:
-                errors += self._read(size)
-        return output
+                errors += data
+            if output.endswith(b"\n"):
+                return output
+        raise RuntimeError(f"the probe on {self._node.name} ended: {failure_line(errors)}")
 
     def close(self) -> None:
         self._cleanup.close()

@@ -15,12 +15,11 @@ from collections.abc import Iterator, Set
 from pytest_swarm.analysis.connection_tracking import parse_track
 from pytest_swarm.analysis.tool_services import is_dashboard
 from pytest_swarm.cluster.inspection_errors import inspection_errors
-from pytest_swarm.cluster.services.conditions import ApiObject, is_running, task_addresses
+from pytest_swarm.cluster.services.conditions import ApiObject, is_running, service_addresses, task_addresses
 from pytest_swarm.cluster.services.listening_ports import client_addresses, listening_ports
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.task_ports import connection_tables
 from pytest_swarm.cluster.swarm import Swarm
-from pytest_swarm.runtime.nested import lookup
 
 
 def gets_requests(swarm: Swarm, service: Service) -> bool:
@@ -63,9 +62,7 @@ class RecentConnections:
         ports = {port for task in self._tasks_of(service) for port in self._read(task).ports}
         if not ports:
             return
-        virtual_ips = lookup(service.inspect(), "Endpoint.VirtualIPs") or ()
-        addresses = {address for task in service.tasks() for address in task_addresses(task)}
-        addresses |= {ip["Addr"].partition("/")[0] for ip in virtual_ips if ip.get("Addr")}
+        addresses = service_addresses(service.inspect(), service.tasks())
         for task in self._running:
             # A healthcheck may use the task's own address.
             destinations = {(address, port) for address in addresses - task_addresses(task) for port in ports}

@@ -122,6 +122,13 @@ def task_addresses(task: ApiObject) -> frozenset[str]:
     )
 
 
+def service_addresses(service: ApiObject, tasks: Sequence[ApiObject]) -> set[str]:
+    """Return the addresses at which clients reach a service: its virtual IPs, and those of its tasks."""
+    virtual_ips = (service.get("Endpoint") or {}).get("VirtualIPs") or ()
+    addresses = {ip["Addr"].partition("/")[0] for ip in virtual_ips if ip.get("Addr")}
+    return addresses.union(*map(task_addresses, tasks))
+
+
 def is_live(task: ApiObject) -> bool:
     return state_of(task) in LIVE_STATES
 

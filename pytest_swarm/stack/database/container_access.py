@@ -9,7 +9,6 @@ import functools
 import json
 import math
 import select
-import struct
 import tarfile
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
@@ -17,6 +16,7 @@ from typing import IO, TYPE_CHECKING, Any, NamedTuple
 
 from pytest_swarm.runtime.errors import SwarmError
 from pytest_swarm.runtime.host.engine_client import engine_errors
+from pytest_swarm.runtime.host.frames import STDOUT, read_frames
 
 if TYPE_CHECKING:
     import docker
@@ -26,8 +26,6 @@ _MAX_TEXT_BYTES = 4096
 _SEND_BYTES = 16 << 10
 _RUN_SECONDS = 30.0
 _NOT_FOUND = 404
-_FRAME = struct.Struct(">BxxxL")
-_STDOUT = 1
 _LIST_PROCESSES = 'for each in /proc/[0-9]*/comm; do read -r name <"$each" && echo "$name"; done; exit 0'
 
 
@@ -88,7 +86,7 @@ class Container:
     def stream(self, command: Sequence[str], environment: Mapping[str, str], seconds: float) -> Generator[bytes]:
         """Run a program, and yield its standard output for at most `seconds`."""
         with self._start(self.api.exec_create(self.id, list(command), environment=environment)["Id"]) as response:
-            yield from (data for stream, data in _frames(response.raw.read, seconds) if stream == _STDOUT)
+            yield from (data for stream, data in _frames(response.raw.read, seconds) if stream == STDOUT)
 
     def feed(
         self, command: Sequence[str], environment: Mapping[str, str], data: Iterable[bytes], seconds: float
@@ -177,7 +175,7 @@ class Container:
         text = bytearray()
         errors = bytearray()
         for stream, data in frames:
-            (text if stream == _STDOUT else errors).extend(data)
+            (text if stream == STDOUT else errors).extend(data)
             if len(text) + len(errors) > _MAX_OUTPUT_BYTES:
                 break
         status = self.api.exec_inspect(run)["ExitCode"]
@@ -193,8 +191,7 @@ class Container:
 
 def _frames(read: Callable[[int], bytes], seconds: float) -> Iterator[tuple[int, bytes]]:
     deadline = time.monotonic() + seconds
-    while len(header := read(_FRAME.size)) == _FRAME.size:
-        stream, size = _FRAME.unpack(header)
-        yield stream, read(size)
+    for frame in read_frames(read):
+        yield frame
         if time.monotonic() > deadline:
             return

@@ -11,9 +11,8 @@ from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.causes.service_facts import INITS
 from pytest_swarm.analysis.single_instances import STORE_PORTS
 from pytest_swarm.cluster.node_program import NodeProgram
-from pytest_swarm.cluster.services.conditions import task_addresses
+from pytest_swarm.cluster.services.conditions import service_addresses
 from pytest_swarm.cluster.services.service_spec import stop_grace_seconds
-from pytest_swarm.runtime.nested import lookup
 from pytest_swarm.shutdown.observation import HOLD_SECONDS
 from pytest_swarm.stack.jobs.containers import WorkerContainer
 from pytest_swarm.stack.jobs.job_watch import JobWatch
@@ -111,7 +110,5 @@ class StopTrial:
         addresses = set()
         for name in {each.broker for each in self._earlier}.intersection(self._release.services):
             broker = self._release.services[name]
-            virtual_ips = lookup(broker.inspect(), "Endpoint.VirtualIPs") or ()
-            addresses |= {ip["Addr"].partition("/")[0] for ip in virtual_ips if ip.get("Addr")}
-            addresses.update(*map(task_addresses, broker.tasks()))
+            addresses |= service_addresses(broker.inspect(), broker.tasks())
         return sorted(address for address in addresses if ":" not in address)
