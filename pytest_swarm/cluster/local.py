@@ -36,7 +36,7 @@ from pytest_swarm.cluster.services.service_options import (
     read_options,
     with_options,
 )
-from pytest_swarm.cluster.services.service_spec import Deployment, EndpointMode, Replicas, service_spec
+from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL, Deployment, EndpointMode, Replicas, service_spec
 from pytest_swarm.cluster.services.submission import api_errors, create_from_spec
 from pytest_swarm.cluster.services.task_ports import DEFAULT_PORT, expected_port, exposed_ports, observed_port
 from pytest_swarm.cluster.stack_images import StackImages
@@ -95,6 +95,8 @@ class Cluster(Swarm, FaultMethods):
         self._resources = CreatedResources(self.directory, lambda: self._before_test is not None)
         self.given_images: set[str] = set()
         """The images that the user supplied to the nodes."""
+        self.network_names: dict[str, dict[str, str]] = {}
+        """For each stack, the names that its file gives to networks, by their keys."""
         self._stack_images = StackImages(plan, booted.nodes, progress)
         self._link = booted.link
         self._until_closed = contextlib.ExitStack()
@@ -455,6 +457,8 @@ class Cluster(Swarm, FaultMethods):
             ```
         """
         image = image or service.deployment.image
+        stack = service.deployment.labels.get(NAMESPACE_LABEL, "")
+        network = self.network_names.get(stack, {}).get(network, network)
         return DnsWatch(self, service, name or service.name, network, image, self._record_dns)
 
     def _record_dns(self, counts: DnsCounts) -> None:

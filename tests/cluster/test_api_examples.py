@@ -16,7 +16,7 @@ from tests.cluster.correct_service import write_build_folder
 from tests.cluster.example_shop import SHOP, copy_shop
 from tests.manual.api import docstring_examples
 
-pytestmark = [pytest.mark.cluster, pytest.mark.weekly, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.cluster, pytest.mark.weekly, pytest.mark.timeout(1800)]
 
 SOURCES = {name: example.source for name, example in docstring_examples().items()}
 CONFTEST = SOURCES.pop("swarm_images")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable
 from pathlib import Path
 
@@ -91,6 +92,17 @@ def test_a_stack_uses_the_names_of_swarm_images(swarm: Cluster, tmp_path: Path) 
     (tmp_path / "compose.yml").write_text(f"services: {{web: {{image: '{IMAGE}:1', command: {COMMAND}}}}}")
 
     assert swarm.deploy_stack(tmp_path / "compose.yml", name="given")["web"].nodes()
+
+
+def test_a_dns_watch_finds_a_named_network_by_its_key(swarm: Cluster, tmp_path: Path) -> None:
+    web = {"image": f"{IMAGE}:1", "command": COMMAND, "networks": ["default", "back", "edge"]}
+    networks = {"back": {"name": "inner"}, "edge": {"name": "proxy", "external": True}}
+    (tmp_path / "compose.yml").write_text(json.dumps({"services": {"web": web}, "networks": networks}))
+    service = swarm.deploy_stack(tmp_path / "compose.yml", name="named")["web"]
+
+    chosen = [swarm.dns(service, network=given).network for given in ("default", "back", "edge", "inner")]
+
+    assert chosen == ["named_default", "inner", "proxy", "inner"]
 
 
 @pytest.mark.loss_budget(ratio=1)

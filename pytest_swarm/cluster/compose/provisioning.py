@@ -24,6 +24,7 @@ from pytest_swarm.cluster.compose.compose_program import is_pulled, pull
 from pytest_swarm.cluster.compose.mounts import differing_files
 from pytest_swarm.cluster.compose.plan import StackPlan
 from pytest_swarm.cluster.compose.translation import BadStack
+from pytest_swarm.cluster.dns.networks import names_by_key
 from pytest_swarm.cluster.images.services import Source, has_image
 from pytest_swarm.cluster.lifecycle.leftovers import STACK_LABELS, record_paths, record_stack, with_stack_labels
 from pytest_swarm.cluster.node import Node
@@ -75,6 +76,7 @@ class StackCluster(ClusterAccess, Protocol):
 
     directory: Path
     host: docker.DockerClient
+    network_names: dict[str, dict[str, str]]
     given_images: set[str]
     is_for_compose_up: dict[str, bool]
     stack_volumes: dict[str, StackVolumes]
@@ -158,6 +160,7 @@ def provide(cluster: StackCluster, plan: StackPlan, homes: Mapping[str, str] | N
         archive = _archive(plan.mounts, plan.left_out)
         with ThreadPoolExecutor(len(cluster.nodes)) as pool:
             list(pool.map(lambda node: _provide_mounts(node, archive, plan), cluster.nodes))
+    cluster.network_names[plan.name] = names_by_key(plan.configuration.get("networks") or {})
     existing = {network["Name"] for network in cluster.api.networks()} if plan.networks else ()
     for network in plan.networks:
         if network not in existing:  # a reused cluster may already have it

@@ -3,8 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import Any
 
 from pytest_swarm.runtime.values import invalid
+
+
+def names_by_key(declared: Mapping[str, Any]) -> dict[str, str]:
+    """Return the `name:` of each network that has one, from the section `networks` of a stack's file."""
+    return {key: network["name"] for key, network in declared.items() if network and network.get("name")}
 
 
 def choose_network(

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_swarm.cluster.dns.networks import choose_network
+from pytest_swarm.cluster.dns.networks import choose_network, names_by_key
 from pytest_swarm.runtime.values import BadArgument
 
 NETWORKS = {"k3id8": "shop_default", "x9f2a": "shop_backend", "backend7": "proxy"}
@@ -14,6 +14,12 @@ NETWORKS = {"k3id8": "shop_default", "x9f2a": "shop_backend", "backend7": "proxy
 )
 def test_a_network_is_found_by_its_name_in_the_file_its_full_name_or_its_id(given: str, name: str) -> None:
     assert choose_network(given, "shop_web", NETWORKS, "shop") == name
+
+
+def test_only_a_network_with_a_name_of_its_own_is_mapped_from_its_key() -> None:
+    declared = {"default": None, "back": {"driver": "overlay"}, "front": {"name": "proxy", "external": True}}
+
+    assert names_by_key(declared) == {"front": "proxy"}
 
 
 def test_a_watch_may_use_a_network_that_the_service_is_not_on() -> None:
