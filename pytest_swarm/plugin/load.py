@@ -151,7 +151,8 @@ class Load:
         Keyword Args:
             rate: Requests per second, on a fixed schedule: an open load. Latency counts from when a request was due.
             users: The number of clients in a closed load, or of a Locust file's users (default: 10).
-            requests: How many requests a closed load sends in total (default: 500). With `None`, it outlasts the block.
+            requests: How many requests a closed load sends in total (default: 500). With `None`, which is the default
+                for a stack, it outlasts the block.
             duration: How long a load with `rate`, `users` or `locustfile` lasts.
             deadline: The time after which a closed load sends no further request (default: 300 s).
             failure_pause: How long a client of a closed load pauses after a failed request (default: 0.2 s).
