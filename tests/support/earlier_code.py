@@ -21,10 +21,10 @@ THIRD_LEVEL = "bae5aaa9a3a4df07bf8f7b73632527d4e9a03e89"
 """A version at level 3. Clusters that it created must work with every later version."""
 PUBLISHED = "aadecd6586f8b92ce4d1853924952dc366127c77"
 """The version whose interface every later version keeps. Only its identifiers differ, not its wire names."""
-REFERENCES = ("f9e499754e2470ce91f76766da29b724ecf62427", "ed73db28b75c9774fb08c5fe5b5753c268058598")
-"""Versions whose `docs/reference.md` promised every public member, including those that it no longer lists."""
 LAST_GENERATED = "5b3a3b3c6fd8300b699b2235a6b1889772289129"
 """The last version whose `docs/reference.md` spells out each signature. Later ones take them from the code."""
+REFERENCES = ("f9e499754e2470ce91f76766da29b724ecf62427", "ed73db28b75c9774fb08c5fe5b5753c268058598")
+"""Versions whose `docs/reference.md` promised every public member, including those that it no longer lists."""
 MANUALS = (OLDEST, PUBLISHED, *REFERENCES)
 """Versions whose manual users may have copied examples from."""
 PACKAGE = "orchestrator"

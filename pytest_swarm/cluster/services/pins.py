@@ -41,10 +41,9 @@ def explain_own_constraint(spec: Mapping[str, Any], nodes: Sequence[Mapping[str,
 
 
 def _volume_of(spec: Mapping[str, Any], machine: str) -> str:
-    """Return the names of the volumes or folders that pin the service."""
+    """Prefer the service's own volumes. The machine is named after the first one of all services on it."""
     stack = (spec.get("Labels") or {}).get(NAMESPACE_LABEL, "")
     mounts = [mount for mount in lookup(spec, "TaskTemplate.ContainerSpec.Mounts") or () if mount.get("Source")]
     volumes = [mount["Source"].removeprefix(f"{stack}_") for mount in mounts if mount.get("Type") == "volume"]
     folders = [mount["Source"] for mount in mounts if not mount.get("ReadOnly")]
-    # The machine's name is the last resort: it has the first volume of any service on it.
     return " and ".join(volumes or folders) or machine.removeprefix(VOLUME_PIN)
