@@ -91,17 +91,19 @@ class Node:
         """Return the host and port at which this machine reaches a TCP port of the node, wherever the engine runs.
 
         Args:
-            port: A port of the node, such as one that a service publishes.
+            port: A port of the node, such as one that a service publishes. Right after a deploy, the node may not route
+                that port yet, so retry the first request.
 
         Examples:
             ```python
-            import requests
+            import urllib3
 
 
             def test_the_service_responds(swarm):
                 web = swarm.deploy("app:1", replicas=1)
                 host, port = swarm.node(web.nodes()[0]).forward(8080)
-                assert requests.get(f"http://{host}:{port}/", timeout=10).ok
+                retries = urllib3.Retry(5, backoff_factor=0.5)
+                assert urllib3.request("GET", f"http://{host}:{port}/", retries=retries, timeout=10).status == 200
             ```
         """
         return self._link.forward(self.address, port) if self._link else (self.address, port)
