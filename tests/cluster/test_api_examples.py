@@ -13,7 +13,7 @@ import pytest
 from pytest_swarm import Cluster
 from pytest_swarm.cluster.lifecycle.link import SOCKET_NAME
 from tests.cluster.correct_service import write_build_folder
-from tests.cluster.example_shop import SHOP, copy_shop
+from tests.cluster.example_shop import SHOP, commit, copy_shop
 from tests.manual.api import docstring_examples
 
 pytestmark = [pytest.mark.cluster, pytest.mark.weekly, pytest.mark.timeout(1800)]
@@ -39,6 +39,9 @@ def project(tmp_path_factory: pytest.TempPathFactory, swarm_host, swarm_sample_i
     (folder / "conftest.py").write_text(CONFTEST)
     for name, source in SOURCES.items():
         (folder / f"test_api_{name}.py").write_text(source)
+    # Otherwise these files would be changes of the release from `main`.
+    (folder / ".gitignore").write_text("__pycache__\n.swarm\n.deployed\n")
+    commit(folder)
     return folder
 
 

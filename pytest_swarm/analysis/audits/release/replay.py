@@ -164,7 +164,7 @@ class ReplayAudit(Audit, frozen=True, kw_only=True):
             def test_old_requests_still_work(swarm, record):
                 stack = swarm.deploy_stack("compose.yml")
                 with record(stack.prepare_release("shop:3")) as recording:
-                    requests.get(f"{recording.base_url}/login", timeout=10)
+                    requests.get(f"{recording.base_url}/", timeout=10)
                 run = recording.replay(rollback=True)
                 assert run.result.audits.replay.headline() == "", run.explain()
             ```
