@@ -12,6 +12,7 @@ from pytest_swarm.compat.finder import install as _install_compat
 
 if TYPE_CHECKING:
     from pytest_swarm.analysis.audits.collection import Audits as Audits
+    from pytest_swarm.analysis.audits.downtime import DowntimeAudit as DowntimeAudit
     from pytest_swarm.analysis.audits.locustfile import LocustfileAudit as LocustfileAudit
     from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit as OrchestrationAudit
     from pytest_swarm.analysis.audits.release.acceptance import AcceptanceAudit as AcceptanceAudit
@@ -91,6 +92,7 @@ _EXPORTS = {
     "analysis.audits.release.skew": ("SkewAudit",),
     "analysis.audits.release.statements": ("StatementsAudit",),
     "analysis.audits.release.sweeps": ("SweepAudit",),
+    "analysis.audits.downtime": ("DowntimeAudit",),
     "analysis.audits.locustfile": ("LocustfileAudit",),
     "analysis.audits.stand_in": ("StandInAudit",),
     "analysis.audits.writes": ("WritesAudit",),
