@@ -319,7 +319,9 @@ class Release:
         self._old_tasks = {name: _live_tasks(change.service) for name, change in changes.items()} | self._old_tasks
         steps = [self._step(name, change.new_spec, self._old_tasks[name]) for name, change in changes.items()]
         timeout = timeout or self._longest_update()
-        self.swarm.progress(f"updating {', '.join([*changes, *added])}")
+        # A store that the migration needed is only checked again.
+        pending = [name for name in [*changes, *added] if name not in self._converged]
+        self.swarm.progress(f"updating {', '.join(pending or changes)}")
         with healing(during) as inject, recorded(self.swarm, "update", steps, self.services[self.main]) as operations:
             # The changed services may call the new ones, and the new ones may not start without the changed ones.
             self._create(added)

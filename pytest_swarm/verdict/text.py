@@ -118,7 +118,7 @@ def of_a_test(
         joined.append(_take_line(facts))
     lines += footnotes(structs.replace(conclusion, facts=tuple(joined)))
     if untested:
-        lines.append(Styled(f"not tested: {', '.join(untested)} (see -v)"))
+        lines += _paragraph(f"{', '.join(untested)} (see -v)", "not tested: ")
     return [line.text for line in lines if line.text]
 
 
