@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import random
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path
@@ -67,7 +68,10 @@ class Namespaces:
                 own.add(gateway)
             for option, value in _FORWARDING.items():
                 kernel.set_option(option, value)
-            self._nftables.load(balancing_script(endpoints, has_numgen=self._has_numgen))
+            # New rules restart the round-robin, whereas IPVS continues it. A fixed start would give the new task, which
+            # has the highest address, its first connection last, and hide the losses of its start.
+            first = random.getrandbits(16)
+            self._nftables.load(balancing_script(endpoints, has_numgen=self._has_numgen, first=first))
             _set_virtual_ips(kernel.local_addresses() - own, {endpoint.virtual_ip for endpoint in endpoints})
             removed = {endpoint.address for endpoint in before or ()} - {endpoint.address for endpoint in endpoints}
             for address in removed:

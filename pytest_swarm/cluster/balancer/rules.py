@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Collection, Iterable, Sequence
 
 from pytest_swarm.cluster.balancer.endpoints import Endpoint
@@ -18,8 +18,8 @@ _CHAINS = {
 }
 
 
-def balancing_script(endpoints: Iterable[Endpoint], *, has_numgen: bool) -> str:
-    """Return the rules of one network's balancer.
+def balancing_script(endpoints: Iterable[Endpoint], *, has_numgen: bool, first: int = 0) -> str:
+    """Return the rules of one network's balancer. Each round-robin begins with its task number `first`, modulo.
 
     Without an active task, a connection matches no rule, and the balancer's own namespace refuses it, as IPVS does.
     """
@@ -32,8 +32,10 @@ def balancing_script(endpoints: Iterable[Endpoint], *, has_numgen: bool) -> str:
             tasks[f"{port.protocol} dport {port.number}"].add(endpoint.address)
     rules = ["outbound ct status dnat masquerade"]
     for match, addresses in sorted(tasks.items()):
+        in_turn = deque(sorted(addresses))
+        in_turn.rotate(-first)
         # One rule for each task: while a map is replaced, the kernel may find it empty, and refuse a connection.
-        for index, address in enumerate(sorted(addresses)):
+        for index, address in enumerate(in_turn):
             share = _one_in(len(addresses) - index, has_numgen)
             rules.append(f"inbound {match} {share}dnat to {address}")
     return _script(rules)

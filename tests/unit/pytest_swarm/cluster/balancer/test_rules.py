@@ -44,6 +44,15 @@ def test_each_active_task_gets_an_equal_share():
     assert rules == [f"{match} {share}" for match in ("ip daddr 10.0.0.5", "tcp dport 8080") for share in shares]
 
 
+def test_any_task_can_get_the_first_connection():
+    tasks = [replace(WEB, address=f"10.0.0.{number}", ports=()) for number in (6, 7, 8)]
+
+    scripts = [balancing_script(tasks, has_numgen=True, first=first) for first in (300, 301, 302)]
+
+    orders = [[rule[-1] for rule in rules_of(script, "inbound")] for script in scripts]
+    assert orders == [["6", "7", "8"], ["7", "8", "6"], ["8", "6", "7"]]
+
+
 def test_without_numgen_the_shares_are_random():
     script = balancing_script([WEB, replace(WEB, address="10.0.0.7")], has_numgen=False)
 
