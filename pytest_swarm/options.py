@@ -18,6 +18,8 @@ ENGINES = ("orchestrator", "docker")
 """The orchestrators, as JSON, baselines, labels and test IDs store them."""
 ENGINE_NAMES = {"orchestrator": "swarmd", "docker": "docker"}
 """Their names in options and in the terminal."""
+ENGINE_TITLES = {"orchestrator": "swarmd", "docker": "Docker"}
+"""Their names in sentences and tables."""
 DOCKER_VERSIONS = ("26", "28")
 """The major versions of Docker that the nodes can run."""
 DEFAULT_DOCKER = DOCKER_VERSIONS[0]

@@ -9,9 +9,8 @@ from msgspec import Struct
 
 from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.measure.result import Result
+from pytest_swarm.options import ENGINE_TITLES
 from pytest_swarm.runtime.messages import Dialect
-
-NAMES = {"orchestrator": "swarmd", "docker": "Docker"}
 
 
 class RunFigures(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -40,7 +39,7 @@ class ScenarioRow(Struct, kw_only=True):
 
     @property
     def title(self) -> str:
-        return f"{self.scenario} on {NAMES[self.engine]}"
+        return f"{self.scenario} on {ENGINE_TITLES[self.engine]}"
 
     def add(self, result: Result, dialect: Dialect) -> None:
         """Add a run. The counts of an invalid or unproven run would mislead, so it is an error."""
@@ -74,7 +73,7 @@ def cells(row: ScenarioRow) -> dict[str, str]:
     queries = _total(run.dns_queries for run in runs)
     return {
         "scenario": row.scenario,
-        "orchestrator": NAMES[row.engine],
+        "orchestrator": ENGINE_TITLES[row.engine],
         "lost": _lost_cell(row),
         "p99": _median(run.p99_seconds for run in runs),
         "duration": _median(run.duration_seconds for run in runs),

@@ -18,7 +18,7 @@ from pytest_swarm.analysis.load_settings.settings import parse_settings
 from pytest_swarm.bench.plan import Plan
 from pytest_swarm.bench.scenarios import Scenario
 from pytest_swarm.bench.stage import prepare_stage
-from pytest_swarm.bench.table import NAMES, ScenarioRow, cells, failures
+from pytest_swarm.bench.table import ScenarioRow, cells, failures
 from pytest_swarm.cli.reporting import FAILED, PASSED, add_result
 from pytest_swarm.cluster.engines import STAND_IN, docker_named
 from pytest_swarm.cluster.images.node import ensure_service_images
@@ -28,6 +28,7 @@ from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.measure.measurement import results_directory
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Result
 from pytest_swarm.measure.series import Series
+from pytest_swarm.options import ENGINE_TITLES
 from pytest_swarm.report.overview import Overview
 from pytest_swarm.report.terminal import overview_lines
 from pytest_swarm.runtime.console import Console
@@ -144,7 +145,7 @@ class Benchmark:
             for row in unfinished:
                 row.errors.append(message)
             if not unfinished:
-                self._errors.append(f"FAILED {NAMES[engine]}: {message}")
+                self._errors.append(f"FAILED {ENGINE_TITLES[engine]}: {message}")
 
     def _run(self, cluster: Cluster, row: ScenarioRow, number: int) -> None:
         plan = self._plan

@@ -102,7 +102,7 @@ class ClusterAccess(SwarmAccess, Protocol):
     """A local cluster. `Cluster` implements and documents the members."""
 
     managers: int
-    _killed: KilledNodes
+    killed_nodes: KilledNodes
 
     @property
     def nodes(self) -> tuple[Node, ...]: ...

@@ -5,6 +5,7 @@ from __future__ import annotations
 import abc
 import contextlib
 import math
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, TypeAlias, TypeVar
@@ -13,8 +14,6 @@ from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit
 from pytest_swarm.analysis.audits.release.commits import Commits
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.phases import Operation, Replacement
-from pytest_swarm.analysis.stack_files import StackFiles
-from pytest_swarm.analysis.volumes import StackVolumes
 from pytest_swarm.cluster.access import RunningLoad, SwarmNode
 from pytest_swarm.cluster.engines import Engine
 from pytest_swarm.cluster.faults.killed_nodes import KilledNodes
@@ -26,6 +25,7 @@ from pytest_swarm.cluster.services.service import CONVERGE_SECONDS, Service
 from pytest_swarm.cluster.services.service_options import COMPOSE_FIELDS, Spec, with_options
 from pytest_swarm.cluster.services.service_spec import deployment_of
 from pytest_swarm.cluster.services.submission import create_from_spec, submit
+from pytest_swarm.cluster.stack_facts import StackFacts
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import ExpectedError, is_expected
@@ -108,25 +108,17 @@ class Swarm(abc.ABC):
         """The DNS watches and the leader failovers so far."""
         self.shutdown_checks: list[ShutdownAudit] = []
         """The results of `Service.check_shutdown` that no report has taken yet."""
-        self.old_trees: dict[str, Callable[[Path], Path]] = {}
-        """For each stack that runs a git ref, a function that returns the counterpart of a path in its checkout."""
+        self.stack_facts: defaultdict[str, StackFacts] = defaultdict(StackFacts)
+        """By the name of the stack."""
         self.compared_commits: list[Commits] = []
         """Those of each stack from a git ref so far, also if its deploy has failed."""
-        self.is_for_compose_up: dict[str, bool] = {}
-        """For each stack that was deployed from here, whether its files have no setting that only a swarm reads."""
-        self.declared_services: dict[str, frozenset[str]] = {}
-        """For each stack that was deployed from here, the services of its new version, which may not run yet."""
         self.accepted_downtime: frozenset[str] = frozenset()
         """The services whose downtime the running test accepts, so that a deploy need not warn of it."""
-        self.stack_volumes: dict[str, StackVolumes] = {}
-        """For each stack that was deployed from here, how the test treats its volumes."""
-        self.stack_files: dict[str, StackFiles] = {}
-        """For each stack that was deployed from here, what the files of its latest version declare."""
         self.running_loads: list[RunningLoad] = []
         self._services: list[Service] = []
-        self._unfinished: list[Operation] = []
+        self.operations_in_progress: list[Operation] = []
         """The drains and kills of tasks that are in progress, perhaps in another thread."""
-        self._killed = KilledNodes()
+        self.killed_nodes = KilledNodes()
 
     @property
     @abc.abstractmethod
@@ -300,11 +292,11 @@ class Swarm(abc.ABC):
     def _in_progress(self, name: str, *, is_fault: bool = False) -> Iterator[float]:
         """List an operation that reaches `operations` only at its end, and yield its start."""
         operation = Operation(name, clock.now(), math.inf, is_fault=is_fault)
-        self._unfinished.append(operation)
+        self.operations_in_progress.append(operation)
         try:
             yield operation.started
         finally:
-            self._unfinished.remove(operation)
+            self.operations_in_progress.remove(operation)
 
     def _wait_at_rest(self, timeout: float) -> None:
         for service in self.services:

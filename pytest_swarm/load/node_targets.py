@@ -66,7 +66,7 @@ class NodeTargets:
             names = list(self._selection)
         elif self._selection == "one-node":
             names = self._survivors()[:1] or names[:1]
-            self._subscription.enter_context(self._cluster._killed.notifying(self._on_kill))
+            self._subscription.enter_context(self._cluster.killed_nodes.notifying(self._on_kill))
         self._path = directory / self._file_name
         self._write(names)
         if self.follows_tasks:
@@ -78,7 +78,7 @@ class NodeTargets:
         self._subscription.close()
 
     def _survivors(self) -> list[str]:
-        return [node.name for node in self._cluster.nodes if node.name not in self._cluster._killed.names]
+        return [node.name for node in self._cluster.nodes if node.name not in self._cluster.killed_nodes.names]
 
     def _on_kill(self, name: str) -> None:
         address = self._cluster.node(name).address

@@ -127,7 +127,7 @@ class LossInspection:
             name=watched.name,
             full_name=service.name,
             form=form,
-            is_for_compose_up=swarm.is_for_compose_up.get(service.deployment.labels.get(NAMESPACE_LABEL, ""), False),
+            is_for_compose_up=swarm.stack_facts[service.deployment.labels.get(NAMESPACE_LABEL, "")].is_for_compose_up,
             stops=watched.stops,
             log=watched.log,
             redact=OutputFilter(watched.spec, self._secrets | _secrets_in_commands(watched)),

@@ -32,7 +32,7 @@ def require_known_services(budget: Budget, swarm: Swarm, measured: Collection[Se
     known = set()
     for service in (*measured, *swarm.services):
         known.add(name_in_stack(service))
-        known.update(swarm.declared_services.get(service.deployment.labels.get(NAMESPACE_LABEL, ""), ()))
+        known.update(swarm.stack_facts[service.deployment.labels.get(NAMESPACE_LABEL, "")].declared_services)
     for name in budget.downtimes:
         if name not in known:
             similar = difflib.get_close_matches(name, known, n=1)

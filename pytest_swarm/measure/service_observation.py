@@ -84,9 +84,8 @@ def observe(
     elif ended.rows:
         not_saved = save_recording(None, load.config.results / RECORDING_FILE, ended.rows)
     findings = [*route_findings(ledger, operations, route), *load.findings, *early_cuts, *not_saved]
-    stack = load.service.deployment.labels.get(NAMESPACE_LABEL, "")
-    if volumes := load.swarm.stack_volumes.get(stack):
-        findings += volumes.findings()
+    stack = load.swarm.stack_facts[load.service.deployment.labels.get(NAMESPACE_LABEL, "")]
+    findings += stack.volumes.findings()
     if ledger.lost == ledger.sent > 0:
         failures = [entry.record for entry in ledger.entries]
         reason = load.explain_failure() or diagnose(failures, has_locustfile=workload.locustfile is not None)
@@ -105,8 +104,7 @@ def observe(
     title = load.swarm.engine.title_on(version)
     hidden = hidden_losses(load, [observers.measured, *observers.others], ledger, ended.output.reads, operations)
     policy = observers.measured.new.policy
-    files = load.swarm.stack_files.get(stack)
-    info = ServiceInfo(engine, deployment.image, deployment.replicas, policy, version, title, hidden, files)
+    info = ServiceInfo(engine, deployment.image, deployment.replicas, policy, version, title, hidden, stack.files)
     downtime, judged, causes = judge_downtime(load, [observers.measured, *observers.others], ledger, diagnosed, causes)
     audits = observers.stack.audits(judged, ended.warmed_up, operations, observers.logs)
     findings += migration_stalls(ledger, audits.metrics())

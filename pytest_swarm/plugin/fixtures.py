@@ -7,7 +7,7 @@ import dataclasses
 import functools
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeGuard, TypeVar, cast
+from typing import TYPE_CHECKING, TypeVar, cast
 
 import pytest
 
@@ -16,7 +16,6 @@ from pytest_swarm.plugin.markers import (
     CONTROL,
     HAS_PASSED_KEY,
     LOADS_KEY,
-    SHUTDOWN_KEY,
     VERSION_SKEW,
     budget_of,
     ended_runs,
@@ -25,14 +24,12 @@ from pytest_swarm.plugin.markers import (
 )
 from pytest_swarm.plugin.stash import session_of
 from pytest_swarm.runtime.signals import sigterm_as_interrupt
-from pytest_swarm.runtime.waiting import DeadlineExceeded
 
 if TYPE_CHECKING:
     import docker
 
     from pytest_swarm.cluster.existing import ExistingSwarm
     from pytest_swarm.cluster.local import Cluster
-    from pytest_swarm.cluster.services.service import Service
     from pytest_swarm.cluster.swarm import Swarm
     from pytest_swarm.measure.result import MeasureConfig
     from pytest_swarm.measure.service_load import ServiceLoad
@@ -44,8 +41,6 @@ if TYPE_CHECKING:
     from pytest_swarm.plugin.watch import Watch
 
 Measuring = TypeVar("Measuring", "Load", "Watch")
-_NOT_RESET_KEY: pytest.StashKey[tuple[Swarm, set[Service]]] = pytest.StashKey()
-"""The cluster that the last test has left as it was, and the services that were there before that test."""
 
 
 @pytest.fixture(scope="session")
@@ -252,6 +247,7 @@ def _boot(
     from pytest_swarm.cluster.images.recent import RecentImages
     from pytest_swarm.cluster.images.services import find_images
     from pytest_swarm.cluster.lifecycle.reuse import CannotReuse
+    from pytest_swarm.plugin.isolation import is_local
     from pytest_swarm.runtime.host.folders import cache_path
     from pytest_swarm.session.clusters import session_cluster
 
@@ -265,7 +261,7 @@ def _boot(
             with sigterm_as_interrupt(), booting as new:
                 session.notes += filter(None, [new.engine.header_note()])
                 session.progress.clear()
-                if _is_local(new):
+                if is_local(new):
                     new.given_images.update(found)
                 yield new
         except CannotReuse as error:
@@ -292,6 +288,7 @@ def load(request: pytest.FixtureRequest, swarm: Swarm, tmp_path_factory: pytest.
         ```
     """
     from pytest_swarm.measure.series import Series
+    from pytest_swarm.plugin.isolation import is_local
     from pytest_swarm.plugin.load import Load
 
     session = session_of(request.config)
@@ -300,7 +297,7 @@ def load(request: pytest.FixtureRequest, swarm: Swarm, tmp_path_factory: pytest.
     configure = functools.partial(_configure, request, root, tests_shutdown=True)
     series = Series(swarm, configure, schemas=_stack_schemas, sweeps=_load_sweeps)
     with contextlib.closing(series):
-        if _is_local(swarm):
+        if is_local(swarm):
             series.prepare()
         yield _recording(request, Load(series, fails_unproven=session.options.fail_unproven))
 
@@ -505,7 +502,12 @@ def _recording(request: pytest.FixtureRequest, fixture: Measuring) -> Measuring:
 def _swarm_isolation(request: pytest.FixtureRequest) -> Iterator[None]:
     """Restore the shared cluster after each test, and then add the test's results to the session."""
     try:
-        yield from _isolate(request)
+        if "swarm" in request.fixturenames:
+            from pytest_swarm.plugin.isolation import isolate
+
+            yield from isolate(request)
+        else:
+            yield
     finally:
         runs = ended_runs(request.node)
         if runs:
@@ -518,57 +520,3 @@ def _swarm_isolation(request: pytest.FixtureRequest) -> Iterator[None]:
         session_of(request.config).runs.extend(results)
         if request.node.stash.get(HAS_PASSED_KEY, False):
             session_of(request.config).passed_tests.add(request.node.nodeid)
-
-
-def _isolate(request: pytest.FixtureRequest) -> Iterator[None]:
-    """Remove what a test did to the shared cluster. Services of fixtures with a wider scope stay.
-
-    After the last test, only the faults are healed, so that its services can be inspected in a kept cluster.
-    """
-    if "swarm" not in request.fixturenames:
-        yield
-        return
-    from pytest_swarm.cluster.local import during_test
-    from pytest_swarm.plugin.shutdown import ShutdownAfterTest
-
-    cluster: Cluster | ExistingSwarm = request.getfixturevalue("swarm")
-    session = session_of(request.config)
-    with as_failure(session):
-        _reset_after_earlier_attempt(request.node, cluster)
-        before = set(cluster.services)
-        if _is_local(cluster):
-            cluster.accepted_downtime = frozenset(budget_of(request.node).downtimes)
-            # Wait for daemons that crashed in an earlier test. Ignore a timeout: this test may not need them.
-            with contextlib.suppress(DeadlineExceeded):
-                cluster.wait_answering()
-        item = request.node
-        shutdown = ShutdownAfterTest(item, cluster, before, lambda: ended_runs(item), lambda: budget_of(item))
-        item.stash[SHUTDOWN_KEY] = shutdown
-        try:
-            with during_test(cluster) if _is_local(cluster) else contextlib.nullcontext():
-                yield
-                shutdown.after_teardown()
-        finally:
-            with session.progress.durations.of("cleanup"):
-                _restore(item, cluster, before)
-
-
-def _restore(item: pytest.Item, cluster: Cluster | ExistingSwarm, lasting: set[Service]) -> None:
-    if session_of(item.config).another_test_follows:
-        cluster.reset(keep=lasting)
-    else:
-        item.stash[_NOT_RESET_KEY] = (cluster, lasting)
-        cluster.heal(wait=False)
-
-
-def _reset_after_earlier_attempt(item: pytest.Item, cluster: Cluster | ExistingSwarm) -> None:
-    used, lasting = item.stash.get(_NOT_RESET_KEY, (None, ()))
-    if used is cluster:
-        cluster.reset(keep=lasting)
-
-
-def _is_local(swarm: Swarm) -> TypeGuard[Cluster]:
-    """A project may override the fixture `swarm` with something else."""
-    from pytest_swarm.cluster.local import Cluster
-
-    return type(swarm) is Cluster

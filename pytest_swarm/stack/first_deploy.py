@@ -69,9 +69,7 @@ class FirstDeploy:
         """
         if request.names:
             self.swarm.log_archive.named = request.names.apply
-        self.swarm.old_trees.pop(self.plan.name, None)  # of an earlier test
-        if request.old_tree:
-            self.swarm.old_trees[self.plan.name] = request.old_tree
+        self.swarm.stack_facts[self.plan.name].old_tree = request.old_tree
         self.swarm.progress.stacks.add(self.plan.name)
         self.swarm.progress(f"deploying the stack {self.plan.name}: {', '.join(self.roles.members)}")
         with self.swarm.progress.durations.of(f"deploying {self.plan.name}"):

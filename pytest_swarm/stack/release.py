@@ -200,7 +200,7 @@ class Release:
                 operation = self._update([*self.changes, *self.added], hold, timeout, during)
             self.under_load.end_step()
         # The stack no longer runs the git ref.
-        self.swarm.old_trees.pop(self.services[self.main].deployment.labels.get(NAMESPACE_LABEL, ""), None)
+        self.swarm.stack_facts[self.services[self.main].deployment.labels.get(NAMESPACE_LABEL, "")].old_tree = None
         if operation is not None:
             self._sweep(State.NEW)
         return operation

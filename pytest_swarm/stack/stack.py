@@ -322,7 +322,7 @@ def start_project(
         for reason in filter(None, [plan.hint, plan.stand_ins]):
             error.add_note(str(reason))
         raise
-    swarm.declared_services[plan.name] = frozenset(project.plans.final.all_services)
+    swarm.stack_facts[plan.name].declared_services = frozenset(project.plans.final.all_services)
     return find_stack(swarm, plan.name, dataclasses.replace(project, request=request), notices)
 
 

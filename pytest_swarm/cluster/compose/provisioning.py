@@ -10,13 +10,12 @@ import json
 import os
 import re
 import tarfile
+from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 
-from pytest_swarm.analysis.stack_files import StackFiles
-from pytest_swarm.analysis.volumes import StackVolumes
 from pytest_swarm.cluster.access import ClusterAccess
 from pytest_swarm.cluster.compose import written_files
 from pytest_swarm.cluster.compose.capacity import homes_of_machines, labels_of_node
@@ -29,6 +28,7 @@ from pytest_swarm.cluster.dns.networks import names_by_key
 from pytest_swarm.cluster.images.services import Source, has_image
 from pytest_swarm.cluster.lifecycle.leftovers import STACK_LABELS, record_paths, record_stack, with_stack_labels
 from pytest_swarm.cluster.node import Node
+from pytest_swarm.cluster.stack_facts import StackFacts
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.host.engine_address import engine_environment
 from pytest_swarm.runtime.messages import Message
@@ -79,9 +79,7 @@ class StackCluster(ClusterAccess, Protocol):
     host: docker.DockerClient
     network_names: dict[str, dict[str, str]]
     given_images: set[str]
-    is_for_compose_up: dict[str, bool]
-    stack_volumes: dict[str, StackVolumes]
-    stack_files: dict[str, StackFiles]
+    stack_facts: defaultdict[str, StackFacts]
     _until_closed: contextlib.ExitStack
 
     def _load_stack_images(self, images: Mapping[str, Source]) -> None: ...
@@ -155,9 +153,10 @@ def _find_or_pull(
 def provide(cluster: StackCluster, plan: StackPlan, homes: Mapping[str, str] | None = None) -> None:
     """Provide the plan's mounts, external networks and node labels. `homes` maps labels of machines to node IDs."""
     cluster.confidential.update(plan.confidential, _secret_values(plan))
-    cluster.is_for_compose_up[plan.name] = not plan.has_swarm_settings
-    cluster.stack_volumes[plan.name] = plan.volumes_on(len(cluster.nodes))
-    cluster.stack_files[plan.name] = plan.files
+    facts = cluster.stack_facts[plan.name]
+    facts.is_for_compose_up = not plan.has_swarm_settings
+    facts.volumes = plan.volumes_on(len(cluster.nodes))
+    facts.files = plan.files
     record_stack(cluster.directory, {})
     if plan.mounts or plan.empty:
         archive = _archive(plan.mounts, plan.left_out)

@@ -133,7 +133,7 @@ class Faults:
         self.require_up(target)
 
         def inject() -> None:
-            self.cluster._killed.add(target.name)
+            self.cluster.killed_nodes.add(target.name)
             target.container.kill()
             target.container.wait(timeout=_PROCESS_SECONDS)
 
@@ -152,7 +152,7 @@ class Faults:
         # Apply the rules before the node contacts the others, which happens well before its API is up.
         self._apply_cuts(target)
         prepare_node(target, self.cluster.engine)
-        self.cluster._killed.names.discard(target.name)
+        self.cluster.killed_nodes.names.discard(target.name)
 
     def resume(self, target: Node) -> None:
         """Unpause a node, and apply the network rules that it missed."""

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from pytest_swarm.analysis.task_lifetimes import Transition
-from pytest_swarm.analysis.volumes import EmptyVolume, StackVolumes, VolumeCopy, empty_volumes
+from pytest_swarm.analysis.volumes import EmptyVolume, VolumeCopy, empty_volumes
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services.conditions import parse_timestamp
 from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
@@ -32,7 +32,7 @@ def observed_empty_volumes(swarm: Swarm, service: WatchedService) -> tuple[Empty
     if not (volumes and len(starts) > 1 and has_local_network(swarm)):
         return ()
     stack = (service.spec.get("Labels") or {}).get(NAMESPACE_LABEL, "")
-    shared = swarm.stack_volumes.get(stack, StackVolumes()).shared
+    shared = swarm.stack_facts[stack].volumes.shared
     found: list[EmptyVolume] = []
     with service.unobserved.recording("volumes"):
         nodes = {node_id: swarm.node(name) for name, node_id in swarm.node_ids().items()}

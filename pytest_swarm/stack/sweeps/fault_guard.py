@@ -34,7 +34,7 @@ class FaultGuard:
         """The first failure that was discarded, although the release may be its cause."""
 
     def disturbances(self, began: float, ended: float) -> list[Operation]:
-        return disturbances_between(began, ended, [*self._swarm._unfinished, *self._swarm.operations])
+        return disturbances_between(began, ended, [*self._swarm.operations_in_progress, *self._swarm.operations])
 
     def undisturbed(self, records: Iterable[ClientRecord]) -> list[ClientRecord]:
         return [record for record in records if not self.disturbances(record.scheduled, record.finished)]

@@ -42,7 +42,7 @@ class LoadSweeps:
     def prepare(self) -> None:
         """Start the old version's Locust file before the load, because its listeners may reset the application."""
         load = self._load
-        old_tree = load.swarm.old_trees.get(load.service.deployment.labels.get(NAMESPACE_LABEL, ""))
+        old_tree = load.swarm.stack_facts[load.service.deployment.labels.get(NAMESPACE_LABEL, "")].old_tree
         if not (self._is_wanted and old_tree and has_local_network(load.swarm)):
             return
         if (project := old_project(load.workload, old_tree)) is None:

@@ -8,13 +8,13 @@ from collections.abc import Collection, Iterator, Sequence
 from msgspec.structs import replace
 
 from pytest_swarm.analysis.audits.release.combinations import Outcome, worst
-from pytest_swarm.analysis.audits.release.observations import LOST, UNSERVED, Aspect, Cell, Judgment, Visitor
+from pytest_swarm.analysis.audits.release.observations import UNSERVED, Aspect, Cell, Judgment
 from pytest_swarm.analysis.audits.release.replay import MissingAsset
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.audits.release.sweeps import KEY_OF, NOT_UPDATED, STILL, SweepAudit, SweepProblem, SweptTask
+from pytest_swarm.analysis.audits.release.sweeps import KEY_OF, STILL, SweepAudit, SweptTask
 from pytest_swarm.analysis.responses.changes import format_paths
 from pytest_swarm.stack.sweeps.diagnosis import problems_of, service_error
-from swarm_loadgen.sweep.messages import START
+from pytest_swarm.stack.sweeps.suspects import unexplained_suspects
 
 
 def audit_from(cells: Sequence[Cell], budget_keys: Collection[str] = ()) -> SweepAudit:
@@ -42,7 +42,7 @@ def audit_from(cells: Sequence[Cell], budget_keys: Collection[str] = ()) -> Swee
         missing_assets=tuple(MissingAsset(path=cell.subject.name, status=cell.example.status) for cell in assets),
         cells=tuple(cell for cell in cells if cell.judgment is not Judgment.PASSED),
         suspects=tuple(
-            cell for cell in _unexplained(cells, problems) if KEY_OF.get(cell.subject.aspect) not in budget_keys
+            cell for cell in unexplained_suspects(cells, problems) if KEY_OF.get(cell.subject.aspect) not in budget_keys
         ),
         limits=tuple(dict.fromkeys(_limits(cells))),
     )
@@ -60,55 +60,6 @@ def despite_overload(audit: SweepAudit, overload: str) -> SweepAudit:
     limit = f"the latency was not judged: {routes} took longer, but the machine was short of CPU ({overload})"
     others = tuple(cell for cell in audit.suspects if cell not in slow)
     return replace(audit, suspects=others, limits=(*audit.limits, limit))
-
-
-def _unexplained(cells: Sequence[Cell], diagnosed: Sequence[SweepProblem]) -> Iterator[Cell]:
-    """Yield the suspect cells that are no further symptom of a problem."""
-    suspect = [cell for cell in cells if cell.judgment is Judgment.SUSPECT]
-    failed = [cell for cell in cells if cell.judgment is Judgment.FAILED and cell.subject.aspect is not Aspect.ASSET]
-    # Each request that the load has lost belongs to a problem.
-    lost = [cell for cell in suspect if cell.subject.aspect is Aspect.STATUS and cell.subject.visitor is None]
-    problems = [*failed, *lost]
-    keys = {cell.key for cell in problems}
-    responses = {(cell.example.route, cell.symptom) for cell in problems if cell.example.route}
-    with_failed_requests = {cell.state for cell in problems if cell.example.route}
-    with_outage = {cell.state for cell in problems if cell.symptom == UNSERVED}
-    services = {cell.subject.name for cell in failed if cell.subject.aspect in (Aspect.LOG, Aspect.EXIT)}
-    services |= {cell.example.worker for cell in failed if cell.subject.aspect is Aspect.JOB}
-    losing = {cell.subject.name for cell in failed if cell.subject.aspect is Aspect.STOP}
-    logging = {cell.subject.name for cell in (*failed, *suspect) if cell.subject.aspect is Aspect.LOG}
-    failed_steps = _failed_steps(cells)
-    has_failed_login = any(cell.state is State.NEW and cell.subject.task.endswith(f".{START}") for cell in failed)
-    for cell in suspect:
-        if cell.key in keys or (cell.example.route, cell.symptom) in responses:
-            continue
-        if cell.subject.aspect is Aspect.LOG:
-            is_explained = cell.state in with_failed_requests or cell.subject.name in services
-            is_explained |= cell.state in failed_steps
-        elif cell.subject.visitor is Visitor.FROM_NEW and has_failed_login:
-            is_explained = True
-        elif cell.subject.aspect is Aspect.JOB:
-            is_explained = cell.example.worker in services | logging  # the logged error says more
-        elif cell.subject.aspect is Aspect.STOP:
-            is_explained = cell.subject.name in losing
-        elif cell.symptom == STILL:
-            is_explained = bool(failed)
-        elif cell.symptom == LOST:
-            is_explained = any(problem.cause == "data-lost" for problem in diagnosed)
-        else:
-            is_explained = cell.state in with_outage and (
-                cell.symptom == UNSERVED or cell.subject.aspect is Aspect.LATENCY
-            )
-        if not is_explained:
-            yield cell
-
-
-def _failed_steps(cells: Sequence[Cell]) -> set[State]:
-    """Return the steps that have not reached their next state. Such a step is a problem with its own log."""
-    if not any(cell.symptom == NOT_UPDATED for cell in cells):
-        return set()
-    has_migrated = any(cell.state is State.MIGRATED for cell in cells)
-    return {State.UPDATE} if has_migrated else {State.MIGRATION, State.UPDATE}
 
 
 def _limits(cells: Sequence[Cell]) -> Iterator[str]:

@@ -9,6 +9,7 @@ from pytest_swarm.analysis.audits.release.release import ReleaseCode
 from pytest_swarm.analysis.audits.release.skew import NOT_IN_RELEASE, SkewAudit
 from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.analysis.phases import ROLLBACK, is_named
+from pytest_swarm.options import ENGINE_TITLES
 from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.stack.verdict.accepted import has_accepted
 from pytest_swarm.stack.verdict.skew_problems import step_of
@@ -20,7 +21,6 @@ from pytest_swarm.verdict.problems import OVER_BUDGET
 from pytest_swarm.verdict.wording import Versions, listed
 from pytest_swarm.verdict.write_problems import WRITES_DISTURBED, WRITES_LOST
 
-_ORCHESTRATORS = {"orchestrator": "swarmd", "docker": "Docker"}
 _UNTIMED = (OVER_BUDGET, WRITES_LOST, WRITES_DISTURBED)
 """These problems count against the rollout, but a rollback in the same run may have caused them."""
 _NO_SKEW_TEST = (
@@ -39,7 +39,7 @@ class ReleaseExplainer(Explainer):
     def subject(self, run: ExplainedRun) -> str:
         changed = str(Versions.of(run)) or _changed_services(run)
         # A result on one orchestrator does not apply to the other.
-        return f"{changed} on {_ORCHESTRATORS[run.service.engine]}" if changed and run.service else changed
+        return f"{changed} on {ENGINE_TITLES[run.service.engine]}" if changed and run.service else changed
 
     def safety(self, run: ExplainedRun, problems: Sequence[Problem]) -> Mapping[Step, Safety]:
         return {step: _safety(step, run, problems) for step in Step}

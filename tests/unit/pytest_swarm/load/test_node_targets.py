@@ -33,7 +33,7 @@ class Place:
     def __init__(self, *tasks: dict[str, Any], mode: str = "host") -> None:
         self.nodes = [SimpleNamespace(name=name, address=f"10.0.0.{name[1]}") for name in NODES]
         self.deployment = SimpleNamespace(publish_mode=mode)
-        self._killed = KilledNodes()
+        self.killed_nodes = KilledNodes()
         self.name = "web"
         self.published_ports = [8080]
         self.followers: list[Follower] = []
@@ -79,16 +79,16 @@ def test_behind_a_mesh_the_configured_nodes_are_the_targets(wanted: Wanted, host
 
 def test_a_load_on_one_node_leaves_it_when_it_is_killed(tmp_path: Path) -> None:
     place = Place(task(2), mode="ingress")
-    place._killed.add("n1")
+    place.killed_nodes.add("n1")
     targets = place.targets("one-node")
     targets.start(tmp_path)
     assert targets.current == ["10.0.0.2:8080"]
 
-    place._killed.add("n2")
+    place.killed_nodes.add("n2")
     assert (tmp_path / FILE_NAME).read_text() == "10.0.0.3:8080"
     assert (tmp_path / DEAD_NODE_FILE).read_text() == "10.0.0.2"
 
-    place._killed.add("n3")
+    place.killed_nodes.add("n3")
     assert targets.current == ["10.0.0.3:8080"]
 
 
@@ -99,7 +99,7 @@ def test_no_other_kill_changes_the_targets(wanted: Wanted, killed: str, tmp_path
     targets.start(tmp_path)
     before = targets.current
 
-    place._killed.add(killed)
+    place.killed_nodes.add(killed)
 
     assert targets.current == before
     assert not (tmp_path / DEAD_NODE_FILE).exists()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import json
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from types import SimpleNamespace
@@ -23,6 +24,7 @@ from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.cluster.faults.killed_nodes import KilledNodes
 from pytest_swarm.cluster.logs.log_archive import LogArchive
 from pytest_swarm.cluster.services.service_spec import Deployment
+from pytest_swarm.cluster.stack_facts import StackFacts
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.result import MeasureConfig
 from pytest_swarm.measure.service_target import ServiceTarget
@@ -132,7 +134,7 @@ class Stage:
             node=lambda name: SimpleNamespace(address="10.0.0.1"),
             operations=[],
             running_loads=[],
-            _killed=KilledNodes(),
+            killed_nodes=KilledNodes(),
             owner=owner,
             directory=results / "cluster",
             host=SimpleNamespace(containers=self.container, version=lambda: {"Arch": "amd64"}),
@@ -145,9 +147,7 @@ class Stage:
             log_archive=LogArchive(),
             orchestration=OrchestrationAudit(),
             confidential=set(),
-            is_for_compose_up={},
-            stack_volumes={},
-            stack_files={},
+            stack_facts=defaultdict(StackFacts),
             services=(),
             node_ids=lambda: {"n1": "id1"},
             api=SimpleNamespace(services=list, events=lambda **_: (event for event in self.node_events)),

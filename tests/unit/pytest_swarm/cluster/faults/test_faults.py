@@ -80,7 +80,7 @@ class FakeCluster(FaultMethods):
         self.actions: list[str] = []
         self.operations: list[Operation] = []
         self.waits = 0
-        self._killed = KilledNodes()
+        self.killed_nodes = KilledNodes()
         self.managers = 3
         self.engine = SimpleNamespace(name="orchestrator", boot_command=(), state_directory="/state")
         self.nodes = [_node(f"n{number}", self.actions) for number in range(1, 5)]
@@ -147,9 +147,9 @@ def test_a_kill_records_the_services_that_no_living_node_runs(cluster: FakeClust
 
     assert cluster.kill("n1").operation.stranded == ("db",)
     assert cluster.kill("n2").operation.stranded == ("web",)
-    assert cluster._killed.names == {"n1", "n2"}
+    assert cluster.killed_nodes.names == {"n1", "n2"}
     cluster.heal()
-    assert not cluster._killed.names
+    assert not cluster.killed_nodes.names
 
 
 def test_the_node_of_a_service_stays_dead_until_its_tasks_have_moved(cluster: FakeCluster) -> None:

@@ -61,7 +61,7 @@ def test_a_drain_that_reactivates_its_node_records_what_had_to_stay(place):
     drain = place.drain("n", reactivate=True)
 
     assert (drain.name, drain.stranded) == ("drain n", ("db",))
-    assert (place.operations, place._unfinished) == ([drain], [])
+    assert (place.operations, place.operations_in_progress) == ([drain], [])
 
 
 def test_a_failed_drain_is_recorded(place):
@@ -69,4 +69,4 @@ def test_a_failed_drain_is_recorded(place):
         place.drain("n", timeout=0.05)
 
     assert [(drain.name, drain.has_failed) for drain in place.operations] == [("failed drain n", True)]
-    assert place._unfinished == []
+    assert place.operations_in_progress == []

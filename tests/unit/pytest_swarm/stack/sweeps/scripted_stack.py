@@ -139,7 +139,7 @@ class Site:
             progress=Progress(None),
             nodes=[Fake(is_down=False, read_command=lambda _: f"2 {self.load_average} 1.0 1.0")],
             operations=[],
-            _unfinished=[],
+            operations_in_progress=[],
             confidential=set(),
             log_archive=LogArchive(),
             create_service=lambda _: setattr(self, "has_worker_copy", True),

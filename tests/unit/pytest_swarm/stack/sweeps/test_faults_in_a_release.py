@@ -44,9 +44,9 @@ def test_a_control_under_a_fault_would_excuse_any_failure_so_nothing_is_swept(st
 @pytest.mark.parametrize(("name", "is_fault"), [("n2 killed", True), ("drain n2", False)])
 def test_a_sweep_that_another_thread_disturbs_is_discarded(stack, name, is_fault):
     def respond(state, *_):
-        if state is State.MIGRATED and not site.cluster._unfinished:
-            site.cluster._unfinished.append(Operation(name, site.advance(), math.inf, is_fault=is_fault))
-        return 500 if site.cluster._unfinished else 200
+        if state is State.MIGRATED and not site.cluster.operations_in_progress:
+            site.cluster.operations_in_progress.append(Operation(name, site.advance(), math.inf, is_fault=is_fault))
+        return 500 if site.cluster.operations_in_progress else 200
 
     site = stack(respond, jobs=lambda state: ["finished" if state is State.OLD else "failed"])
     site.release()

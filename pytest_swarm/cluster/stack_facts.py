@@ -1,0 +1,25 @@
+"""What a deploy knows about a stack that the swarm's API does not show."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Callable
+from pathlib import Path
+
+from pytest_swarm.analysis.stack_files import StackFiles
+from pytest_swarm.analysis.volumes import StackVolumes
+
+
+@dataclasses.dataclass
+class StackFacts:
+    """The defaults describe a stack that something else has deployed."""
+
+    files: StackFiles | None = None
+    """What the files of its latest version declare."""
+    is_for_compose_up: bool = False
+    """Whether its files have no setting that only a swarm reads."""
+    declared_services: frozenset[str] = frozenset()
+    """The services of its new version, which may not run yet."""
+    volumes: StackVolumes = dataclasses.field(default_factory=StackVolumes)
+    old_tree: Callable[[Path], Path] | None = None
+    """While the stack runs a git ref, a function that returns the counterpart of a path in its checkout."""
