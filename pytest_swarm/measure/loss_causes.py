@@ -14,6 +14,7 @@ from pytest_swarm.analysis.causes.paths import callers_from
 from pytest_swarm.analysis.causes.proxy_config import Routing, may_concern, routing_of
 from pytest_swarm.analysis.causes.recording import Recording
 from pytest_swarm.analysis.causes.upstream_errors import UpstreamError
+from pytest_swarm.analysis.causes.version_skew import has_session
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.cluster.confidential import OutputFilter, secrets_in_spec
@@ -70,10 +71,9 @@ class LossInspection:
     def recording(
         self, replayed: Replayed, swept: Replayed, *, has_stale_upstreams: bool, has_new_schema: bool = False
     ) -> Recording:
-        has_cookies = any(entry.record.shape and entry.record.shape.had_cookies for entry in self._ledger.entries)
         facts = dataclasses.replace(
             self._facts(self._measured),
-            has_session=has_cookies or "authorization" in map(str.lower, self._load.workload.headers),
+            has_session=has_session(self._ledger, self._load.workload.headers),
             has_stale_upstreams=has_stale_upstreams,
             has_new_schema=has_new_schema,
         )

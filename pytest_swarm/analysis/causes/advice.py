@@ -218,6 +218,14 @@ class Cause(Enum):
         "connection survived a longer pause. Raise its keep-alive timeout above the clients' longest pause, as with "
         "gunicorn's `--keep-alive 75` or Uvicorn's `--timeout-keep-alive 75`, or make the clients retry.",
     )
+    CLOSES_SILENTLY = (
+        "the server closes each connection without announcing it",
+        "unannounced-close",
+        "the server closes each connection without announcing it",
+        "The update is not the cause: no connection served a second request, but the responses let clients reuse it, as"
+        " after a redirect. Send `Connection: close` with each response, or put a proxy in front. With uWSGI's"
+        " `http-socket`, set `add-header = Connection: close`.",
+    )
     NOT_LISTENING = (
         "a new task got requests before it listened",
         "not-listening",

@@ -18,6 +18,7 @@ from pytest_swarm.analysis.causes.advice import Cause as Cause
 from pytest_swarm.analysis.causes.advice_context import AdviceContext
 from pytest_swarm.analysis.causes.blame import Blame, Replayed, blame_for_missing_files, blames_of
 from pytest_swarm.analysis.causes.circumstances import Circumstances, Loss
+from pytest_swarm.analysis.causes.closing_server import cut_by_closing_server
 from pytest_swarm.analysis.causes.fixes import Fix, Form
 from pytest_swarm.analysis.causes.paths import path_to
 from pytest_swarm.analysis.causes.preexisting import FAILED_BEFORE, why_preexisting
@@ -131,10 +132,11 @@ def find_causes(
     What a Locust file loses anyway comes last.
     `lives` and `facts` are those of the measured service.
     """
+    # As evidence, the losses that need no change would make healthy tasks look faulty.
+    closed = cut_by_closing_server(Traffic(ledger)) if ledger.lost else []
+    ledger = _without(ledger, closed)
     steady = [entry for entry in ledger.losses if entry.fails_anyway]
-    if steady:
-        # As evidence, they would make healthy tasks look faulty.
-        ledger = dataclasses.replace(ledger, entries=tuple(entry for entry in ledger.entries if not entry.fails_anyway))
+    ledger = _without(ledger, steady)
     of_versions = _with_sweeps(skew_causes(ledger, lives, facts), ledger, swept or {})
     traffic = Traffic(ledger)
     services = [Circumstances(traffic, lives, facts, of_versions)]
@@ -146,7 +148,23 @@ def find_causes(
         steady = [entry for entry in steady if entry.record.request_id not in explained]
     if steady:
         findings.append(_of_steady_failures(steady, services))
+    if closed:
+        findings.append(_of_closing_server(closed))
     return tuple(findings)
+
+
+def _without(ledger: Ledger, losses: Sequence[Entry]) -> Ledger:
+    if not losses:
+        return ledger
+    left_out = set(map(id, losses))
+    return dataclasses.replace(ledger, entries=tuple(entry for entry in ledger.entries if id(entry) not in left_out))
+
+
+def _of_closing_server(losses: Sequence[Entry]) -> LossCause:
+    cause = Cause.CLOSES_SILENTLY
+    examples = tuple(entry.record.request_id for entry in losses[:_EXAMPLES])
+    preexisting = FAILED_BEFORE if any(entry.was_lost_before for entry in losses) else ""
+    return LossCause(cause, len(losses), examples, str(cause.advice), losses=losses, preexisting=preexisting)
 
 
 def _of_steady_failures(losses: Sequence[Entry], services: Sequence[Circumstances]) -> LossCause:

@@ -23,7 +23,7 @@ from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.phases import Operation, operations_in
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
 from swarm_loadgen.ids import path_without_ids
-from swarm_loadgen.record import ANSWERED, DUPLICATE, HTTP_ERROR, SIGNED_OUT, ClientRecord
+from swarm_loadgen.record import ANSWERED, DUPLICATE, HTTP_ERROR, SIGNED_OUT, WITH_COOKIES, WITH_TOKEN, ClientRecord
 
 _MIN_FAILURES = 3
 _MIN_PER_ENDPOINT = 20  # endpoints with fewer responses are pooled: a Locust file may request each URL only once
@@ -72,6 +72,15 @@ class _Hypothesis(NamedTuple):
     """The failure rate while `fails` holds; by default, the observed rate."""
     applies_at_end: bool = False
     """Whether `fails` gets the time when a request ended, instead of when it was sent."""
+
+
+def has_session(ledger: Ledger, headers: Iterable[str]) -> bool:
+    """Whether any request carried cookies or a token. `headers` are the names of those of the built-in load."""
+    records = [entry.record for entry in ledger.entries]
+    if any(record.credentials in (WITH_COOKIES, WITH_TOKEN) for record in records):
+        return True
+    has_cookies = any(record.shape and record.shape.had_cookies for record in records)
+    return has_cookies or "authorization" in map(str.lower, headers)
 
 
 def skew_causes(ledger: Ledger, tasks: Sequence[TaskLifetime], facts: ServiceFacts) -> Mapping[str, Cause]:

@@ -7,22 +7,29 @@ last one on which that greenlet wrote.
 from __future__ import annotations
 
 import contextlib
+import dataclasses
+import re
 import time
 import weakref
 from collections.abc import Callable
-from typing import Any, NamedTuple
+from typing import Any
 from urllib.parse import urlsplit
 
 from gevent import local, socket
 
 from swarm_loadgen.record import TIMED_OUT, ClientRecord
 
+_REQUEST_LINE = re.compile(rb"[A-Z]+ \S+ HTTP/1\.[01]\r\n")
 
-class _Connection(NamedTuple):
+
+@dataclasses.dataclass
+class _Connection:
     peer: str
     local_port: int
     opened: float
     is_established: bool
+    requests: int = 0
+    """Those in plain HTTP/1, including the ones that follow a redirect."""
 
 
 class UserConnections:
@@ -44,6 +51,7 @@ class UserConnections:
         if used is not None:
             record.local_port = used.local_port
             record.connected = used.opened
+            record.nth_on_connection = used.requests
             if not used.is_established and record.request_class == TIMED_OUT:
                 record.stage = "connect"
             # The connection may have been redirected to another node. A host name is kept.
@@ -67,8 +75,11 @@ class UserConnections:
         return connect_and_remember
 
     def _sending(self, send: Callable[..., Any]) -> Callable[..., Any]:
-        def remember_and_send(sock: Any, *arguments: Any, **keywords: Any) -> Any:
-            self._greenlet.used = self._open.get(sock)
-            return send(sock, *arguments, **keywords)
+        def remember_and_send(sock: Any, data: Any, *arguments: Any, **keywords: Any) -> Any:
+            used = self._greenlet.used = self._open.get(sock)
+            # gevent's `sendall` passes views of its bytes on to `send`, which must not count again.
+            if used is not None and isinstance(data, bytes) and _REQUEST_LINE.match(data):
+                used.requests += 1
+            return send(sock, data, *arguments, **keywords)
 
         return remember_and_send

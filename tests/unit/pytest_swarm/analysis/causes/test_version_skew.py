@@ -16,7 +16,7 @@ import pytest
 
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts
-from pytest_swarm.analysis.causes.version_skew import skew_causes
+from pytest_swarm.analysis.causes.version_skew import has_session, skew_causes
 from pytest_swarm.analysis.connection_tracking import TaskPlace
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import Operation, split_into_phases
@@ -273,6 +273,13 @@ def test_a_session_that_is_lost_with_its_task_is_not_version_skew() -> None:
     for images, cause in [((), Cause.SESSION_GONE), (("shop:1", "shop:2"), Cause.SESSION_UNKNOWN)]:
         phases = split_into_phases(0.0, 9.0, [Operation("drain n2", BEGAN, 5.0, images=images)])
         assert skew_causes(balance([record], [], phases, 1), [], facts) == {"r1": cause}
+
+
+@pytest.mark.parametrize(("credentials", "expected"), [("cookies", True), ("token", True), ("none", False)])
+def test_the_requests_of_a_locust_file_show_its_session(credentials: str, expected: bool) -> None:
+    record = ClientRecord("r1", "n1:80", 3.0, 3.0, finished=3.1, request_class=ANSWERED, credentials=credentials)
+
+    assert has_session(balance([record], [], split_into_phases(0.0, 9.0, []), 1), ()) is expected
 
 
 MIGRATION = Operation("migration", 2.0, 4.0)

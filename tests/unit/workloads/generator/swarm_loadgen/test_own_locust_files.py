@@ -193,6 +193,8 @@ def test_connections_follow_a_task_that_has_moved(tmp_path: Path, moved_task: No
     # The node and the local port identify the connection, and with it the task.
     assert {each.target.rpartition(":")[0] for each in records} == {"http://127.0.0.2"}
     assert all(each.local_port and each.connected for each in records)
+    # This server announces that it closes each connection.
+    assert {each.nth_on_connection for each in records} == {1}
 
 
 def test_no_report_repeats_what_a_request_sent(tmp_path: Path, moved_task: None) -> None:
