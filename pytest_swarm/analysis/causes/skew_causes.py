@@ -19,9 +19,7 @@ class _MessageAndFix(NamedTuple):
 
 
 _ACCEPT_OLD_REQUESTS = "accept the old form of the request too, until open pages and released clients no longer send it"
-_SHARE_SESSIONS = (
-    "sign sessions with a key that all tasks read from a secret, or keep them in a store or a volume"
-)
+_SHARE_SESSIONS = "sign sessions with a key that all tasks read from a secret, or keep them in a store or a volume"
 
 
 class SkewCause(_MessageAndFix, enum.Enum):

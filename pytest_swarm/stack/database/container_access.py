@@ -26,6 +26,7 @@ _MAX_TEXT_BYTES = 4096
 _SEND_BYTES = 16 << 10
 _RUN_SECONDS = 30.0
 _NOT_FOUND = 404
+_CONFLICT = 409
 _LIST_PROCESSES = 'for each in /proc/[0-9]*/comm; do read -r name <"$each" && echo "$name"; done; exit 0'
 
 
@@ -36,6 +37,11 @@ class Unreadable(SwarmError):
 def read_errors() -> tuple[type[Exception], ...]:
     """Return what reading from a container may raise. The parsers of its output raise ValueError."""
     return (*engine_errors(), Unreadable, tarfile.TarError, RuntimeError, ValueError)
+
+
+def is_gone(error: Exception) -> bool:
+    """Whether the engine has responded that the container was removed, or has stopped."""
+    return getattr(error, "status_code", None) in (_NOT_FOUND, _CONFLICT)
 
 
 class Output(NamedTuple):

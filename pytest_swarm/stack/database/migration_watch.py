@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent import futures
 
 from msgspec import structs
@@ -16,7 +16,7 @@ from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.background import in_background, raise_if_failed
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import waiting_for
-from pytest_swarm.stack.database.container_access import read_errors
+from pytest_swarm.stack.database.container_access import is_gone, read_errors
 from pytest_swarm.stack.database.locks import MIN_WAIT_SECONDS, BlockedQuery
 from pytest_swarm.stack.database.probes import DatabaseProbe
 from pytest_swarm.stack.database.row_counts import Counts, rewritten_tables, vanished_rows
@@ -68,9 +68,10 @@ class MigrationWatch:
         self._before = [first, self._probe.counts()]
 
     @contextlib.contextmanager
-    def sampling_locks(self) -> Iterator[None]:
+    def sampling_locks(self, find_probe: Callable[[], DatabaseProbe | None] = lambda: None) -> Iterator[None]:
+        """`find_probe` returns the probe of the service's current container, or None while it has none."""
         has_ended = threading.Event()
-        polling = in_background(lambda: self._poll(has_ended), "locks")
+        polling = in_background(lambda: self._poll(has_ended, find_probe), "locks")
         try:
             yield
         finally:
@@ -91,12 +92,16 @@ class MigrationWatch:
             after.append(probe.counts())
         return list(vanished_rows(self._service, self._before, after))
 
-    def _poll(self, has_ended: threading.Event) -> None:
+    def _poll(self, has_ended: threading.Event, find_probe: Callable[[], DatabaseProbe | None]) -> None:
         began = previous = clock.now()
         while not has_ended.wait(_POLL_SECONDS):
             try:
                 waits = self._probe.waits(clock.now() - began + _POLL_SECONDS)
             except read_errors() as error:
+                if is_gone(error):
+                    # The release replaces this container, and a database that is down has no locks.
+                    self._probe = find_probe() or self._probe
+                    previous = clock.now()
                 # A shorter gap cannot hide a lock that matters.
                 if clock.now() - previous > LOCK_SECONDS:
                     self.gaps.append(f"its locks were not read: {one_line(error)}")

@@ -31,7 +31,7 @@ from pytest_swarm.runtime.background import in_background
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.stack.database import sqlite_files
 from pytest_swarm.stack.database.comparison import Snapshot, breaking_changes
-from pytest_swarm.stack.database.container_access import Container, Unreadable, read_errors
+from pytest_swarm.stack.database.container_access import Container, Unreadable, is_gone, read_errors
 from pytest_swarm.stack.database.migration_watch import QUERY_SECONDS, MigrationWatch
 from pytest_swarm.stack.database.probes import DatabaseProbe, ServerProbe, SqliteProbe
 from pytest_swarm.stack.database.servers import DatabaseServer, log_in, server_processes
@@ -43,7 +43,6 @@ _MAX_THREADS = 6  # docker-py keeps ten connections
 _NO_SERVER = "no server is running in it"
 _NOT_ENTERED = "no command is run in the containers of an existing swarm"
 _DATABASE_IMAGE = re.compile(r"(?:.*/)?(?:postgres(?:ql)?|postgis|pgvector|timescaledb|mysql|mariadb)(?:[:@].*)?")
-_GONE = (404, 409)  # the engine's responses for a container that has been removed, or has stopped
 _Key = TypeVar("_Key")
 _Value = TypeVar("_Value")
 
@@ -132,8 +131,8 @@ class Schemas:
         self._unwatched = problems | uncounted
         try:
             with contextlib.ExitStack() as sampling:
-                for watch in watches.values():
-                    sampling.enter_context(watch.sampling_locks())
+                for name, watch in watches.items():
+                    sampling.enter_context(watch.sampling_locks(functools.partial(self._probe_now, name)))
                 yield
         except Exception:  # a failed migration may have deleted rows too, but an interruption must not wait
             self._count_after(counted)
@@ -214,6 +213,10 @@ class Schemas:
 
         probes = {name: probe(name) for name in sorted(services) if name in containers}
         return probes, {name: "it was not running" for name in services if name not in probes}
+
+    def _probe_now(self, service: str) -> DatabaseProbe | None:
+        probes, _ = self._probes([service])
+        return probes.get(service)
 
     def _count_after(self, services: Collection[str]) -> None:
         probes, problems = self._probes(services)
@@ -310,7 +313,7 @@ def _processes(container: Container) -> list[tuple[str, str]] | None:
         image = container.details["Config"]["Image"]
         found = server_processes(container)
     except read_errors() as error:
-        if getattr(error, "status_code", None) in _GONE:
+        if is_gone(error):
             return None
         raise
     if not found and _DATABASE_IMAGE.fullmatch(image):

@@ -170,7 +170,8 @@ class LocustFiles:
             if is_served:
                 found.served.add(revisit.number)
             elif revisit.asset:
-                found.rows.append(failure(state, subject, "missing", Example("is missing", status=record.status or 0)))
+                text = "is missing" if record.status else "gets no response"
+                found.rows.append(failure(state, subject, "missing", Example(text, status=record.status or 0)))
             elif fault := self._old.control.fault_of(record):
                 row = failure(state, subject, fault.what, fault.example(record))
                 if row.example.status >= 500:

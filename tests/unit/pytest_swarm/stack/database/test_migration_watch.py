@@ -6,6 +6,7 @@ import threading
 from types import SimpleNamespace
 
 import pytest
+from docker.errors import APIError
 
 from pytest_swarm.runtime.waiting import pending_waits
 from pytest_swarm.stack.database import migration_watch
@@ -62,3 +63,24 @@ def test_the_wait_says_what_it_is_for(monkeypatch: pytest.MonkeyPatch) -> None:
     migration_watch.MigrationWatch("db", probe).await_long_query()
 
     assert any("long query in db" in description for description in shown)
+
+
+def test_the_locks_are_read_in_the_container_that_replaces_the_first(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(migration_watch, "_POLL_SECONDS", 0.001)
+    monkeypatch.setattr(migration_watch, "LOCK_SECONDS", 0.5)
+    has_polled = threading.Event()
+
+    def stopped(_: float) -> None:
+        raise APIError("is not running", SimpleNamespace(status_code=409))
+
+    def running(_: float) -> list:
+        has_polled.set()
+        return []
+
+    containers = iter([None, None, SimpleNamespace(waits=running)])
+    watch = migration_watch.MigrationWatch("db", SimpleNamespace(waits=stopped))
+
+    with watch.sampling_locks(lambda: next(containers)):
+        assert has_polled.wait(30)
+
+    assert watch.gaps == []
