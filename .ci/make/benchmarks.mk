@@ -94,7 +94,7 @@ bench-mesh: images
 	done; echo "after $$((SECONDS / 60)) minutes, tests/benchmarks/mesh/README.md has what was measured"; exit $$status
 
 ## Rewrite the stand-in's section of tests/benchmarks/mesh/README.md: the planned changes with IPVS and with nftables.
-# Both run on the guest kernel, which takes 40 minutes. Fails if they disagree on more than one change.
+# Both run on the guest kernel, which takes an hour with NODES=2 on two idle cores. Fails unless all but one change agree.
 bench-stand-in: images
 	@rm -rf $(MESH_REPORT)/ipvs $(MESH_REPORT)/nftables
 	$(GUEST) $(MESH_REPORT)/ipvs make --no-print-directory mesh-docker BENCH_REPORT=$(MESH_REPORT)/ipvs

@@ -32,6 +32,12 @@ def agree(real: Row, stand_in: Row) -> bool:
     return real["valid"] and stand_in["valid"] and main_cause(real) == main_cause(stand_in)
 
 
+def judgment(real: Row, stand_in: Row) -> str:
+    if agree(real, stand_in):
+        return "yes"
+    return "**same result, but invalid**" if main_cause(real) == main_cause(stand_in) else "**no**"
+
+
 def describe(row: Row) -> str:
     causes = ", ".join(f"{count} {cause}" for cause, count in row["causes"].items())
     text = f"{row['lost']} of {row['sent']}{'' if row['valid'] else ' (invalid)'}"
@@ -50,16 +56,17 @@ def main(folder: Path) -> int:
             "scenario": real["scenario"],
             "lost with IPVS": describe(real),
             "lost with the stand-in": describe(stand_in),
-            "agree": "yes" if agree(real, stand_in) else "**no**",
+            "agree": judgment(real, stand_in),
         }
         for real, stand_in in pairs
     ]
     agreeing = sum(agree(*pair) for pair in pairs)
+    invalid = sum(not (real["valid"] and stand_in["valid"]) for real, stand_in in pairs)
     median = statistics.median(row["lag"]["median"] for row in stand_in_rows)
     longest = max(row["lag"]["max"] for row in stand_in_rows)
     result = (
-        f"{agreeing} of {len(pairs)} agree. On this slow kernel, the median of the runs' median lags was "
-        f"{median:.3f} s, and the longest lag {longest:.3f} s."
+        f"{agreeing} of {len(pairs)} agree, and {invalid} have an invalid run. On this slow kernel, the median of the "
+        f"runs' median lags was {median:.3f} s, and the longest lag {longest:.3f} s."
     )
     content = f"{EXPLAINED} {measured_on(folder / 'ipvs', docker_of(real_rows))}\n\n{table_of(lines)}\n\n{result}\n"
     PAGE.write_text(replace_section(PAGE.read_text(encoding="utf-8"), TITLE, content), encoding="utf-8")
