@@ -36,7 +36,7 @@ from pytest_swarm.cluster.services.service_options import (
     read_options,
     with_options,
 )
-from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL, Deployment, EndpointMode, Replicas, service_spec
+from pytest_swarm.cluster.services.service_spec import Deployment, EndpointMode, Replicas, service_spec
 from pytest_swarm.cluster.services.submission import api_errors, create_from_spec
 from pytest_swarm.cluster.services.task_ports import DEFAULT_PORT, expected_port, exposed_ports, observed_port
 from pytest_swarm.cluster.stack_images import StackImages
@@ -457,7 +457,7 @@ class Cluster(Swarm, FaultMethods):
             ```
         """
         image = image or service.deployment.image
-        stack = service.deployment.labels.get(NAMESPACE_LABEL, "")
+        stack = service.deployment.stack
         network = self.network_names.get(stack, {}).get(network, network)
         return DnsWatch(self, service, name or service.name, network, image, self._record_dns)
 

@@ -19,7 +19,6 @@ from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.cluster.confidential import OutputFilter, secrets_in_spec
 from pytest_swarm.cluster.services.conditions import task_addresses
-from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.observers.fix_trials import with_trials
 from pytest_swarm.measure.observers.outgoing import read_outgoing, stale_addresses
@@ -127,7 +126,7 @@ class LossInspection:
             name=watched.name,
             full_name=service.name,
             form=form,
-            is_for_compose_up=swarm.stack_facts[service.deployment.labels.get(NAMESPACE_LABEL, "")].is_for_compose_up,
+            is_for_compose_up=swarm.stack_facts[service.deployment.stack].is_for_compose_up,
             stops=watched.stops,
             log=watched.log,
             redact=OutputFilter(watched.spec, self._secrets | _secrets_in_commands(watched)),

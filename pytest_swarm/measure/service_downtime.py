@@ -13,7 +13,6 @@ from pytest_swarm.analysis.causes.restarts import find_restarts
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.load_settings.settings import BadLoad
 from pytest_swarm.cluster.services.service import Service
-from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.measure.observers.service_inspection import facts_from_spec
 from pytest_swarm.measure.observers.task_spans import name_in_stack
@@ -32,7 +31,7 @@ def require_known_services(budget: Budget, swarm: Swarm, measured: Collection[Se
     known = set()
     for service in (*measured, *swarm.services):
         known.add(name_in_stack(service))
-        known.update(swarm.stack_facts[service.deployment.labels.get(NAMESPACE_LABEL, "")].declared_services)
+        known.update(swarm.stack_facts[service.deployment.stack].declared_services)
     for name in budget.downtimes:
         if name not in known:
             similar = difflib.get_close_matches(name, known, n=1)

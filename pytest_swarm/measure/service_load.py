@@ -15,7 +15,6 @@ from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.analysis.user_file.steady_failures import server_errors
 from pytest_swarm.cluster.services.service import Service
-from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load import first_responses
 from pytest_swarm.load.first_start import START_SECONDS, FirstStart
@@ -193,7 +192,7 @@ class ServiceLoad:
         """Return what the tasks show about a load without a success."""
         return self._tasks.explain_failure(
             has_responses=first_responses.has_http_peer(self.generator.reader.records()),
-            is_deployed_by_test=NAMESPACE_LABEL not in self.entrance.deployment.labels,
+            is_deployed_by_test=not self.entrance.deployment.stack,
         )
 
     def _avoid_overload(self) -> None:

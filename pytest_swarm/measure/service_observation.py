@@ -22,7 +22,6 @@ from pytest_swarm.analysis.user_file.audit import audit_locustfile
 from pytest_swarm.analysis.user_file.early_requests import without_early_failures
 from pytest_swarm.analysis.user_file.steady_failures import with_steady_failures
 from pytest_swarm.analysis.user_file.task_errors import raised_only_after_losses
-from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.load.first_responses import diagnose
 from pytest_swarm.measure.loss_causes import LossInspection
 from pytest_swarm.measure.observers.held_connections import add_disconnects
@@ -84,7 +83,7 @@ def observe(
     elif ended.rows:
         not_saved = save_recording(None, load.config.results / RECORDING_FILE, ended.rows)
     findings = [*route_findings(ledger, operations, route), *load.findings, *early_cuts, *not_saved]
-    stack = load.swarm.stack_facts[load.service.deployment.labels.get(NAMESPACE_LABEL, "")]
+    stack = load.swarm.stack_facts[load.service.deployment.stack]
     findings += stack.volumes.findings()
     if ledger.lost == ledger.sent > 0:
         failures = [entry.record for entry in ledger.entries]

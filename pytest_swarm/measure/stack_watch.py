@@ -22,7 +22,7 @@ from pytest_swarm.cluster.logs.swarm_logs import source_of
 from pytest_swarm.cluster.logs.task_logs import read_task_log
 from pytest_swarm.cluster.services.conditions import ApiObject, state_of
 from pytest_swarm.cluster.services.service import Service
-from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
+from pytest_swarm.cluster.services.service_spec import stack_of
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.observers.server_log import LogCollector
@@ -57,7 +57,7 @@ class StackWatch:
         self._service = service
         self._spec = spec
         self._ran: dict[str, ApiObject] = {}
-        namespace = (spec.get("Labels") or {}).get(NAMESPACE_LABEL)
+        namespace = stack_of(spec)
         one_shots = [other.id for other in swarm.services if other.is_declared_one_shot] if namespace else []
         self._tasks = StackTasks(swarm, namespace, one_shots) if namespace else None
         self.schemas = schemas(swarm, namespace) if schemas and namespace else None

@@ -18,7 +18,7 @@ from pytest_swarm.cluster.services.callers import RecentConnections
 from pytest_swarm.cluster.services.conditions import is_running
 from pytest_swarm.cluster.services.listening_ports import listening_ports
 from pytest_swarm.cluster.services.service import Service
-from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL, Spec
+from pytest_swarm.cluster.services.service_spec import Spec
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.services.task_ports import listens, socket_tables
 from pytest_swarm.cluster.swarm import ON_EXISTING_SWARM, Swarm
@@ -250,7 +250,7 @@ def _acceptance(service: Service, result: Result) -> str:
 
 def _is_dashboard(service: Service) -> bool:
     deployment = service.deployment
-    name = service.name.removeprefix(f"{deployment.labels.get(NAMESPACE_LABEL)}_")
+    name = service.name.removeprefix(f"{deployment.stack}_")
     command = []
     with contextlib.suppress(*api_errors()):  # the check reports that
         container = service.inspect()["Spec"]["TaskTemplate"]["ContainerSpec"]

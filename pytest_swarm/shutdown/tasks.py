@@ -15,7 +15,7 @@ from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services.conditions import AT_REST, is_running
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.service_copy import copy_spec, has_writable_volume
-from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL, Spec, stop_grace_seconds
+from pytest_swarm.cluster.services.service_spec import Spec, stack_of, stop_grace_seconds
 from pytest_swarm.cluster.swarm import ShutdownNotTested, Swarm
 from pytest_swarm.runtime.host.engine_client import engine_errors
 from pytest_swarm.runtime.host.ownership import SERVICE_LABEL
@@ -138,7 +138,7 @@ class TaskStopper:
     @property
     def definition(self) -> ServiceDefinition:
         spec = self._subject.spec
-        stack = (spec.get("Labels") or {}).get(NAMESPACE_LABEL)
+        stack = stack_of(spec)
         return ServiceDefinition(
             container_spec=spec["TaskTemplate"]["ContainerSpec"],
             container_config=self.container_config,

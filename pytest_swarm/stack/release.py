@@ -25,7 +25,6 @@ from pytest_swarm.cluster.services.one_shot import run_once
 from pytest_swarm.cluster.services.service import CONVERGE_SECONDS, Service
 from pytest_swarm.cluster.services.service_copy import code_of
 from pytest_swarm.cluster.services.service_spec import (
-    NAMESPACE_LABEL,
     Spec,
     pinned_image_of,
     replaces_tasks,
@@ -200,7 +199,7 @@ class Release:
                 operation = self._update([*self.changes, *self.added], hold, timeout, during)
             self.under_load.end_step()
         # The stack no longer runs the git ref.
-        self.swarm.stack_facts[self.services[self.main].deployment.labels.get(NAMESPACE_LABEL, "")].old_tree = None
+        self.swarm.stack_facts[self.services[self.main].deployment.stack].old_tree = None
         if operation is not None:
             self._sweep(State.NEW)
         return operation

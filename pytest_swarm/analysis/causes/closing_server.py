@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from pytest_swarm.analysis.causes.traffic import Traffic
+from pytest_swarm.analysis.causes.traffic import MIN_KEEP_ALIVE_SECONDS, Traffic
 from pytest_swarm.analysis.entry import Entry
 from swarm_loadgen.record import CLOSED_EARLY, RESET
 
 _MIN_LOSSES = 3
-_MIN_KEEP_ALIVE_SECONDS = 1.0
-"""After a longer pause, the connection may have met a keep-alive timeout."""
 
 
 def cut_by_closing_server(traffic: Traffic) -> list[Entry]:
@@ -20,6 +18,6 @@ def cut_by_closing_server(traffic: Traffic) -> list[Entry]:
         entry
         for entry in reusing
         if entry.request_class in (RESET, CLOSED_EARLY)
-        and traffic.pauses.get(entry.record.request_id, 0.0) < _MIN_KEEP_ALIVE_SECONDS
+        and traffic.pauses.get(entry.record.request_id, 0.0) < MIN_KEEP_ALIVE_SECONDS
     ]
     return cut if len(cut) >= _MIN_LOSSES else []

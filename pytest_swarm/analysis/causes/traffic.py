@@ -15,6 +15,9 @@ from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.responses.changes import Endpoint, endpoint_of
 from swarm_loadgen.record import ANSWERED, HTTP_ERROR
 
+MIN_KEEP_ALIVE_SECONDS = 1.0
+"""After a longer pause, a connection may have met a keep-alive timeout."""
+
 
 @dataclasses.dataclass(frozen=True)
 class Traffic:

@@ -16,7 +16,7 @@ from pytest_swarm.cluster.services.change_log import IMAGE, POLICY
 from pytest_swarm.cluster.services.conditions import AT_REST, has_run_once
 from pytest_swarm.cluster.services.one_shot import is_temporary
 from pytest_swarm.cluster.services.service import Service
-from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL, pinned_image_of
+from pytest_swarm.cluster.services.service_spec import pinned_image_of, stack_of
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.measure.series import Series
 from pytest_swarm.runtime.console import Console
@@ -66,7 +66,7 @@ def _services_in_scope(swarm: ExistingSwarm, config: DeploymentConfig) -> dict[s
     request = config.release
     named = {name: swarm.service(name) for name in filter(None, [*request.updates, request.service])}
     specs = {service["Spec"]["Name"]: service["Spec"] for service in swarm.api.services()}
-    stacks = {name: str((spec.get("Labels") or {}).get(NAMESPACE_LABEL, "")) for name, spec in specs.items()}
+    stacks = {name: stack_of(spec) for name, spec in specs.items()}
     for name, service in named.items():
         if config.stack and stacks[service.name] != config.stack:
             raise BadStack(f"{name} is not in the stack {config.stack}: name one of its services, or omit --stack")

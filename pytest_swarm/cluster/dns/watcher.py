@@ -25,7 +25,7 @@ from pytest_swarm.cluster.dns.networks import choose_network
 from pytest_swarm.cluster.faults.fault import NodeIsDown
 from pytest_swarm.cluster.services.conditions import is_running, parse_timestamp
 from pytest_swarm.cluster.services.service import Service
-from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
+from pytest_swarm.cluster.services.service_spec import stack_of
 from pytest_swarm.cluster.services.submission import submit
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.host.engine_client import SERVICE_LABEL
@@ -190,7 +190,7 @@ def _network_of(service: Service, given: str) -> str:
     spec = service.inspect()["Spec"]
     references = spec["TaskTemplate"].get("Networks") or ()
     found = [service.cluster.api.inspect_network(reference["Target"]) for reference in references]
-    stack = (spec.get("Labels") or {}).get(NAMESPACE_LABEL, "")
+    stack = stack_of(spec)
     own = {network["Id"]: network["Name"] for network in found}
     others = {network["Id"]: network["Name"] for network in service.cluster.api.networks()}
     return choose_network(given, service.name, own, stack, others)

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from pytest_swarm.cluster.logs.log_archive import READ_SECONDS
 from pytest_swarm.cluster.logs.log_files import LogSource, RawLog
 from pytest_swarm.cluster.services.conditions import ApiObject
-from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
+from pytest_swarm.cluster.services.service_spec import stack_of
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.runtime.one_line import one_line
 
@@ -26,7 +26,7 @@ class LoggedService(NamedTuple):
 
 def source_of(task: ApiObject, spec: Mapping[str, Any], role: str = "") -> LogSource:
     name = spec["Name"]
-    stack = (spec.get("Labels") or {}).get(NAMESPACE_LABEL)
+    stack = stack_of(spec)
     return LogSource(
         service=name.removeprefix(f"{stack}_") if stack else name,
         task=f"{name}.{task.get('Slot') or task['NodeID']}.{task['ID'][:12]}",

@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL, constraints_of
+from pytest_swarm.cluster.services.service_spec import constraints_of, stack_of
 from pytest_swarm.runtime.nested import lookup
 
 VOLUME_PIN = "the-machine-with-"
@@ -62,7 +62,7 @@ def _activate(node: str) -> str:
 
 def _volumes_of(spec: Mapping[str, Any]) -> str:
     """Name the service's volumes, or else its writable folders."""
-    stack = (spec.get("Labels") or {}).get(NAMESPACE_LABEL, "")
+    stack = stack_of(spec)
     mounts = [mount for mount in lookup(spec, "TaskTemplate.ContainerSpec.Mounts") or () if mount.get("Source")]
     volumes = [mount["Source"].removeprefix(f"{stack}_") for mount in mounts if mount.get("Type") == "volume"]
     folders = [mount["Source"] for mount in mounts if not mount.get("ReadOnly")]

@@ -50,6 +50,11 @@ class Deployment:
     networks: Sequence[str] = ()
     endpoint_mode: EndpointMode = "vip"
 
+    @property
+    def stack(self) -> str:
+        """The name of the service's stack; empty if it belongs to none."""
+        return self.labels.get(NAMESPACE_LABEL, "")
+
 
 @dataclasses.dataclass(frozen=True)
 class UpdatePolicy:
@@ -120,6 +125,11 @@ def deployment_of(spec: Mapping[str, Any]) -> Deployment:
         labels=spec.get("Labels") or {},
         endpoint_mode="dnsrr" if endpoint.get("Mode") == "dnsrr" else "vip",
     )
+
+
+def stack_of(spec: Mapping[str, Any]) -> str:
+    """Return the name of the service's stack; empty if it belongs to none."""
+    return str((spec.get("Labels") or {}).get(NAMESPACE_LABEL, ""))
 
 
 def image_of(spec: Mapping[str, Any]) -> str:

@@ -23,7 +23,12 @@ from pytest_swarm.analysis.causes.service_facts import (
 from pytest_swarm.cluster.image_names import tag_or_digest
 from pytest_swarm.cluster.services.conditions import is_running
 from pytest_swarm.cluster.services.listening_ports import listening_ports
-from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL, image_of, stop_grace_seconds, update_policy
+from pytest_swarm.cluster.services.service_spec import (
+    image_of,
+    stack_of,
+    stop_grace_seconds,
+    update_policy,
+)
 from pytest_swarm.cluster.services.task_ports import socket_tables
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.observers.unobserved import Unobserved
@@ -54,7 +59,7 @@ def facts_from_spec(spec: Mapping[str, Any], engine: Engine, *, is_proxied: bool
         target_port=ports[0].get("TargetPort", 80),
         is_proxied=is_proxied,
         # Within a stack, other services use the name from the compose file.
-        name=str(spec.get("Name") or "web").removeprefix(f"{labels.get(NAMESPACE_LABEL, '')}_"),
+        name=str(spec.get("Name") or "web").removeprefix(f"{stack_of(spec)}_"),
         labels=frozenset(labels),
         container_labels=lookup(spec, "TaskTemplate.ContainerSpec.Labels") or {},
         is_dnsrr=endpoint.get("Mode") == "dnsrr",
@@ -67,7 +72,7 @@ def facts_from_spec(spec: Mapping[str, Any], engine: Engine, *, is_proxied: bool
 
 def form_of(cluster: Swarm, spec: Mapping[str, Any]) -> Form:
     """Only a local cluster has `deploy`, and a service outside a stack is taken to come from it."""
-    is_of_stack = NAMESPACE_LABEL in (spec.get("Labels") or {})
+    is_of_stack = bool(stack_of(spec))
     return Form.DEPLOY if has_local_network(cluster) and not is_of_stack else Form.COMPOSE
 
 

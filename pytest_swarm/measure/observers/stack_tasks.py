@@ -26,7 +26,7 @@ from pytest_swarm.cluster.logs.task_logs import healthcheck_output, read_task_lo
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services.conditions import ApiObject, is_running, may_exit, state_of
 from pytest_swarm.cluster.services.service_copy import COPY_LABEL
-from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
+from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL, stack_of
 from pytest_swarm.cluster.services.task_failures import changed_at
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.measure.observers.machine_load import read_overload
@@ -50,7 +50,7 @@ def stack_services(swarm: Swarm, namespace: str) -> list[ApiObject]:
 def short_name(service: ApiObject) -> str:
     """Return the name that a service has in its compose file."""
     spec = service["Spec"]
-    return str(spec["Name"]).removeprefix(f"{spec['Labels'][NAMESPACE_LABEL]}_")
+    return str(spec["Name"]).removeprefix(f"{stack_of(spec)}_")
 
 
 def version_of(task: ApiObject) -> str:

@@ -8,7 +8,6 @@ from collections.abc import Sequence
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.analysis.task_spans import TaskSpan, spans_of
 from pytest_swarm.cluster.services.service import Service
-from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.measure.observers.watched_services import WatchedService
@@ -29,5 +28,5 @@ def task_spans(swarm: Swarm, watched: Sequence[WatchedService], operations: Sequ
 
 def name_in_stack(service: Service) -> str:
     """Return the name that the service has in its Compose file, or else its own."""
-    stack = service.deployment.labels.get(NAMESPACE_LABEL)
+    stack = service.deployment.stack
     return service.name.removeprefix(f"{stack}_") if stack else service.name

@@ -10,7 +10,7 @@ from pytest_swarm.analysis.task_lifetimes import Transition
 from pytest_swarm.analysis.volumes import EmptyVolume, VolumeCopy, empty_volumes
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services.conditions import parse_timestamp
-from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
+from pytest_swarm.cluster.services.service_spec import stack_of
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.runtime.nested import lookup
 
@@ -31,7 +31,7 @@ def observed_empty_volumes(swarm: Swarm, service: WatchedService) -> tuple[Empty
             starts[transition.node].append(transition)
     if not (volumes and len(starts) > 1 and has_local_network(swarm)):
         return ()
-    stack = (service.spec.get("Labels") or {}).get(NAMESPACE_LABEL, "")
+    stack = stack_of(service.spec)
     shared = swarm.stack_facts[stack].volumes.shared
     found: list[EmptyVolume] = []
     with service.unobserved.recording("volumes"):

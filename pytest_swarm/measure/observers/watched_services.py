@@ -12,7 +12,7 @@ from pytest_swarm.analysis.causes.service_facts import TaskFacts
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime, lifetimes_of
 from pytest_swarm.cluster.services.conditions import ApiObject
 from pytest_swarm.cluster.services.service import Service
-from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
+from pytest_swarm.cluster.services.service_spec import stack_of
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.measure.observers.checked_starts import CheckedStarts
 from pytest_swarm.measure.observers.new_tasks import NewTasks
@@ -33,7 +33,7 @@ class WatchedService:
         self.tasks = StoppedTasks(swarm, self.unobserved)
         self.new = NewTasks(service.inspect, before)
         self.checked = CheckedStarts(swarm)
-        stack = (before["Spec"].get("Labels") or {}).get(NAMESPACE_LABEL)
+        stack = stack_of(before["Spec"])
         self.name = service.name.removeprefix(f"{stack}_")
 
     def on_tasks(self, tasks: Sequence[ApiObject]) -> None:

@@ -68,7 +68,7 @@ class MigrationWatch:
         self._before = [first, self._probe.counts()]
 
     @contextlib.contextmanager
-    def sampling_locks(self, find_probe: Callable[[], DatabaseProbe | None] = lambda: None) -> Iterator[None]:
+    def sampling_locks(self, find_probe: Callable[[], DatabaseProbe | None]) -> Iterator[None]:
         """`find_probe` returns the probe of the service's current container, or None while it has none."""
         has_ended = threading.Event()
         polling = in_background(lambda: self._poll(has_ended, find_probe), "locks")

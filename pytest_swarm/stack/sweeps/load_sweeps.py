@@ -11,7 +11,6 @@ from pytest_swarm.analysis.audits.release.observations import (
 )
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import NO_BUDGET, SweepAudit
-from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.load.old_file import OldFile, old_project
 from pytest_swarm.load.user_file import UserFileGenerator
@@ -42,7 +41,7 @@ class LoadSweeps:
     def prepare(self) -> None:
         """Start the old version's Locust file before the load, because its listeners may reset the application."""
         load = self._load
-        old_tree = load.swarm.stack_facts[load.service.deployment.labels.get(NAMESPACE_LABEL, "")].old_tree
+        old_tree = load.swarm.stack_facts[load.service.deployment.stack].old_tree
         if not (self._is_wanted and old_tree and has_local_network(load.swarm)):
             return
         if (project := old_project(load.workload, old_tree)) is None:

@@ -18,7 +18,6 @@ def unexplained_suspects(cells: Sequence[Cell], diagnosed: Sequence[SweepProblem
 
 class _KnownProblems:
     def __init__(self, cells: Sequence[Cell], diagnosed: Sequence[SweepProblem]) -> None:
-        self._cells = cells
         self._diagnosed = diagnosed
         self._suspect = [cell for cell in cells if cell.judgment is Judgment.SUSPECT]
         self._failed = [
@@ -27,18 +26,21 @@ class _KnownProblems:
         # Each request that the load has lost belongs to a problem.
         lost = [cell for cell in self._suspect if cell.subject.aspect is Aspect.STATUS and cell.subject.visitor is None]
         self._problems = [*self._failed, *lost]
+        workers = {cell.example.worker for cell in self._failed if cell.subject.aspect is Aspect.JOB}
+        self._failed_services = workers | _names(self._failed, Aspect.LOG) | _names(self._failed, Aspect.EXIT)
+        self._failed_steps = _failed_steps(cells)
 
     def explain(self, cell: Cell) -> bool:
         """Whether the cell repeats a problem, or follows from one."""
         if any(_repeats(cell, problem) for problem in self._problems):
             return True
         if cell.subject.aspect is Aspect.LOG:
-            return self._has_failures_in(cell.state) or cell.subject.name in self._failed_services()
+            return self._has_failures_in(cell.state) or cell.subject.name in self._failed_services
         if cell.subject.visitor is Visitor.FROM_NEW and any(map(_is_failed_login, self._failed)):
             return True
         if cell.subject.aspect is Aspect.JOB:
             # The error that its worker has logged says more.
-            return cell.example.worker in self._failed_services() | _names(self._suspect, Aspect.LOG)
+            return cell.example.worker in self._failed_services | _names(self._suspect, Aspect.LOG)
         if cell.subject.aspect is Aspect.STOP:
             return cell.subject.name in _names(self._failed, Aspect.STOP)
         if cell.symptom == STILL:
@@ -51,11 +53,7 @@ class _KnownProblems:
 
     def _has_failures_in(self, state: State) -> bool:
         has_failed_requests = any(problem.example.route and problem.state is state for problem in self._problems)
-        return has_failed_requests or state in _failed_steps(self._cells)
-
-    def _failed_services(self) -> set[str]:
-        workers = {cell.example.worker for cell in self._failed if cell.subject.aspect is Aspect.JOB}
-        return workers | _names(self._failed, Aspect.LOG) | _names(self._failed, Aspect.EXIT)
+        return has_failed_requests or state in self._failed_steps
 
 
 def _repeats(cell: Cell, problem: Cell) -> bool:

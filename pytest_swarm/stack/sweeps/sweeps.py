@@ -29,7 +29,6 @@ from pytest_swarm.analysis.audits.release.sweeps import NOT_UPDATED, SweepAudit
 from pytest_swarm.analysis.responses.changes import format_paths
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.services.conditions import OperationFailed
-from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.load.sweep_channel import SweepFailed
 from pytest_swarm.measure.observers.machine_load import read_overload
@@ -76,7 +75,7 @@ class ReleaseSweeps:
         self._load = load
         self._files = files
         self._tables = tables
-        brokers = Brokers(cluster, load.service.deployment.labels.get(NAMESPACE_LABEL, ""))
+        brokers = Brokers(cluster, load.service.deployment.stack)
         self._background = BackgroundWork(cluster, release, brokers, self._state_at)
         self._workers = self._background.roles.workers
         self._restarts = AcceptedRestarts(release, load.config.budget.downtimes)

@@ -11,13 +11,13 @@ from pytest_swarm.analysis.causes.advice import VAGUE_CAUSES, Cause
 from pytest_swarm.analysis.causes.candidates.candidate import Basis, Candidate
 from pytest_swarm.analysis.causes.circumstances import MAX_STARTUP_SECONDS, STALE_SECONDS, Circumstances, Loss
 from pytest_swarm.analysis.causes.symptoms import Symptom, symptoms_of
+from pytest_swarm.analysis.causes.traffic import MIN_KEEP_ALIVE_SECONDS
 from pytest_swarm.analysis.causes.version_skew import is_migration
 from pytest_swarm.analysis.phases import Operation, operations_in
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
 from swarm_loadgen.record import TRUNCATED
 
 _RACE_SECONDS = 0.2
-_MIN_KEEP_ALIVE_SECONDS = 1.0
 _SHOWN_BY_THE_RESPONSE = {
     *(Cause.SESSION_UNKNOWN, Cause.SESSION_GONE, Cause.LOGIN_ASKED),
     *(Cause.FILE_UNKNOWN, Cause.ASSETS_NOT_READY),
@@ -148,7 +148,7 @@ def _is_no_race(loss: Loss) -> bool:
     if not is_closed:
         return True
     pause = loss.run.traffic.pauses.get(loss.record.request_id, 0.0)
-    return pause + _RACE_SECONDS < max(_MIN_KEEP_ALIVE_SECONDS, loss.run.traffic.longest_survived_pause)
+    return pause + _RACE_SECONDS < max(MIN_KEEP_ALIVE_SECONDS, loss.run.traffic.longest_survived_pause)
 
 
 def _may_be_at_a_stopped_task(loss: Loss) -> bool:

@@ -8,13 +8,12 @@ import pytest
 
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.load_settings.settings import BadLoad
-from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.stack_facts import StackFacts
 from pytest_swarm.measure.service_downtime import require_known_services
 
 
 def check(name: str) -> None:
-    deployment = SimpleNamespace(labels={NAMESPACE_LABEL: "shop"})
+    deployment = SimpleNamespace(stack="shop")
     web, cache = (SimpleNamespace(name=f"shop_{own}", deployment=deployment) for own in ("web", "cache"))
     facts = StackFacts(declared_services=frozenset(["web", "cache", "search"]))
     swarm = SimpleNamespace(services=[web, cache], stack_facts={"shop": facts})

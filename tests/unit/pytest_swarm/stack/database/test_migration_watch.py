@@ -49,7 +49,8 @@ def test_a_mistake_while_locks_are_sampled_is_not_taken_for_no_locks(monkeypatch
         has_polled.set()
         raise KeyError("secondss")
 
-    with pytest.raises(KeyError), migration_watch.MigrationWatch("db", SimpleNamespace(waits=waits)).sampling_locks():
+    watch = migration_watch.MigrationWatch("db", SimpleNamespace(waits=waits))
+    with pytest.raises(KeyError), watch.sampling_locks(lambda: None):
         has_polled.wait(30)
 
 
