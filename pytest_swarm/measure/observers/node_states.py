@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from pytest_swarm.analysis.node_failures import NodeDown
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.background import in_background, raise_if_failed
 
@@ -19,7 +20,7 @@ _LAST_READ_SECONDS = 5.0
 
 
 class NodeStates:
-    """Collects the moments at which the swarm marked a node as down.
+    """Collects the moments at which the swarm marked a node as down, unless that node has left the swarm.
 
     It reads the events, since a node may be down for less than an interval. It polls them, since a stream would end
     with its manager.
@@ -28,6 +29,7 @@ class NodeStates:
     def __init__(self, swarm: Swarm) -> None:
         self._swarm = swarm
         self.failures: frozenset[NodeDown] = frozenset()
+        self._ids: dict[NodeDown, str] = {}
 
     @contextlib.contextmanager
     def watching(self) -> Iterator[None]:
@@ -39,6 +41,7 @@ class NodeStates:
             while not has_ended.wait(_POLL_SECONDS):
                 self._read(since)
             self._read(since)
+            self.failures -= {failure for failure in self.failures if self._has_left(failure)}
 
         polling = in_background(poll, "node states")
         try:
@@ -58,4 +61,18 @@ class NodeStates:
                 for event in events:
                     attributes = event["Actor"]["Attributes"]
                     if attributes.get("state.new") == "down":
-                        self.failures |= {NodeDown(event["timeNano"] / 1e9, attributes["name"])}
+                        failure = NodeDown(event["timeNano"] / 1e9, attributes["name"])
+                        self._ids[failure] = event["Actor"]["ID"]
+                        self.failures |= {failure}
+
+    def _has_left(self, failure: NodeDown) -> bool:
+        """Whether the node has given up the ID that went down, as after `docker swarm leave`."""
+        if not has_local_network(self._swarm):
+            return False
+        node = next((node for node in self._swarm.nodes if node.name == failure.node), None)
+        if node is None or node.is_down:
+            return False
+        try:
+            return bool(node.client.info()["Swarm"]["NodeID"] != self._ids[failure])
+        except api_errors():
+            return False

@@ -124,13 +124,14 @@ class Stage:
     ) -> None:
         self.actions: list[str] = []
         self.node_events: list[dict[str, Any]] = []
+        self.node_info = {"Swarm": {"NodeID": "id1"}}
         self.results = results
         self.container = Container(self.actions)
         self.logs = Logs(self.actions)
         self.link = SimpleNamespace(interruptions=[], check=lambda: True, connect=lambda _: None, clock=EngineClock())
         owner = Owner("abc", process_id=1, start_ticks=1, boot_id="x")
         cluster: Any = SimpleNamespace(
-            nodes=[SimpleNamespace(name="n1", is_down=False)],
+            nodes=[SimpleNamespace(name="n1", is_down=False, client=SimpleNamespace(info=lambda: self.node_info))],
             node=lambda name: SimpleNamespace(address="10.0.0.1"),
             operations=[],
             running_loads=[],

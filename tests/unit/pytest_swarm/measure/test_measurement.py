@@ -54,10 +54,25 @@ def test_a_run_whose_control_target_failed_is_invalid(stage: Stage) -> None:
         pass
 
 
+def node_event(name: str, state: str) -> dict[str, Any]:
+    return {"timeNano": 10**9, "Actor": {"ID": "id1", "Attributes": {"name": name, "state.new": state}}}
+
+
+@pytest.mark.parametrize("own_id", ["", "after-rejoining"])
+def test_a_node_that_has_left_the_swarm_leaves_the_run_valid(stage: Stage, own_id: str) -> None:
+    stage.end("answered")
+    stage.node_events.append(node_event("n1", "down"))
+    stage.node_info["Swarm"]["NodeID"] = own_id
+
+    with stage.run:
+        pass
+
+    assert stage.run.ledger.sent == 1
+
+
 def test_a_run_whose_node_went_down_by_itself_is_invalid(stage: Stage) -> None:
     stage.end("reset")
-    for name, state in [("n1", "down"), ("n2", "ready")]:
-        stage.node_events.append({"timeNano": 10**9, "Actor": {"Attributes": {"name": name, "state.new": state}}})
+    stage.node_events += [node_event("n1", "down"), node_event("n2", "ready")]
 
     with pytest.raises(InvalidRun, match=r"^invalid run: the managers declared n1 down"), stage.run:
         pass
