@@ -15,7 +15,7 @@ FAKE_CHECK = """
 
 
     class Service(Changed):
-        name, published_ports, deployment = "web", [80], SimpleNamespace(publish={80: 80}, labels={}, image="app:2")
+        name, published_ports, deployment = "web", [80], SimpleNamespace(publish={80: 80}, stack="", image="app:2")
 
         def __init__(self, swarm, abandoned):
             self.swarm, self.abandoned, self.stops = swarm, abandoned, 0

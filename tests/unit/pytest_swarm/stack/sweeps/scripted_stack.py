@@ -281,7 +281,7 @@ class Site:
         def inspect():
             return {"Spec": self._spec(name, "new" if self.live is State.NEW else "old")}
 
-        service = Fake(name=name, id=name, transitions=[], deployment=Fake(labels={}), inspect=inspect)
+        service = Fake(name=name, id=name, transitions=[], deployment=Fake(stack=""), inspect=inspect)
         service.tasks = lambda: [_task()]
         service.wait_converged = nothing
         return service
