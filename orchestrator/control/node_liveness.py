@@ -27,6 +27,8 @@ with an open session, and 5 s when opening one. Swarmkit doubles the grace inste
 to 8 s (`dispatcher/nodes.go`). An update that is blocked by the old leader's node also waits this long."""
 ACKNOWLEDGE_TIMEOUT_S = 20.0
 """How long a node that still sends heartbeats may block a withdrawal."""
+MAX_ABSENCE_S = 40.0
+"""How far a node's absence may extend that timeout, so that a daemon in a crash loop cannot block an update forever."""
 ORPHAN_AFTER_S = 24 * 3600.0
 """Time in the DOWN state after which a node's tasks are orphaned (swarmkit's defaultNodeDownPeriod)."""
 
@@ -214,6 +216,9 @@ def _check_acknowledgement(context: ReconcileContext, node: Node, withdrawing: S
     if not blocked:
         return EMPTY_PLAN
     deadline = acknowledge_deadline(context, blocked)
+    # A daemon that returns sends its first heartbeat before it has applied the revision, so its timeout restarts.
+    restarted = min(observation.resumed_at + ACKNOWLEDGE_TIMEOUT_S, deadline + MAX_ABSENCE_S)
+    deadline = max(deadline, restarted)
     if context.now < deadline:
         return Plan(wake_at=deadline)
     revision = min(blocked, key=lambda task: task.withdrawn_at).withdrawn_revision

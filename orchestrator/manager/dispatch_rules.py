@@ -62,8 +62,10 @@ class Observations:
         timer for the node is still based on the old period.
         """
         before = self.by_node.get(node_id)
+        observation = before or NodeObservation(now)
+        was_unresponsive = observation.host_probe is not None
         self.by_node[node_id] = replace(
-            before or NodeObservation(now),
+            observation,
             last_seen=now,
             revision=heartbeat.revision,
             flows=heartbeat.flows,
@@ -72,6 +74,7 @@ class Observations:
             recently_resolved=heartbeat.recently_resolved,
             host_probe=None,
             daemon_exited=False,
+            resumed_at=now if was_unresponsive else observation.resumed_at,
         )
         if before is None or before.recently_resolved != heartbeat.recently_resolved:
             return True
@@ -93,7 +96,7 @@ class Observations:
         The node's next heartbeat clears the result.
         """
         observation = self.by_node.get(node_id) or NodeObservation(0.0)
-        # A daemon that listens again counts as restarting until its first heartbeat.
+        # The daemon counts as restarting until its first heartbeat.
         daemon_exited = host_probe is HostProbe.REFUSED or (
             host_probe is HostProbe.CONNECTED and observation.daemon_exited
         )

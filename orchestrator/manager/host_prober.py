@@ -89,7 +89,7 @@ class HostProber:
 
 
 async def probe_host(address: str) -> HostProbe | None:
-    """Probe the host with a TCP connection to the gossip port, on which the daemon listens.
+    """Probe the host with a TCP connection to the gossip port. Gossip uses UDP, so a running host refuses it.
 
     Returns None if the probe failed for a local reason.
     """

@@ -261,9 +261,9 @@ class HostProbe(Enum):
     NO_RESPONSE = auto()
     """No response: the host is down or partitioned."""
     CONNECTED = auto()
-    """The daemon accepts connections, but may be hung."""
+    """The host is up, and another program listens on the probed port."""
     REFUSED = auto()
-    """Connection refused: the host is up, but the daemon is not running."""
+    """The host is up. The daemon never listens on the probed port, so it may have exited or be hung."""
 
 
 class NodeObservation(Struct, frozen=True):
@@ -278,7 +278,9 @@ class NodeObservation(Struct, frozen=True):
     host_probe: HostProbe | None = None
     """The result of probing the host since the node became unresponsive; None if it is not being probed."""
     daemon_exited: bool = False
-    """Whether the node's daemon has exited and has not reconnected. Its containers keep running."""
+    """Whether the node's host is up while its daemon has exited or hangs. Its containers keep running."""
+    resumed_at: float = 0.0
+    """When the node's heartbeats last resumed after it was unresponsive; 0 if it never was."""
     subnets: tuple[str, ...] = ()
     """The subnets of the node's interfaces, from its last `Hello`."""
     tracks_dns_clients: bool = False

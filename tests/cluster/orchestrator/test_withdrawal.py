@@ -24,6 +24,7 @@ pytestmark = pytest.mark.cluster
 # Withdrawing and draining such a task takes 0.3 s when every node is responsive.
 HELD_BACK_SECONDS = 3.0
 # Longer than the heartbeat timeout. The node's machine still responds, so the managers wait half a minute for it.
+# It also exceeds the 20 s for an acknowledgement, which must start anew when the daemon returns.
 PAUSE_SECONDS = 25.0
 
 

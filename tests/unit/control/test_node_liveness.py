@@ -139,6 +139,27 @@ def test_a_node_that_reports_but_never_acknowledges_is_declared_down() -> None:
     assert actions(scene) == (SetNodeState("n2", NodeState.DOWN, f"did not acknowledge network revision {revision}"),)
 
 
+@pytest.mark.parametrize(("returns_after", "down_after"), [(25.0, 45.0), (55.0, 60.0)])
+def test_a_daemon_that_returns_gets_time_to_acknowledge_within_a_limit(returns_after, down_after) -> None:
+    scene = Scene([make_node("n1"), make_node("n2")])
+    scene.create(make_spec())
+    task = make_running_task(scene, "web-id", "n1")
+    behind = scene.state.network_revision
+    scene.apply(SetDesiredState(task.id, TaskState.SHUTDOWN))
+    withdrawn_at = scene.now
+
+    def actions_after(seconds):
+        scene.now = withdrawn_at + seconds
+        scene.record_heartbeats("n1")
+        scene.observations["n2"] = NodeObservation(scene.now, behind, resumed_at=withdrawn_at + returns_after)
+        assert NodeLivenessController()(scene.context).actions == actions(scene)
+        return actions(scene)
+
+    assert actions_after(returns_after) == ()
+    assert actions_after(down_after - 0.1) == ()
+    assert [action.state for action in actions_after(down_after)] == [NodeState.DOWN]
+
+
 def test_a_new_leader_gives_nodes_time_to_acknowledge_an_old_withdrawal() -> None:
     scene = Scene([make_node("n1")])
     scene.create(make_spec())

@@ -73,12 +73,22 @@ def test_a_heartbeat_clears_the_probe_result() -> None:
     observations = Observations()
     assert observations.record_host_probe("n1", 99.0, HostProbe.REFUSED)
     assert observations.record_heartbeat("n1", Heartbeat(3), 100.0)
-    assert observations.by_node["n1"] == NodeObservation(100.0, 3)
+    assert observations.by_node["n1"] == NodeObservation(100.0, 3, resumed_at=100.0)
     # The result of a probe that started before the heartbeat is ignored.
     assert not observations.record_host_probe("n1", 99.5, HostProbe.REFUSED)
 
 
-def test_a_daemon_that_listens_again_still_counts_as_restarting() -> None:
+def test_only_the_first_heartbeat_after_a_probe_counts_as_a_return() -> None:
+    observations = Observations()
+    observations.record_heartbeat("n1", Heartbeat(3), 80.0)
+    assert observations.by_node["n1"].resumed_at == 0.0
+    observations.record_host_probe("n1", 99.0, HostProbe.REFUSED)
+    observations.record_heartbeat("n1", Heartbeat(3), 100.0)
+    observations.record_heartbeat("n1", Heartbeat(3), 105.0)
+    assert observations.by_node["n1"].resumed_at == 100.0
+
+
+def test_a_daemon_still_counts_as_restarting_when_the_port_accepts_connections() -> None:
     observations = Observations()
     lacking = []
     for result in (HostProbe.CONNECTED, HostProbe.REFUSED, HostProbe.CONNECTED, HostProbe.NO_RESPONSE):
