@@ -12,16 +12,7 @@ from typing import TYPE_CHECKING, TypeVar, cast
 import pytest
 
 from pytest_swarm.plugin.errors import as_failure
-from pytest_swarm.plugin.markers import (
-    CONTROL,
-    HAS_PASSED_KEY,
-    LOADS_KEY,
-    VERSION_SKEW,
-    budget_of,
-    ended_runs,
-    location_of,
-    marked_budget,
-)
+from pytest_swarm.plugin.markers import CONTROL, HAS_PASSED_KEY, LOADS_KEY, VERSION_SKEW, ended_runs
 from pytest_swarm.plugin.stash import session_of
 from pytest_swarm.runtime.signals import sigterm_as_interrupt
 
@@ -31,10 +22,6 @@ if TYPE_CHECKING:
     from pytest_swarm.cluster.existing import ExistingSwarm
     from pytest_swarm.cluster.local import Cluster
     from pytest_swarm.cluster.swarm import Swarm
-    from pytest_swarm.measure.result import MeasureConfig
-    from pytest_swarm.measure.service_load import ServiceLoad
-    from pytest_swarm.measure.service_target import Sweeps
-    from pytest_swarm.measure.stack_watch import SchemaWatch
     from pytest_swarm.plugin.compose_switch import ComposeSwitch
     from pytest_swarm.plugin.load import Load
     from pytest_swarm.plugin.version_skew import Record, VersionSwitch
@@ -287,16 +274,14 @@ def load(request: pytest.FixtureRequest, swarm: Swarm, tmp_path_factory: pytest.
                 web.update(image="app:2")
         ```
     """
-    from pytest_swarm.measure.series import Series
     from pytest_swarm.plugin.isolation import is_local
     from pytest_swarm.plugin.load import Load
+    from pytest_swarm.plugin.measuring import load_series
 
     session = session_of(request.config)
     # A verdict names files in this folder, so it must outlast the cluster.
     root = session.report_dir or tmp_path_factory.mktemp("swarm")
-    configure = functools.partial(_configure, request, root, tests_shutdown=True)
-    series = Series(swarm, configure, schemas=_stack_schemas, sweeps=_load_sweeps)
-    with contextlib.closing(series):
+    with contextlib.closing(load_series(request.node, root, swarm)) as series:
         if is_local(swarm):
             series.prepare()
         yield _recording(request, Load(series, fails_unproven=session.options.fail_unproven))
@@ -319,13 +304,14 @@ def watch(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
             assert run.longest_gap < 10, run.explain()
         ```
     """
+    from pytest_swarm.plugin.measuring import measure_config
     from pytest_swarm.plugin.watch import Watch
     from pytest_swarm.runtime.console import Console
 
     session = session_of(request.config)
     root = session.report_dir or tmp_path_factory.mktemp("swarm")
     with sigterm_as_interrupt(), contextlib.ExitStack() as cleanup:
-        fixture = Watch(lambda name: _configure(request, root, name), Console(session.progress), cleanup)
+        fixture = Watch(functools.partial(measure_config, request.node, root), Console(session.progress), cleanup)
         yield _recording(request, fixture)
 
 
@@ -455,41 +441,6 @@ def _swarm_version_routing(request: pytest.FixtureRequest) -> Iterator[None]:
     combination = request.node.callspec.params["version_combination"]
     with as_failure(session_of(request.config)), selected(switch._switch, combination, request.node):
         yield
-
-
-def _configure(request: pytest.FixtureRequest, root: Path, name: str, *, tests_shutdown: bool = False) -> MeasureConfig:
-    from pytest_swarm.analysis.budget import Budget
-    from pytest_swarm.measure.measurement import results_directory
-    from pytest_swarm.measure.result import MeasureConfig
-    from pytest_swarm.stack.verdict.explainers import RELEASE_EXPLAINERS
-    from pytest_swarm.watch.verdict import DeployExplainer
-
-    item = request.node
-    results = results_directory(root.resolve(), item.nodeid, name)
-    explainers = (*RELEASE_EXPLAINERS, DeployExplainer())
-    return MeasureConfig(
-        item.nodeid,
-        results,
-        budget_of(item),
-        name,
-        location_of(item),
-        tests_shutdown=tests_shutdown,
-        explainers=explainers,
-        stops_workers=not session_of(request.config).options.no_shutdown_check,
-        marked_budget=marked_budget(item) or Budget(),
-    )
-
-
-def _stack_schemas(swarm: Swarm, namespace: str) -> SchemaWatch:
-    from pytest_swarm.stack.database.schemas import StackSchemas
-
-    return StackSchemas(swarm, namespace)
-
-
-def _load_sweeps(load: ServiceLoad, schemas: SchemaWatch | None) -> Sweeps:
-    from pytest_swarm.stack.sweeps.load_sweeps import LoadSweeps
-
-    return LoadSweeps(load, schemas)
 
 
 def _recording(request: pytest.FixtureRequest, fixture: Measuring) -> Measuring:

@@ -90,7 +90,7 @@ def test_of_those_parts_a_plain_test_loads_only_the_explainers() -> None:
     fixtures = ast.parse((ROOT / "pytest_swarm/plugin/fixtures.py").read_text("utf-8"))
     functions = {node.name: node for node in fixtures.body if isinstance(node, ast.FunctionDef)}
     lines = ["import sys, pytest_swarm.plugin.fixtures", "from pytest_swarm import Cluster, ExistingSwarm, Load"]
-    for name in ("swarm_host", "swarm_node_image", "swarm", "_boot", "_swarm_isolation", "load", "_configure"):
+    for name in ("swarm_host", "swarm_node_image", "swarm", "_boot", "_swarm_isolation", "load"):
         lines += [ast.unparse(node) for node in statements(functions[name]) if isinstance(node, ast.ImportFrom)]
     command = [sys.executable, "-c", "\n".join([*lines, "print(*sys.modules)"])]
     loaded = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True).stdout.split()
