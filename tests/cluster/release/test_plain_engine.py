@@ -199,7 +199,8 @@ def test_an_interrupt_removes_everything_and_the_next_run_what_a_kill_left(
     )
 
 
-def test_the_example_runs_a_test_against_each_combination(shop: Path) -> None:
+def test_the_example_runs_a_test_against_each_combination(shop: Path, monkeypatch) -> None:
+    monkeypatch.delenv("PYTEST_ADDOPTS", raising=False)  # options such as -v change the output that is parsed
     (example,) = [each.source for each in examples("python") if "compose_switch" in each.source]
     source = example.replace("shop:2", "stack-shop:2").replace(', json={"item": "tea"}', "")
     (shop / "test_shop.py").write_text(source)

@@ -100,7 +100,8 @@ def test_the_version_is_chosen_behind_the_stacks_own_proxy(tmp_path: Path, swarm
     assert result.returncode == 1
 
 
-def test_the_example_runs_a_test_against_each_combination(tmp_path: Path, swarm_engine: str) -> None:
+def test_the_example_runs_a_test_against_each_combination(tmp_path: Path, swarm_engine: str, monkeypatch) -> None:
+    monkeypatch.delenv("PYTEST_ADDOPTS", raising=False)  # options such as -v change the output that is parsed
     page = CHECKOUT / "docs/commands/version-skew.md"
     sources = [each.source for each in examples("python") if each.path == page]
     example = "\n".join(each for each in sources if "_switch" in each)  # the last base_url wins
