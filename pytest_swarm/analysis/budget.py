@@ -13,6 +13,7 @@ from decimal import ROUND_UP, Context, Decimal
 from typing import TYPE_CHECKING, Any, Literal
 
 from pytest_swarm.runtime.errors import SwarmError
+from pytest_swarm.runtime.messages import nearest_name
 from pytest_swarm.runtime.values import parse_number, parse_seconds, short_repr
 from swarm_loadgen.record import LOST_CLASSES
 
@@ -298,6 +299,8 @@ def normalized_key(name: str) -> str:
         raise BadBudget(f"downtime needs the name of a service: write {_DOWNTIME_FORMS}")
     key = name.replace("-", "_")
     if not is_figure(key):
+        if similar := nearest_name(key.partition(".")[0], [*_METRICS, _DOWNTIME, *_COMMON_PERCENTILES]):
+            raise BadBudget(f"unknown key {name!r}: did you mean {similar}?")
         raise BadBudget(f"unknown key {name!r}: expected one of {', '.join(_METRICS)}, downtime, or p1 to p99")
     return key
 

@@ -164,6 +164,11 @@ class LoadGenerator:
         self.stop_sending()
         wait_until(self._ended, what="the end of the load", timeout=self._drain_seconds)
 
+    def end_early(self) -> LoadOutput:
+        """Drain the load, whatever is left of its requests or its duration, and return its output."""
+        self.drain()
+        return self.output()
+
     def has_ended(self) -> bool:
         return self.has_output or not self._launcher.is_running()
 
@@ -220,7 +225,7 @@ class LoadGenerator:
             wait_until(ended, what="the reads of the writes", timeout=seconds + self._trial_seconds)
 
     def stop_sending(self) -> None:
-        """Make an open-ended load finish its in-flight requests and write its summary."""
+        """Make the load finish its in-flight requests and write its summary."""
         (self._files / STOP_FILE).touch()
 
     @property

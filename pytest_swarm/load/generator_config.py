@@ -67,7 +67,6 @@ def build_config(
 ) -> Config:
     """Build the configuration. `files` and `results` are folders as the generator sees them."""
     request = settings.request.with_user_agent(_user_agent())
-    can_be_stopped = settings.is_open_ended or settings.locustfile is not None
     numbers = distinct_routes(settings.routes)
     return Config(
         workload=workload,
@@ -77,7 +76,7 @@ def build_config(
         run_id=run_id,
         results=results,
         targets_file=f"{files}/{FILE_NAME}",
-        stop_file=f"{files}/{STOP_FILE}" if can_be_stopped else "",
+        stop_file=f"{files}/{STOP_FILE}",
         control=control,
         requests=settings.requests,
         deadline=settings.deadline,

@@ -163,6 +163,10 @@ class UserFileGenerator(LoadGenerator):
         waited = self._launcher.now() - change_ended
         return dataclasses.replace(super().finish(max(after - waited, 0.0)), ended_early=ended_early)
 
+    def end_early(self) -> LoadOutput:
+        self.sweeps.end()
+        return super().end_early()
+
     def output(self) -> LoadOutput:
         self._secrets.read()
         return dataclasses.replace(

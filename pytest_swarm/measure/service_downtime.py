@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import dataclasses
-import difflib
 from collections.abc import Collection, Sequence
 
 from pytest_swarm.analysis.audits.accepted_downtime import Acceptance, accept_downtime
@@ -19,6 +18,7 @@ from pytest_swarm.measure.observers.task_spans import name_in_stack
 from pytest_swarm.measure.observers.watched_services import WatchedService
 from pytest_swarm.measure.service_load import ServiceLoad
 from pytest_swarm.runtime.errors import is_expected
+from pytest_swarm.runtime.messages import nearest_name
 from pytest_swarm.runtime.values import short_repr
 
 __tracebackhide__ = is_expected
@@ -34,8 +34,8 @@ def require_known_services(budget: Budget, swarm: Swarm, measured: Collection[Se
         known.update(swarm.stack_facts[service.deployment.stack].declared_services)
     for name in budget.downtimes:
         if name not in known:
-            similar = difflib.get_close_matches(name, known, n=1)
-            advice = f"did you mean {similar[0]}?" if similar else f"use one of {', '.join(sorted(known))}"
+            similar = nearest_name(name, known, min_similarity=0.6)
+            advice = f"did you mean {similar}?" if similar else f"use one of {', '.join(sorted(known))}"
             raise BadLoad(f"the budget key downtime names the unknown service {short_repr(name)}: {advice}")
 
 

@@ -206,11 +206,9 @@ class ServiceTarget:
         __tracebackhide__ = True
         load, observers = self._started
         self._end_change()
-        if isinstance(load.generator, UserFileGenerator):
-            load.generator.begin_cooldown(self._after_users)
         try:
             with self._timed("cooldown"):
-                output, route = self._cool_down()
+                output, route = self._end_early() if change.has_test_raised else self._cool_down()
         except BaseException as error:
             self._discard(error)
             raise
@@ -289,12 +287,25 @@ class ServiceTarget:
         self._during_change.close()
         self._operations_end = len(self.swarm.operations)
 
+    @property
+    def _shown_name(self) -> str:
+        return self._started.observers.facts.name if has_local_network(self.swarm) else self.service.deployment.name
+
+    def _end_early(self) -> tuple[LoadOutput, ServiceRoute]:
+        """Wait only for the in-flight requests. The sweeps that would follow the load are left out."""
+        output = self._started.load.generator.end_early()
+        if self._sweeps is not None:
+            self._sweeps.close()
+        return output, ServiceRoute(self._shown_name)
+
     def _cool_down(self) -> tuple[LoadOutput, ServiceRoute]:
         """Let the load end. Behind a proxy, check meanwhile where the proxy sends the requests."""
         swarm = self.swarm
         service = self.service
-        load, observers = self._started
-        name = observers.facts.name if has_local_network(swarm) else service.deployment.name
+        load = self._started.load
+        if isinstance(load.generator, UserFileGenerator):
+            load.generator.begin_cooldown(self._after_users)
+        name = self._shown_name
         seconds = self._cooldown_left()
         if not load.is_proxied:
             task_changes = [transition.time for transition in service.transitions]

@@ -10,11 +10,7 @@ import pytest
 
 from pytest_swarm.cluster.local import Cluster, during_test
 from pytest_swarm.plugin.errors import as_failure
-from pytest_swarm.plugin.markers import (
-    SHUTDOWN_KEY,
-    budget_of,
-    ended_runs,
-)
+from pytest_swarm.plugin.markers import SHUTDOWN_KEY, budget_of, completed_runs
 from pytest_swarm.plugin.shutdown import ShutdownAfterTest
 from pytest_swarm.plugin.stash import session_of
 from pytest_swarm.runtime.waiting import DeadlineExceeded
@@ -44,7 +40,7 @@ def isolate(request: pytest.FixtureRequest) -> Iterator[None]:
             with contextlib.suppress(DeadlineExceeded):
                 cluster.wait_answering()
         item = request.node
-        shutdown = ShutdownAfterTest(item, cluster, before, lambda: ended_runs(item), lambda: budget_of(item))
+        shutdown = ShutdownAfterTest(item, cluster, before, lambda: completed_runs(item), lambda: budget_of(item))
         item.stash[SHUTDOWN_KEY] = shutdown
         try:
             with during_test(cluster) if is_local(cluster) else contextlib.nullcontext():

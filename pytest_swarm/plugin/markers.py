@@ -101,10 +101,15 @@ def ended_runs(item: pytest.Item) -> list[Run]:
     return [run for fixture in item.stash.get(LOADS_KEY, []) for run in fixture.runs if run.has_ended]
 
 
+def completed_runs(item: pytest.Item) -> list[Run]:
+    """Return the ended runs that no exception of the test has cut short."""
+    return [run for run in ended_runs(item) if not run.result.change.has_test_raised]
+
+
 def require_completed_load(item: pytest.Item) -> None:
     """Fail a test whose budget was never applied: it would pass without having measured anything."""
     marked = marked_budget(item)
-    if marked is None or ended_runs(item):
+    if marked is None or completed_runs(item):
         return
     shutdown = item.stash.get(SHUTDOWN_KEY, None)
     if set(marked.limits) != {ABANDONED_KEY} or shutdown is None or not shutdown.explicit_checks:

@@ -7,6 +7,8 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
 
+import pytest
+
 from pytest_swarm.analysis.audits.writes import WritesAudit
 from pytest_swarm.analysis.budget import Budget, Verdict, breach_report
 from pytest_swarm.analysis.causes.causes import LossCause
@@ -21,6 +23,10 @@ from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.result import ChangeOutcome, Location, Result, Status
 from pytest_swarm.runtime.aliases import with_aliases
 from pytest_swarm.runtime.errors import SwarmError
+from pytest_swarm.runtime.host.error_format import format_error
+
+_ERRORS_OF_A_TEST = (Exception, pytest.fail.Exception, pytest.skip.Exception)
+"""Any other exception, such as that of Ctrl-C, stops the load without a result."""
 
 
 class BudgetBroken(SwarmError, AssertionError):
@@ -52,6 +58,9 @@ class Run:
 
     def __exit__(self, kind: object, error: BaseException | None, trace: TracebackType | None) -> None:
         __tracebackhide__ = True
+        if isinstance(error, _ERRORS_OF_A_TEST):
+            self._end_after(error)
+            return
         if error is not None:
             self._measurement.target.abort(error)
             return
@@ -61,6 +70,17 @@ class Run:
         if result.broken:
             self.breach = BudgetBroken(breach_report(result.broken, self.explain()))
             raise self.breach
+
+    def _end_after(self, error: BaseException) -> None:
+        """End the load at once, and keep its result. The error stays as it is, because the test may match its text."""
+        __tracebackhide__ = True
+        reason = f"the load ended early, because the test raised {type(error).__name__} inside the with block"
+        try:
+            self._result = self._measurement.finish(ChangeOutcome(cut_short=reason, has_test_raised=True))
+        except InvalidRun:
+            raise  # the load was interrupted, which may have caused the test's error
+        except Exception as second:  # noqa: BLE001 - the test's own error is what counts
+            error.add_note(f"The load has no result: {format_error(second, for_test=True) or repr(second)}")
 
     def apply_change(self, change: Callable[[Any], ChangeOutcome]) -> None:
         """As `with run: change()`, for a change that adds audits."""
@@ -75,7 +95,7 @@ class Run:
 
     @property
     def has_ended(self) -> bool:
-        """Whether the load ran to its end, and has a result."""
+        """Whether the load has ended, and has a result."""
         return self._result is not None
 
     @property

@@ -14,6 +14,7 @@ Text from users and servers goes into parameters, which are never interpreted.
 
 from __future__ import annotations
 
+import difflib
 from collections.abc import Callable, Iterable
 
 
@@ -84,6 +85,13 @@ class Spelled(Message):
 
 def counted(count: int, noun: str) -> str:
     return f"{count or 'no'} {noun}{'' if count == 1 else 's'}"
+
+
+def nearest_name(word: str, known: Iterable[str], min_similarity: float = 0.7) -> str:
+    """Return the known name that a misspelt word most likely means, or "" if none is similar."""
+    by_lower_case = {name.lower(): name for name in known}
+    matches = difflib.get_close_matches(word.lower(), by_lower_case, n=1, cutoff=min_similarity)
+    return by_lower_case[matches[0]] if matches else ""
 
 
 class _Field:

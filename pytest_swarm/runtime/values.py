@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import datetime
-import difflib
 import math
 import numbers
 import reprlib
@@ -15,7 +14,7 @@ from typing import Annotated, Any, TypeAlias
 import durationpy
 
 from pytest_swarm.runtime.errors import ExpectedError
-from pytest_swarm.runtime.messages import Message
+from pytest_swarm.runtime.messages import Message, nearest_name
 
 MAX_TEXT_LENGTH = 1_000_000
 """Of one text, and of all texts in one list or mapping."""
@@ -50,11 +49,11 @@ def wrong_type(setting: str, value: object, expected: str) -> BadArgument:
 def unknown_keyword(owner: str, keyword: str, known: Collection[str], hints: Mapping[str, str]) -> BadArgument:
     """Return an error that suggests a keyword. `hints` has the advice for the names that other tools use."""
     keyword = keyword[:_MAX_NUMBER_LENGTH]
-    similar = difflib.get_close_matches(keyword.lower(), known, n=1, cutoff=0.7)
+    similar = nearest_name(keyword, known)
     if keyword in hints:
         advice = f": {hints[keyword]}"
     elif similar:
-        advice = f": did you mean {similar[0]}?"
+        advice = f": did you mean {similar}?"
     else:
         advice = f"; it has {', '.join(known)}"
     return BadArgument(f"{owner} has no setting {keyword!r}{advice}")

@@ -54,7 +54,7 @@ class Undo:
 
 @dataclasses.dataclass(frozen=True)
 class ChangeOutcome:
-    """How a change ended. Only a deploy command sets the fields from `command` to `cut_short`."""
+    """How a change ended. Only a deploy command sets the fields from `command` to `undo`."""
 
     failure: str = ""
     """Why the orchestrator did not complete the change."""
@@ -68,6 +68,8 @@ class ChangeOutcome:
     undo: Undo | None = None
     cut_short: str = ""
     """Why the load ended before the change did."""
+    has_test_raised: bool = False
+    """Whether an exception left the test's `with` block, so that the load ends without a cooldown."""
     audits: Audits = dataclasses.field(default_factory=Audits)
 
 

@@ -94,7 +94,9 @@ class UrlTarget:
         __tracebackhide__ = True
         self.end_deploy()
         self._monitor = None  # In a long run, the report needs its memory.
-        if not self._is_stopping:
+        if change.has_test_raised:
+            self.generator.drain()
+        elif not self._is_stopping:
             self.generator.finish(self.options.after)
         elif self.workload.read_back and self.generator.has_output and not change.was_interrupted:
             self._read_writes()

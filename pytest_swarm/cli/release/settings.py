@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import difflib
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
@@ -13,6 +12,7 @@ from pytest_swarm.analysis.audits.release.acceptance import FAILED_RESTART, Know
 from pytest_swarm.analysis.audits.release.skew import CauseCode
 from pytest_swarm.cli.release.settings_file import read_settings
 from pytest_swarm.runtime.host.entry_point import UsageError
+from pytest_swarm.runtime.messages import nearest_name
 
 _ACCEPT = "accept"
 _NO_KEYS = ("help", "no_settings")
@@ -125,4 +125,5 @@ def _require_one_of(key: str, word: str, known: Collection[str]) -> None:
 
 
 def _closest(word: str, known: Collection[str]) -> str:
-    return next((f"did you mean {match!r}?" for match in difflib.get_close_matches(word.lower(), known, 1)), "")
+    similar = nearest_name(word, known, min_similarity=0.6)
+    return f"did you mean {similar!r}?" if similar else ""

@@ -44,6 +44,11 @@ class RequestBudget:
     def close(self) -> None:
         self._is_closed = True
 
+    def cancel(self) -> None:
+        """Close the budget, and withdraw the requests that have not started, so that they do not count as unsent."""
+        self._limit = None
+        self.close()
+
     @property
     def total(self) -> int:
         return self.started if self._limit is None else self._limit

@@ -186,10 +186,14 @@ class Run:
         while not budget.is_spent and CLOCK.now() < hard_deadline:
             gevent.sleep(pause)
             self._records.flush()
-            if time.monotonic() > deadline or (config.stop_file and Path(config.stop_file).exists()):
+            if time.monotonic() > deadline:
                 budget.close()
-                # The plugin is waiting for the last responses.
-                pause = _DRAIN_POLL_SECONDS
+            elif config.stop_file and Path(config.stop_file).exists():
+                budget.cancel()
+            else:
+                continue
+            # The plugin is waiting for the last responses.
+            pause = _DRAIN_POLL_SECONDS
         reason = f"not sent within the deadline of {config.deadline:g} s"
         for number in budget.untaken():
             self._records.write(self._unsent(number, Moment.now(), reason))
