@@ -68,8 +68,11 @@ class Row:
             "": "REGRESSION" if self.is_regression else "",
         }
 
-    def __str__(self) -> str:
-        return f"{self.run}: {self.key} was {self._format(self.baseline)}, is {self._format(self.now)}"
+    def describe(self, baseline: str) -> str:
+        """Return the metric and its two values in words. `baseline` is the baseline's name."""
+        then = "not measured" if self.baseline is None else self._format(self.baseline)
+        now = "not measured" if self.now is None else self._format(self.now)
+        return f"{self.key} was {then} in baseline {baseline}, and is {now} now (it may rise by {self._allowed()})"
 
     def _change(self) -> str:
         if self.baseline is None or self.now is None:
@@ -103,18 +106,30 @@ class Comparison:
     """Whether a regression fails the session."""
     ambiguous: tuple[str, ...] = ()
     """Baseline runs whose short name matches several tests of this session."""
+    baseline: str = ""
+    """The baseline's name."""
 
     @property
     def regressions(self) -> list[str]:
         """One message for each regression, and for each run that a gate could not compare."""
-        ambiguous = [
+        worse = [f"{row.run}: {row.describe(self.baseline)}" for row in self.rows if row.is_regression]
+        return [*worse, *self.obstacles]
+
+    def regressions_of(self, run: str) -> list[str]:
+        """Return a message for each metric of this run that has regressed."""
+        return [row.describe(self.baseline) for row in self.rows if row.run == run and row.is_regression]
+
+    @property
+    def obstacles(self) -> list[str]:
+        """Why a gate could not compare some runs, or any."""
+        if not self.is_gate:
+            return []
+        if not self.rows and not self.ambiguous:
+            return [f"no run of this session has a counterpart in baseline {self.baseline}: nothing was compared"]
+        return [
             f"{run}: several tests of this session have this name in the baseline: save it again with --swarm-save"
             for run in self.ambiguous
-            if self.is_gate
         ]
-        if self.is_gate and not self.rows and not ambiguous:
-            return ["no run of this session has a counterpart in the baseline: nothing was compared"]
-        return [str(row) for row in self.rows if row.is_regression] + ambiguous
 
 
 def parse_tolerances(text: str) -> Mapping[str, Tolerance]:

@@ -88,9 +88,10 @@ class Reporter:
     def record(self, result: Result, status: int) -> int:
         """Add the command's only result, and print its verdict. Return the exit status, which a baseline may change."""
         session = self.session
-        add_result(session, result)
-        session.fails_on_baseline = has_regressed(session)
-        status = status or FAILED if session.fails_on_baseline else status
+        name = add_result(session, result)
+        if has_regressed(session) and session.comparison is not None:
+            session.regressions = [*session.comparison.regressions_of(name), *session.comparison.obstacles]
+            status = status or FAILED
         session.any_failed = session.has_failed = status != PASSED
         if session.has_failed:
             self.console.stop_being_quiet()
@@ -137,7 +138,7 @@ class Reporter:
         return status
 
     def _print_verdict(self, result: Result) -> None:
-        conclusion, problems = verdict_of(result, self.session.dialect, has_regressed=self.session.fails_on_baseline)
+        conclusion, problems = verdict_of(result, self.session.dialect, self.session.regressions)
         for line in warnings(conclusion, problems):
             self.console.alert(line)
         lines = brief(conclusion, problems, self._page, _logs_in(result.config.results))

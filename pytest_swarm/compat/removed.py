@@ -17,6 +17,8 @@ from pytest_swarm.cluster.node import Node, NodePlan, start_nodes
 from pytest_swarm.report.terminal import without_repetition
 from pytest_swarm.runtime.host.containers import without_reaper
 from pytest_swarm.runtime.host.engine_address import engine_environment
+from pytest_swarm.session.reports import write_reports
+from pytest_swarm.session.session import Session
 
 if TYPE_CHECKING:
     import docker
@@ -32,6 +34,12 @@ Attributes = dict[int, bytes]
 REMOVE_INGRESS_SCRIPT = "add table ip swarm\ndelete table ip swarm\nadd table netdev swarm\ndelete table netdev swarm\n"
 _TESTCONTAINERS_LOCK = threading.Lock()
 REMOVE_NAMES_SCRIPT = "add table ip swarm_names\ndelete table ip swarm_names\n"
+
+
+def conclude(session: Session, reporter: Any) -> None:
+    """Write the reports, and print their lines with pytest's terminal reporter."""
+    for line in write_reports(session):
+        reporter.write_line(line)
 
 
 def new_container(image: str) -> DockerContainer:

@@ -717,7 +717,7 @@ RENAMED = {
     },
     "pytest_swarm.report.timeline": {"draw_up": "build_timeline"},
     "pytest_swarm.session.outcome": {"Outcome": "ProcessOutcome"},
-    "pytest_swarm.session.reports": {"conclude": "pytest_swarm.plugin"},
+    "pytest_swarm.session.reports": {"conclude": "pytest_swarm.compat.removed"},
     "pytest_swarm.session.session": {
         "SESSION_KEY": "pytest_swarm.plugin.stash",
         "session_of": "pytest_swarm.plugin.stash",

@@ -14,13 +14,14 @@ from typing import Any
 import pytest
 
 from pytest_swarm.options import ENGINE_NAMES, Options
-from pytest_swarm.plugin import attempts, errors, fixtures, locust_plugin, markers, options, workers
+from pytest_swarm.plugin import attempts, ending, errors, fixtures, locust_plugin, markers, options, workers
 from pytest_swarm.plugin.stash import SESSION_KEY, session_of
 from pytest_swarm.runtime.messages import counted
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.session.session import Session
 
-_EXITS_WITHOUT_FAILURE = (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED)
+_SECTION_KEY = pytest.StashKey[list[str]]()
+"""The lines of the section `swarm` in pytest's summary."""
 _FIXTURES_NAME = "pytest_swarm.fixtures"
 """Projects may name this plugin in `pytest_plugins` or with -p."""
 
@@ -56,6 +57,7 @@ def pytest_configure(config: pytest.Config) -> None:
         pytest_hook.pytest_configure(config)
     markers.register(config)
     session = Session(options.resolve(config.getoption, os.environ, config.getini), Progress.on_standard_error())
+    session.is_pytest = True
     session.progress.is_brief = config.getoption("verbose", 0) <= 0
     config.stash[SESSION_KEY] = session
     config.pluginmanager.register(workers.FigureCollector(session), "swarm_figures")
@@ -80,25 +82,19 @@ def pytest_sessionstart(session: pytest.Session) -> None:
             raise pytest.UsageError(str(error)) from None
 
 
-@pytest.hookimpl(wrapper=True, tryfirst=True)
-def pytest_sessionfinish(session: pytest.Session) -> Generator[None]:
+@pytest.hookimpl(wrapper=True, tryfirst=True, specname="pytest_sessionfinish")
+def pytest_sessionfinish_first(session: pytest.Session) -> Generator[None]:
     workers.send_outcome(session.config)
-    own = session_of(session.config)
-    if own.baseline is not None:
-        from pytest_swarm.session.comparison import has_regressed
-
-        if has_regressed(own):
-            _fail(session)
-    own.has_failed = session.exitstatus not in _EXITS_WITHOUT_FAILURE
     yield
-    # During the yield, `pytest_terminal_summary` has written the reports.
-    if own.lacks_reports:
-        _fail(session)
 
 
-def _fail(session: pytest.Session) -> None:
-    if session.exitstatus in _EXITS_WITHOUT_FAILURE:
-        session.exitstatus = pytest.ExitCode.TESTS_FAILED
+@pytest.hookimpl(trylast=True)
+def pytest_sessionfinish(session: pytest.Session) -> None:
+    """Runs after the fixtures of an interrupted test have ended, and after other plugins have set the exit status."""
+    reporter = session.config.pluginmanager.get_plugin("terminalreporter")
+    # A worker would append a verdict of only its own tests to GitHub's step summary.
+    if reporter is not None and not workers.is_worker(session.config):
+        session.config.stash[_SECTION_KEY] = ending.end_session(session_of(session.config), session, reporter)
 
 
 @pytest.hookimpl(optionalhook=True)
@@ -154,6 +150,13 @@ def pytest_itemcollected(item: pytest.Item) -> None:
         item.add_marker(markers.CLUSTER)
 
 
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> Generator[None]:
+    yield
+    # Other plugins have now added their markers, and deselected tests.
+    markers.reject_mistakes(items)
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_finish(session: pytest.Session) -> None:
     markers.restore_release_order(session.items)
@@ -165,8 +168,6 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     session_of(item.config).progress.durations.test = item.nodeid
     session_of(item.config).progress.is_mid_line = True
     attempts.begin_attempt(item)
-    # A bad marker fails the test before a cluster boots.
-    markers.marked_budget(item)
 
 
 @pytest.hookimpl(wrapper=True)
@@ -213,29 +214,13 @@ def pytest_runtest_makereport(
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
-    if workers.is_worker(config):  # it would append a verdict of only its own tests to GitHub's step summary
-        return
-    session = session_of(config)
     if config.getoption("durations") is not None:
         # pytest lists these among its own durations, and does not count reports under "" as test outcomes.
-        steps = [StepReport(step.seconds, step.name) for step in session.progress.durations.steps]
+        steps = [StepReport(step.seconds, step.name) for step in session_of(config).progress.durations.steps]
         terminalreporter.stats.setdefault("", []).extend(steps)
-    if terminalreporter.stats.keys() & {"failed", "error"}:
-        from pytest_swarm.plugin.failures import collect_failures
+    if lines := config.stash.get(_SECTION_KEY, []):
+        from pytest_swarm.report.terminal import REGRESSION
 
-        collect_failures(session, terminalreporter)
-    with errors.as_line(session, terminalreporter):
-        conclude(session, terminalreporter)
-
-
-def conclude(session: Session, reporter: pytest.TerminalReporter) -> None:
-    """Write the reports, and print the section `swarm` if there is anything to show."""
-    if session.is_unused:
-        return
-    from pytest_swarm.report.terminal import REGRESSION
-    from pytest_swarm.session.reports import write_reports
-
-    for number, line in enumerate(write_reports(session)):
-        if number == 0:
-            reporter.section("swarm")
-        reporter.write_line(line, red=line.startswith(REGRESSION))
+        terminalreporter.section("swarm")
+        for line in lines:
+            terminalreporter.write_line(line, red=line.startswith(REGRESSION))

@@ -42,17 +42,3 @@ def shorten(item: pytest.Item, call: pytest.CallInfo[Any]) -> None:
         where = f"{item.location[0]}:{lines[-1]}: " if lines else ""
         failure = pytest.fail.Exception(f"{where}{format_error(error, for_test=True)}", pytrace=False)
         call.excinfo = pytest.ExceptionInfo.from_exception(failure.with_traceback(error.__traceback__))
-
-
-@contextlib.contextmanager
-def as_line(session: Session, reporter: pytest.TerminalReporter) -> Iterator[None]:
-    """If a report cannot be written, print the error as one line, and fail the session."""
-    try:
-        yield
-    except Exception as error:
-        from pytest_swarm.runtime.host.error_format import format_error
-
-        if not (message := format_error(error)):
-            raise
-        session.lacks_reports = True
-        reporter.write_line(f"some reports were not written: {message}", red=True)

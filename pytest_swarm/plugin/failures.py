@@ -7,7 +7,6 @@ from collections.abc import Sequence
 import pytest
 
 from pytest_swarm.plugin.markers import LOSS_BUDGET
-from pytest_swarm.plugin.workers import is_controller
 from pytest_swarm.session.session import Session
 
 SECTION = "swarm: the cluster when it failed"
@@ -49,10 +48,8 @@ def record_failure(session: Session, item: pytest.Item, report: pytest.TestRepor
 
 def _describe(report: pytest.TestReport, item: pytest.Item, clusters: Sequence[object]) -> None:
     """Add what only this process knows. A worker's report takes such attributes to the controller."""
-    fixtures = _FIXTURES.intersection(getattr(item, "fixturenames", ()))
-    uses_plugin = bool(fixtures or item.get_closest_marker(LOSS_BUDGET))
-    vars(report)["swarm_is_used"] = uses_plugin
-    if not uses_plugin:
+    vars(report)["swarm_is_used"] = uses_plugin(item)
+    if not uses_plugin(item):
         return
     from pytest_swarm.plugin.failed_tests import masked_error
 
@@ -64,15 +61,18 @@ def _describe(report: pytest.TestReport, item: pytest.Item, clusters: Sequence[o
         vars(report)["swarm_commits"] = list(compared[-1].lines())
 
 
-def collect_failures(session: Session, reporter: pytest.TerminalReporter) -> None:
-    """Give the session all failed tests, unless it has nothing to do with the plugin."""
-    reports = [*reporter.stats.get("failed", ()), *reporter.stats.get("error", ())]
-    if not is_controller(reporter.config):
-        return
-    # Of a file that was not collected, or a worker that crashed, only the options show whether it needs the plugin.
-    is_requested = session.options.report_dir is not None or session.options.nodes_given
-    if session.is_unused and not any(getattr(report, "swarm_is_used", is_requested) for report in reports):
-        return
-    from pytest_swarm.plugin.failed_tests import summarize_failures
+def uses_plugin(item: pytest.Item) -> bool:
+    fixtures = _FIXTURES.intersection(getattr(item, "fixturenames", ()))
+    return bool(fixtures or item.get_closest_marker(LOSS_BUDGET))
 
-    session.failed_tests = summarize_failures(reports, reporter.config)
+
+def is_requested(session: Session) -> bool:
+    """Whether the options show that the session needs the plugin, even if no test got far enough to use it."""
+    return session.options.report_dir is not None or session.options.nodes_given
+
+
+def wants_failures(session: Session, reports: Sequence[pytest.TestReport | pytest.CollectReport]) -> bool:
+    """Whether these failures belong in the plugin's reports. They do not if the session has nothing to do with it."""
+    # The report of a file that was not collected, or of a worker that crashed, does not say whether it uses the plugin.
+    is_used = any(getattr(report, "swarm_is_used", is_requested(session)) for report in reports)
+    return bool(reports) and (is_used or not session.is_unused)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
@@ -10,6 +11,7 @@ import pytest
 
 from pytest_swarm.analysis.budget import ABANDONED_KEY, BadBudget, Budget
 from pytest_swarm.plugin.stash import session_of
+from pytest_swarm.runtime.messages import nearest_name
 
 if TYPE_CHECKING:
     from pytest_swarm.plugin.load import Load
@@ -33,6 +35,8 @@ MARKERS = (
     "must stay within; overrides the same keys of --swarm-loss-budget",
     f"{VERSION_SKEW}: run the test against each combination of the old and the new version, through base_url",
 )
+_USED_BY = {LOSS_BUDGET: {"load", "watch"}, VERSION_SKEW: {"version_switch", "compose_switch"}}
+"""The fixtures whose tests pass without checking much if the marker is misspelt."""
 HAS_PASSED_KEY: pytest.StashKey[bool] = pytest.StashKey()
 LAST_REQUESTS_KEY: pytest.StashKey[Callable[[], list[str]]] = pytest.StashKey()
 """Returns the last requests of a test that is marked `version_skew`."""
@@ -77,6 +81,34 @@ def marked_budget(item: pytest.Item) -> Budget | None:
             raise pytest.fail.Exception(f"the marker {LOSS_BUDGET} of {item.name}: {error}", pytrace=False) from None
         budget = outer if budget is None else budget.over(outer)
     return budget
+
+
+def reject_mistakes(items: list[pytest.Item]) -> None:
+    """Turn each test with a bad or misspelt marker into an error of the collection, so that no cluster boots."""
+    accepted = []
+    for item in items:
+        try:
+            marked_budget(item)
+            _require_known_markers(item)
+        except pytest.fail.Exception as error:
+            report = pytest.CollectReport(item.nodeid, "failed", str(error), [], swarm_is_used=True)
+            item.ihook.pytest_collectreport(report=report)
+        else:
+            accepted.append(item)
+    items[:] = accepted
+
+
+def _require_known_markers(item: pytest.Item) -> None:
+    """Fail a test that needs one of the plugin's markers, and has an unregistered one of almost that name instead."""
+    fixtures = set(getattr(item, "fixturenames", ()))
+    missing = [name for name, users in _USED_BY.items() if fixtures & users and not item.get_closest_marker(name)]
+    if not missing:
+        return
+    registered = {re.split(r"[:(]", line)[0].strip() for line in item.config.getini("markers")}
+    for marker in item.iter_markers():
+        if marker.name not in registered and (meant := nearest_name(marker.name, missing, min_similarity=0.8)):
+            advice = f"did you mean {meant}? If not, register it under `markers` in pytest's configuration"
+            pytest.fail(f"unknown marker {marker.name!r} on {item.name}: {advice}", pytrace=False)
 
 
 def budget_of(item: pytest.Item) -> Budget:

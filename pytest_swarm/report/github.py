@@ -11,7 +11,17 @@ from typing import TYPE_CHECKING
 from pytest_swarm.analysis.baseline import Comparison
 from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.report import run_text
-from pytest_swarm.report.headline import Headline, has_failed, has_passed, headline, is_good, unexplained_failures
+from pytest_swarm.report.headline import (
+    Headline,
+    has_failed,
+    has_passed,
+    headline,
+    is_failure,
+    is_good,
+    result_word,
+    shown_conclusion,
+    unexplained_failures,
+)
 from pytest_swarm.report.model import RunSummary, Summary
 from pytest_swarm.report.terminal import stand_in_footnote
 from pytest_swarm.runtime.one_line import one_line
@@ -30,34 +40,38 @@ _MARKUP = re.compile(r"[\\`*~|]|(?<=\])\(|:(?=//)|(?<=www)\.|(?<!\w)_|_(?!\w)")
 """Characters that Markdown would turn into a link, an image, a column or emphasis."""
 
 
-def step_summary(summary: Summary, comparison: Comparison | None, baseline: str = "", note: str = "") -> str:
+def step_summary(summary: Summary, comparison: Comparison | None, note: str = "") -> str:
     """Return the result, the failures, a table and the baseline comparison. The other runs' verdicts come last."""
     from tabulate import tabulate
 
     runs = summary.runs
-    failed_tests = {failure.test for failure in summary.failed_tests or ()}
     lines = _heading(headline(summary))
+    if comparison is not None and comparison.regressions:
+        lines += [*(f"- **{_cell(message)}**" for message in comparison.regressions), ""]
     for failure in unexplained_failures(summary):
         title = f"❌ {failure.test}: {failure.heading}"
         lines += _details(title, _preformatted([*failure.commits, *failure.error.splitlines()]), is_open=True)
     folded: list[str] = []
     for run in runs:
-        is_open = len(runs) == 1 or has_failed(run)
+        is_open = len(runs) == 1 or is_failure(run)
         target = lines if is_open else folded
         target += _details(f"{run.scenario} {run.load}", _verdict(run), is_open=is_open)
     for check in summary.shutdowns or ():
         explanation = _preformatted(check.result.explain().splitlines())
         lines += _details(f"{check.test} check_shutdown", explanation, is_open=not has_passed(check))
     if runs:
-        rows = [_row(run, has_test_failed=run.test in failed_tests) for run in runs]
+        rows = [_row(run) for run in runs]
         lines += ["### Requests lost", "", tabulate(rows, headers="keys", tablefmt="github", disable_numparse=True), ""]
     lines += [f"{footnote}\n" for footnote in stand_in_footnote(runs)]
     if comparison is not None:
-        lines += [f"### Compared with baseline {baseline}", "", *([f"Note: {_cell(note)}.", ""] if note else [])]
+        lines += [
+            f"### Compared with baseline {_cell(comparison.baseline)}",
+            "",
+            *([f"Note: {_cell(note)}.", ""] if note else []),
+        ]
         if comparison.rows:
             cells = [{name: _cell(text) for name, text in row.cells().items()} for row in comparison.rows]
             lines += [tabulate(cells, headers="keys", tablefmt="github", disable_numparse=True), ""]
-        lines += [*(f"- **{_cell(message)}**" for message in comparison.regressions), ""]
     return "\n".join([*lines, *folded]) + "\n"
 
 
@@ -73,8 +87,8 @@ def _heading(result: Headline) -> list[str]:
 
 
 def _verdict(run: RunSummary) -> list[str]:
-    conclusion = run.concluded
-    lines = _preformatted(unabridged(conclusion, run.problems))
+    conclusion = shown_conclusion(run, run.concluded)
+    lines = _preformatted(unabridged(conclusion, run.problems, result_word(run)))
     if conclusion.override_text:
         lines += [_cell(run_text.HOW_TO_TRY.format(name=conclusion.override_name)), ""]
         lines += _preformatted(conclusion.override_text.splitlines())
@@ -110,19 +124,23 @@ def append_summary(path: Path, text: str) -> None:
             file.write(content)
 
 
-def annotations_of(runs: Iterable[Result]) -> list[str]:
-    """Return an annotation for each run that was invalid or over budget, located at its test."""
-    return [_annotation(run) for run in runs if run.messages(Severity.INVALID) or run.broken]
-
-
-def failure_annotations(summary: Summary) -> list[str]:
-    """Return an annotation for each failed test that has none from its runs."""
-    annotated = {run.test for run in summary.runs if (run.violations or run.broken) and not run.expected}
-    return [
-        _error_command(failure.file, failure.line, failure.heading, f"{failure.test}: {failure.error}")
-        for failure in summary.failed_tests or ()
-        if failure.test not in annotated
-    ]
+def failure_annotations(summary: Summary, of_runs: Sequence[str], comparison: Comparison | None) -> list[str]:
+    """Return an annotation for each failure of the session. `of_runs` has each run's `run_annotation`."""
+    unexplained = {failure.test for failure in unexplained_failures(summary)}
+    annotated = set()
+    lines = []
+    for run, annotation in zip(summary.runs, of_runs, strict=True):
+        if annotation and has_failed(run) and run.test not in unexplained:
+            annotated.add(run.test)
+            lines.append(annotation)
+    for failure in summary.failed_tests or ():
+        if failure.test not in annotated:
+            lines.append(
+                _error_command(failure.file, failure.line, failure.heading, f"{failure.test}: {failure.error}")
+            )
+    for message in comparison.regressions if comparison else ():
+        lines.append(_error_command("", 0, "regression", message))
+    return lines
 
 
 def error_commands(annotations: Sequence[str]) -> list[str]:
@@ -134,9 +152,12 @@ def error_commands(annotations: Sequence[str]) -> list[str]:
     return lines
 
 
-def _annotation(run: Result) -> str:
+def run_annotation(run: Result) -> str:
+    """Return the annotation of a run that is invalid or over budget, located at its test; "" for any other run."""
     path, line = run.config.location
     violations = run.messages(Severity.INVALID)
+    if not (violations or run.broken):
+        return ""
     title = "invalid load" if violations else "loss budget broken"
     causes = "; ".join(violations or map(str, run.broken))
     message = f"{run.config.scenario} {run.config.name}: {causes}\n{run.explain()}"
@@ -148,9 +169,9 @@ def _error_command(path: str, line: int, title: str, message: str) -> str:
     return f"::error {where}title={_property(title)}::{_data(message)}"
 
 
-def _row(run: RunSummary, *, has_test_failed: bool) -> dict[str, str]:
+def _row(run: RunSummary) -> dict[str, str]:
     return {
-        "": _symbol(is_failure=has_test_failed or has_failed(run), is_good=is_good(run)),
+        "": _symbol(is_failure=is_failure(run), is_good=is_good(run)),
         "test": _cell(f"{run.scenario} {run.load}"),
         **run_text.request_figures(run),
         "steps": _cell(", ".join(f"{name} {duration}" for name, duration in run_text.durations(run))),

@@ -1,15 +1,26 @@
-"""Decides the first line of `report.html` and of GitHub's step summary, and whether a run is marked as good."""
+"""Decides the result that the terminal, `report.html` and GitHub's step summary show for a session and for each run.
+
+A run's own verdict knows nothing of its test or of a baseline. This module adds both, so that no report contradicts the
+exit status.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import NamedTuple
 
+from msgspec import structs
+
+from pytest_swarm.analysis.budget import OF_LOSSES
+from pytest_swarm.analysis.findings import Code
 from pytest_swarm.report.model import FailedTest, RunSummary, ShutdownSummary, Summary
 from pytest_swarm.runtime.messages import counted
 from pytest_swarm.verdict.model import Conclusion, Word
 
 _NO_BUDGET = "no budget"
+_EXPECTED = "expected failure"
 _FAILURES = (Word.FAILED, Word.INVALID, Word.INTERRUPTED)
+_CUT_SHORT = Code.CUT_SHORT().code
 
 
 class Headline(NamedTuple):
@@ -25,14 +36,15 @@ class Headline(NamedTuple):
 
 
 def headline(summary: Summary) -> Headline:
-    """Return the session's result. It is never good if a test or the session has failed."""
+    """Return the session's result. It is a failure if and only if a test, a run or the session has failed."""
     runs = summary.runs
-    checks = summary.shutdowns or []
-    if summary.conclusion:
+    if summary.conclusion and not summary.session_failure:
         return Headline(summary.conclusion.result, summary.conclusion.subject, True, summary.conclusion)
+    if _has_one_verdict(summary):
+        conclusion = shown_conclusion(runs[0], runs[0].concluded)
+        return Headline(result_word(runs[0]), conclusion.subject, is_good(runs[0]), conclusion)
+    checks = summary.shutdowns or []
     bad = sum(not is_good(run) for run in runs) + sum(not has_passed(check) for check in checks)
-    if len(runs) == 1 and not (checks or unexplained_failures(summary) or summary.session_failure):
-        return Headline(result_word(runs[0]), runs[0].concluded.subject, not bad, runs[0].concluded)
     sentences = [f"{counted(len(summary.failed_tests), 'test')} failed"] if summary.failed_tests else []
     if summary.session_failure:
         sentences.append(summary.session_failure)
@@ -40,9 +52,17 @@ def headline(summary: Summary) -> Headline:
         sentences.append(f"{_measured(summary)}: {f'{bad} with problems' if bad else 'all passed'}")
     else:
         sentences.append("No load completed")
-    if summary.failed_tests or summary.session_failure or any(map(has_failed, runs)):
+    if summary.failed_tests or summary.session_failure or any(map(is_failure, runs)):
         return Headline(Word.FAILED, ". ".join(sentences), False)
     return Headline("" if bad else Word.PASSED, ". ".join(sentences), not bad)
+
+
+def _has_one_verdict(summary: Summary) -> bool:
+    """Whether the session's only run says all that there is to say about its result."""
+    if len(summary.runs) != 1 or summary.shutdowns or summary.session_failure or unexplained_failures(summary):
+        return False
+    word = result_word(summary.runs[0])
+    return word in _FAILURES if summary.failed_tests else word != _EXPECTED
 
 
 def _measured(summary: Summary) -> str:
@@ -52,27 +72,64 @@ def _measured(summary: Summary) -> str:
 
 def unexplained_failures(summary: Summary) -> list[FailedTest]:
     """Return the failed tests that have no failed run or shutdown check to show why."""
-    explained = {run.test for run in summary.runs if has_failed(run)}
+    explained = {run.test for run in summary.runs if has_failed(run) and not _is_cut_short(run)}
     explained |= {check.test for check in summary.shutdowns or () if check.result.fault}
     return [failure for failure in summary.failed_tests or () if failure.test not in explained]
 
 
+def _is_cut_short(run: RunSummary) -> bool:
+    return any(finding.code == _CUT_SHORT for finding in run.findings or ())
+
+
+def _has_fault(run: RunSummary) -> bool:
+    """Whether the run is invalid or over budget, or its change has failed."""
+    return bool(run.has_change_failed or run.violations or run.broken or run.concluded.result in _FAILURES)
+
+
 def has_failed(run: RunSummary) -> bool:
-    """Whether the run is invalid or over budget, or its change has failed, and its test did not expect that."""
-    is_failure = run.has_change_failed or run.violations or run.broken or run.concluded.result in _FAILURES
-    return bool(is_failure) and not run.expected
+    """Whether the run has a fault that its test did not expect, by catching the error or by being marked `xfail`."""
+    return _has_fault(run) and not run.expected and run.test_failed is not False
+
+
+def is_failure(run: RunSummary) -> bool:
+    """Whether the run has failed, its test has, or the run is worse than its baseline."""
+    return has_failed(run) or bool(run.test_failed or run.regressions)
 
 
 def is_good(run: RunSummary) -> bool:
-    """Whether the run is conclusive and within its budget; without a budget, free of losses and duplicates."""
+    """Whether the run is conclusive and no failure; without a budget, also free of losses and duplicates."""
     has_unjudged_losses = not run.budget and bool(run.lost or run.classes.duplicate)
-    return not (has_failed(run) or run.has_change_failed or run.is_unproven or has_unjudged_losses)
+    is_conclusive = run.valid and not run.is_unproven and not run.has_change_failed
+    return is_conclusive and not is_failure(run) and not has_unjudged_losses
 
 
 def result_word(run: RunSummary) -> str:
-    """Return the run's result. A test without a budget passes whatever it loses, unless it asserts otherwise."""
+    """Return the word that begins the run's verdict."""
     result = run.concluded.result
+    if is_failure(run):
+        return Word.FAILED if result is Word.PASSED else result
+    if _has_fault(run):
+        return _EXPECTED
     return _NO_BUDGET if result is Word.PASSED and not is_good(run) else result
+
+
+def shown_conclusion(run: RunSummary, conclusion: Conclusion) -> Conclusion:
+    """Return the run's conclusion, or its brief form, with the reasons for `result_word`."""
+    totals = " ".join(filter(None, [conclusion.totals, *_remarks(run)]))
+    is_overruled = conclusion.result is Word.PASSED and is_failure(run)
+    return structs.replace(conclusion, totals=totals, safety={} if is_overruled else conclusion.safety)
+
+
+def _remarks(run: RunSummary) -> Iterator[str]:
+    limits_losses = any(limit.key == "lost" or limit.key in OF_LOSSES for limit in run.budget)
+    if not run.budget:
+        yield "No loss budget applied."
+    elif run.lost > (run.accepted_lost or 0) and not limits_losses:
+        yield "The budget does not limit lost requests."
+    if run.test_failed and not has_failed(run):
+        yield "The test did not pass."
+    if run.regressions and run.concluded.result is Word.PASSED:
+        yield "The run is worse than its baseline."
 
 
 def has_passed(check: ShutdownSummary) -> bool:

@@ -310,6 +310,10 @@ class RunSummary(_Part, kw_only=True):
     )
     conclusion: Conclusion | UnsetType = UNSET
     expected: Annotated[bool, about("The run is over budget, as its test expects; else omitted.")] | UnsetType = UNSET
+    test_failed: (
+        Annotated[bool, about("Whether its test failed or was interrupted; omitted in a command.")] | UnsetType
+    ) = UNSET
+    regressions: Annotated[list[str], about("How it is worse than the baseline; else omitted.")] | UnsetType = UNSET
     accepted_lost: Annotated[Count, about("The part of `lost` in an accepted downtime, if any.")] | UnsetType = UNSET
 
     @property

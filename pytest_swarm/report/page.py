@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 
 from jinja2 import Environment, PackageLoader, StrictUndefined, Template
 
+from pytest_swarm.analysis.baseline import Comparison, Row
 from pytest_swarm.analysis.loss_groups import when_lost
 from pytest_swarm.cluster.engines import docker_named
 from pytest_swarm.cluster.logs.log_archive import LOGS_FOLDER
@@ -29,7 +30,7 @@ from pytest_swarm.report.stop_chart import stop_chart
 from pytest_swarm.report.timeline import MOST_SUCCESS_BARS, build_timeline
 from pytest_swarm.runtime.host.writable import write_atomically
 from pytest_swarm.runtime.messages import counted
-from pytest_swarm.verdict.model import Problem
+from pytest_swarm.verdict.model import Conclusion, Problem
 from pytest_swarm.verdict.text import split_config
 from swarm_loadgen.record import CLASSES
 
@@ -58,6 +59,10 @@ class Chapter:
         return headline.result_word(self.summary)
 
     @property
+    def conclusion(self) -> Conclusion:
+        return headline.shown_conclusion(self.summary, self.summary.concluded)
+
+    @property
     def is_good(self) -> bool:
         return headline.is_good(self.summary)
 
@@ -81,7 +86,11 @@ class Chapter:
 
 
 def write_page(
-    directory: Path, summary: Summary, drawings: Sequence[Drawing], overview: Overview | None = None
+    directory: Path,
+    summary: Summary,
+    drawings: Sequence[Drawing],
+    overview: Overview | None = None,
+    comparison: Comparison | None = None,
 ) -> Path:
     """Write the page and return its path. `drawings` must be in the order of the summary's runs."""
     chapters = [
@@ -91,7 +100,7 @@ def write_page(
         for run, drawing in zip(summary.runs, drawings, strict=True)
     ]
     directory.mkdir(parents=True, exist_ok=True)
-    write_atomically(directory / FILE_NAME, render(summary, chapters, overview))
+    write_atomically(directory / FILE_NAME, render(summary, chapters, overview, comparison))
     return directory / FILE_NAME
 
 
@@ -104,13 +113,19 @@ def draw(run: Result) -> Drawing:
     return Drawing(origin=timeline.origin, figure=packed(figure_of(timeline)))
 
 
-def render(summary: Summary, chapters: Sequence[Chapter], overview: Overview | None = None) -> str:
+def render(
+    summary: Summary,
+    chapters: Sequence[Chapter],
+    overview: Overview | None = None,
+    comparison: Comparison | None = None,
+) -> str:
     """Render the page. Text from tests, services and the network is escaped."""
     script = "\n".join((_FOLDER / name).read_text(encoding="utf-8") for name in _SCRIPTS)
     return _template().render(
         summary=summary,
         chapters=chapters,
         overview=overview,
+        comparison=comparison,
         headline=headline.headline(summary),
         unexplained_failures=headline.unexplained_failures(summary),
         classes=CLASSES,
@@ -139,6 +154,7 @@ def _template() -> Template:
     environment.filters["basename"] = lambda path: Path(path).name
     environment.filters["split_at_code"] = _CODE_SPAN.split
     environment.filters["split_config"] = split_config
+    environment.filters["cells"] = Row.cells
     environment.filters["stop_chart"] = stop_chart
     environment.tests["passed_check"] = headline.has_passed
     environment.globals["run_text"] = run_text

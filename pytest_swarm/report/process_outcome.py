@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec import Struct
 
 from pytest_swarm.report.model import Summary
+from pytest_swarm.verdict.model import Conclusion
 
 
 class Drawing(Struct):
@@ -14,16 +15,26 @@ class Drawing(Struct):
     figure: str
 
 
+class TerminalVerdict(Struct):
+    """How much of one run's verdict the terminal shows."""
+
+    brief: tuple[Conclusion, list[str]] | None
+    """The result of `without_routine`; None with -v."""
+    is_explained: bool
+    """Whether the failure of its test already shows the exceeded limits and the problems."""
+
+
 class ProcessOutcome(Struct):
     """The summary, and what only the terminal, the page or GitHub shows."""
 
     summary: Summary
     drawings: list[Drawing]
     """One for each run of the summary; empty if no page is written."""
-    verdicts: list[list[str]]
-    """One for each run of the summary: lines for the terminal."""
+    verdicts: list[TerminalVerdict]
+    """One for each run of the summary."""
     progress: list[str]
     annotations: list[str]
+    """One for each run of the summary: GitHub's command that marks it as failed, or "" if it has no fault."""
     not_archived: list[str]
     """Why a failure has no archive: lines for the terminal."""
     hints: list[str]

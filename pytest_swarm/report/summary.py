@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import json
 import math
+from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -67,14 +68,14 @@ def write_summary(directory: Path, summary: Summary) -> Path:
 
 
 def summarize_run(
-    run: Result, dialect: Dialect = KEYWORDS, *, is_expected: bool = False, has_regressed: bool = False
+    run: Result, dialect: Dialect = KEYWORDS, *, is_expected: bool = False, regressions: Sequence[str] = ()
 ) -> RunSummary:
     ledger = run.ledger
     config = run.config
     violations = run.messages(Severity.INVALID)
     losses = sorted(ledger.losses, key=lambda entry: entry.fails_anyway)
     groups = group_losses(ledger.losses)[:_GROUPS_LISTED]
-    conclusion, problems = verdict_of(run, dialect, has_regressed=has_regressed)
+    conclusion, problems = verdict_of(run, dialect, regressions)
     return RunSummary(
         **_target_fields(run),
         scenario=name_with_file(config.scenario),

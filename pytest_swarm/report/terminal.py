@@ -15,8 +15,10 @@ from pytest_swarm.analysis.ledger import format_sum, share_bound
 from pytest_swarm.analysis.scenario_names import short_names
 from pytest_swarm.cluster.engines import STAND_IN, docker_named, engine_named
 from pytest_swarm.options import ENGINE_NAMES
+from pytest_swarm.report.headline import result_word, shown_conclusion
 from pytest_swarm.report.model import ClusterSummary, FailureSummary, RunSummary, Summary
 from pytest_swarm.report.overview import Overview
+from pytest_swarm.report.process_outcome import TerminalVerdict
 from pytest_swarm.runtime.messages import counted
 from pytest_swarm.verdict.model import Conclusion
 from pytest_swarm.verdict.text import WIDTH, of_a_test
@@ -33,7 +35,7 @@ _NODE_ID = re.compile(r"\S*\.py::\S*")
 _NUMBER = re.compile(r"-|<?[\d.]+[s%]?|\d+ of \d+")
 
 
-def summary_lines(summary: Summary, verdicts: Sequence[Sequence[str]], *, is_verbose: bool = True) -> Iterator[str]:
+def summary_lines(summary: Summary, verdicts: Sequence[TerminalVerdict], *, is_verbose: bool = True) -> Iterator[str]:
     """Yield the boot times, the tables and the `verdicts` of the runs. A single run needs only its verdict."""
     is_alone = len(summary.runs) == 1 and not is_verbose
     if not is_alone:
@@ -41,7 +43,7 @@ def summary_lines(summary: Summary, verdicts: Sequence[Sequence[str]], *, is_ver
     for run, verdict in zip(summary.runs, verdicts, strict=True):
         if not is_alone:
             yield "\n" + _wrap(f"{run.scenario} {run.load}" + (f" ({run.policy.order})" if run.policy else ""))
-        yield from verdict
+        yield from run_lines(run, verdict.brief, is_explained=verdict.is_explained)
     for check in summary.shutdowns or ():
         yield "\n" + _wrap(f"{check.test} check_shutdown")
         yield check.result.explain()
@@ -108,7 +110,7 @@ def run_lines(
     """
     conclusion, untested = brief or (run.concluded, ())
     limits, problems = ([], []) if is_explained else (run.broken, run.problems)
-    lines = of_a_test(conclusion, limits, problems, untested)
+    lines = of_a_test(result_word(run), shown_conclusion(run, conclusion), limits, problems, untested)
     if brief:
         return lines
     engine = f"on {engine_named(run.engine).title_on(run.docker_version or '')}, " if run.engine else ""
@@ -121,8 +123,8 @@ def failure_lines(failures: Sequence[FailureSummary], missing: Sequence[str]) ->
     return lines + [_wrap(f"failure not archived: {reason}") for reason in missing]
 
 
-def comparison_lines(comparison: Comparison, name: str) -> list[str]:
-    lines = [f"compared with baseline {name}:"]
+def comparison_lines(comparison: Comparison) -> list[str]:
+    lines = [f"compared with baseline {comparison.baseline}:"]
     if rows := [row.cells() for row in comparison.rows if not _is_zero_class(row)]:
         lines.append(_table(rows, name_column=next(iter(rows[0]))))
     lines += [_wrap(f"not in the baseline: {run}") for run in comparison.only_now]

@@ -52,5 +52,5 @@ def has_regressed(session: Session, measures: Callable[[str, str], bool] | None 
     if session.baseline_format == baseline_store.SHORT_NAMES_FORMAT:
         baseline, ambiguous = with_full_names(baseline, session.tests_with_loads)
     comparison = compare(baseline, session.figures, session.options.compare_fail, measures)
-    session.comparison = dataclasses.replace(comparison, ambiguous=ambiguous)
+    session.comparison = dataclasses.replace(comparison, ambiguous=ambiguous, baseline=session.options.compare or "")
     return bool(session.comparison.regressions)

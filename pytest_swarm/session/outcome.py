@@ -12,11 +12,11 @@ import msgspec
 
 from pytest_swarm.analysis.scenario_names import name_with_file, short_names
 from pytest_swarm.measure.result import Result
-from pytest_swarm.report.github import annotations_of
+from pytest_swarm.report.github import run_annotation
 from pytest_swarm.report.model import SCHEMA_VERSION, RunSummary, StepSummary, Summary
-from pytest_swarm.report.process_outcome import ProcessOutcome
+from pytest_swarm.report.process_outcome import ProcessOutcome, TerminalVerdict
 from pytest_swarm.report.summary import summarize_cluster, summarize_failure, summarize_run
-from pytest_swarm.report.terminal import entry_hints, run_lines
+from pytest_swarm.report.terminal import entry_hints
 from pytest_swarm.session.session import Session
 from pytest_swarm.verdict.conclusion import without_routine
 
@@ -28,9 +28,7 @@ def summarize(session: Session) -> Summary:
         created=time.time(),
         clusters=[summarize_cluster(cluster) for cluster in session.clusters.values()],
         runs=[
-            summarize_run(
-                run, session.dialect, is_expected=session.expects(run), has_regressed=session.fails_on_baseline
-            )
+            summarize_run(run, session.dialect, is_expected=session.expects(run), regressions=session.regressions)
             for run in session.runs
         ],
         failures=[summarize_failure(archive) for archive in session.failure_archives],
@@ -53,16 +51,16 @@ def outcome_of(session: Session) -> ProcessOutcome:
         drawings=drawings,
         verdicts=[_verdict(session, *run) for run in zip(session.runs, summary.runs, strict=True)],
         progress=[] if session.dialect.is_command else list(session.progress.history),
-        annotations=annotations_of(run for run in session.runs if not session.expects(run)),
+        annotations=[run_annotation(run) for run in session.runs],
         not_archived=list(session.failures_not_archived),
         hints=[*dict.fromkeys(session.notes), *_hints(session)],
     )
 
 
-def _verdict(session: Session, run: Result, summary: RunSummary) -> list[str]:
+def _verdict(session: Session, run: Result, summary: RunSummary) -> TerminalVerdict:
     is_explained = (summary.test, summary.load) in session.explained_runs
     brief = None if session.is_verbose else without_routine(run, summary.concluded, session.dialect)
-    return run_lines(summary, brief, is_explained=is_explained)
+    return TerminalVerdict(brief, is_explained)
 
 
 def _hints(session: Session) -> list[str]:

@@ -9,8 +9,9 @@ from pathlib import Path
 
 from msgspec import UNSET, structs
 
+from pytest_swarm.analysis.baseline import Comparison
 from pytest_swarm.report.github import append_summary, early_summary, error_commands, failure_annotations, step_summary
-from pytest_swarm.report.headline import has_failed
+from pytest_swarm.report.headline import has_failed, headline
 from pytest_swarm.report.model import RunSummary, Summary
 from pytest_swarm.report.overview import Overview
 from pytest_swarm.report.process_outcome import ProcessOutcome
@@ -23,6 +24,7 @@ from pytest_swarm.report.terminal import (
     summary_lines,
     version_change,
 )
+from pytest_swarm.runtime.host.error_format import format_error
 from pytest_swarm.session import baseline_store
 from pytest_swarm.session.outcome import joined, outcome_of
 from pytest_swarm.session.session import Session
@@ -38,51 +40,88 @@ def write_reports(
     A report that cannot be written does not stop the others: an ExceptionGroup is raised at the end.
     """
     outcome = joined([outcome_of(session), *session.outcomes_of_workers])
-    if outcome.is_empty and not (session.comparison or session.options.save or session.early_verdict):
+    comparison = session.comparison
+    if outcome.is_empty and not (comparison or session.options.save or session.early_verdict or session.failure):
         return
-    failure = _session_failure(session, outcome.summary.runs)
-    summary = structs.replace(outcome.summary, conclusion=session.early_pass or UNSET, session_failure=failure or UNSET)
-    outcome = structs.replace(outcome, summary=summary)
-    baseline = session.options.compare or ""
+    summary = _with_result(outcome.summary, session)
     docker_version = docker_versions(summary.runs)
     # Only a note: a comparison across versions shows what an upgrade of Docker changes.
     note = version_change(session.baseline_docker_version, docker_version)
     errors: list[OSError] = []
+
+    def write_folder() -> list[str]:
+        return list(_write_folder(session, structs.replace(outcome, summary=_with_errors(summary, errors)), overview))
+
     if has_figures:
         yield from summary_lines(summary, outcome.verdicts, is_verbose=session.is_verbose)
     with _collecting(errors):
-        yield from (line for line in _write_folder(session, outcome, overview) if has_paths)
+        yield from (line for line in write_folder() if has_paths)
     yield from failure_lines(summary.failures, outcome.not_archived)
-    if session.comparison is not None:
-        yield from comparison_lines(session.comparison, baseline)
+    if comparison is not None:
+        yield from comparison_lines(comparison)
         yield from filter(None, [note])
-        yield from regression_lines(session.comparison)
-    with _collecting(errors):
-        file = os.environ.get("GITHUB_STEP_SUMMARY")
-        if file and session.early_verdict and not summary.runs:
-            append_summary(Path(file), early_summary(*session.early_verdict))
-        elif file and (_has_results(summary) or session.comparison is not None):
-            append_summary(Path(file), step_summary(summary, session.comparison, baseline, note))
+        yield from regression_lines(comparison)
     if os.environ.get("GITHUB_ACTIONS") == "true":
-        yield from error_commands([*outcome.annotations, *failure_annotations(summary)])
+        yield from error_commands(failure_annotations(summary, outcome.annotations, comparison))
     if session.options.save is not None:
         with _collecting(errors):
-            yield _save(session, session.options.save, docker_version)
+            yield _save(session, session.options.save, docker_version, has_failed=session.has_failed or bool(errors))
+    # The step summary comes last, because it cannot be corrected.
+    with _collecting(errors):
+        _write_step_summary(session, _with_errors(summary, errors), note)
     yield from outcome.hints
     if errors:
+        with contextlib.suppress(OSError):  # the folder itself may be at fault
+            write_folder()
         raise ExceptionGroup("reports could not be written", errors)
+
+
+def not_written(errors: ExceptionGroup[OSError]) -> str:
+    """Return the message for the errors of `write_reports`."""
+    return f"Some reports were not written: {format_error(errors)}"
+
+
+def _with_result(summary: Summary, session: Session) -> Summary:
+    """Add what is known only when all processes have ended: how each run's test ended, and why the session fails."""
+    failed_tests = {failure.test for failure in session.failed_tests}
+    runs = []
+    for run in summary.runs:
+        if session.is_pytest:
+            was_interrupted = run.test not in session.tests_with_loads
+            run = structs.replace(run, test_failed=was_interrupted or run.test in failed_tests)
+        regressions = session.comparison.regressions_of(f"{run.test} {run.load}") if session.comparison else []
+        runs.append(structs.replace(run, regressions=regressions or UNSET))
+    failure = _session_failure(session, runs)
+    return structs.replace(summary, runs=runs, conclusion=session.early_pass or UNSET, session_failure=failure or UNSET)
+
+
+def _with_errors(summary: Summary, errors: Sequence[OSError]) -> Summary:
+    """Fail the summary of a session that fails only because another report could not be written."""
+    if not errors or headline(summary).is_failure:
+        return summary
+    return structs.replace(summary, session_failure=not_written(ExceptionGroup("", errors)))
 
 
 def _session_failure(session: Session, runs: Sequence[RunSummary]) -> str:
     """Return why the session fails, unless a failed test or run shows that."""
     if not session.has_failed or session.failed_tests or any(map(has_failed, runs)):
         return ""
+    if session.failure:
+        return session.failure
     if session.comparison and session.comparison.regressions:
         return "The figures are worse than the baseline"
     # A command has a verdict of its own for an unproven run, and for an end before its run.
     if session.early_verdict or (session.dialect.is_command and all(run.is_unproven for run in runs)):
         return ""
     return "The session failed or was interrupted: see its output"
+
+
+def _write_step_summary(session: Session, summary: Summary, note: str) -> None:
+    file = os.environ.get("GITHUB_STEP_SUMMARY")
+    if file and session.early_verdict and not (summary.runs or summary.session_failure):
+        append_summary(Path(file), early_summary(*session.early_verdict))
+    elif file and (_has_results(summary) or session.comparison is not None):
+        append_summary(Path(file), step_summary(summary, session.comparison, note))
 
 
 def _has_results(summary: Summary) -> bool:
@@ -112,14 +151,16 @@ def _write_folder(session: Session, outcome: ProcessOutcome, overview: Overview 
         if summary.runs and session.has_failed and not session.is_verbose:
             yield "Report: none; --swarm-report-dir=DIR writes one, with every lost request and each service's log"
     elif summary.clusters or _has_results(summary):
-        paths = _write_files(outcome, session.options.report_dir, overview)
+        paths = _write_files(outcome, session.options.report_dir, overview, session.comparison)
         if session.is_verbose:
             yield from (f"written: {path}" for path in paths)
         else:
             yield f"Report: {list(paths)[-1]}"
 
 
-def _write_files(outcome: ProcessOutcome, directory: Path, overview: Overview | None) -> Iterator[Path]:
+def _write_files(
+    outcome: ProcessOutcome, directory: Path, overview: Overview | None, comparison: Comparison | None
+) -> Iterator[Path]:
     if not outcome.summary.runs:
         remove_reports(directory)
     yield write_summary(directory, outcome.summary)
@@ -129,14 +170,14 @@ def _write_files(outcome: ProcessOutcome, directory: Path, overview: Overview | 
         # Jinja is imported only if there is a page to write.
         from pytest_swarm.report.page import write_page
 
-        yield write_page(directory, outcome.summary, outcome.drawings, overview)
+        yield write_page(directory, outcome.summary, outcome.drawings, overview, comparison)
 
 
-def _save(session: Session, name: str, docker_version: str) -> str:
+def _save(session: Session, name: str, docker_version: str, *, has_failed: bool) -> str:
     figures = session.figures
     if not figures:
         return f"not saved: there is no valid run to save as baseline {name}"
-    if session.has_failed:
+    if has_failed:
         # Otherwise a retry would be compared with the failure, and pass.
         return f"not saved: only a passing run becomes baseline {name}; to accept these figures, use a wider budget"
     options = session.options

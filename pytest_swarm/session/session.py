@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -29,6 +29,7 @@ class Session:
     options: Options
     progress: Progress
     dialect: Dialect = KEYWORDS
+    is_pytest: bool = False  # whether its runs belong to tests
     clusters: dict[str, Cluster] = dataclasses.field(default_factory=dict)
     """The cluster that was booted last, by its engine."""
     runs: list[Result] = dataclasses.field(default_factory=list)
@@ -48,13 +49,14 @@ class Session:
     baseline_docker_version: str = ""
     baseline_needs_ipvs: bool = False  # whether it was measured in host mode if this kernel has no IPVS
     comparison: Comparison | None = None
-    fails_on_baseline: bool = False  # whether the only run of a command has regressed
+    regressions: Sequence[str] = ()  # why the only run of a command fails on its baseline
     any_failed: bool = False  # whether a test or a run has failed so far; decides `--keep on-failure`
     has_failed: bool = False
     """Whether the exit status is not 0; set before the reports are written."""
+    failure: str = ""
+    """Why it is not 0, if that is known and no test or run shows it."""
     early_verdict: tuple[Conclusion, list[Problem]] | None = None  # of a command that ended without a run
     early_pass: Conclusion | None = None  # of a command that had nothing to release
-    lacks_reports: bool = False  # whether writing a report failed
     another_test_follows: bool = False
     """True only during the teardown of a test that is not the last."""
     kept_clusters: list[Cluster] = dataclasses.field(default_factory=list)

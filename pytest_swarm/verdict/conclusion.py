@@ -11,7 +11,7 @@ from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.verdict import scope
 from pytest_swarm.verdict.explainer import ExplainedRun
 from pytest_swarm.verdict.explainers import COMMON_LIMITS, NOT_DOCKER
-from pytest_swarm.verdict.model import Conclusion, Problem, Safety, Step, Word
+from pytest_swarm.verdict.model import Conclusion, Evidence, Problem, Safety, Step, Word
 from pytest_swarm.verdict.outcome import Status
 from pytest_swarm.verdict.override import override_for
 from pytest_swarm.verdict.problems import problems_of
@@ -21,13 +21,18 @@ _WORDS = {Status.PASSED: Word.PASSED, Status.UNPROVEN: Word.UNPROVEN, Status.INV
 _NO_NEW_VERSION = (Code.SAME_VERSION, Code.ONLY_BODIES_CHANGED, Code.ONLY_RECONNECTED)
 
 
-def verdict_of(run: ExplainedRun, dialect: Dialect, *, has_regressed: bool = False) -> tuple[Conclusion, list[Problem]]:
-    """`has_regressed` says that the run's command fails because of its baseline."""
+def verdict_of(
+    run: ExplainedRun, dialect: Dialect, regressions: Sequence[str] = ()
+) -> tuple[Conclusion, list[Problem]]:
+    """Return the run's conclusion and problems. `regressions` say why its command fails because of its baseline."""
     problems = problems_of(run, dialect)
     conclusion = conclude(run, problems, dialect)
-    if has_regressed and conclusion.result is Word.PASSED:
-        regression = Problem(code="regression", title="The run is worse than its baseline")
-        return structs.replace(conclusion, result=Word.FAILED, safety={}), [*problems, regression]
+    if not regressions:
+        return conclusion, problems
+    evidence = tuple(Evidence("limit", message) for message in regressions)
+    problems.append(Problem(code="regression", title="The run is worse than its baseline", evidence=evidence))
+    if conclusion.result is Word.PASSED:
+        conclusion = structs.replace(conclusion, result=Word.FAILED, safety={})
     return conclusion, problems
 
 

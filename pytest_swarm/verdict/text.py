@@ -27,7 +27,7 @@ _INDENT = "   "
 _TEXT_WIDTH = WIDTH - len(_INDENT) - _LABEL_WIDTH
 _CUT = "..."
 _PATH = re.compile(r"(?<!\S)/\S{80,}")
-_STYLES = {Word.PASSED: Style.GOOD, Word.FAILED: Style.BAD}
+_STYLES: dict[str, Style] = {Word.PASSED: Style.GOOD, Word.FAILED: Style.BAD}
 
 
 def brief(conclusion: Conclusion, problems: Sequence[Problem], report: str = "", logs: str = "") -> list[Styled]:
@@ -106,10 +106,10 @@ def quiet(conclusion: Conclusion) -> list[Styled]:
 
 
 def of_a_test(
-    conclusion: Conclusion, limits: Sequence[str], problems: Sequence[Problem], untested: Sequence[str]
+    word: str, conclusion: Conclusion, limits: Sequence[str], problems: Sequence[Problem], untested: Sequence[str]
 ) -> list[str]:
-    """Return a run's verdict for pytest's summary. `limits` are the exceeded ones."""
-    lines = [*header(conclusion), *map(Styled, _wrap(conclusion.totals))]
+    """Return a run's verdict for pytest's summary. It begins with `word`; `limits` are the exceeded ones."""
+    lines = [*header(conclusion, word=word), *map(Styled, _wrap(conclusion.totals))]
     lines += [line for limit in limits for line in _paragraph(limit, "over budget: ")]
     lines += problem_lines(problems, is_cut=True)
     facts = list(conclusion.facts)
@@ -130,10 +130,10 @@ def explanation(first_line: str, conclusion: Conclusion, problems: Sequence[Prob
     return "\n".join([first_line, *(line.text for line in lines)]).rstrip()
 
 
-def unabridged(conclusion: Conclusion, problems: Sequence[Problem]) -> list[str]:
+def unabridged(conclusion: Conclusion, problems: Sequence[Problem], word: str = "") -> list[str]:
     """Return the whole verdict for a report. The override is left to the caller, whose reader may lack its path."""
     safety = [f"{step}: {value}" for step, value in conclusion.safety.items()]
-    first = "    ".join([f"{conclusion.result.upper()}  {conclusion.subject}".rstrip(), *safety])
+    first = "    ".join([f"{(word or conclusion.result).upper()}  {conclusion.subject}".rstrip(), *safety])
     failing = [problem for problem in problems if not problem.is_allowed]
     lines = list(map(Styled, [first, *conclusion.commits, *_wrap(conclusion.totals)]))
     if failing:
@@ -150,13 +150,14 @@ def footnotes(conclusion: Conclusion) -> list[Styled]:
     return [*warnings(conclusion, ()), *facts, *notes, *_acceptance(conclusion)]
 
 
-def header(conclusion: Conclusion, warning_count: int = 0) -> list[Styled]:
-    word = conclusion.result.upper()
+def header(conclusion: Conclusion, warning_count: int = 0, word: str = "") -> list[Styled]:
+    """Return the first line of a verdict. `word` replaces the run's own result."""
+    word = (word or conclusion.result).upper()
     remarks = [f"{step}: {value}" for step, value in conclusion.safety.items()]
     if warning_count:
         remarks.append(f"({counted(warning_count, 'warning')} above)")
     tail = "    ".join(remarks)
-    style = _STYLES.get(conclusion.result, Style.WARNING)
+    style = _STYLES.get(word.lower(), Style.WARNING)
     room = WIDTH - len(word) - 2
     if len(text := f"{conclusion.subject}    {tail}".strip()) <= room:
         return [Styled(f"{word}  {text}".rstrip(), style, len(word))]

@@ -52,9 +52,9 @@ def test_a_session_that_lost_more_than_the_baseline_fails(project: pytest.Pytest
 
     worse = run(project, "ran('reset')", "--swarm-compare=main", "--swarm-compare-fail=lost:0")
     assert worse.ret == pytest.ExitCode.TESTS_FAILED
-    worse.assert_outcomes(passed=1)
+    worse.assert_outcomes(passed=1, failed=1)
     worse.stdout.fnmatch_lines(["*lost*0*1*+1*REGRESSION*", "REGRESSION: *::test_it load1:*"])
-    assert "load1: lost was 0, is 1" in " ".join(worse.stdout.str().split())
+    assert "load1: lost was 0 in baseline main, and is 1 now" in " ".join(worse.stdout.str().split())
 
     shown = run(project, "ran('reset')", "--swarm-compare=main")
     assert shown.ret == 0
@@ -72,7 +72,7 @@ def test_tests_of_the_same_name_have_separate_metrics(project: pytest.Pytester) 
     worse = project.runpytest_inprocess(*arguments)
 
     assert worse.ret == pytest.ExitCode.TESTS_FAILED
-    worse.stdout.fnmatch_lines(["REGRESSION: orders/test_rollout.py::test_update load1: lost was 0, is 1"])
+    worse.stdout.fnmatch_lines(["REGRESSION: orders/test_rollout.py::test_update load1: lost was 0 in baseline *"])
 
 
 def test_a_baseline_of_format_1_is_still_read(project: pytest.Pytester) -> None:
@@ -85,7 +85,7 @@ def test_a_baseline_of_format_1_is_still_read(project: pytest.Pytester) -> None:
     worse = project.runpytest_inprocess("--swarm-compare=old", "--swarm-compare-fail=lost:0")
 
     assert worse.ret == pytest.ExitCode.TESTS_FAILED
-    worse.stdout.fnmatch_lines(["REGRESSION: orders/test_rollout.py::test_update load1: lost was 0, is 1"])
+    worse.stdout.fnmatch_lines(["REGRESSION: orders/test_rollout.py::test_update load1: lost was 0 in baseline *"])
 
 
 def test_a_gate_that_compares_nothing_fails(project: pytest.Pytester) -> None:
@@ -94,7 +94,7 @@ def test_a_gate_that_compares_nothing_fails(project: pytest.Pytester) -> None:
     nothing = run(project, "pass", "--swarm-compare=main", "--swarm-compare-fail=lost:0")
 
     assert nothing.ret == pytest.ExitCode.TESTS_FAILED
-    nothing.stdout.fnmatch_lines(["REGRESSION: no run of this session has a counterpart in the baseline: *"])
+    nothing.stdout.fnmatch_lines(["REGRESSION: no run of this session has a counterpart in baseline main: *"])
     collected = run(project, "pass", "--collect-only", "--swarm-compare=main", "--swarm-compare-fail=lost:0")
     assert collected.ret == 0
 

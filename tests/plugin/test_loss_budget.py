@@ -110,13 +110,13 @@ def test_a_marker_wins_for_the_keys_it_names(project: pytest.Pytester) -> None:
 @pytest.mark.parametrize(
     ("words", "message"),
     [
-        ("lots=0", "the marker loss_budget of test_it: unknown key 'lots': expected one of lost, *"),
+        ("lots=0", "the marker loss_budget of test_it: unknown key 'lots': did you mean lost[?]"),
         ("p99='soon'", 'the marker loss_budget of test_it: p99 is \'soon\': expected "500ms", "2s" or 2'),
         ("'lost=0'", "the marker loss_budget of test_it: expected limits by name, such as lost=0, p99='2s'"),
         ("", "the marker loss_budget of test_it: expected limits by name, such as lost=0, p99='2s'"),
     ],
 )
-def test_an_invalid_marker_keyword_is_a_test_error(project: pytest.Pytester, words: str, message: str) -> None:
+def test_an_invalid_marker_is_an_error_of_the_collection(project: pytest.Pytester, words: str, message: str) -> None:
     source = f"""
         import pytest
 
@@ -129,8 +129,34 @@ def test_an_invalid_marker_keyword_is_a_test_error(project: pytest.Pytester, wor
     """
     result = run(project, source)
 
-    result.assert_outcomes(errors=1, passed=1)
-    result.stdout.fnmatch_lines(["*ERROR at setup of test_it*", message.replace("[", "[[]")], consecutive=True)
+    result.assert_outcomes(errors=1)
+    result.stdout.fnmatch_lines(["*ERROR collecting *test_it*", message], consecutive=True)
+    run(project, source, "--collect-only", "-q").stdout.fnmatch_lines([message])
+    run(project, source, "--continue-on-collection-errors").assert_outcomes(errors=1, passed=1)
+    run(project, source, "-k", "test_another").assert_outcomes(passed=1, deselected=1)
+
+
+@pytest.mark.parametrize(
+    ("marker", "fixture", "is_mistake"),
+    [
+        ("loss_budgt", "load", True),
+        ("lost_budget", "watch", True),
+        ("LossBudget", "load", True),
+        ("time_budget", "load", False),
+        ("cost_budget", "load", False),
+        ("loss_budgt", "tmp_path", False),
+    ],
+)
+def test_a_misspelt_marker_gets_the_nearest_name(
+    project: pytest.Pytester, marker: str, fixture: str, is_mistake: bool
+) -> None:
+    project.makeini("[pytest]\nmarkers =\n    cost_budget(euros): the project's own")
+    project.makepyfile(f"import pytest\n\n@pytest.mark.{marker}(lost=0)\ndef test_it({fixture}): pass")
+
+    result = project.runpytest_inprocess("-W", "ignore")
+
+    result.assert_outcomes(errors=int(is_mistake), passed=int(not is_mistake))
+    assert (f"unknown marker '{marker}' on test_it: did you mean loss_budget?" in result.stdout.str()) == is_mistake
 
 
 @pytest.mark.parametrize("fixture", ["", "load"])

@@ -94,7 +94,7 @@ def test_a_gate_that_compared_nothing_does_not_pass() -> None:
 
 def test_the_table_shows_the_default_metrics_and_the_classes_that_changed() -> None:
     now = {**THEN, "lost": 3, "reset": 1, "p99": 1.5}
-    lines = "\n".join(comparison_lines(compared(now, "lost:0,p99:10%"), "main")).splitlines()
+    lines = "\n".join(comparison_lines(compared(now, "lost:0,p99:10%"))).splitlines()
 
     assert lines[0] == "compared with baseline main:"
     rows = [line.split() for line in lines[3:]]

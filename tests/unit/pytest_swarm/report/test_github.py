@@ -17,7 +17,14 @@ from pytest_swarm.analysis.findings import Code
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
 from pytest_swarm.measure.result import ChangeOutcome
-from pytest_swarm.report.github import SUMMARY_BYTES_MAX, annotations_of, append_summary, error_commands, step_summary
+from pytest_swarm.report.github import (
+    SUMMARY_BYTES_MAX,
+    append_summary,
+    error_commands,
+    failure_annotations,
+    run_annotation,
+    step_summary,
+)
 from pytest_swarm.report.model import Summary
 from pytest_swarm.report.page import Chapter
 from pytest_swarm.report.process_outcome import Drawing
@@ -37,6 +44,10 @@ def run(
 
 def summarized(*runs: Result) -> Summary:
     return summarize(session_of(*runs))
+
+
+def annotations_of(runs: Sequence[Result]) -> list[str]:
+    return failure_annotations(summarized(*runs), list(map(run_annotation, runs)), None)
 
 
 def test_a_good_run_is_a_row() -> None:
@@ -89,10 +100,10 @@ def test_what_tests_and_services_say_stays_text() -> None:
 
 def test_a_comparison_is_a_table_of_its_own() -> None:
     comparison = compare({"a|b": {"lost": 0}}, {"a|b": {"lost": 1}}, parse_tolerances("lost:0"))
-    text = step_summary(summarized(run()), comparison, "main")
+    text = step_summary(summarized(run()), dataclasses.replace(comparison, baseline="main"))
 
     assert "### Compared with baseline main" in text
-    assert "- **a\\|b: lost was 0, is 1**" in text
+    assert "- **a\\|b: lost was 0 in baseline main, and is 1 now (it may rise by 0)**" in text
 
 
 @pytest.mark.parametrize("already", [0, 5000, SUMMARY_BYTES_MAX - 10, SUMMARY_BYTES_MAX])

@@ -20,7 +20,6 @@ import pytest
 from pytest_swarm import Result
 from pytest_swarm.analysis.findings import Code
 from pytest_swarm.analysis.phases import Operation
-from pytest_swarm.plugin import conclude
 from pytest_swarm.report import page
 from pytest_swarm.report.figure import lane_label
 from pytest_swarm.report.page import Drawing, draw, write_page
@@ -195,10 +194,8 @@ def test_the_page_is_written_where_the_summary_is(tmp_path: Path, monkeypatch: p
     monkeypatch.setattr(page, "draw", lambda run: any_drawing())
     session = session_of(a_loss())
     session.options = dataclasses.replace(session.options, report_dir=tmp_path)
-    lines: list[str] = []
-    reporter = SimpleNamespace(section=lines.append, write_line=lambda line, **_: lines.append(line))
 
-    conclude(session, cast(Any, reporter))
+    lines = list(write_reports(session))
 
     assert lines[-2:] == [f"written: {tmp_path / 'summary.json'}", f"written: {tmp_path / 'report.html'}"]
     assert (tmp_path / "report.html").exists()

@@ -109,7 +109,7 @@ def test_the_comparison_fits_the_width_and_omits_zero_classes(name: str) -> None
     now = {**then, "lost": 123_456, "reset": 123_456, "p99": 119.123}
     comparison = compare({run: then}, {run: now, f"other/{run}": now}, parse_tolerances("lost:0,p99:10%"))
 
-    lines = comparison_lines(comparison, "main")
+    lines = comparison_lines(dataclasses.replace(comparison, baseline="main"))
 
     assert widest([*lines, *regression_lines(comparison)]) <= WIDTH
     assert "reset" in lines[1]

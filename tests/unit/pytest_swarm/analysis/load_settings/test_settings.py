@@ -257,5 +257,5 @@ def test_settings_reach_the_generator() -> None:
     clients = UrlClients("/files/rate", 4)
 
     assert closed.workload == ClosedLoad(users=3, failure_pause=0.2, first_source_port=20000)
-    assert (closed.targets_file, closed.stop_file, closed.keep_alive) == ("/files/targets", "", True)
+    assert (closed.targets_file, closed.stop_file, closed.keep_alive) == ("/files/targets", "/files/stop", True)
     assert config(clients, rate=20).workload == OpenLoad(rate=20, late_after=0.5, assets=False, url_clients=clients)

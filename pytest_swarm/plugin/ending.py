@@ -1,0 +1,115 @@
+"""Ends a pytest session with one result: in the exit status, the closing line, JUnit and the plugin's own reports.
+
+A session can fail although all its tests have passed, for example by a regression. pytest's closing line and its JUnit
+file know only tests, so each such failure is added to them as a failed test.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+import pytest
+from _pytest.junitxml import xml_key
+
+from pytest_swarm.plugin.failures import is_requested, uses_plugin, wants_failures
+from pytest_swarm.session.session import Session
+
+_EXITS_WITHOUT_FAILURE = (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED)
+
+
+class _Failure(NamedTuple):
+    """A failure that no test shows."""
+
+    name: str
+    message: str
+
+
+def end_session(session: Session, run: pytest.Session, reporter: pytest.TerminalReporter) -> list[str]:
+    """Compare with the baseline, write the reports, and settle the exit status. Return the lines for the terminal."""
+    if run.config.getoption("collectonly"):
+        return []
+    reports = [*reporter.stats.get("failed", ()), *reporter.stats.get("error", ())]
+    if wants_failures(session, reports):
+        from pytest_swarm.plugin.failed_tests import summarize_failures
+
+        session.failed_tests = summarize_failures(reports, run.config)
+    has_failed = run.exitstatus not in _EXITS_WITHOUT_FAILURE
+    if session.is_unused and session.baseline is None and not (has_failed and _was_needed(session, run)):
+        return []
+    from pytest_swarm.session.comparison import has_regressed
+
+    failures = []
+    if not reports and (reason := _why_pytest_fails(run, reporter)):
+        session.failure = reason
+        failures.append(_Failure("swarm::session", reason))
+    must_fail = has_regressed(session)
+    failures += _regressions(session)
+    session.has_failed = has_failed or bool(failures)
+    lines, error = _write_reports(session)
+    if error:
+        failures.append(_Failure("swarm::reports", error))
+        must_fail = True
+    if must_fail and not has_failed:
+        run.exitstatus = pytest.ExitCode.TESTS_FAILED
+    if failures:
+        _add_failed_tests(failures, run.config, reporter)
+    return lines
+
+
+def _was_needed(session: Session, run: pytest.Session) -> bool:
+    """Whether a session that has ended before it used the plugin was going to use it."""
+    items = getattr(run, "items", [])  # pytest sets it when the collection begins
+    return any(map(uses_plugin, items)) if items else is_requested(session)
+
+
+def _why_pytest_fails(run: pytest.Session, reporter: pytest.TerminalReporter) -> str:
+    """Return why a session without a failed test fails, or "" if it does not."""
+    if run.exitstatus == pytest.ExitCode.INTERRUPTED:
+        return "The session was interrupted"
+    if run.exitstatus not in _EXITS_WITHOUT_FAILURE:
+        return f"pytest exits with status {int(run.exitstatus)}: see its output"
+    # pytest 9.1 and later apply this limit only after all other plugins have ended.
+    limit = reporter._get_max_warnings() if hasattr(reporter, "_get_max_warnings") else None
+    warnings = len(reporter.stats.get("warnings", ()))
+    if run.exitstatus == pytest.ExitCode.OK and limit is not None and warnings > limit:
+        return f"The session exceeds its limit of warnings: {warnings} > {limit}"
+    return ""
+
+
+def _regressions(session: Session) -> Iterator[_Failure]:
+    if (comparison := session.comparison) is None:
+        return
+    for run in dict.fromkeys(row.run for row in comparison.rows):
+        if messages := comparison.regressions_of(run):
+            yield _Failure(f"{run} (regression)", "\n".join(messages))
+    if comparison.obstacles:
+        yield _Failure("swarm::baseline", "\n".join(comparison.obstacles))
+
+
+def _write_reports(session: Session) -> tuple[list[str], str]:
+    """Return the lines for the terminal, and why some reports could not be written."""
+    from pytest_swarm.session.reports import not_written, write_reports
+
+    lines = []
+    error = ""
+    try:
+        for line in write_reports(session):
+            lines.append(line)
+    except* OSError as errors:
+        error = not_written(errors)
+    return lines, error
+
+
+def _add_failed_tests(failures: list[_Failure], config: pytest.Config, reporter: pytest.TerminalReporter) -> None:
+    """Only the terminal and JUnit get the reports: other plugins, such as that of --last-failed, expect real tests."""
+    junit = config.stash.get(xml_key, None)
+    for name, message in failures:
+        location = (name.partition("::")[0], None, name)
+        failed = pytest.TestReport(name, location, {}, "failed", message, "call")
+        reporter.stats.setdefault("failed", []).append(failed)
+        if junit is not None:
+            junit.pytest_runtest_logreport(failed)
+            junit.pytest_runtest_logreport(pytest.TestReport(name, location, {}, "passed", None, "teardown"))
+    if junit is not None:
+        junit.pytest_sessionfinish()  # writes the file again
