@@ -46,9 +46,13 @@ example: example-breaking example-corrected
 	@printf '%s\n' "" "As expected, shop:2 failed and shop:3 passed. To repeat a command, first run:" \
 	  "  source .venv/bin/activate && cd $(SHOP)"
 
-## Run the gate: the checks, and the tests marked `gate` on real clusters.
+## Run the quick gate: the linters, the tests without sockets and subprocesses, and two on a real cluster.
 test: environment
-	@$(GATE) clusters checks lint
+	@$(GATE) --tier quick clusters checks lint
+
+## Run the rest of the gate: the tests marked `integration`. CI runs it after `make test`.
+integration: environment
+	@$(GATE) --tier integration clusters checks lint
 
 ## Run the linters, and the tests that need neither Docker nor a network.
 checks: environment
@@ -81,4 +85,4 @@ images: environment
 clean: environment
 	@.venv/bin/pytest-swarm-cleanup
 
-.PHONY: help help-all demo bench setup example test checks lint environment reference site images clean
+.PHONY: help help-all demo bench setup example test integration checks lint environment reference site images clean

@@ -12,7 +12,7 @@ import pytest
 
 from tests.support.platforms import LinuxModule, why_linux
 
-pytest_plugins = ["pytester"]
+pytest_plugins = ["pytester", "tests.gate.quick"]
 
 # Disabled during collection: imports create almost no garbage, and scanning for it takes a fifth of the time.
 gc.disable()

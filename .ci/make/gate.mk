@@ -1,4 +1,4 @@
-# The settings of `make test`. tests/gate/parts.py divides its work.
+# The settings of `make test` and `make integration`. tests/gate/parts.py divides their work.
 
 GATE := .venv/bin/python -m tests.gate --report $(REPORT) $(CHECK_JOBS:%=--jobs %) $(GATE_NODES:%=--nodes %)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import threading
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -14,6 +14,8 @@ from pytest_swarm.cluster.faults.fault import STOPPED, Kind
 from pytest_swarm.cluster.images.packages import cached_package
 from pytest_swarm.cluster.images.sample_service import COMMAND
 from pytest_swarm.cluster.node import Node, NodePlan, start_nodes
+from pytest_swarm.measure.result import Result
+from pytest_swarm.report.github import run_annotation
 from pytest_swarm.report.terminal import without_repetition
 from pytest_swarm.runtime.host.containers import without_reaper
 from pytest_swarm.runtime.host.engine_address import engine_environment
@@ -34,6 +36,11 @@ Attributes = dict[int, bytes]
 REMOVE_INGRESS_SCRIPT = "add table ip swarm\ndelete table ip swarm\nadd table netdev swarm\ndelete table netdev swarm\n"
 _TESTCONTAINERS_LOCK = threading.Lock()
 REMOVE_NAMES_SCRIPT = "add table ip swarm_names\ndelete table ip swarm_names\n"
+
+
+def annotations_of(runs: Iterable[Result]) -> list[str]:
+    """Return an annotation for each run that was invalid or over budget."""
+    return list(filter(None, map(run_annotation, runs)))
 
 
 def conclude(session: Session, reporter: Any) -> None:

@@ -707,6 +707,7 @@ RENAMED = {
         "figure_item": "figure_of",
         "Stories": "RequestDetails",
     },
+    "pytest_swarm.report.github": {"annotations_of": "pytest_swarm.compat.removed"},
     "pytest_swarm.report.summary": {
         "summarize": "pytest_swarm.session.outcome",
         "SCHEMA_VERSION": "pytest_swarm.report.model",

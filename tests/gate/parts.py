@@ -1,8 +1,10 @@
-"""How `make test` divides its work. With xdist, every worker would collect all tests, which takes a quarter longer."""
+"""How the gate divides its work. With xdist, every worker would collect all tests, which takes a quarter longer."""
 
 from __future__ import annotations
 
 import dataclasses
+import functools
+import re
 import sys
 import tomllib
 from collections.abc import Iterable, Mapping, Sequence
@@ -12,6 +14,17 @@ from tests.support.prefixes import group_of
 
 ROOT = Path(__file__).parents[2]
 _PLUGIN = "tests/unit/pytest_swarm"
+
+QUICK = "quick"
+INTEGRATION = "integration"
+"""The gate's two tiers: `make test` runs the first, and `make integration` the tests with the marker of that name."""
+_SELECTIONS = {QUICK: f" and not {INTEGRATION}", INTEGRATION: f" and {INTEGRATION}", None: ""}
+_WHOLE_FILE = re.compile(rf"^pytestmark = .*pytest\.mark\.{INTEGRATION}\b", re.MULTILINE)
+QUICK_ON_CLUSTERS = (
+    "tests/cluster/test_dns.py::test_dns_during_an_update",
+    "tests/cluster/test_failover.py::test_leader_failover",
+)
+"""An update with a DNS watch, and a leader failover. All other tests that are marked `gate` are integration tests."""
 
 CHECKS = {
     "load": ("tests/unit/workloads",),
@@ -59,31 +72,52 @@ IMAGES = Part(
 )
 
 
-def check_parts() -> list[Part]:
+def check_parts(tier: str | None = None) -> list[Part]:
+    """Return the parts without Docker: those of one tier, or of both."""
     settings = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))
     files = _test_files(settings["tool"]["pytest"]["ini_options"]["testpaths"])
     parts = []
-    for name, own in divide(files, CHECKS).items():
+    for name, own in divide([file for file in files if _has_tests_of(tier, file)], CHECKS).items():
         plugins = ["-p", "hypothesispytest"]
         if name == "api":
             plugins += ["-p", "schemathesis"]
-        command = _pytest(*plugins, "-m", "not weekly", *_as_folders(own, files))
-        if name == "lint":
-            # Its test reuses mypy's cache, so they run in turn.
-            command = ["sh", "-c", 'make --no-print-directory lint && exec "$@"', "sh", *command]
+        command = _pytest(*plugins, "-m", f"not weekly{_SELECTIONS[tier]}", *_as_folders(own, files))
         parts.append(Part(name, command, after=BYTECODE.name))
-    return parts
+    return parts if tier == INTEGRATION else _with_linters(parts)
 
 
-def cluster_parts(nodes: int, report: Path) -> list[Part]:
-    files = _test_files(["tests/cluster", "tests/article"])
-    # Collecting the other files would add seconds to each process.
-    marked = [file for file in files if "pytest.mark.gate" in (ROOT / file).read_text("utf-8")]
+def _with_linters(parts: Sequence[Part]) -> list[Part]:
+    """The test of the part `lint` reuses mypy's cache, so it runs after the linters, if it is in this tier."""
+    tests = next((part.command for part in parts if part.name == "lint"), ["true"])
+    command = ["sh", "-c", 'make --no-print-directory lint && exec "$@"', "sh", *tests]
+    return [*(part for part in parts if part.name != "lint"), Part("lint", command, after=BYTECODE.name)]
+
+
+def cluster_parts(nodes: int, report: Path, tier: str | None = None) -> list[Part]:
+    """Return the parts on Docker: those of one tier, or of both."""
+    if tier == QUICK:
+        divided = {"shared-cluster": list(QUICK_ON_CLUSTERS)}
+    else:
+        # Collecting the other files would add seconds to each process.
+        files = _test_files(["tests/cluster", "tests/article"])
+        divided = divide([file for file in files if has_marker(ROOT / file, "gate")], CLUSTERS)
     parts = []
-    for name, own in divide(marked, CLUSTERS).items():
-        command = _pytest(f"--swarm-nodes={nodes}", f"--swarm-report-dir={report / name}", "-m", "gate", *own)
-        parts.append(Part(name, command, needs_docker=True, after=IMAGES.name))
+    for name, own in divided.items():
+        options = [f"--swarm-nodes={nodes}", f"--swarm-report-dir={report / name}", "-m", f"gate{_SELECTIONS[tier]}"]
+        parts.append(Part(name, _pytest(*options, *own), needs_docker=True, after=IMAGES.name))
     return parts
+
+
+def _has_tests_of(tier: str | None, file: str) -> bool:
+    """Whether the file may have tests of the tier. Its text decides, because importing it would take far longer."""
+    if tier == QUICK:
+        return not _WHOLE_FILE.search((ROOT / file).read_text("utf-8"))
+    return tier is None or has_marker(ROOT / file, INTEGRATION)
+
+
+@functools.cache
+def has_marker(file: Path, marker: str) -> bool:
+    return f"pytest.mark.{marker}" in file.read_text("utf-8")
 
 
 def divide(files: Iterable[str], parts: Mapping[str, Sequence[str]]) -> dict[str, list[str]]:

@@ -5,7 +5,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.gate.parts import ROOT, Part, check_parts
+from tests.gate.parts import INTEGRATION, QUICK, ROOT, Part, check_parts
 from tests.gate.results import closing_line
 from tests.gate.runner import Runner
 from tests.support.platforms import why_linux
@@ -20,13 +20,27 @@ def run(folder, *parts, timeout=60):
     return sorted(results, key=lambda result: result.name)
 
 
+def files_in(paths):
+    return sorted(file for path in paths for file in [*(ROOT / path).rglob("test_*.py")] or [ROOT / path])
+
+
+def files_of(tier):
+    return files_in(word for part in check_parts(tier) for word in part.command if word.startswith("tests/"))
+
+
 def test_each_test_file_is_in_exactly_one_part(pytestconfig):
-    def files_in(paths):
-        return sorted(file for path in paths for file in [*(ROOT / path).rglob("test_*.py")] or [ROOT / path])
+    assert files_of(None) == files_in(pytestconfig.getini("testpaths"))
 
-    named = [word for part in check_parts() for word in part.command if word.startswith("tests/")]
 
-    assert files_in(named) == files_in(pytestconfig.getini("testpaths"))
+def test_the_two_tiers_leave_out_no_file():
+    assert sorted({*files_of(QUICK), *files_of(INTEGRATION)}) == files_of(None)
+
+
+def test_only_the_quick_tier_runs_the_linters():
+    def lints(tier):
+        return sum("--no-print-directory lint" in " ".join(part.command) for part in check_parts(tier))
+
+    assert (lints(QUICK), lints(INTEGRATION), lints(None)) == (1, 0, 1)
 
 
 def test_the_closing_line_names_a_part_that_broke_without_a_failed_test(tmp_path):

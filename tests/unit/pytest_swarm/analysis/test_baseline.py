@@ -21,7 +21,8 @@ THEN: Figures = {"lost": 2, "refused": 2, "reset": 0, "duplicates": None, "p50":
 
 
 def compared(now: Figures, tolerances: str = "") -> Comparison:
-    return compare({"test load1": THEN}, {"test load1": now}, parse_tolerances(tolerances) if tolerances else {})
+    found = compare({"test load1": THEN}, {"test load1": now}, parse_tolerances(tolerances) if tolerances else {})
+    return dataclasses.replace(found, baseline="main")
 
 
 def test_a_tolerance_applies_only_to_the_runs_that_measure_its_key() -> None:
@@ -60,20 +61,24 @@ def test_a_bad_tolerance_is_named(text: str, message: str) -> None:
     ("now", "tolerances", "regressions"),
     [
         ({"lost": 2}, "lost:0", []),
-        ({"lost": 3}, "lost:0", ["test load1: lost was 2, is 3"]),
+        ({"lost": 3}, "lost:0", ["lost was 2 in baseline main, and is 3 now (it may rise by 0)"]),
         ({"lost": 3}, "lost:1", []),
         ({"lost": 0}, "lost:0", []),
         ({"p99": 2.2}, "p99:10%", []),
-        ({"p99": 2.201}, "p99:10%", ["test load1: p99 was 2 s, is 2.201 s"]),
-        ({"p99": 2.6}, "p99:500ms,lost:0", ["test load1: p99 was 2 s, is 2.6 s"]),
+        ({"p99": 2.201}, "p99:10%", ["p99 was 2 s in baseline main, and is 2.201 s now (it may rise by 10 %)"]),
+        ({"p99": 2.6}, "p99:500ms,lost:0", ["p99 was 2 s in baseline main, and is 2.6 s now (it may rise by 0.5 s)"]),
         ({"p99": 99.0, "lost": 99}, "refused:0", []),
         # A metric that one of the two runs lacks does not pass.
-        ({"p99": None}, "p99:10%", ["test load1: p99 was 2 s, is -"]),
-        ({"duplicates": 0}, "duplicates:0", ["test load1: duplicates was -, is 0"]),
+        ({"p99": None}, "p99:10%", ["p99 was 2 s in baseline main, and is not measured now (it may rise by 10 %)"]),
+        (
+            {"duplicates": 0},
+            "duplicates:0",
+            ["duplicates was not measured in baseline main, and is 0 now (it may rise by 0)"],
+        ),
     ],
 )
 def test_a_rise_beyond_the_tolerance_is_a_regression(now: Figures, tolerances: str, regressions: list[str]) -> None:
-    assert compared({**THEN, **now}, tolerances).regressions == regressions
+    assert compared({**THEN, **now}, tolerances).regressions == [f"test load1: {each}" for each in regressions]
 
 
 def test_a_percentile_that_no_baseline_has_is_refused_at_once() -> None:
@@ -88,7 +93,8 @@ def test_without_tolerances_nothing_is_a_regression() -> None:
 def test_a_gate_that_compared_nothing_does_not_pass() -> None:
     nothing = compare({"other load1": THEN}, {"test load1": THEN}, {"lost": Tolerance(0)})
 
-    assert nothing.regressions == ["no run of this session has a counterpart in the baseline: nothing was compared"]
+    (message,) = dataclasses.replace(nothing, baseline="main").regressions
+    assert message == "no run of this session has a counterpart in baseline main: nothing was compared"
     assert (nothing.only_now, nothing.only_then) == (("test load1",), ("other load1",))
 
 

@@ -53,7 +53,7 @@ def test_a_marker_and_an_option_are_equivalent() -> None:
         ("lots=1", "unknown key 'lots': did you mean lost"),
         ("Longest-Gap=1", "unknown key 'Longest-Gap': did you mean longest_gap"),
         ("downtme.db=1", "unknown key 'downtme.db': did you mean downtime"),
-        ("errors=1", "unknown key 'errors': expected one of lost, duplicates, ratio, seconds_with_loss, "),
+        ("speed=1", "unknown key 'speed': expected one of lost, duplicates, ratio, seconds_with_loss, "),
         ("p100=1s", "unknown key 'p100': expected one of .*, or p1 to p99"),
         ("lost", "expected KEY=LIMIT.* such as lost=0,p99=2s, not 'lost'"),
         ("lost=0,", "expected KEY=LIMIT.*, not ''"),

@@ -47,8 +47,8 @@ def test_no_two_loads_share_a_request_id(tmp_path: Path, monkeypatch: pytest.Mon
         stage = Stage(tmp_path / str(number), monkeypatch)
         stage.results.mkdir()
         (stage.results / "requests.jsonl").write_text(SUCCESS_LINE)
-        with contextlib.suppress(KeyError), stage.run:
-            raise KeyError
+        with contextlib.suppress(KeyboardInterrupt), stage.run:
+            raise KeyboardInterrupt
 
     assert len(prefixes) == 3
     assert all(prefix.startswith("load1-") for prefix in prefixes)
@@ -117,12 +117,38 @@ def test_a_load_that_never_warms_up_leaves_nothing_running(stage: Stage, monkeyp
     assert sorted(stage.actions[-3:]) == ENDED
 
 
+@pytest.mark.parametrize("error", [ZeroDivisionError("division by zero"), pytest.fail.Exception("wrong page")])
+def test_an_exception_drains_the_load_and_keeps_its_result(stage: Stage, error: BaseException) -> None:
+    stage.end("answered")
+
+    with pytest.raises(type(error)) as raised, stage.run as run:
+        raise error
+
+    assert raised.value is error
+    assert not hasattr(error, "__notes__")
+    assert run.ledger.sent == 1
+    assert run.violations == [
+        f"the load ended early, because the test raised {type(error).__name__} inside the with block"
+    ]
+
+
+def test_ctrl_c_stops_the_load_without_a_result(stage: Stage) -> None:
+    stage.end("answered")
+
+    with pytest.raises(KeyboardInterrupt), stage.run:
+        raise KeyboardInterrupt
+
+    assert not stage.run.has_ended
+    assert sorted(stage.actions[-3:]) == ENDED
+
+
 def test_the_load_is_stopped_even_when_the_logs_fail(stage: Stage) -> None:
-    (stage.results / "requests.jsonl").write_text(SUCCESS_LINE)
+    stage.end("answered")
     stage.logs.fails = True
 
-    with pytest.raises(RuntimeError, match="no logs today"), stage.run:
+    with pytest.raises(ValueError, match=r"own failure\nThe load has no result: .*no logs today"), stage.run:
         raise ValueError("the test's own failure")
+    stage.target.close()
 
     assert sorted(stage.actions[-2:]) == ENDED[1:]
 
@@ -199,8 +225,8 @@ def test_server_errors_of_the_old_version_are_announced_before_the_change(stage:
     with (stage.results / "requests.jsonl").open("a") as records:
         records.write(SUCCESS_LINE)
 
-    with pytest.raises(KeyError), stage.run:
-        raise KeyError
+    with pytest.raises(KeyboardInterrupt), stage.run:
+        raise KeyboardInterrupt
 
     assert "the old version already returns 500 for GET" in stage.run.cluster.progress.history[0]
 

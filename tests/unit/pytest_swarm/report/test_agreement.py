@@ -137,7 +137,7 @@ def test_a_session_that_is_interrupted_in_its_first_load_is_red(reports) -> None
 def test_an_unproven_load_is_red_if_it_fails_its_test(reports) -> None:
     run = dataclasses.replace(from_a_ref(), findings=(Code.SERVICE_NOT_REACHED(service="web", advice="try"),))
 
-    summary, _ = reports(run, has_failed=True, failed_tests=[failed_test(run.config.scenario)])
+    summary, _ = reports(run, is_pytest=True, has_failed=True, failed_tests=[failed_test(run.config.scenario)])
 
     assert text(summary.find("h2")).startswith("❌ FAILED")
     assert text(summary.find("table/tbody/tr/td")) == "❌"

@@ -12,6 +12,7 @@ from pytest_swarm.analysis.baseline import compare, parse_tolerances
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.report.model import BootSeconds, ClassCounts, FailureSummary, Summary
+from pytest_swarm.report.process_outcome import TerminalVerdict
 from pytest_swarm.report.summary import summarize_run
 from pytest_swarm.report.terminal import (
     WIDTH,
@@ -39,7 +40,7 @@ def summary_of(*tests: str, **changes: Any) -> Summary:
 
 
 def lines_of(summary: Summary) -> list[str]:
-    return list(summary_lines(summary, [run_lines(run) for run in summary.runs]))
+    return list(summary_lines(summary, [TerminalVerdict(None, False) for _ in summary.runs]))
 
 
 def widest(lines: Any) -> int:

@@ -14,6 +14,7 @@ from pytest_swarm.analysis.audits.release.release import ReleaseAudit, ReleasedS
 from pytest_swarm.analysis.audits.release.services import ServiceFailure, ServicesAudit
 from pytest_swarm.analysis.audits.release.skew import Method, SkewAudit
 from pytest_swarm.analysis.audits.writes import WritesAudit
+from pytest_swarm.analysis.baseline import parse_tolerances
 from pytest_swarm.analysis.budget import Budget, Verdict
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.causes import LossCause
@@ -141,11 +142,20 @@ def test_a_pass_with_allowed_losses_does_not_apply_to_docker_either() -> None:
     assert "does not apply to Docker" in printed(run_of(UPDATE, lost=range(60, 61), budget="lost=1"))
 
 
-def test_a_regression_is_not_called_safe(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
-    monkeypatch.setattr("pytest_swarm.cli.reporting.has_regressed", lambda _: True)
+def test_a_regression_is_not_called_safe(capsys: pytest.CaptureFixture[str]) -> None:
+    run = run_of(UPDATE, lost=range(60, 61), budget="lost=1")
+    options = Options(report_dir=None, compare_fail=parse_tolerances("lost:0"))
+    reporter = Reporter("check", options, Console(Progress(None)))
+    reporter.session.options = dataclasses.replace(options, compare="main")
+    reporter.session.baseline = {f"{run.config.scenario} load1": {"lost": 0}}
 
-    assert Reporter("check", Options(report_dir=None), Console(Progress(None))).record(run_of(UPDATE), 0) == FAILED
-    assert capsys.readouterr().out.startswith("FAILED  shop:1 -> shop:2 on swarmd\n\n1. The run is worse than its")
+    assert reporter.record(run, 0) == FAILED
+    assert capsys.readouterr().out.splitlines()[:4] == [
+        "FAILED  shop:1 -> shop:2 on swarmd    (1 warning above)",
+        "",
+        "1. The run is worse than its baseline",
+        "   limit    lost was 0 in baseline main, and is 1 now (it may rise by 0)",
+    ]
 
 
 @pytest.mark.parametrize("has_logs", [True, False])

@@ -26,6 +26,15 @@ def test_a_budget_that_ends_early_names_only_its_own_numbers() -> None:
     assert budget.untaken() == [5, 8]
 
 
+def test_a_cancelled_budget_has_no_unsent_requests() -> None:
+    budget = RequestBudget(10)
+    budget.take()
+
+    budget.cancel()
+
+    assert (budget.take(), budget.untaken(), budget.total) == (None, [], 1)
+
+
 def test_turns_alternate_evenly_whenever_each_worker_starts() -> None:
     starts = [7.31, 7.02, 9.45]
 
