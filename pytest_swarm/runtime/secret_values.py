@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator
+from urllib.parse import unquote, unquote_plus
 
 from swarm_loadgen.masking import is_secret_name, request_values, secret_forms
 
@@ -19,9 +20,15 @@ _ASSIGNMENT = re.compile(
 def secret_values(variables: Iterable[tuple[str, str]]) -> Iterator[str]:
     """Yield the values of variables whose names suggest a secret, and the passwords of URLs in any variable."""
     for name, value in variables:
-        yield from _URL_PASSWORD.findall(value)
+        yield from _url_passwords(value)
         if value and is_secret_name(name):
             yield from (*secret_forms(value), *value.splitlines())
+
+
+def _url_passwords(text: str) -> Iterator[str]:
+    """Yield the password of each URL as it is written, and as clients decode it."""
+    for password in _URL_PASSWORD.findall(text):
+        yield from dict.fromkeys([password, unquote(password), unquote_plus(password)])
 
 
 def private_values(variables: Iterable[tuple[str, str]]) -> Iterator[str]:
@@ -35,7 +42,7 @@ def values_in_file(content: bytes) -> Iterator[str]:
     """Yield the parts of a secret's file that a program may print: its lines, and the values of its settings."""
     yield from request_values({}, content, "")
     for line in content.decode(errors="replace").splitlines():
-        yield from (line, *_URL_PASSWORD.findall(line), *(setting.strip("\"', ") for setting in _SETTING.findall(line)))
+        yield from (line, *_url_passwords(line), *(setting.strip("\"', ") for setting in _SETTING.findall(line)))
 
 
 def values_in_dotenv(text: str) -> Iterator[str]:

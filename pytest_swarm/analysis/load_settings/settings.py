@@ -7,6 +7,7 @@ import math
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Literal
+from urllib.parse import unquote, unquote_plus
 
 from pytest_swarm.analysis.load_settings import locustfile, read_back, validation, workers
 from pytest_swarm.analysis.load_settings.keywords import LoadOptions, Scheme, Targets
@@ -159,7 +160,8 @@ class LoadSettings:
     def path_name(self) -> str:
         """The path with `*` for the segments that are `masked`; empty if it has none."""
         path = self.path.partition("?")[0]
-        secrets = set(path.split("/")).intersection(self.masked)
+        masked = set(self.masked)
+        secrets = [part for part in path.split("/") if masked & {part, unquote(part), unquote_plus(part)}]
         return PathMask(secrets)(path) if secrets else ""
 
     @property

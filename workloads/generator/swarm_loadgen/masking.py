@@ -10,7 +10,6 @@ import base64
 import contextlib
 import dataclasses
 import functools
-import html
 import itertools
 import json
 import re
@@ -18,15 +17,14 @@ import urllib.parse
 from collections.abc import Iterable, Iterator, Mapping
 
 from swarm_loadgen import markers
+from swarm_loadgen.escapes import character_before
 from swarm_loadgen.ids import is_token, without_tokens
 from swarm_loadgen.placeholders import redact_urls
+from swarm_loadgen.value_index import MIN_LENGTH, Echo, ValueIndex
 
-_MIN_LENGTH = 4  # shorter values, such as `1` or `en`, occur in every text
 _MIN_SUBSTRING_LENGTH = 8  # a shorter value is masked only as a whole word
-_PREFIX_LENGTH = 12  # servers truncate long tokens, so a prefix must be enough to recognise one
 MAX_REQUEST_VALUES = 2000
 _MAX_VALUES = 100_000
-_MIN_INDEXED = 200  # fewer values are faster to try one by one
 MAX_BODY_BYTES = 256 * 1024
 _SECRET_NAME = re.compile(
     r"pass|pwd|secret|token|key|credential|auth|private|salt|cookie|dsn|[cx]srf|jwt|nonce|_t?otps?_|_pins?_"
@@ -72,15 +70,15 @@ _HAPROXY_FIELDS = r"(?<=\d/) \d{1,6} \ [1-5]\d\d \ \d{1,8} \ -\ -\ [-A-Za-z]{4} 
 _ACCESS_LOG_FIELDS = r"""\bHTTP/\d(?:\.\d)? \\?"? \ [1-5]\d\d (?:\ (?:\d{1,10}\b|-)){1,3}"""
 """After the request line of an access log: the status, the size, and in some formats the duration."""
 _LONG_NUMBER = re.compile(
-    rf"( {_TIMESTAMP.pattern} | {_UNIX_TIME} | {_HAPROXY_FIELDS} | {_ACCESS_LOG_FIELDS} | \b\d{{4}}-\d\d-\d\d\b(?!-) )"
-    r" | \b\d[\d -]{7,}\d\b(?!:\d\d:)",
+    r"(?=[\dA-Zt_])"  # how every alternative starts: trying each at every position is slow
+    rf"(?: ( {_TIMESTAMP.pattern} | {_UNIX_TIME} | {_HAPROXY_FIELDS} | {_ACCESS_LOG_FIELDS}"
+    r" | \b\d{4}-\d\d-\d\d\b(?!-) ) | \b\d[\d -]{7,}\d\b(?!:\d\d:) )",
     re.VERBOSE,
 )
 """A phone, card or account number. The group matches the timestamps, dates and log fields that look like one."""
 _JSON_VALUE = re.compile(r'("(?:[^"\\]|\\.)*")(\s*:)?|(\d+)')
 _FORM = re.compile(r"[^\s=&<>]+=[^\r\n]*")
 _PART_HEADER = re.compile(r'^content-(?:disposition|type):(?:.*filename=(".*"))?.*', re.IGNORECASE | re.MULTILINE)
-_NEVER_ENCODED = re.compile(r"[\w.~-]+", re.ASCII)
 _VALUE_SEPARATOR = re.compile(r"""[\r\n<>"']+""")
 _ESCAPE_SEQUENCE = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]{0,200}(?:\x07|\x1b\\))")
 _RUNNER_COMMAND = re.compile(r"##(?=\w*\[)")
@@ -115,23 +113,9 @@ def _is_secret(assignment: re.Match[str]) -> bool:
     return is_secret_name(name) and not (sign == ":" and name.lower() in _PROSE_WORDS)
 
 
-class ValueIndex:
-    """A growing set of values to mask, which many masks can share."""
-
-    def __init__(self) -> None:
-        self._by_start: dict[str, list[str]] = {}
-
-    def add(self, value: str) -> None:
-        for encoding in Mask.of([value]).values:
-            self._by_start.setdefault(encoding[:_MIN_LENGTH], []).append(encoding)
-
-    def candidates(self, text: str) -> Iterable[str]:
-        return _starting_in(text, self._by_start) if self._by_start else ()
-
-
 @dataclasses.dataclass(frozen=True)
 class Mask:
-    """Replaces known values with `*`. Apply it before a text is shortened or changed in any other way."""
+    """Replaces known values with `*`, in any escaping. Apply it before a text is shortened or otherwise changed."""
 
     values: tuple[str, ...] = dataclasses.field(default=(), repr=False)
     marker_prefix: str = ""
@@ -144,14 +128,13 @@ class Mask:
 
     @classmethod
     def of(cls, values: Iterable[str], *, limit: int = _MAX_VALUES, marker_prefix: str = "") -> Mask:
-        """Return a mask for these values, including their URL, JSON and HTML encodings."""
+        """Return a mask for those of the values that can be told from ordinary text."""
         # Copied first, because a running load adds to a cluster's values from another thread.
         stripped = (value.strip() for value in tuple(values))
         known = dict.fromkeys(
-            value for value in stripped if len(value) >= _MIN_LENGTH and value.lower() not in _CONSTANTS
+            value for value in stripped if len(value) >= MIN_LENGTH and value.lower() not in _CONSTANTS
         )
-        encodings = {encoding for value in itertools.islice(known, limit) for encoding in _encodings(value)}
-        return cls(tuple(sorted(encodings)), marker_prefix)
+        return cls(tuple(sorted(itertools.islice(known, limit))), marker_prefix)
 
     @classmethod
     def of_request(cls, headers: Mapping[str, str], body: bytes | None, path: str) -> Mask:
@@ -161,9 +144,9 @@ class Mask:
         if self.marker_prefix and self.marker_prefix in text:
             text = re.sub(f"{self.marker_prefix}[0-9a-z]{{{markers.DIGITS}}}", "*", text)
         # All values are located first: masking one could hide the start of another, and leave its end.
-        candidates = itertools.chain(self._candidates(text), self.learned.candidates(text) if self.learned else ())
-        present = (value for value in candidates if value[:_PREFIX_LENGTH] in text)
-        return _replace_spans(text, (span for value in present for span in _echoes(text, value)), self.replacement)
+        echoes = itertools.chain(self._index.echoes(text), self.learned.echoes(text) if self.learned else ())
+        spans = ((echo.start, echo.end) for echo in echoes if not _is_coincidence(text, echo))
+        return _replace_spans(text, spans, self.replacement)
 
     def clean(self, text: str) -> str:
         """Mask the text, and remove its control characters."""
@@ -178,7 +161,7 @@ class Mask:
 
     def within(self, text: str) -> Mask:
         """Return the mask of the values that the text contains in full."""
-        return Mask(tuple(value for value in self._candidates(text) if value in text))
+        return Mask(tuple({echo.value for echo in self._index.echoes(text) if echo.value}))
 
     def with_settings(self, settings: Mask) -> Mask:
         return dataclasses.replace(self, settings=settings.values)
@@ -196,21 +179,9 @@ class Mask:
         """The mask of the values that may span tags or lines."""
         return Mask(tuple(value for value in self.for_messages.values if "<" in value or "\n" in value))
 
-    def _candidates(self, text: str) -> Iterable[str]:
-        """Return the values that may occur in the text."""
-        if len(self.values) < max(_MIN_INDEXED, len(text)):
-            return self.values
-        return _starting_in(text, self._by_start)
-
     @functools.cached_property
-    def _by_start(self) -> Mapping[str, list[str]]:
-        groups = itertools.groupby(sorted(self.values), lambda value: value[:_MIN_LENGTH])
-        return {start: list(values) for start, values in groups}
-
-
-def _starting_in(text: str, by_start: Mapping[str, list[str]]) -> Iterator[str]:
-    pieces = {text[start : start + _MIN_LENGTH] for start in range(len(text))}
-    return (value for piece in pieces for value in by_start.get(piece, ()))
+    def _index(self) -> ValueIndex:
+        return ValueIndex(self.values)
 
 
 def request_values(headers: Mapping[str, str], body: bytes | None, path: str) -> Iterator[str]:
@@ -270,33 +241,19 @@ def _body_values(text: str) -> Iterator[str]:
         yield from _VALUE_SEPARATOR.split(_PART_HEADER.sub(r"\1", text) if text.startswith("--") else text)
 
 
-def _encodings(value: str) -> set[str]:
-    if _NEVER_ENCODED.fullmatch(value):
-        return {value}
-    raw = value.encode(errors="replace")
-    in_urls = {urllib.parse.quote(raw, safe=""), urllib.parse.quote(raw), urllib.parse.quote_plus(raw)}
-    # Headers are decoded as Latin-1, whatever encoding the server used.
-    return {value, raw.decode("latin-1"), *in_urls, json.dumps(value)[1:-1], repr(value)[1:-1], html.escape(value)}
-
-
-def _echoes(text: str, value: str) -> Iterator[tuple[int, int]]:
-    """Yield the spans in which the text repeats the value, or the start of a long token."""
-    head = value if " " in value or "://" in value else value[:_PREFIX_LENGTH]
-    start = text.find(head)
-    while start >= 0:
-        end = start + sum(itertools.takewhile(bool, map(str.__eq__, value, text[start : start + len(value)])))
-        if is_echo := not _is_coincidence(text, start, end, value):
-            yield start, end
-        start = text.find(head, end if is_echo else start + 1)
-
-
-def _is_coincidence(text: str, start: int, end: int, value: str) -> bool:
-    """Whether the span is only a part of a longer word, name, path or timestamp."""
-    before = text[max(0, start - 1) : start]
+def _is_coincidence(text: str, echo: Echo) -> bool:
+    """Whether the echo is only a part of a longer word, name, path or timestamp."""
+    start, end, value = echo
+    spelling = text[start:end]
     after = text[end : end + 1]
-    if len(value) < _MIN_SUBSTRING_LENGTH and re.search(r"\w" if value.isalpha() else r"[^\W_]", before + after):
-        return True
-    if _DIRECTORY.fullmatch(value):
+    if len(spelling) < _MIN_SUBSTRING_LENGTH:
+        word_character = r"\w" if spelling.isalpha() else r"[^\W_]"
+        before = text[max(0, start - 1) : start]
+        # An escape such as `%20` ends in a letter or a digit, but may stand for a separator.
+        is_joined = re.match(word_character, before) and re.match(word_character, character_before(text, start))
+        if is_joined or re.match(word_character, after):
+            return True
+    if spelling == value and _DIRECTORY.fullmatch(spelling):
         return after.isalnum()
     nearby = _TIMESTAMP.finditer(text, max(0, start - _MAX_TIMESTAMP_LENGTH), end + _MAX_TIMESTAMP_LENGTH)
     return any(match.start() <= start and end <= match.end() and match[0] != value for match in nearby)

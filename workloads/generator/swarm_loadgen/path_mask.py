@@ -17,7 +17,7 @@ _PART = re.compile(r"[^/;\s]+")
 _ASSET_SUFFIXES = (".js", ".mjs", ".css")
 """The hash in such a name distinguishes the assets of two versions."""
 _CACHED_PATHS = 4096
-_MAX_PATH_LENGTH = 8192  # servers refuse longer ones, and encoding a whole request body would be slow
+_MAX_PATH_LENGTH = 8192  # servers refuse longer ones
 
 
 class PathMask:

@@ -13,8 +13,9 @@ from typing import NamedTuple
 from urllib.parse import unquote, unquote_plus
 
 from swarm_loadgen.ids import is_ordinary, is_plain_word
-from swarm_loadgen.masking import MAX_BODY_BYTES, ValueIndex, is_secret_name, request_values, secret_forms
+from swarm_loadgen.masking import MAX_BODY_BYTES, Mask, is_secret_name, request_values, secret_forms
 from swarm_loadgen.path_mask import tokens_in_path
+from swarm_loadgen.value_index import ValueIndex
 
 _PARAMETER = re.compile(r"(?:^|[?&])([\w.%\[\]-]+)=([^&\s]+)")
 _PART = re.compile(r'form-data; name="?([^";\r\n]{1,200})"?(?:\r\n[^\r\n]{1,200}){0,5}\r\n\r\n([^\r\n]+)')
@@ -146,7 +147,8 @@ class SentSecrets:
             if value not in self._values and self._quotas[secret.is_named, has_failed].admit(known_route, field):
                 self._values[value] = None
                 self._new.append(Secret(value, field, secret.is_named, known_route, has_failed))
-                self.index.add(value)
+                for maskable in Mask.of([value]).values:
+                    self.index.add(maskable)
 
     def values(self) -> list[str]:
         return list(self._values)

@@ -43,3 +43,9 @@ def test_a_built_in_load_requests_the_real_path_under_its_masked_name() -> None:
     route = build_config(settings, builtin_workload(settings), "load1", "", "", "").route
 
     assert (route.path, route.name) == ("/hooks/Otter_x?page=2", "/hooks/*")
+
+
+def test_a_built_in_load_hides_a_masked_value_that_its_path_encodes() -> None:
+    settings = dataclasses.replace(parse_settings({"path": "/bot/Pear%20x%21/send"}), masked=("Pear x!",))
+
+    assert settings.shown_path == "/bot/*/send"
