@@ -143,15 +143,21 @@ class LoggedFailure(NamedTuple):
 
 def failures_in(lines: Sequence[str]) -> Iterator[LoggedFailure]:
     """Yield a log's lines at error level, its exceptions from WARN upwards, and its failed jobs. All are unmasked."""
-    for rank, text, is_warning, is_info in _candidates([part for line in lines for part in line.splitlines()]):
+    return (failure for _, failure in numbered_failures(lines))
+
+
+def numbered_failures(lines: Sequence[str]) -> Iterator[tuple[int, LoggedFailure]]:
+    """Yield each of `failures_in` with the index of its line."""
+    parts = ((number, part) for number, line in enumerate(lines) for part in line.splitlines())
+    for number, (rank, text, is_warning, is_info) in _numbered_candidates(parts, 0):
         if found := _POSTGRES_ERROR.search(text):
-            yield LoggedFailure(text[found.start() :], is_exception=True)
+            yield number, LoggedFailure(text[found.start() :], is_exception=True)
         elif is_info or _POSTGRES_DETAIL.search(text):
             continue
         elif rank is _Relevance.EXCEPTION or (rank is _Relevance.DATABASE_ERROR and not _ADVICE.search(text)):
-            yield LoggedFailure(text, is_exception=True)
+            yield number, LoggedFailure(text, is_exception=True)
         elif rank >= _Relevance.ERROR_LEVEL and not is_warning:
-            yield LoggedFailure(text, is_exception=False)
+            yield number, LoggedFailure(text, is_exception=False)
 
 
 def errors_in(lines: Sequence[str]) -> Iterator[str]:
@@ -215,25 +221,29 @@ def _at_level(rank: _Relevance, text: str, line: str, before: int) -> _Candidate
 
 
 def _candidates(lines: Sequence[str], depth: int = 0) -> Iterator[_Candidate]:
+    return (candidate for _, candidate in _numbered_candidates(enumerate(lines), depth))
+
+
+def _numbered_candidates(lines: Iterable[tuple[int, str]], depth: int) -> Iterator[tuple[int, _Candidate]]:
     # The column at which the open Python traceback starts; a logger may put a prefix before each line.
     margin: int | None = None
-    for whole in lines:
+    for number, whole in lines:
         if (entry := _json_object(whole)) is not None:
-            yield from _json_candidates(entry, depth)
+            yield from ((number, inner) for inner in _json_candidates(entry, depth))
             continue
         line = _ESCAPES.sub("", whole[:_MAX_SCANNED]).rstrip()
         if f"{_TRACEBACK}:\\n" in line and depth < _MAX_JSON_DEPTH:  # logfmt escapes the line ends of a value
-            yield from _candidates(whole.rstrip('"').split("\\n"), depth + 1)
+            yield from ((number, inner) for inner in _candidates(whole.rstrip('"').split("\\n"), depth + 1))
         elif _TRACEBACK in line:
             start = line.index(_TRACEBACK)
             margin = start if line[:start].strip(" |+") or "|" in line[:start] else 0
         elif margin is not None and (name := _python_exception(line, margin)):
             margin = None
-            yield _Candidate(_Relevance.EXCEPTION, name)
+            yield number, _Candidate(_Relevance.EXCEPTION, name)
         elif margin is not None and (line.startswith("  ") or line[margin:].startswith("  ")):
             continue  # Source code, which may itself name an exception.
         elif (candidate := _ranked(line)) is not None:
-            yield candidate
+            yield number, candidate
 
 
 def _python_exception(line: str, margin: int) -> str:

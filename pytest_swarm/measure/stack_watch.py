@@ -133,7 +133,11 @@ class StackWatch:
         ]
         merged = {"Image": containers[0]["Image"], "Env": sorted(variables), "Args": words}
         redact = OutputFilter({**self._spec, "TaskTemplate": {"ContainerSpec": merged}}, self._swarm.confidential)
-        return tuple(quote_exceptions(ledger.losses, began, logs, redact))
+        quotes = list(quote_exceptions(ledger.losses, began, logs, redact))
+        for _, task_id, since, until in quotes:
+            path = source_of(tasks[task_id], self._spec).path
+            self._swarm.log_archive.keep_around(path, logs[task_id].lines, since, until)
+        return tuple(quote.exception for quote in quotes)
 
     def _remote_output(self, tasks: Sequence[str]) -> dict[str, list[LogLine]]:
         """Read the logs that an existing swarm still has: its nodes cannot be followed."""

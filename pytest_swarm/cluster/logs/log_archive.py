@@ -5,24 +5,30 @@ from __future__ import annotations
 import dataclasses
 import threading
 import time
+from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Collection, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
 from pytest_swarm.analysis.audits.release.quotes import LogLine
+from pytest_swarm.analysis.log_errors import numbered_failures
 from pytest_swarm.cluster.logs.log_files import LogSource, RawLog, log_files
 from pytest_swarm.cluster.logs.log_lines import TIMESTAMP, parse_lines, split_lines, without_statements
 from pytest_swarm.cluster.logs.task_logs import LogReader
 from pytest_swarm.runtime.host.engine_client import engine_errors
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded
+from swarm_loadgen.ids import without_ids
 
 LOGS_FOLDER = "logs"
 READ_SECONDS = 3.0
+"""How long to wait for logs that send nothing."""
+MAX_READ_SECONDS = 20.0
+"""How long to read logs that keep arriving, as they slowly do on an overloaded machine."""
 _MAX_LINES = 5000  # per task
 _MAX_BYTES = 1024 * 1024  # per task
-_MASK_SECONDS = 0.5  # of CPU time, for all services
+_CONTEXT_LINES = 50  # on each side of a quoted error: a stack trace may precede or follow it
 _READERS = 8
 _ENGINE_ERROR = "Error grabbing logs: "
 """How a manager reports an unreachable node."""
@@ -35,6 +41,7 @@ class LogArchive:
         self.named: Callable[[str], str] = str
         """Replaces a generated tag in the label of a task."""
         self._logs: dict[str, RawLog] = {}
+        self._quoted: dict[str, dict[LogLine, None]] = {}
         self._final: set[str] = set()
         self._problems: list[str] = []
         self._lock = threading.Lock()
@@ -42,13 +49,13 @@ class LogArchive:
     def read(
         self, api: Any, sources: Sequence[LogSource], *, is_final: bool = False, seconds: float = READ_SECONDS
     ) -> None:
-        """Read these logs now, within `seconds` for all. The files report what could not be read.
+        """Read these logs now, until they send nothing for `seconds`. The files report what could not be read.
 
         With `is_final`, the sources are about to be deleted, so a later read that fails has missed nothing.
         """
-        deadline = time.monotonic() + seconds
+        timeouts = _Timeouts(seconds)
         with ThreadPoolExecutor(_READERS, "log-archive") as threads:
-            logs = list(threads.map(lambda source: _read(api, source, deadline, seconds), sources))
+            logs = list(threads.map(lambda source: _read(api, source, timeouts), sources))
         self.add(logs)
         with self._lock:
             self._final.update(log.source.path for log in logs if is_final and not log.error)
@@ -62,6 +69,25 @@ class LogArchive:
                 known = self._logs.get(log.source.path, log)
                 is_behind = log.error and len(log.lines) < len(known.lines)
                 self._logs[log.source.path] = dataclasses.replace(known, error=log.error) if is_behind else log
+
+    def keep_around(self, path: str, lines: Sequence[LogLine], since: float, until: float) -> None:
+        """Save the lines of this period and those around it, even if their log is cut. Call it for a quoted error.
+
+        `lines` are those of the source with this `path`, in the order of their times.
+        """
+        start = bisect_left(lines, since, key=lambda line: line.time)
+        end = bisect_right(lines, until, key=lambda line: line.time)
+        around = lines[max(0, start - _CONTEXT_LINES) : end + _CONTEXT_LINES]
+        with self._lock:
+            self._quoted.setdefault(path, {}).update(dict.fromkeys(around))
+
+    def keep_around_errors(self, path: str, lines: Sequence[LogLine]) -> None:
+        """Call `keep_around` for the first error of each kind, where it is not known yet which will be quoted."""
+        firsts: dict[str, float] = {}
+        for index, failure in numbered_failures([line.text for line in lines]):
+            firsts.setdefault(without_ids(failure.text), lines[index].time)
+        for moment in firsts.values():
+            self.keep_around(path, lines, moment, moment)
 
     def logs(self) -> list[RawLog]:
         """Return the unmasked log of each task."""
@@ -89,11 +115,11 @@ class LogArchive:
         """Write `results/logs/SERVICE.log`. Returns why files are missing, or ""."""
         with self._lock:
             logs = list(self._logs.values())
+            quoted = {path: list(lines) for path, lines in self._quoted.items()}
             problems = self._problems
             self._problems = []
-        deadline = time.thread_time() + _MASK_SECONDS
         try:
-            files = log_files(logs, set(confidential), lambda: time.thread_time() < deadline, self.named)
+            files = log_files(logs, set(confidential), quoted, self.named)
             for service, text in files.items():
                 (results / LOGS_FOLDER).mkdir(parents=True, exist_ok=True)
                 (results / LOGS_FOLDER / f"{service}.log").write_text(text, "utf-8")
@@ -104,6 +130,7 @@ class LogArchive:
     def clear(self) -> None:
         with self._lock:
             self._logs = {}
+            self._quoted = {}
             self._final = set()
             self._problems = []
 
@@ -117,23 +144,39 @@ def bounded_log(source: LogSource, lines: Sequence[str], *, is_cut: bool = False
     return RawLog(source, lines[len(lines) - count :], is_cut or count < len(lines), error)
 
 
-def _read(api: Any, source: LogSource, deadline: float, limit: float) -> RawLog:
-    if (seconds := deadline - time.monotonic()) <= 0:
-        return RawLog(source, error=f"the other logs took the {limit:g} s that all have")
+class _Timeouts:
+    """The limits that the logs of one read share."""
+
+    def __init__(self, idle_seconds: float) -> None:
+        self.idle_seconds = idle_seconds
+        self.total_seconds = max(idle_seconds, MAX_READ_SECONDS)
+        self.last_arrival = time.monotonic()
+        self.deadline = self.last_arrival + self.total_seconds
+
+
+def _read(api: Any, source: LogSource, timeouts: _Timeouts) -> RawLog:
+    arrival = time.monotonic()
+    if (seconds := timeouts.deadline - arrival) <= 0:
+        return RawLog(source, error=f"the other logs took the {timeouts.total_seconds:g} s that all have")
+    if arrival - timeouts.last_arrival >= timeouts.idle_seconds:
+        return RawLog(source, error=f"the other logs sent nothing for {timeouts.idle_seconds:g} s")
+    options = {"timestamps": 1, "tail": _MAX_LINES + 1}
     data = bytearray()
     is_cut = False
     error = ""
     errors: tuple[type[Exception], ...] = engine_errors()
     try:
-        for chunk in LogReader(api, source.path, {"timestamps": 1, "tail": _MAX_LINES + 1}, seconds):
+        for chunk in LogReader(api, source.path, options, seconds, timeouts.idle_seconds):
+            arrival = timeouts.last_arrival = time.monotonic()
             data += chunk
             if len(data) > 2 * _MAX_BYTES:
                 del data[:-_MAX_BYTES]
                 is_cut = True
     except DeadlineExceeded:
-        error = f"it did not end within {limit:g} s"
+        error = f"it did not end within {timeouts.total_seconds:g} s"
     except errors as raised:
-        error = one_line(raised)
+        is_idle = time.monotonic() - arrival >= timeouts.idle_seconds
+        error = f"it sent nothing for {timeouts.idle_seconds:g} s" if is_idle else one_line(raised)
     lines = split_lines(data.decode(errors="replace"))
     # Half of a line may have half of a secret, which no mask recognises.
     if is_cut:

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import dataclasses
 import functools
-import itertools
+from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any
 
+from pytest_swarm.analysis.audits.release.quotes import LogLine
 from pytest_swarm.cluster.confidential import OutputFilter, secrets_in_spec
+from pytest_swarm.cluster.logs.log_lines import parse_lines, with_timestamp
 
 _MAX_LINE_CHARACTERS = 8000
 _MARGIN_CHARACTERS = 200  # removed from a cut line after masking, because half of a secret is not recognised
@@ -42,38 +44,52 @@ class RawLog:
 
 
 def log_files(
-    logs: Sequence[RawLog], supplied: Collection[str], has_time: Callable[[], bool], named: Callable[[str], str] = str
+    logs: Sequence[RawLog],
+    supplied: Collection[str],
+    quoted: Mapping[str, Collection[LogLine]] | None = None,
+    named: Callable[[str], str] = str,
 ) -> dict[str, str]:
     """Return the text of each service's file: what is missing, and then the lines in the order of their times.
 
-    Masking is slow. The logs take turns from their ends, so that each has its last lines when `has_time` turns false.
+    `quoted` has the lines that stay if their log is cut, by the path of their source.
     """
     # A database may log the password that only its client's environment has.
     known = {*supplied, *(value for log in logs for value in secrets_in_spec(log.source.spec))}
-    specs = {log.source.service: log.source.spec for log in logs}
-    filters = {service: functools.cache(OutputFilter(spec, known)) for service, spec in specs.items()}
-    masked: list[list[tuple[str, str]]] = [[] for _ in logs]
-    for turn in itertools.zip_longest(*(reversed(log.lines) for log in logs)):
-        if not has_time():
-            break
-        for log, kept, line in zip(logs, masked, turn, strict=True):
-            if line is not None:
-                timestamp, _, text = line.partition(" ")
-                kept.append((timestamp, _masked(text, filters[log.source.service])))
-    notes: dict[str, list[str]] = {service: [] for service in specs}
-    lines: dict[str, list[tuple[str, str]]] = {service: [] for service in specs}
-    for log, kept in zip(logs, masked, strict=True):
-        service = log.source.service
+    by_service: dict[str, list[RawLog]] = defaultdict(list)
+    for log in logs:
+        by_service[log.source.service].append(log)
+    return {service: _file(own, known, quoted or {}, named) for service, own in by_service.items()}
+
+
+def _file(
+    logs: Sequence[RawLog],
+    known: Collection[str],
+    quoted: Mapping[str, Collection[LogLine]],
+    named: Callable[[str], str],
+) -> str:
+    redact = functools.cache(OutputFilter(logs[-1].source.spec, known))
+    notes = []
+    lines = []
+    for log in logs:
         label = named(log.source.label)
-        if log.is_cut or len(kept) < len(log.lines):
-            notes[service].append(f"[cut: only the last {len(kept)} lines of {label} are saved]\n")
+        earlier = _cut_from(log, quoted.get(log.source.path, ()))
+        if log.is_cut:
+            around = f", and {len(earlier)} earlier lines around its errors" if earlier else ""
+            notes.append(f"[cut: only the last {len(log.lines)} lines of {label} are saved{around}]\n")
         if log.error:
-            notes[service].append(f"[incomplete: {label} could not be read: {filters[service](log.error)}]\n")
-        lines[service] += [(timestamp, f"{timestamp} {label} | {text}\n") for timestamp, text in reversed(kept)]
-    return {
-        service: "".join([*notes[service], *(line for _, line in sorted(lines[service], key=lambda timed: timed[0]))])
-        for service in specs
-    }
+            notes.append(f"[incomplete: {label} could not be read: {redact(log.error)}]\n")
+        for line in (*earlier, *log.lines):
+            timestamp, _, text = line.partition(" ")
+            lines.append(f"{timestamp} {label} | {_masked(text, redact)}\n")
+    return "".join([*notes, *sorted(lines, key=lambda line: line.partition(" ")[0])])
+
+
+def _cut_from(log: RawLog, quoted: Collection[LogLine]) -> list[str]:
+    """Return the quoted lines that the log has lost to its size limit."""
+    if not log.is_cut or not quoted:
+        return []
+    present = set(parse_lines(log.lines))
+    return [with_timestamp(line) for line in quoted if line not in present]
 
 
 def _masked(text: str, redact: Callable[[str], str]) -> str:

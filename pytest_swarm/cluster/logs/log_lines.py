@@ -36,6 +36,12 @@ def without_timestamp(line: str) -> str:
     return line[found.end() :] if found else line
 
 
+def with_timestamp(line: LogLine) -> str:
+    """Return a parsed line as the engine wrote it, to the microsecond."""
+    moment = datetime.datetime.fromtimestamp(line.time, datetime.UTC)
+    return f"{moment:%Y-%m-%dT%H:%M:%S.%f}000Z {line.text}"
+
+
 def parse_lines(lines: Iterable[str]) -> list[LogLine]:
     """Return the lines that have a timestamp, in the order of their times."""
     parsed = []

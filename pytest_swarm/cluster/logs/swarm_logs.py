@@ -6,7 +6,7 @@ import threading
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NamedTuple
 
-from pytest_swarm.cluster.logs.log_archive import READ_SECONDS
+from pytest_swarm.cluster.logs.log_archive import MAX_READ_SECONDS, READ_SECONDS
 from pytest_swarm.cluster.logs.log_files import LogSource, RawLog
 from pytest_swarm.cluster.services.conditions import ApiObject
 from pytest_swarm.cluster.services.service_spec import stack_of
@@ -46,6 +46,7 @@ def keep_logs(
 ) -> None:
     """Read the logs of these services. A failure is recorded in the archive, and never raised."""
     archive = swarm.log_archive
+    listed = threading.Event()
 
     def read() -> None:
         try:
@@ -62,6 +63,7 @@ def keep_logs(
                         archive.add([RawLog(source, error=f"only the latest {_MAX_TASKS} tasks are read")])
                     else:
                         sources.append(source)
+            listed.set()
             archive.read(swarm.api, sources, seconds=seconds)
         except Exception as error:  # noqa: BLE001 - a missing log must not end a release or change its verdict
             archive.add_problem(one_line(error))
@@ -70,8 +72,11 @@ def keep_logs(
     thread = threading.Thread(target=read, name="swarm-logs", daemon=True)
     thread.start()
     thread.join(2 * seconds)
+    if listed.is_set():
+        thread.join(MAX_READ_SECONDS)
     if thread.is_alive():
-        archive.add_problem(f"the managers did not respond within {2 * seconds:g} s")
+        waited = 2 * seconds + (MAX_READ_SECONDS if listed.is_set() else 0)
+        archive.add_problem(f"the managers did not respond within {waited:g} s")
 
 
 def _has_started(task: ApiObject) -> bool:

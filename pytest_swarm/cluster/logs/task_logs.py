@@ -31,16 +31,19 @@ class LogReader:
     """Yields the log of `containers/ID`, `tasks/ID` or `services/ID` in chunks. docker-py's calls have no deadline.
 
     Raises `engine_errors`, and DeadlineExceeded if the log has not ended after `seconds`. With the option `follow`,
-    only the response headers have that deadline, and the log is read until `close`.
+    only the response headers have that deadline, and the log is read until `close`. A log that sends nothing for
+    `idle_seconds` raises an engine error.
     """
 
-    def __init__(self, api: Any, path: str, options: Mapping[str, int], seconds: float) -> None:
+    def __init__(
+        self, api: Any, path: str, options: Mapping[str, int], seconds: float, idle_seconds: float = math.inf
+    ) -> None:
         url = f"{api.base_url}/v{api.api_version}/{path}/logs"
         query = {"stdout": 1, "stderr": 1, **options}
         self._path = path
         self._seconds = math.inf if options.get("follow") else seconds
         self._deadline = time.monotonic() + self._seconds
-        self._reply = api.get(url, params=query, stream=True, timeout=min(seconds, api.timeout))
+        self._reply = api.get(url, params=query, stream=True, timeout=min(seconds, idle_seconds, api.timeout))
         api._raise_for_status(self._reply)
         if options.get("follow"):
             with using_stream():

@@ -228,7 +228,9 @@ class Task:
         redact = OutputFilter(self.spec, confidential)
         api = template.engine.client.api
         start = max(0.0, since + offset)
-        lines = read_lines(api, f"containers/{self.name}", _MAX_LOG_LINES, _LOG_READ_SECONDS, start)
+        path = f"containers/{self.name}"
+        lines = read_lines(api, path, _MAX_LOG_LINES, _LOG_READ_SECONDS, start)
+        template.engine.log_archive.keep_around_errors(path, lines)
         return [
             ServiceLine(at - offset, text, redact, template.service, template.is_new)
             for at, text in lines

@@ -11,7 +11,14 @@ from typing import NamedTuple
 from pytest_swarm.analysis.audits.release.observations import Aspect, Example, Row, Subject, Weight, failure, gap
 from pytest_swarm.analysis.audits.release.quotes import LogLine
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.log_errors import LoggedFailure, failures_in, may_be_handled, shortened, shows_wrong_schema
+from pytest_swarm.analysis.log_errors import (
+    LoggedFailure,
+    failures_in,
+    may_be_handled,
+    numbered_failures,
+    shortened,
+    shows_wrong_schema,
+)
 from pytest_swarm.analysis.log_templates import Templates, words_in
 from pytest_swarm.analysis.task_lifetimes import lifetimes_of
 from pytest_swarm.cluster.confidential import OutputFilter
@@ -135,8 +142,8 @@ class StackLogs:
     ) -> Iterator[Row]:
         """Yield a row for each kind of error in these lines. Without an `attempt`, nothing can repeat them."""
         version = version_of(self._release, name, dict(log.source.spec))
-        kinds: dict[int, tuple[LoggedFailure, Weight]] = {}
-        for logged in failures_in([line.text for line in lines]):
+        kinds: dict[int, tuple[LoggedFailure, Weight, float]] = {}
+        for index, logged in numbered_failures([line.text for line in lines]):
             words = words_in(logged.text)
             usual = self._of_control[name].closest(words)
             if usual and usual.matches(words):
@@ -146,14 +153,16 @@ class StackLogs:
                 # A line that resembles one of the control may differ only in a value that has not varied before.
                 may_be_usual = usual is not None and usual.similarity(words) >= _RESEMBLANCE
                 weight = _weight(logged, attempt) if attempt and not may_be_usual else Weight.HINT
-                kinds.setdefault(self._new[name].add(words), (logged, weight))
+                kinds.setdefault(self._new[name].add(words), (logged, weight, lines[index].time))
         # A framework announces an exception in a line of its own.
-        of_exceptions = {weight for logged, weight in kinds.values() if logged.is_exception}
+        of_exceptions = {weight for logged, weight, _ in kinds.values() if logged.is_exception}
         if Weight.PROOF in of_exceptions:
             of_exceptions.add(Weight.SAMPLE)
         redact = self._filter(log) if kinds else str
-        for number, (logged, weight) in kinds.items():
+        whole = parse_lines(log.lines) if kinds else []
+        for number, (logged, weight, moment) in kinds.items():
             if logged.is_exception or weight not in of_exceptions:
+                self._release.swarm.log_archive.keep_around(log.source.path, whole, moment, moment)
                 example = Example(shortened(logged.text, redact), version=version)
                 yield failure(state, self._subject(name), f"new {number}", example, weight)
 

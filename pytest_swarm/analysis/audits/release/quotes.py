@@ -39,6 +39,21 @@ class TaskLog(NamedTuple):
     lines: Sequence[LogLine]
 
 
+class Quote(NamedTuple):
+    """An exception, and the period of the task's log in which it was found."""
+
+    exception: LoggedException
+    task_id: str
+    since: float
+    until: float
+
+
+class _Vote(NamedTuple):
+    task_id: str
+    line: str
+    window: Sequence[LogLine]
+
+
 def may_have_exception(entry: Entry) -> bool:
     """Whether a lost request got as far as a server."""
     return entry.record.stage != "connect"
@@ -46,7 +61,7 @@ def may_have_exception(entry: Entry) -> bool:
 
 def quote_exceptions(
     losses: Sequence[Entry], began: float, logs: Mapping[str, TaskLog], redact: Callable[[str], str]
-) -> Iterator[LoggedException]:
+) -> Iterator[Quote]:
     """Yield a line for each of the largest groups of losses, and each version that logged one.
 
     `began` is when the change started, and `logs` are keyed by task id.
@@ -58,13 +73,15 @@ def quote_exceptions(
         logs = {task: log._replace(lines=_without(earlier, log.lines)) for task, log in logs.items()}
     for group, entries in groups_with_entries(filter(may_have_exception, losses))[:_MAX_GROUPS]:
         voters = entries[:: math.ceil(len(entries) / _MAX_VOTERS)]
-        votes: dict[str, dict[str, list[tuple[str, str]]]] = defaultdict(lambda: defaultdict(list))
+        votes: dict[str, dict[str, list[_Vote]]] = defaultdict(lambda: defaultdict(list))
         for entry in voters:
-            for log, line in _logged_during(entry, logs, redact):
-                votes[log.version][without_ids(line)].append((log.name, line))
+            for vote in _logged_during(entry, logs, redact):
+                votes[logs[vote.task_id].version][without_ids(vote.line)].append(vote)
         for version, lines in votes.items():
-            task, line = max(lines.values(), key=len)[0]
-            yield LoggedException(requests=group.what, count=group.count, version=version, task=task, line=line)
+            task_id, line, window = max(lines.values(), key=len)[0]
+            task = logs[task_id].name
+            exception = LoggedException(requests=group.what, count=group.count, version=version, task=task, line=line)
+            yield Quote(exception, task_id, window[0].time, window[-1].time)
 
 
 def _without(known: set[str], lines: Sequence[LogLine]) -> Sequence[LogLine]:
@@ -72,23 +89,25 @@ def _without(known: set[str], lines: Sequence[LogLine]) -> Sequence[LogLine]:
     return [line for line in lines if line.text.startswith((" ", "Traceback")) or without_ids(line.text) not in known]
 
 
-def _logged_during(
-    entry: Entry, logs: Mapping[str, TaskLog], redact: Callable[[str], str]
-) -> list[tuple[TaskLog, str]]:
+def _logged_during(entry: Entry, logs: Mapping[str, TaskLog], redact: Callable[[str], str]) -> list[_Vote]:
     """Search the log of the request's task or, if that is unknown, of all tasks."""
     record = entry.record
-    candidates = [logs[task] for task in entry.task_ids if task in logs] if entry.task_ids else list(logs.values())
+    candidates = [task for task in entry.task_ids if task in logs] if entry.task_ids else list(logs)
     for lag in _LAGS_SECONDS:
-        windows = [(log, _window(log.lines, record.scheduled, record.finished + lag)) for log in candidates]
-        if found := [(log, line) for log, lines in windows if lines and (line := relevant_line(lines, redact))]:
-            return found
+        votes = []
+        for task in candidates:
+            window = _window(logs[task].lines, record.scheduled, record.finished + lag)
+            if window and (quoted := relevant_line([line.text for line in window], redact)):
+                votes.append(_Vote(task, quoted, window))
+        if votes:
+            return votes
     return []
 
 
-def _window(lines: Sequence[LogLine], since: float, until: float) -> list[str]:
+def _window(lines: Sequence[LogLine], since: float, until: float) -> Sequence[LogLine]:
     start = bisect_left(lines, since, key=lambda line: line.time)
     end = bisect_right(lines, until, key=lambda line: line.time)
     limit = min(len(lines), end + _MAX_LINES // 2)
     while start < end < limit and lines[end].time - lines[end - 1].time < _BURST_SECONDS:
         end += 1
-    return [line.text for line in lines[max(start, end - _MAX_LINES) : end]]
+    return lines[max(start, end - _MAX_LINES) : end]

@@ -10,8 +10,9 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm.cluster.logs import log_archive
-from pytest_swarm.cluster.logs.log_archive import LogArchive
+from pytest_swarm.cluster.logs.log_archive import LogArchive, bounded_log
 from pytest_swarm.cluster.logs.log_files import LogSource, RawLog, log_files
+from pytest_swarm.cluster.logs.log_lines import parse_lines
 from tests.unit.pytest_swarm.log_engine import frame, log_engine
 
 
@@ -37,7 +38,7 @@ def test_the_tasks_of_a_service_are_merged_by_time_and_masked_with_the_secrets_o
         RawLog(source("db.1"), [line(1, "rejected wombat-walks")]),
     ]
 
-    files = log_files(logs, ["otter-swims"], lambda: True)
+    files = log_files(logs, ["otter-swims"])
 
     assert files["web"].splitlines() == [
         line(1, "web.1 (web:1) | up"),
@@ -47,21 +48,41 @@ def test_the_tasks_of_a_service_are_merged_by_time_and_masked_with_the_secrets_o
     assert files["db"] == line(1, "db.1 (db:1) | rejected *\n")
 
 
-def test_each_log_keeps_its_last_lines_when_the_time_for_masking_ends() -> None:
-    logs = [RawLog(source(task), [line(each, f"n{each}") for each in range(9)]) for task in ("web.1", "db.1")]
+def long_log(errors: dict[int, str]) -> list[str]:
+    """Return 6,000 lines, a microsecond apart."""
+    return [line(1000 * each, errors.get(each, f"n{each}")) for each in range(6000)]
 
-    files = log_files(logs, (), iter([True, False]).__next__)
 
-    assert files["db"].splitlines() == [
-        "[cut: only the last 1 lines of db.1 (db:1) are saved]",
-        line(8, "db.1 (db:1) | n8"),
-    ]
+def labelled(lines: list[str]) -> list[str]:
+    return [each.replace(" ", " web.1 (web:1) | ", 1) for each in lines]
+
+
+def test_a_cut_log_keeps_the_lines_around_a_quoted_error_masked_and_once(tmp_path: Path) -> None:
+    lines = long_log({300: "KeyError: wombat-walks"})
+    parsed = parse_lines(lines)
+    archive = LogArchive()
+    for quoted in (300, 310, 990):
+        archive.keep_around("tasks/web.1", parsed, parsed[quoted].time, parsed[quoted].time)
+    archive.add([bounded_log(source("web.1", "DB_PASSWORD=wombat-walks"), lines)])
+
+    note, *kept = saved(archive, tmp_path)
+
+    masked = labelled(long_log({300: "KeyError: *"}))
+    assert note == "[cut: only the last 5000 lines of web.1 (web:1) are saved, and 171 earlier lines around its errors]"
+    assert kept == [*masked[250:361], *masked[940:]]
+
+
+def test_a_repeated_error_is_kept_where_it_first_occurs(tmp_path: Path) -> None:
+    lines = long_log({100: "KeyError: 17", 400: "KeyError: 18", 700: '{"level": "error", "msg": "no \\"disk\\""}'})
+    archive = LogArchive()
+    archive.keep_around_errors("tasks/web.1", parse_lines(lines))
+    archive.add([bounded_log(source("web.1"), lines)])
+
+    assert saved(archive, tmp_path)[1:] == labelled([*lines[50:151], *lines[650:751], *lines[1000:]])
 
 
 def test_a_long_line_is_not_cut_inside_a_secret() -> None:
-    (text,) = log_files(
-        [RawLog(source("web.1"), [line(1, "x " * 3997 + "wombat-walks")])], ["wombat-walks"], lambda: True
-    ).values()
+    text = log_files([RawLog(source("web.1"), [line(1, "x " * 3997 + "wombat-walks")])], ["wombat-walks"])["web"]
 
     assert text.endswith(" [cut]\n")
     assert "womb" not in text
@@ -111,8 +132,28 @@ def test_stalled_logs_share_one_deadline(tmp_path: Path, monkeypatch: pytest.Mon
 
     lines = saved(archive, tmp_path)
 
-    assert lines[0] == "[incomplete: web.0 (web:1) could not be read: it did not end within 0.5 s]"
+    assert lines[0] == "[incomplete: web.0 (web:1) could not be read: it sent nothing for 0.5 s]"
     assert lines[40:] == [line(1, "web.0 (web:1) | first")]
+
+
+@pytest.mark.parametrize(("total", "is_whole"), [(20, True), (0.6, False)])
+def test_a_slow_log_is_read_while_it_keeps_arriving(
+    total: float, is_whole: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def slow(ended: threading.Event) -> Iterator[bytes]:
+        for number in range(20):
+            yield frame(line(number, "up\n").encode())
+            ended.wait(0.04)
+
+    monkeypatch.setattr(log_archive, "MAX_READ_SECONDS", total)
+    archive = LogArchive()
+    with log_engine(slow) as api:
+        archive.read(api, [source("web.1")], seconds=0.6)
+
+    lines = saved(archive, tmp_path)
+
+    assert lines[0].endswith("| up" if is_whole else "it did not end within 0.6 s]")
+    assert lines[-1].startswith(line(19, "")) is is_whole
 
 
 @pytest.mark.parametrize("is_final", [False, True])

@@ -10,6 +10,7 @@ from pytest_swarm.analysis.audits.release.schema import SchemaAudit
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.cli.main import main
+from pytest_swarm.cluster.logs import log_archive
 from pytest_swarm.load.sweep_channel import SweepFailed
 from pytest_swarm.measure.recording_file import read_recording, save_recording
 
@@ -321,6 +322,20 @@ def test_a_logged_error_links_a_vanished_url_to_a_file_whose_name_reports_mask(s
     site = stack(respond, written=file)
 
     assert site.release().messages == [SkewCause.FILES_LOST.message]
+
+
+def test_a_quoted_error_is_saved_although_its_log_grows_beyond_the_limit(stack, monkeypatch, tmp_path):
+    monkeypatch.setattr(log_archive, "_MAX_LINES", 20)
+    site = stack(lambda *_: 200)
+    site.log = lambda state: [("web", "KeyError: 'total'")] if state is State.NEW else ()
+    site.release()
+    archive = site.cluster.log_archive
+    later = [f"2100-01-01T00:00:{second:02}.000000Z GET /" for second in range(30)]
+    archive.add([log_archive.bounded_log(log.source, [*log.lines, *later]) for log in archive.logs()])
+
+    archive.save(tmp_path, ())
+
+    assert "| KeyError: 'total'\n" in (tmp_path / "logs/web.log").read_text()
 
 
 def test_a_mix_is_not_blamed_for_what_the_new_version_fails_alone(stack):

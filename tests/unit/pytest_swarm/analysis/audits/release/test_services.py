@@ -80,7 +80,7 @@ def quotes(requests: Sequence[tuple[str, float]], logs: dict[str, list[tuple[flo
     ledger = balance(records, [], split_into_phases(0, 40, RELEASE), len(records))
     tasks = {name: TaskLog(name, name, [LogLine(*each) for each in lines]) for name, lines in logs.items()}
     found = quote_exceptions(ledger.losses, BEGAN, tasks, lambda text: text.replace("hunter2", "*"))
-    return {(each.requests.partition(":")[0], each.version, each.line) for each in found}
+    return {(each.requests.partition(":")[0], each.version, each.line) for each, *_ in found}
 
 
 def test_each_route_gets_its_own_exception_without_request_ids() -> None:
@@ -91,6 +91,16 @@ def test_each_route_gets_its_own_exception_without_request_ids() -> None:
         ("/a", "shop:1", "KeyError: *"),
         ("/b", "shop:1", "OSError: b"),
     }
+
+
+def test_a_quote_says_where_in_the_log_it_is() -> None:
+    failed = dataclasses.replace(record(0, "http-error", at=12, seconds=0.05), status=500, stage="done")
+    ledger = balance([failed], [], split_into_phases(0, 40, RELEASE), 1)
+    lines = [LogLine(11, "up"), LogLine(12.01, "GET /"), LogLine(12.04, "KeyError: a"), LogLine(13, "GET /")]
+
+    (quote,) = quote_exceptions(ledger.losses, BEGAN, {"id": TaskLog("web.1", "shop:1", lines)}, str)
+
+    assert (quote.exception.line, quote.task_id, quote.since, quote.until) == ("KeyError: a", "id", 12.01, 12.04)
 
 
 def test_a_late_line_is_found_but_background_noise_is_not_quoted() -> None:
