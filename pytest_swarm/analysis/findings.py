@@ -34,6 +34,7 @@ class Code(FindingKind):
     """The findings about the requests. Each audit declares its own kinds."""
 
     CUT_SHORT = _INVALID, "{reason}"
+    TEST_RAISED = _INVALID, "the load ended early, because the test raised {error} inside the with block"
     IN_FLIGHT = _INVALID, "{count} requests were still in flight when the load ended"
     WORKER_LOST = _INVALID, "{reason}, so its last requests are unknown"
     UNSENT = _INVALID, "{count} of {requested} requests were never sent{reason}"

@@ -213,6 +213,8 @@ def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome
     if change.cut_short:
         # Other reasons, such as a phase without requests, are only consequences of the early end.
         findings = [Code.CUT_SHORT(reason=change.cut_short), *minor]
+    elif change.test_error:
+        findings = [Code.TEST_RAISED(error=change.test_error), *minor]
     elif findings == minor and all(limit.is_kept for limit in verdicts):
         doubts = [denial for denial in denials if denial not in minor]
         if not change.failure:  # a failed step ends the run early

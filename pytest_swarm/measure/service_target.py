@@ -208,7 +208,7 @@ class ServiceTarget:
         self._end_change()
         try:
             with self._timed("cooldown"):
-                output, route = self._end_early() if change.has_test_raised else self._cool_down()
+                output, route = self._end_early() if change.test_error else self._cool_down()
         except BaseException as error:
             self._discard(error)
             raise

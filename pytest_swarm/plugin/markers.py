@@ -135,7 +135,7 @@ def ended_runs(item: pytest.Item) -> list[Run]:
 
 def completed_runs(item: pytest.Item) -> list[Run]:
     """Return the ended runs that no exception of the test has cut short."""
-    return [run for run in ended_runs(item) if not run.result.change.has_test_raised]
+    return [run for run in ended_runs(item) if not run.result.change.test_error]
 
 
 def require_completed_load(item: pytest.Item) -> None:

@@ -74,9 +74,8 @@ class Run:
     def _end_after(self, error: BaseException) -> None:
         """End the load at once, and keep its result. The error stays as it is, because the test may match its text."""
         __tracebackhide__ = True
-        reason = f"the load ended early, because the test raised {type(error).__name__} inside the with block"
         try:
-            self._result = self._measurement.finish(ChangeOutcome(cut_short=reason, has_test_raised=True))
+            self._result = self._measurement.finish(ChangeOutcome(test_error=type(error).__name__))
         except InvalidRun:
             raise  # the load was interrupted, which may have caused the test's error
         except Exception as second:  # noqa: BLE001 - the test's own error is what counts

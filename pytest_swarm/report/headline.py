@@ -20,7 +20,7 @@ from pytest_swarm.verdict.model import Conclusion, Word
 _NO_BUDGET = "no budget"
 _EXPECTED = "expected failure"
 _FAILURES = (Word.FAILED, Word.INVALID, Word.INTERRUPTED)
-_CUT_SHORT = Code.CUT_SHORT().code
+_TEST_RAISED = Code.TEST_RAISED().code
 
 
 class Headline(NamedTuple):
@@ -78,7 +78,8 @@ def unexplained_failures(summary: Summary) -> list[FailedTest]:
 
 
 def _is_cut_short(run: RunSummary) -> bool:
-    return any(finding.code == _CUT_SHORT for finding in run.findings or ())
+    """Whether an exception of its test ended the run, which then is only a consequence of the test's failure."""
+    return any(finding.code == _TEST_RAISED for finding in run.findings or ())
 
 
 def _has_fault(run: RunSummary) -> bool:

@@ -68,8 +68,8 @@ class ChangeOutcome:
     undo: Undo | None = None
     cut_short: str = ""
     """Why the load ended before the change did."""
-    has_test_raised: bool = False
-    """Whether an exception left the test's `with` block, so that the load ends without a cooldown."""
+    test_error: str = ""
+    """The type of the exception that left a test's `with` block. The load then ends without a cooldown."""
     audits: Audits = dataclasses.field(default_factory=Audits)
 
 

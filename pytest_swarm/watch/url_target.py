@@ -94,7 +94,7 @@ class UrlTarget:
         __tracebackhide__ = True
         self.end_deploy()
         self._monitor = None  # In a long run, the report needs its memory.
-        if change.has_test_raised:
+        if change.test_error:
             self.generator.drain()
         elif not self._is_stopping:
             self.generator.finish(self.options.after)
