@@ -84,11 +84,13 @@ runs:
         if ! { sh -c "$unshallow" && git submodule --quiet foreach --recursive "$unshallow"; }; then
           echo "::warning::the history could not be fetched: if a test uses from_ref, check out with fetch-depth: 0"
         fi
-    # Without this module, Docker's routing mesh would be measured with a stand-in.
     - name: Load IPVS
       if: contains(inputs.engine, 'docker')
       shell: bash
-      run: sudo modprobe ip_vs
+      run: |
+        if ! sudo modprobe ip_vs; then
+          echo "::notice::ip_vs was not loaded: without it, Docker's routing mesh is measured with a stand-in"
+        fi
     # The runner's profile for its own MySQL would attach to the stack's, and deny it its files.
     - name: Unload MySQL's AppArmor profile
       if: runner.environment == 'github-hosted'

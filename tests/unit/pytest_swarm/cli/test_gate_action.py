@@ -146,6 +146,16 @@ def test_a_project_in_a_subfolder_is_installed_and_tested_there(monkeypatch: pyt
     assert all("inputs.working-directory" in step["with"]["path"] for step in ACTION["runs"]["steps"] if "with" in step)
 
 
+@pytest.mark.parametrize(("status", "notices"), [(0, 0), (1, 1)])
+def test_the_job_goes_on_without_ipvs(monkeypatch: pytest.MonkeyPatch, status: int, notices: int) -> None:
+    replace_program("sudo", f"exit {status}", monkeypatch)
+
+    ended = run("Load IPVS")
+
+    assert ended.returncode == 0
+    assert ended.stdout.count("::notice::ip_vs was not loaded") == notices
+
+
 def test_a_profile_that_stays_loaded_does_not_stop_the_job(monkeypatch: pytest.MonkeyPatch) -> None:
     step = "Unload MySQL's AppArmor profile"
     replace_program("sudo", "exit 254", monkeypatch)
