@@ -21,6 +21,7 @@ from pytest_swarm.cluster.services.service_spec import Deployment, Spec, image_o
 from pytest_swarm.cluster.services.submission import api_errors, send_spec, submit
 from pytest_swarm.cluster.swarm import Swarm, Task, try_all
 from pytest_swarm.runtime.arguments import reads_arguments
+from pytest_swarm.runtime.engine_variables import pinned_environment
 from pytest_swarm.runtime.errors import ExpectedError, SwarmError
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.progress import Progress
@@ -286,7 +287,8 @@ def connect(
     with_registry_auth: bool = False,
 ) -> ExistingSwarm:
     """Connect to a swarm by Docker context, or else by a unix, tcp or ssh URL. Raises NoSwarm."""
-    endpoint = endpoint_of_context(context) if context else endpoint_of_host(host)
+    environment = pinned_environment()
+    endpoint = endpoint_of_context(context, environment) if context else endpoint_of_host(host, environment)
     client = open_client(endpoint)
     try:
         return ExistingSwarm(

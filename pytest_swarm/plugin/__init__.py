@@ -16,6 +16,7 @@ import pytest
 from pytest_swarm.options import ENGINE_NAMES, Options
 from pytest_swarm.plugin import attempts, errors, fixtures, locust_plugin, markers, options, workers
 from pytest_swarm.plugin.stash import SESSION_KEY, session_of
+from pytest_swarm.runtime import engine_variables
 from pytest_swarm.runtime.messages import counted
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.session.session import Session
@@ -54,6 +55,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
         pytest_hook.pytest_cmdline_main(config)
         pytest_hook.pytest_configure(config)
+    config.add_cleanup(engine_variables.pin())
     markers.register(config)
     session = Session(options.resolve(config.getoption, os.environ, config.getini), Progress.on_standard_error())
     session.progress.is_brief = config.getoption("verbose", 0) <= 0

@@ -13,7 +13,6 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, TextIO
 
 from pytest_swarm.runtime.messages import Detail
-from pytest_swarm.runtime.waiting import pending_waits
 
 if TYPE_CHECKING:
     from rich.live import Live
@@ -180,6 +179,8 @@ class Progress:
 
     def _waits(self) -> dict[object, str]:
         # After a semicolon, a wait lists its tasks, which only the error of its timeout needs.
+        from pytest_swarm.runtime.waiting import pending_waits  # a pytest run without the plugin does not need it
+
         waits = {key: f"waiting for {text.partition('; ')[0]}" for key, text in pending_waits().items()}
         steps = list(self.durations.running.copy().items())[-1:]
         return waits or {index: f"still running: {name}" for index, name in steps}

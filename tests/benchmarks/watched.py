@@ -16,7 +16,7 @@ import docker
 
 from pytest_swarm.cluster.engines import docker_named
 from pytest_swarm.cluster.images.node import ensure_node_image
-from pytest_swarm.runtime.host.engine_address import engine_address
+from pytest_swarm.runtime.host.engine_address import find_engine
 from pytest_swarm.runtime.host.engine_client import connect_host
 from pytest_swarm.runtime.host.short_lived import output_of
 from tests.benchmarks.results import system_named
@@ -55,7 +55,7 @@ def _machine(remark: str, *software: str) -> str:
 
 def docker_version(settings: Mapping[str, str]) -> str:
     """The version of the engine that the Docker CLI uses in this environment."""
-    with contextlib.closing(docker.DockerClient(settings.get("DOCKER_HOST") or engine_address(settings).url)) as client:
+    with contextlib.closing(docker.DockerClient(settings.get("DOCKER_HOST") or find_engine(settings).url)) as client:
         return str(client.version()["Version"])
 
 

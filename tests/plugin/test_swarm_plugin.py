@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from pytest_swarm.runtime import engine_variables
+
 NO_DOCKER = "unix:///nonexistent/docker.sock"
 
 USES_A_CLUSTER = """
@@ -57,6 +59,23 @@ def test_every_test_that_uses_a_cluster_gets_the_marker(project: pytest.Pytester
     result = project.runpytest_inprocess("test_unmarked.py", "--collect-only", "-q", "-m", "not cluster")
 
     assert [line.rpartition("::")[2] for line in result.outlines if "::" in line] == ["test_url", "test_unrelated"]
+
+
+def test_an_earlier_fixture_cannot_change_the_engine(project: pytest.Pytester) -> None:
+    project.makeconftest(
+        """
+        import os
+        import pytest
+
+        @pytest.fixture(scope="session", autouse=True)
+        def database():
+            os.environ["DOCKER_HOST"] = "unix:///nonexistent/testcontainers.sock"
+        """
+    )
+
+    result = project.runpytest_inprocess("-rs")
+
+    result.stdout.fnmatch_lines([f"*cannot connect to the Docker Engine at {NO_DOCKER}: *"])
 
 
 def test_a_cluster_test_is_skipped_with_the_reason(project: pytest.Pytester) -> None:
@@ -198,11 +217,12 @@ def test_an_unused_plugin_imports_little_and_prints_nothing(project: pytest.Pyte
 
 
 def test_the_cleanup_reports_a_missing_engine(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     from pytest_swarm.cluster.lifecycle.cleanup import main
 
     monkeypatch.setenv("DOCKER_HOST", NO_DOCKER)
+    request.addfinalizer(engine_variables.pin())
 
     assert main([]) == 1
     assert capsys.readouterr().err.startswith("pytest-swarm-cleanup: cannot connect to the Docker Engine at")

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 import pytest
 from hypothesis import settings
 
+from pytest_swarm.runtime import engine_variables
 from tests.support import steady_time
 from tests.support.reserved_port import reserved_port
 
@@ -28,6 +29,14 @@ def steady() -> Iterator[None]:
     """A timeout in an event loop counts no time in which the machine did other work."""
     with steady_time.patch_event_loops():
         yield
+
+
+@pytest.fixture(autouse=True)
+def own_engine() -> Iterator[None]:
+    """A test may choose its engine with monkeypatch, until its first use of one."""
+    restore = engine_variables.unpin()
+    yield
+    restore()
 
 
 @pytest.fixture

@@ -6,6 +6,7 @@ A context has its TLS settings; with a URL they come from DOCKER_TLS_VERIFY and 
 from __future__ import annotations
 
 import dataclasses
+import functools
 import hashlib
 import json
 import os
@@ -15,6 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
+from pytest_swarm.runtime.engine_variables import Pin, current_pin, pinned_environment
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.host.ownership import PREFIX
 
@@ -64,8 +66,18 @@ class Endpoint:
         return host if host not in (None, "localhost") else "127.0.0.1"
 
 
-def engine_address(environment: Mapping[str, str] = os.environ) -> EngineAddress:
-    """Find the engine that hosts the clusters: DOCKER_HOST, DOCKER_CONTEXT, the current context, the default sockets.
+def engine_address() -> EngineAddress:
+    """Return the engine that hosts the clusters. It is found once, from the pinned variables. Raises NoSuchContext."""
+    return _address_for(current_pin())
+
+
+@functools.cache
+def _address_for(pin: Pin) -> EngineAddress:
+    return find_engine(pin.environment())
+
+
+def find_engine(environment: Mapping[str, str]) -> EngineAddress:
+    """Find an engine by DOCKER_HOST, DOCKER_CONTEXT, the current context, or the default sockets.
 
     Skips a cluster node, as exported by `cluster env`, and a remote current context if there is a local engine.
     If none of these leads to an engine, testcontainers' `tc.host` applies. Raises NoSuchContext.
@@ -87,9 +99,10 @@ def engine_address(environment: Mapping[str, str] = os.environ) -> EngineAddress
     return EngineAddress(url, context)
 
 
-def engine_environment(environment: Mapping[str, str] = os.environ) -> dict[str, str]:
+def engine_environment() -> dict[str, str]:
     """Return an environment in which the Docker CLI uses the engine that hosts the clusters."""
-    address = engine_address(environment)
+    address = engine_address()
+    environment = pinned_environment()
     others = {name: value for name, value in environment.items() if name not in ("DOCKER_HOST", "DOCKER_CONTEXT")}
     # Only the context has its certificates.
     if address.context and not address.url.startswith(_UNIX):

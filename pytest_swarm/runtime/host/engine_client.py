@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import json
-import os
 import re
 import socket
 import struct
@@ -13,6 +12,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from pytest_swarm.runtime.engine_variables import pinned_environment
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.host.engine_address import (
     Endpoint,
@@ -54,7 +54,10 @@ def connect_host() -> docker.DockerClient:
 
     try:
         address = engine_address()
-        endpoint = endpoint_of_named_context(address.context) if address.context else endpoint_of_host(address.url)
+        if address.context:
+            endpoint = endpoint_of_named_context(address.context)
+        else:
+            endpoint = endpoint_of_host(address.url, pinned_environment())
     except NoSuchContext as error:
         raise DockerUnavailable(f"{error}; choose one with docker context use") from None
     try:
@@ -126,7 +129,7 @@ def _swarm_in_context(client: docker.DockerClient, address: EngineAddress) -> st
 
 def docker_host_warning(client: docker.DockerClient) -> str:
     """Return a warning if DOCKER_HOST points to a swarm, which the user may have meant to test; otherwise ""."""
-    address = os.environ.get("DOCKER_HOST", "")
+    address = pinned_environment().get("DOCKER_HOST", "")
     if not address or not (is_node(address) or client.info()["Swarm"]["LocalNodeState"] == "active"):
         return ""
     return f"DOCKER_HOST is a swarm, but the tests boot a new cluster; to test that swarm, add --swarm-host={address}"

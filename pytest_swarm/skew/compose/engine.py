@@ -20,6 +20,7 @@ from pytest_swarm.cluster.logs.log_archive import LogArchive
 from pytest_swarm.cluster.logs.log_files import LogSource
 from pytest_swarm.cluster.services.conditions import parse_timestamp
 from pytest_swarm.runtime import clock
+from pytest_swarm.runtime.engine_variables import pinned_environment
 from pytest_swarm.runtime.host.engine_address import current_context, engine_address
 from pytest_swarm.runtime.host.engine_client import allow_slow_transfers, engine_errors
 from pytest_swarm.runtime.host.ownership import LABEL, Owner, OwnerState, owner_state
@@ -105,7 +106,7 @@ class ComposeEngine:
 @contextlib.contextmanager
 def connected() -> Iterator[ComposeEngine]:
     """Connect as the Docker CLI does. Raises an ExpectedError."""
-    environment = dict(os.environ)
+    environment = pinned_environment()
     context = (
         "" if environment.get("DOCKER_HOST") else environment.get("DOCKER_CONTEXT") or current_context(environment)
     )
@@ -113,7 +114,7 @@ def connected() -> Iterator[ComposeEngine]:
         environment["DOCKER_HOST"] = engine_address().url
         context = ""
         environment.pop("DOCKER_CONTEXT", None)
-    endpoint = endpoint_of_context(context) if context else endpoint_of_host(environment["DOCKER_HOST"])
+    endpoint = endpoint_of_context(context) if context else endpoint_of_host(environment["DOCKER_HOST"], environment)
     try:
         client = open_client(endpoint)
     except NoSwarm as error:

@@ -13,8 +13,9 @@ from pathlib import Path
 import pytest
 from testcontainers.core.config import testcontainers_config
 
+from pytest_swarm.runtime import engine_variables
 from pytest_swarm.runtime.host import engine_address as module
-from pytest_swarm.runtime.host.engine_address import EngineAddress, engine_address, engine_environment
+from pytest_swarm.runtime.host.engine_address import EngineAddress, engine_address, engine_environment, find_engine
 from pytest_swarm.runtime.host.engine_client import DockerUnavailable, connect_host
 from tests.unit.pytest_swarm.fake_engine import PODMAN, engine_at
 
@@ -71,17 +72,43 @@ def test_the_order_is_that_of_the_docker_command(
 def test_a_remote_current_context_yields_to_a_local_engine(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     use(home, "staging")
     monkeypatch.setattr(module, "_SOCKET", home / "docker.sock")
-    assert engine_address().context == "staging"
+    assert find_engine(os.environ).context == "staging"
 
     (home / "docker.sock").touch()
 
-    assert engine_address() == EngineAddress(f"unix://{home}/docker.sock")
+    assert find_engine(os.environ) == EngineAddress(f"unix://{home}/docker.sock")
+
+
+def test_the_engine_is_found_once(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    first = engine_address()
+
+    monkeypatch.setenv("DOCKER_HOST", "tcp://127.0.0.1:1")
+    monkeypatch.setenv("DOCKER_TLS_VERIFY", "1")
+    monkeypatch.setenv("RELEASE", "2")
+    use(home, "staging")
+
+    assert engine_address() == first
+    assert engine_environment()["DOCKER_HOST"] == first.url
+    assert "DOCKER_TLS_VERIFY" not in engine_environment()
+    assert engine_environment()["RELEASE"] == "2"
+
+
+def test_a_nested_run_has_its_own_engine(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    outer = engine_address()
+    monkeypatch.setenv("DOCKER_HOST", "tcp://127.0.0.1:1")
+
+    restore = engine_variables.pin()
+    inner = engine_address()
+    restore()
+
+    assert inner == EngineAddress("tcp://127.0.0.1:1")
+    assert engine_address() == outer
 
 
 def test_rootless_docker_is_found_if_there_is_no_other_engine(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     use(home, "")
     monkeypatch.setattr(module, "_SOCKET", home / "none.sock")
-    assert engine_address().url == f"unix://{home}/none.sock"
+    assert find_engine(os.environ).url == f"unix://{home}/none.sock"
 
     with engine_at(home / "run/docker.sock") as engine:
         connect_host().close()
@@ -115,7 +142,7 @@ def test_the_engine_of_testcontainers_is_the_last_choice(home: Path, monkeypatch
     default = f"unix://{home}/docker.sock"
     testcontainers_config.tc_properties["tc.host"] = configured
     monkeypatch.setattr(module, "_SOCKET", home / "docker.sock")
-    assert engine_address().context == "colima"
+    assert find_engine(os.environ).context == "colima"
 
     use(home, "")
     assert engine_environment()["DOCKER_HOST"] == configured
@@ -124,10 +151,10 @@ def test_the_engine_of_testcontainers_is_the_last_choice(home: Path, monkeypatch
         connect_host().close()
         assert engine.requests
 
-    assert engine_address({**os.environ, "DOCKER_CONTEXT": "default"}).url == default
-    assert engine_address({**os.environ, "DOCKER_HOST": "tcp://127.0.0.1:1"}).url == "tcp://127.0.0.1:1"
+    assert find_engine({**os.environ, "DOCKER_CONTEXT": "default"}).url == default
+    assert find_engine({**os.environ, "DOCKER_HOST": "tcp://127.0.0.1:1"}).url == "tcp://127.0.0.1:1"
     (home / "docker.sock").touch()
-    assert engine_address().url == default
+    assert find_engine(os.environ).url == default
 
 
 @pytest.mark.parametrize(
