@@ -39,6 +39,8 @@ _U32 = struct.Struct("=I")
 _UNACKNOWLEDGED, _LAST_DATA_SENT, _LAST_DATA_RECV, _LAST_ACK_RECV, _PACKETS_SENT = 24, 44, 52, 56, 136
 _DATA_PACKETS_RECEIVED, _DATA_PACKETS_SENT = 152, 156
 """Offsets in `tcp_info`. The times are milliseconds since the event."""
+_RETRANSMISSIONS, _PROBES = 2, 3
+"""Offsets of two one-byte counters in `tcp_info`."""
 _EXCLUDED_STATES = frozenset({SocketState.TIME_WAIT, SocketState.CLOSE})
 _STATES = sum(1 << state for state in SocketState if state not in _EXCLUDED_STATES)
 _LISTENING = 1 << SocketState.LISTEN
@@ -109,6 +111,7 @@ def _parse_activity(info: bytes, body: bytes) -> Activity:
         has_received=bool(read_u32(_DATA_PACKETS_RECEIVED)),
         has_sent=bool(read_u32(_DATA_PACKETS_SENT)),
         has_pending_data=bool(unread or unsent or read_u32(_UNACKNOWLEDGED)),
+        retries=max(info[_RETRANSMISSIONS], info[_PROBES]),
     )
 
 

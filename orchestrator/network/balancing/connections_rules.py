@@ -19,6 +19,10 @@ was last received and sent (`tcp_info`):
 Two cases are wrongly considered idle: a response whose first part is followed by a longer pause, and a slow request
 that shares its connection with others (HTTP/2) when these have ended. `swarm.drain-idle` sets the required inactivity.
 
+A client that closes its connection and then leaves the network, as a removed container does, sends no reset. The kernel
+retransmits the response for minutes, so such a connection is recognised by its unanswered retransmissions. A slow
+client acknowledges them. One that has not closed its connection may only be cut off for a while, and is waited for.
+
 Pure.
 """
 
@@ -39,6 +43,9 @@ FIRST_REQUEST_TIMEOUT_S = 0.5
 """A client sends its first request within this time after connecting. Only browsers and pools preconnect."""
 AMBIGUOUS_IDLE_FACTOR = 4
 """Multiplies the idle timeout when the order of request and response is unknown."""
+GONE_AFTER_RETRIES = 5
+GONE_AFTER_S = 6.0
+"""A client that has closed is gone after this many retries and this long a silence. The retries take at least 6.2 s."""
 _IP_HEADER_BYTES = 20
 _TCP_HEADER_WORDS = range(5, 16)
 
@@ -74,6 +81,7 @@ IN_FLIGHT_STATES = frozenset(
     }
 )
 """States in which a client could lose its response if the server stopped."""
+_CLOSED_BY_CLIENT = frozenset({SocketState.CLOSE_WAIT, SocketState.CLOSING, SocketState.LAST_ACK})
 
 
 class Activity(Struct, frozen=True):
@@ -90,6 +98,8 @@ class Activity(Struct, frozen=True):
     """`has_received` and `has_sent` refer to data, not to pure ACKs."""
     has_pending_data: bool = False
     """Whether the socket has unread or unacknowledged data."""
+    retries: int = 0
+    """The number of consecutive retransmissions or probes that the peer has not acknowledged."""
 
 
 class TcpSocket(Struct, frozen=True):
@@ -136,6 +146,7 @@ def count_in_flight(
     Servers are identified by port: those with a listener now, and `ports`, which had one before. These do not count:
 
     * connections within the namespace, which end with the task in any case;
+    * connections whose client has closed them, and is gone;
     * connections that have been idle for `idle_timeout` seconds;
     * connections at one of the `ingress_sockets` whose latest request has a response;
     * requests that have been in flight for less than `min_request_age` seconds.
@@ -174,7 +185,14 @@ def _active_connections(sockets: Sequence[TcpSocket], ports: Iterable[int]) -> I
         and socket.local_port in server_ports
         and not socket.remote_address.is_loopback
         and socket.remote_address != socket.local_address
+        and not _is_client_gone(socket)
     )
+
+
+def _is_client_gone(socket: TcpSocket) -> bool:
+    if socket.state not in _CLOSED_BY_CLIENT or socket.activity is None:
+        return False
+    return socket.activity.retries >= GONE_AFTER_RETRIES and socket.activity.last_ack_recv >= GONE_AFTER_S
 
 
 def _is_idle(socket: TcpSocket, idle_timeout: float, min_request_age: float) -> bool:

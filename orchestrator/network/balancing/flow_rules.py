@@ -1,18 +1,18 @@
 """What to do with a tracked connection to a withdrawn endpoint: count it as open, delete its entry, or ignore it.
 
 `DataPlane.flows` promises this: once it is zero for a withdrawn endpoint, this node sends no new connection there, and
-no response that passes through this node is aborted. The reasons:
+the task's own node counts every response that still passes through this node. The reasons:
 
 1. *No new entry.* `apply` commits rules without the endpoint, and then waits until every packet that may have seen the
    old rules has left the network stack (`ingress.wait_for_in_flight_packets`). After that, every connection that can
    still reach the endpoint is in the conntrack table. So a later dump lists all of them.
 2. *The set of entries only shrinks.* One dump at the withdrawal finds all of them, and after that each is looked up by
    itself, until the task exits. A lookup takes 20 us. A dump reads the table of the whole machine, and keeps its
-   CPU from processing packets for some 10 ms, which shows in the latency of requests. An entry counts until its last
-   byte is acknowledged or it is reset. A SYN repeated for a connection in SYN_SENT or a later state belongs to that
-   connection, so it is counted. But an entry in SYN_SENT is deleted if the task does not respond, as when its listen
-   backlog is full. A client that gives up sends nothing, so its entry would stay for two minutes. One that is still
-   connecting is balanced to another task with its next SYN.
+   CPU from processing packets for some 10 ms, which shows in the latency of requests. An entry is watched until its
+   last byte is acknowledged or it is reset. A SYN repeated for a connection in SYN_SENT or a later state belongs to
+   that connection, so it is counted. But an entry in SYN_SENT is deleted if the task does not respond, as when its
+   listen backlog is full. A client that gives up sends nothing, so its entry would stay for two minutes. One that is
+   still connecting is balanced to another task with its next SYN.
 3. *A reused source port.* Linux itself rebalances a SYN that meets an entry in TIME_WAIT, or one that the client
    reset: it deletes the entry and looks again (nf_conntrack_proto_tcp.c, "Attempt to reopen a closed/aborted
    connection"). It does not after a server reset: there the SYN would follow the old entry to the old endpoint. Such
@@ -37,6 +37,10 @@ arrived shows best in the task's own sockets (`connections_rules`).
 Idle keep-alive connections do not delay a stop. The task's own node knows from the sockets which of them have an
 in-flight request (`connections_rules`), and reports these. Other nodes only see whether packets pass. So they count
 flows with recent packets, which the task's node may not have seen when it last checked.
+
+A connection that its client has closed (CLOSE_WAIT, LAST_ACK) carries no further request. Only the task's sockets show
+whether that client still receives its response, or is gone: each retransmission renews the entry. So the entry counts
+only until the task's node has had time to see the connection.
 
 When a task has exited, all its entries are deleted (`FlowTable.sync`). Otherwise a connection that was aborted would
 stay for half a minute in LAST_ACK, waiting for an acknowledgement that never comes. A client that uses the same address
@@ -154,6 +158,8 @@ def action_for_withdrawn(flow: Flow, withdrawn_for: float) -> FlowAction:
     if flow.state == TcpState.TIME_WAIT:
         return FlowAction.IGNORE
     if flow.state == TcpState.CLOSE_WAIT and flow.server_closed_first:
+        return FlowAction.WATCH
+    if flow.state in (TcpState.CLOSE_WAIT, TcpState.LAST_ACK) and withdrawn_for >= IDLE_TIMEOUT_S:
         return FlowAction.WATCH
     if flow.state == TcpState.ESTABLISHED and flow.idle_s >= IDLE_TIMEOUT_S:
         return FlowAction.WATCH

@@ -1,9 +1,11 @@
 """Connections to draining tasks on a real kernel: which ones count as open, and how they end."""
 
 import asyncio
+import contextlib
 import socket
 import subprocess
 import time
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -11,6 +13,7 @@ import pytest
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import PortConfig
 from orchestrator.network.balancing.connections import NamespaceConnections
+from orchestrator.network.balancing.connections_rules import GONE_AFTER_S
 from orchestrator.network.balancing.conntrack import Conntrack
 from orchestrator.network.balancing.flow_rules import TcpState
 from orchestrator.network.balancing.ingress_rules import endpoint_mark
@@ -26,7 +29,7 @@ from tests.cluster.orchestrator.network.rig import (
 )
 from tests.cluster.orchestrator.network.task_server import TARGET_PORT
 
-KEEP_ALIVE_PORT, STALLED_PORT = 81, 82
+KEEP_ALIVE_PORT, STALLED_PORT, DOWNLOAD_PORT = 81, 82, 83
 HELD_S = 0.5
 MISSING = missing_for_rig()
 pytestmark = pytest.mark.skipif(bool(MISSING), reason=MISSING)
@@ -181,3 +184,54 @@ def test_next_request_on_a_keep_alive_connection_can_be_held_back(cluster: Rig) 
             server.close()
             run("ip", "netns", "exec", task.namespace, "nft", "delete", "table", "ip", "swarmd_hold")
             process.kill()
+
+
+@contextlib.contextmanager
+def counting_in_flight(namespace: str) -> Iterator[Callable[[], int]]:
+    """Yield a function that counts a task's in-flight requests as its node does before the stop."""
+    connections = NamespaceConnections()
+    with subprocess.Popen(("ip", "netns", "exec", namespace, "sleep", "60")) as process:
+        try:
+            assert eventually(lambda: asyncio.run(connections.is_listening(process.pid, TARGET_PORT)))
+            yield lambda: asyncio.run(connections.count_in_flight(process.pid, 0.0))
+        finally:
+            process.kill()
+
+
+def test_a_half_closed_client_that_pauses_its_download_counts(cluster: Rig) -> None:
+    node, task = cluster.nodes[0], cluster.tasks[2]
+    with (
+        counting_in_flight(task.namespace) as in_flight,
+        in_namespace(task.namespace, lambda: socket.create_server(("", DOWNLOAD_PORT))) as listener,
+        in_namespace(node.name, lambda: socket.create_connection((task.endpoint.address, DOWNLOAD_PORT), 5)) as client,
+    ):
+        client.shutdown(socket.SHUT_WR)
+        with listener.accept()[0] as server:
+            # More than the client's kernel accepts by itself.
+            server.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 2**22)
+            sent = server.send(bytes(2**22), socket.MSG_DONTWAIT)
+        # By then, the kernel's probes of the full window are further apart than the silence of a client that is gone.
+        deadline = time.monotonic() + 4 * GONE_AFTER_S
+        while time.monotonic() < deadline:
+            assert in_flight() == 1
+            time.sleep(HELD_S)
+        with client.makefile("rb") as response:
+            assert len(response.read()) == sent
+        assert eventually(lambda: in_flight() == 0)
+
+
+def test_a_client_that_closed_and_left_the_network_stops_counting(cluster: Rig) -> None:
+    node, (new, _, old, *_) = cluster.nodes[0], cluster.tasks
+    node.apply(cluster.configuration(node, [old]))
+    withdrawn = cluster.configuration(node, [new], [old])
+    with counting_in_flight(old.namespace) as in_flight:
+        with connect(cluster.client, node.address) as client:
+            client.sendall(b"hold")
+        node.apply(withdrawn)
+        with cluster.unplugged(cluster.client):
+            old.release.set()
+            time.sleep(GONE_AFTER_S / 2)
+            assert in_flight() == 1
+            time.sleep(GONE_AFTER_S / 2)
+            assert eventually(lambda: in_flight() == 0)
+            assert node.flows(withdrawn) == {}

@@ -124,6 +124,26 @@ def test_half_closed_client_counts_as_in_flight() -> None:
     assert count_in_flight([replace(idle_socket("10.0.1.11", 80, 9.0), state=SocketState.CLOSE_WAIT)], [80], 5.0) == 1
 
 
+@pytest.mark.parametrize(
+    ("state", "retries", "silent_s", "count"),
+    [
+        pytest.param(SocketState.LAST_ACK, 5, 7.0, 0, id="gone"),
+        pytest.param(SocketState.CLOSE_WAIT, 5, 7.0, 0, id="gone during a stream"),
+        pytest.param(SocketState.LAST_ACK, 4, 7.0, 1, id="a few lost packets"),
+        pytest.param(SocketState.LAST_ACK, 5, 1.0, 1, id="still acknowledges"),
+        pytest.param(SocketState.LAST_ACK, 0, 50.0, 1, id="reads slowly"),
+        pytest.param(SocketState.ESTABLISHED, 7, 50.0, 1, id="cut off"),
+        pytest.param(SocketState.FIN_WAIT1, 7, 50.0, 1, id="cut off after the server closed"),
+    ],
+)
+def test_only_a_client_that_closed_and_fell_silent_is_gone(
+    state: SocketState, retries: int, silent_s: float, count: int
+) -> None:
+    activity = Activity(0.5, 60.0, silent_s, has_pending_data=True, retries=retries)
+    socket = replace(idle_socket("10.0.1.11", 80, 0.0), state=state, activity=activity)
+    assert count_in_flight([socket], [80], idle_timeout=5.0) == count
+
+
 def test_keep_alive_connections_of_clients() -> None:
     def of_client(last_data_recv: float, last_data_sent: float) -> TcpSocket:
         activity = Activity(last_data_sent, last_data_recv, last_data_recv)

@@ -49,6 +49,12 @@ def test_connection_closed_by_the_server_does_not_delay_the_stop() -> None:
     assert action_for_withdrawn(replace(closed_by_server, state=TcpState.FIN_WAIT), 0.0) is FlowAction.OPEN
 
 
+@pytest.mark.parametrize("state", [TcpState.CLOSE_WAIT, TcpState.LAST_ACK])
+def test_a_connection_closed_by_its_client_is_soon_left_to_the_node_of_the_task(state: TcpState) -> None:
+    assert action_for_withdrawn(replace(TCP, state=state), IDLE_TIMEOUT_S / 2) is FlowAction.OPEN
+    assert action_for_withdrawn(replace(TCP, state=state), IDLE_TIMEOUT_S) is FlowAction.WATCH
+
+
 def test_only_the_node_of_the_task_counts_an_idle_connection() -> None:
     week = 432_000
     established = TcpState.ESTABLISHED
