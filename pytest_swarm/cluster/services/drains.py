@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import contextlib
 import threading
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence, Set
 
+from pytest_swarm.analysis.connection_tracking import parse_track
 from pytest_swarm.cluster.access import ServiceAccess
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services.conditions import ApiObject, is_live, stopping_tasks, task_addresses
@@ -17,6 +18,7 @@ from pytest_swarm.runtime.nested import lookup
 _POLL_SECONDS = 2.0
 _LONG_POLLS = 5
 """An idle connection delays a stop for 5 s, and cached DNS records for 2.5 s."""
+_OPEN_CONNECTIONS = "conntrack -L -p tcp --state ESTABLISHED; echo ."
 
 
 @contextlib.contextmanager
@@ -49,17 +51,31 @@ def _watch(service: ServiceAccess, has_ended: threading.Event) -> None:
 
 
 def _clients_of(service: ServiceAccess, task: ApiObject) -> list[str]:
-    """Return the calling service of each open connection, or "" for a client outside the swarm."""
+    """Return the calling service of each open connection, or "" for any other client."""
     cluster = service.cluster
     node_ids = cluster.node_ids()
     node = next((node for node in cluster.nodes if node_ids.get(node.name) == task.get("NodeID")), None)
     pid = lookup(task, "Status.ContainerStatus.PID")
     if not isinstance(node, Node) or node.is_down or not pid:
         return []
-    addresses = client_addresses(node.read_command(["sh", "-c", SOCKET_TABLES, "sh", str(pid)]))
+    peers = client_addresses(node.read_command(["sh", "-c", SOCKET_TABLES, "sh", str(pid)]))
     names = {found["ID"]: found["Spec"]["Name"] for found in cluster.api.services()}
     owners = _owners_by_address(cluster.api.tasks(), names)
-    return [owners.get(address, "") for address in addresses]
+    live_nodes = [node for node in cluster.nodes if isinstance(node, Node) and not node.is_down]
+    conntrack = "\n".join(node.read_command(["sh", "-c", _OPEN_CONNECTIONS]) for node in live_nodes)
+    return name_clients(peers, conntrack, task_addresses(task), owners)
+
+
+def name_clients(peers: Sequence[str], conntrack: str, addresses: Set[str], owners: Mapping[str, str]) -> list[str]:
+    """Return the calling service of each connection to a task with these `addresses`, or "" for any other client.
+
+    The peer of a connection through a virtual IP is the client's node. Only that node's conntrack table has the client.
+    """
+    tracks = filter(None, map(parse_track, conntrack.splitlines()))
+    balanced = [track.client for track in tracks if track.endpoint in addresses and track.asked != track.endpoint]
+    direct = [peer for peer in peers if peer in owners]
+    clients = [*direct, *balanced] or peers
+    return [owners.get(client, "") for client in clients]
 
 
 def _owners_by_address(tasks: Sequence[ApiObject], names: Mapping[str, str]) -> dict[str, str]:

@@ -60,8 +60,10 @@ def with_short_drain(spec: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def drain_notice(spec: Mapping[str, Any], clients: Sequence[str]) -> str:
-    """Explain a drain that is still going on. `clients` has each connection's service, or "" if that is outside."""
-    names = sorted({client or "the clients of its published port" for client in clients})
+    """Explain a drain that is still going on. `clients` has each connection's service, or "" if it has none."""
+    is_published = bool((spec.get("EndpointSpec") or {}).get("Ports"))
+    others = "the clients of its published port" if is_published else "unidentified clients"
+    names = sorted({client or others for client in clients})
     if not any(clients) and _has_tcp_ingress(spec):
         remedy = "swarm.ingress=http ends this wait"
     else:

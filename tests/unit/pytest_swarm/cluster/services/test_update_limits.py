@@ -118,6 +118,12 @@ def test_a_long_drain_names_its_clients_and_the_label_that_applies_to_them(clien
     assert f"up to 60 s for {who}: the service label (deploy.labels) {label} " in drain_notice(spec(), clients)
 
 
+def test_a_service_without_a_published_port_has_no_clients_there() -> None:
+    notice = drain_notice({**spec(), "EndpointSpec": {}}, [""])
+
+    assert "from unidentified clients: the service label (deploy.labels) swarm.drain=off " in notice
+
+
 def test_only_accepted_connections_from_outside_are_clients() -> None:
     tables = """
        0: 00000000:1F90 00000000:0000 0A
