@@ -104,6 +104,7 @@ def observe(
     hidden = hidden_losses(load, [observers.measured, *observers.others], ledger, ended.output.reads, operations)
     policy = observers.measured.new.policy
     info = ServiceInfo(engine, deployment.image, deployment.replicas, policy, version, title, hidden, stack.files)
+    info = dataclasses.replace(info, cpu_samples=tuple(observers.cpu.samples))
     downtime, judged, causes = judge_downtime(load, [observers.measured, *observers.others], ledger, diagnosed, causes)
     audits = observers.stack.audits(judged, ended.warmed_up, operations, observers.logs)
     findings += migration_stalls(ledger, audits.metrics())

@@ -13,6 +13,7 @@ from pytest_swarm.cluster.services.service_spec import update_policy
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.observers.connections import ConnectionFollower
 from pytest_swarm.measure.observers.held_connections import STREAMS, WEBSOCKETS, HeldConnections
+from pytest_swarm.measure.observers.machine_load import CpuSampler
 from pytest_swarm.measure.observers.node_states import NodeStates
 from pytest_swarm.measure.observers.server_log import LogCollector
 from pytest_swarm.measure.observers.service_inspection import facts_from_spec, form_of
@@ -43,6 +44,7 @@ class ServiceObservers:
         self.logs = LogCollector(swarm.nodes if has_local_network(swarm) else (), service.id)
         self.stack = StackWatch(swarm, service, spec, schemas)
         self.nodes = NodeStates(swarm)
+        self.cpu = CpuSampler()
         # Behind a proxy, the client's connections end at the proxy.
         ports = [] if load.is_proxied else service.published_ports
         self.connections = ConnectionFollower(swarm, service, load.workload.port or ports[0]) if ports else None
@@ -53,6 +55,7 @@ class ServiceObservers:
         # On an existing swarm, a test may inject faults that the plugin does not know of.
         if has_local_network(self._swarm):
             self._running.enter_context(self.nodes.watching())
+            self._running.enter_context(self.cpu.watching(self._swarm._link))
         with ThreadPoolExecutor(2, "observers") as threads:
             starts = [threads.submit(self.logs.start)]
             if self.connections is not None:

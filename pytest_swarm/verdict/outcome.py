@@ -12,6 +12,7 @@ from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.budget import Budget, Verdict
 from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.causes.hidden_losses import HiddenLoss
+from pytest_swarm.analysis.cpu_pressure import CpuSample
 from pytest_swarm.analysis.findings import RunFinding
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
@@ -37,6 +38,8 @@ class ServiceInfo:
     """What Docker's swarm mode would have lost, at this service or another on the requests' paths."""
     stack_files: StackFiles | None = None
     """None unless the service's stack was deployed from here."""
+    cpu_samples: tuple[CpuSample, ...] = ()
+    """The counters of the machine that ran the nodes. Empty on an existing swarm."""
 
 
 @dataclasses.dataclass(frozen=True)

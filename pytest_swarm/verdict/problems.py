@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from pytest_swarm.analysis.audits.release.schema import SchemaChange, changes_named_in
 from pytest_swarm.analysis.budget import LOCK_KEY, OF_LOSSES, is_latency_key, unit_of
 from pytest_swarm.analysis.causes.fixes import render
-from pytest_swarm.analysis.causes.slow_requests import cause_of_slow_requests
+from pytest_swarm.analysis.causes.slow_requests import cause_of_slow_requests, cpu_shortage
 from pytest_swarm.analysis.findings import Code, Severity
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.verdict.clients import cut_lines
@@ -124,9 +124,15 @@ def _limits(run: Measured, drafts: Sequence[Draft], dialect: Dialect) -> Iterato
 def _add_cause_of_latency(draft: Draft, run: Measured) -> None:
     limits = [verdict.allowed for verdict in run.broken if is_latency_key(verdict.key)]
     is_explained = any(finding.kind is Code.STALLED_DURING_MIGRATION for finding in run.findings)
-    if run.service is None or is_explained or not limits:
+    if run.service is None or not limits:
         return
-    if cause := cause_of_slow_requests(run.ledger, run.operations, min(limits)):
+    cause = None if is_explained else cause_of_slow_requests(run.ledger, run.operations, min(limits))
+    if shortage := cpu_shortage(run.ledger, run.service.cpu_samples, min(limits)):
+        # The pattern of the slow requests may then be only that of the machine's load.
+        if cause:
+            draft.add("seen", cause.text)
+        cause = shortage
+    if cause:
         draft.add("cause", cause.text)
         draft.fix = f"{cause.fix} {draft.fix}".strip()
 

@@ -110,6 +110,10 @@ class Link:
         """Return /proc/net/route of the engine's machine. Raises OSError."""
         return self._relay.read(("routes",))
 
+    def cpu_counters(self) -> str:
+        """Return /proc/pressure/cpu and /proc/stat of the engine's machine. Raises OSError, also if it lacks one."""
+        return self._relay.read(("cpu",))
+
     def check(self) -> bool:
         """Read the engine's clock, and record any interruption or stall. Return whether the connection works."""
         with self._checking:

@@ -3,7 +3,7 @@
 It runs with the node image's Python, and uses only the standard library. The target of a connection is a JSON list:
 
     ["unix", PATH], ["tcp", ADDRESS, PORT]   a socket on the engine's machine
-    ["time"], ["routes"]                     that machine's clock, or its routing table
+    ["time"], ["routes"], ["cpu"]            that machine's clock, its routing table, or its CPU counters
     ["load", FOLDER]                         a mirror of the load's `files` and `results`, which are removed afterwards
 """
 
@@ -68,6 +68,8 @@ def connect(target: bytes) -> socket.socket:
         return _respond(repr(time.time()).encode())
     if kind == "routes":
         return _respond(Path("/proc/net/route").read_bytes())
+    if kind == "cpu":
+        return _respond(Path("/proc/pressure/cpu").read_bytes() + Path("/proc/stat").read_bytes())
     ours, theirs = socket.socketpair()
     threading.Thread(target=_mirror_load, args=(ours, Path(arguments[0])), daemon=True).start()
     return theirs

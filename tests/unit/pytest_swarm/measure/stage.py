@@ -128,7 +128,9 @@ class Stage:
         self.results = results
         self.container = Container(self.actions)
         self.logs = Logs(self.actions)
-        self.link = SimpleNamespace(interruptions=[], check=lambda: True, connect=lambda _: None, clock=EngineClock())
+        self.link = SimpleNamespace(
+            interruptions=[], check=lambda: True, connect=lambda _: None, clock=EngineClock(), cpu_counters=lambda: ""
+        )
         owner = Owner("abc", process_id=1, start_ticks=1, boot_id="x")
         cluster: Any = SimpleNamespace(
             nodes=[SimpleNamespace(name="n1", is_down=False, client=SimpleNamespace(info=lambda: self.node_info))],

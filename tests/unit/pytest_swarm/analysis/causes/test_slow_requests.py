@@ -46,5 +46,16 @@ def test_the_times_and_tasks_of_slow_requests_show_their_cause(slow: range, sett
     assert text in cause(slow, **settings)
 
 
+@pytest.mark.parametrize("name", ["update", "failed update", "rollback", "scale to 5", "drain n2", "migration"])
+@pytest.mark.parametrize(
+    ("slow", "held", "advice"),
+    [(range(20, 25), None, "start-first"), (range(25, 30), 2.9, "start-first"), (range(25, 45), None, "The image")],
+)
+def test_only_an_update_gets_advice_about_updates(name: str, slow: range, held: float | None, advice: str) -> None:
+    text = cause(slow, held=held, operation=replace(UPDATE, name=name))
+
+    assert (advice in text) is name.endswith(("update", "rollback"))
+
+
 def test_there_is_no_cause_without_a_slow_request() -> None:
     assert cause(range(0)) == ""

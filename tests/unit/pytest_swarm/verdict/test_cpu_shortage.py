@@ -1,0 +1,77 @@
+"""A latency limit that fails on a busy machine. The requests from 20 s to 25 s take 3 s, on a machine with 2 cores."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from pytest_swarm.analysis.cpu_pressure import CpuSample, parse_sample
+from pytest_swarm.analysis.ledger import balance
+from pytest_swarm.analysis.phases import Operation, split_into_phases
+from pytest_swarm.measure.result import Result, Status
+from tests.unit.pytest_swarm.books import record
+from tests.unit.pytest_swarm.rollouts import load_run
+
+COUNTERS = """\
+some avg10=87.28 avg60=61.72 avg300=20.48 total=70441997
+full avg10=0.00 avg60=0.00 avg300=0.00 total=0
+cpu  500 100 200 1000 50 0 30 20 400 0
+cpu0 250 50 100 500 25 0 15 10 200 0
+cpu1 250 50 100 500 25 0 15 10 200 0
+intr 1234 0 0
+"""
+
+
+def samples(during: range, *, waiting: float = 0.9, idle: float = 0.0) -> list[CpuSample]:
+    """The machine is idle outside `during`."""
+    found = [CpuSample(0.0, 0.0, 0, 0, 2)]
+    for second in range(45):
+        last = found[-1]
+        waited = last.waited_seconds + (waiting if second in during else 0.0)
+        idle_ticks = last.idle_ticks + round(200 * (idle if second in during else 1.0))
+        found.append(CpuSample(second + 1.0, waited, idle_ticks, last.ticks + 200, 2))
+    return found
+
+
+def slow_run(cpu_samples: list[CpuSample]) -> Result:
+    records = [record(second, at=second, seconds=3.0 if 20 <= second < 25 else 0.01) for second in range(45)]
+    records = [replace(request, status=200) for request in records]
+    update = Operation("update", 20.0, 40.0)
+    ledger = balance(records, [], split_into_phases(0.0, 50.0, [update]), len(records))
+    run = load_run(ledger, [update], budget="p99=2s")
+    assert run.service is not None
+    return replace(run, service=replace(run.service, cpu_samples=tuple(cpu_samples)))
+
+
+def test_the_limit_fails_and_the_verdict_names_the_machine() -> None:
+    run = slow_run(samples(range(20, 27)))
+
+    text = " ".join(run.explain().split())
+
+    assert run.status is Status.OVER_BUDGET
+    assert "short of CPU during the slow requests: processes waited for its 2 cores 90% of the time" in text
+    assert "Repeat the test on a machine with spare CPU" in text
+    assert "start-first" not in text
+
+
+@pytest.mark.parametrize(
+    "cpu_samples",
+    [
+        pytest.param(samples(range(0)), id="idle"),
+        pytest.param(samples(range(15)), id="busy at another time"),
+        pytest.param(samples(range(45), idle=0.8), id="a container at its CPU limit"),
+        pytest.param(samples(range(45), waiting=0.1), id="busy without a queue"),
+        pytest.param([], id="not measured"),
+    ],
+)
+def test_a_machine_with_enough_cpu_is_no_excuse(cpu_samples: list[CpuSample]) -> None:
+    text = " ".join(slow_run(cpu_samples).explain().split())
+
+    assert "CPU" not in text
+    assert "Keep more tasks serving" in text
+
+
+def test_the_counters_are_read_from_the_kernel_files() -> None:
+    assert parse_sample(COUNTERS, 7.0) == CpuSample(7.0, 70.441997, idle_ticks=1050, ticks=1900, cores=2)
+    assert parse_sample(COUNTERS.partition("\n")[2], 7.0) is None
