@@ -287,8 +287,7 @@ def connect(
     with_registry_auth: bool = False,
 ) -> ExistingSwarm:
     """Connect to a swarm by Docker context, or else by a unix, tcp or ssh URL. Raises NoSwarm."""
-    environment = pinned_environment()
-    endpoint = endpoint_of_context(context, environment) if context else endpoint_of_host(host, environment)
+    endpoint = endpoint_of_context(context, pinned_environment()) if context else endpoint_of_host(host)
     client = open_client(endpoint)
     try:
         return ExistingSwarm(

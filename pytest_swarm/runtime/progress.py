@@ -178,9 +178,9 @@ class Progress:
                     self.note(line if is_stalled else Detail(line))
 
     def _waits(self) -> dict[object, str]:
-        # After a semicolon, a wait lists its tasks, which only the error of its timeout needs.
         from pytest_swarm.runtime.waiting import pending_waits  # a pytest run without the plugin does not need it
 
+        # After a semicolon, a wait lists its tasks, which only the error of its timeout needs.
         waits = {key: f"waiting for {text.partition('; ')[0]}" for key, text in pending_waits().items()}
         steps = list(self.durations.running.copy().items())[-1:]
         return waits or {index: f"still running: {name}" for index, name in steps}
