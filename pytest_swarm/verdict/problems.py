@@ -127,14 +127,13 @@ def _add_cause_of_latency(draft: Draft, run: Measured) -> None:
     if run.service is None or not limits:
         return
     cause = None if is_explained else cause_of_slow_requests(run.ledger, run.operations, min(limits))
-    if shortage := cpu_shortage(run.ledger, run.service.cpu_samples, min(limits)):
-        # The pattern of the slow requests may then be only that of the machine's load.
-        if cause:
-            draft.add("seen", cause.text)
-        cause = shortage
-    if cause:
-        draft.add("cause", cause.text)
-        draft.fix = f"{cause.fix} {draft.fix}".strip()
+    shortage = cpu_shortage(run.ledger, run.service.cpu_samples, min(limits))
+    if shortage and cause and not cause.is_observed:
+        draft.add("seen", cause.text)
+        cause = None
+    causes = [found for found in (cause, shortage) if found]
+    draft.add("cause", *(found.text for found in causes))
+    draft.fix = " ".join([*(found.fix for found in causes), draft.fix]).strip()
 
 
 def _as_problem(draft: Draft, run: Measured, versions: Versions) -> Problem:

@@ -31,6 +31,8 @@ _SPARE_CPU = (
 class SlowCause(NamedTuple):
     text: str
     fix: str
+    is_observed: bool = False
+    """Whether it rests on more than the times of the slow requests, which a busy machine can cause too."""
 
 
 def cpu_shortage(ledger: Ledger, samples: Sequence[CpuSample], limit: float) -> SlowCause | None:
@@ -62,9 +64,11 @@ def cause_of_slow_requests(ledger: Ledger, operations: Sequence[Operation], limi
     most = _MOST * len(slow)
     if sum(entry.record.seconds - (entry.record.held_seconds or 0.0) <= limit for entry in slow) >= most:
         fix = "Use the order start-first, or add replicas." if has_update else "Add replicas."
-        return SlowCause("the slow requests waited for a task", _ONE_TASK if is_store else fix)
+        return SlowCause("the slow requests waited for a task", _ONE_TASK if is_store else fix, is_observed=True)
     if sum(any(operation.is_fault for operation in entry.phase.operations) for entry in slow) >= most:
-        return SlowCause("the slow requests met an injected fault", "Allow for the fault in the limit.")
+        return SlowCause(
+            "the slow requests met an injected fault", "Allow for the fault in the limit.", is_observed=True
+        )
     cold = _cold_requests(served, operations, limit)
     if len(cold) >= most:
         return SlowCause(

@@ -34,9 +34,9 @@ def samples(during: range, *, waiting: float = 0.9, idle: float = 0.0) -> list[C
     return found
 
 
-def slow_run(cpu_samples: list[CpuSample]) -> Result:
+def slow_run(cpu_samples: list[CpuSample], *, held: float | None = None) -> Result:
     records = [record(second, at=second, seconds=3.0 if 20 <= second < 25 else 0.01) for second in range(45)]
-    records = [replace(request, status=200) for request in records]
+    records = [replace(request, status=200, held_seconds=held) for request in records]
     update = Operation("update", 20.0, 40.0)
     ledger = balance(records, [], split_into_phases(0.0, 50.0, [update]), len(records))
     run = load_run(ledger, [update], budget="p99=2s")
@@ -53,6 +53,13 @@ def test_the_limit_fails_and_the_verdict_names_the_machine() -> None:
     assert "short of CPU during the slow requests: processes waited for its 2 cores 90% of the time" in text
     assert "Repeat the test on a machine with spare CPU" in text
     assert "start-first" not in text
+
+
+def test_requests_that_waited_for_a_task_keep_their_fix() -> None:
+    text = " ".join(slow_run(samples(range(20, 27)), held=2.9).explain().split())
+
+    assert "the machine was short of CPU" in text
+    assert "Use the order start-first" in text
 
 
 @pytest.mark.parametrize(

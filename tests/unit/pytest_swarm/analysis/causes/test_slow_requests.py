@@ -24,7 +24,7 @@ def cause(slow: range, *, held: float | None = None, operation: Operation = UPDA
         led_to[request.request_id] = TaskPlace("web.1.old" if second < 25 else "web.1.new", "n1", "", frozenset(), 0.0)
     ledger = balance(records, [], split_into_phases(0.0, 50.0, [operation]), len(records), led_to)
     found = cause_of_slow_requests(ledger, [operation], 2.0)
-    return " ".join(found) if found else ""
+    return f"{found.text} {found.fix}" if found else ""
 
 
 @pytest.mark.parametrize(
