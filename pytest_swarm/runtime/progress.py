@@ -13,7 +13,6 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, TextIO
 
 from pytest_swarm.runtime.messages import Detail
-from pytest_swarm.runtime.waiting import pending_waits
 
 if TYPE_CHECKING:
     from rich.live import Live
@@ -179,6 +178,8 @@ class Progress:
                     self.note(line if is_stalled else Detail(line))
 
     def _waits(self) -> dict[object, str]:
+        from pytest_swarm.runtime.waiting import pending_waits  # a pytest run without the plugin does not need it
+
         # After a semicolon, a wait lists its tasks, which only the error of its timeout needs.
         waits = {key: f"waiting for {text.partition('; ')[0]}" for key, text in pending_waits().items()}
         steps = list(self.durations.running.copy().items())[-1:]

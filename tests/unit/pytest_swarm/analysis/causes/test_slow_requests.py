@@ -24,7 +24,7 @@ def cause(slow: range, *, held: float | None = None, operation: Operation = UPDA
         led_to[request.request_id] = TaskPlace("web.1.old" if second < 25 else "web.1.new", "n1", "", frozenset(), 0.0)
     ledger = balance(records, [], split_into_phases(0.0, 50.0, [operation]), len(records), led_to)
     found = cause_of_slow_requests(ledger, [operation], 2.0)
-    return " ".join(found) if found else ""
+    return f"{found.text} {found.fix}" if found else ""
 
 
 @pytest.mark.parametrize(
@@ -44,6 +44,17 @@ def cause(slow: range, *, held: float | None = None, operation: Operation = UPDA
 )
 def test_the_times_and_tasks_of_slow_requests_show_their_cause(slow: range, settings: dict, text: str) -> None:
     assert text in cause(slow, **settings)
+
+
+@pytest.mark.parametrize("name", ["update", "failed update", "rollback", "scale to 5", "drain n2", "migration"])
+@pytest.mark.parametrize(
+    ("slow", "held", "advice"),
+    [(range(20, 25), None, "start-first"), (range(25, 30), 2.9, "start-first"), (range(25, 45), None, "The image")],
+)
+def test_only_an_update_gets_advice_about_updates(name: str, slow: range, held: float | None, advice: str) -> None:
+    text = cause(slow, held=held, operation=replace(UPDATE, name=name))
+
+    assert (advice in text) is name.endswith(("update", "rollback"))
 
 
 def test_there_is_no_cause_without_a_slow_request() -> None:
