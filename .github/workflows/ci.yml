@@ -58,6 +58,9 @@ jobs:
       - run: sudo modprobe ip_vs
       - if: matrix.versions == 'locked'
         run: make test PYTHON=python${{ matrix.python }}
+        timeout-minutes: 10
+      - if: matrix.versions == 'locked'
+        run: make integration PYTHON=python${{ matrix.python }}
         timeout-minutes: 15
       # Without the linters: the type annotations follow the locked versions.
       - if: matrix.versions == 'lowest'
@@ -145,9 +148,9 @@ jobs:
           python-version: "3.13"
       - run: sudo modprobe ip_vs
       - run: make lock
-      - run: make test
+      - run: make --keep-going test integration
         timeout-minutes: 15
-      # The tests that `make test` omits. They run even if the latest versions broke the previous step.
+      # The tests that the gate omits. They run even if the latest versions broke the previous step.
       - if: ${{ !cancelled() }}
         run: make weekly
         timeout-minutes: 40

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from pytest_swarm.options import ENGINE_NAMES, Options
-from pytest_swarm.plugin import attempts, ending, errors, fixtures, locust_plugin, markers, options, workers
+from pytest_swarm.plugin import attempts, errors, fixtures, locust_plugin, markers, options, workers
 from pytest_swarm.plugin.stash import SESSION_KEY, session_of
 from pytest_swarm.runtime import engine_variables
 from pytest_swarm.runtime.messages import counted
@@ -93,10 +93,16 @@ def pytest_sessionfinish_first(session: pytest.Session) -> Generator[None]:
 @pytest.hookimpl(trylast=True)
 def pytest_sessionfinish(session: pytest.Session) -> None:
     """Runs after the fixtures of an interrupted test have ended, and after other plugins have set the exit status."""
+    own = session_of(session.config)
     reporter = session.config.pluginmanager.get_plugin("terminalreporter")
     # A worker would append a verdict of only its own tests to GitHub's step summary.
-    if reporter is not None and not workers.is_worker(session.config):
-        session.config.stash[_SECTION_KEY] = ending.end_session(session_of(session.config), session, reporter)
+    if reporter is None or not workers.is_controller(session.config):
+        return
+    if own.is_unused and own.baseline is None and session.exitstatus == pytest.ExitCode.OK:
+        return
+    from pytest_swarm.plugin.ending import end_session
+
+    session.config.stash[_SECTION_KEY] = end_session(own, session, reporter)
 
 
 @pytest.hookimpl(optionalhook=True)

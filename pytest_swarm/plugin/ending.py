@@ -27,8 +27,6 @@ class _Failure(NamedTuple):
 
 def end_session(session: Session, run: pytest.Session, reporter: pytest.TerminalReporter) -> list[str]:
     """Compare with the baseline, write the reports, and settle the exit status. Return the lines for the terminal."""
-    if run.config.getoption("collectonly"):
-        return []
     reports = [*reporter.stats.get("failed", ()), *reporter.stats.get("error", ())]
     if wants_failures(session, reports):
         from pytest_swarm.plugin.failed_tests import summarize_failures
