@@ -70,6 +70,7 @@ if TYPE_CHECKING:
     from pytest_swarm.plugin.watch import WatchKeywords as WatchKeywords
     from pytest_swarm.runtime.errors import SwarmError as SwarmError
     from pytest_swarm.runtime.host.engine_client import DockerUnavailable as DockerUnavailable
+    from pytest_swarm.runtime.host.refusals import EngineRefused as EngineRefused
     from pytest_swarm.runtime.values import BadArgument as BadArgument
     from pytest_swarm.runtime.waiting import DeadlineExceeded as DeadlineExceeded
     from pytest_swarm.skew.replay.recording import NothingRecorded as NothingRecorded
@@ -129,6 +130,7 @@ _EXPORTS = {
     "stack.stack": ("Stack",),
     "runtime.errors": ("SwarmError",),
     "runtime.host.engine_client": ("DockerUnavailable",),
+    "runtime.host.refusals": ("EngineRefused",),
     "runtime.values": ("BadArgument",),
     "runtime.waiting": ("DeadlineExceeded",),
     "verdict.outcome": ("Status",),

@@ -284,7 +284,7 @@ class Cluster(Swarm, FaultMethods):
 
         Raises:
             BadArgument: A keyword is unknown, or its value is invalid.
-            docker.errors.APIError: The swarm rejects the service.
+            EngineRefused: The swarm rejects the service.
             OperationFailed: The tasks keep failing.
             DeadlineExceeded: The replicas are not running in time.
 

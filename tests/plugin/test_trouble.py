@@ -91,6 +91,40 @@ def test_a_test_that_hit_a_full_disk_names_its_line(pytester: pytest.Pytester) -
     result.stdout.fnmatch_lines([">       raise APIError(*conflicts*"])
 
 
+def test_a_refusal_shows_only_the_lines_of_the_test_and_keeps_its_type(pytester: pytest.Pytester) -> None:
+    pytester.makeconftest(FAKE_CLUSTER)
+    pytester.makepyfile(
+        """
+        import io, docker, pytest, requests
+        from pytest_swarm.runtime.host.refusals import explain_refusals
+
+        @pytest.fixture
+        def api():
+            response = requests.Response()
+            response.status_code = 503
+            response.raw = io.BytesIO(b'{"message": "The swarm does not have a leader."}')
+            with docker.APIClient("unix:///missing", version="1.45") as api:
+                api.request = lambda *_, **__: response
+                explain_refusals(api)
+                yield api
+
+        def test_it(swarm, api):
+            api.inspect_service("web")
+
+        @pytest.mark.xfail(raises=docker.errors.APIError, strict=True)
+        def test_expected(swarm, api):
+            api.inspect_service("web")
+        """
+    )
+
+    result = pytester.runpytest_inprocess("--tb=short")
+
+    result.assert_outcomes(failed=1, xfailed=1)
+    message = "E *EngineRefused: *The swarm does not have a leader; without a quorum, *"
+    lines = ["*_ test_it _*", "test_*.py:*: in test_it", '    api.inspect_service("web")', message]
+    result.stdout.fnmatch_lines(lines, consecutive=True)
+
+
 def test_an_engine_that_is_gone_after_the_test_is_one_message(pytester: pytest.Pytester) -> None:
     """The error occurs both while the cluster is reset for the next test and while it is removed."""
     pytester.makeconftest(FAKE_CLUSTER)

@@ -188,7 +188,7 @@ class Service:
             timeout: How long to wait (default: as for `update`).
 
         Raises:
-            docker.errors.APIError: The service has no previous specification.
+            EngineRefused: The service has no previous specification.
             OperationFailed: The swarm paused the rollback.
             DeadlineExceeded: The service has not converged in time.
 

@@ -67,8 +67,7 @@ def create_from_spec(api: Any, spec: Mapping[str, Any], registry_auth: str | Non
 
 
 def _post(api: Any, path: str, spec: Mapping[str, Any], registry_auth: str | None, query: Mapping[str, object]) -> Any:
-    from docker.errors import create_api_error_from_http_exception
-    from requests import HTTPError
+    from pytest_swarm.runtime.host.refusals import raise_for_status
 
     response = api.post(
         f"{api.base_url}/v{api.api_version}/services/{path}",
@@ -77,8 +76,5 @@ def _post(api: Any, path: str, spec: Mapping[str, Any], registry_auth: str | Non
         headers={"X-Registry-Auth": registry_auth} if registry_auth else {},
         timeout=api.timeout,
     )
-    try:
-        response.raise_for_status()
-    except HTTPError as error:
-        create_api_error_from_http_exception(error)
+    raise_for_status(response)
     return response

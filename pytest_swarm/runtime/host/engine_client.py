@@ -74,6 +74,7 @@ def connect_endpoint(endpoint: Endpoint) -> tuple[docker.DockerClient, dict[str,
     import docker
     from docker.errors import DockerException
 
+    from pytest_swarm.runtime.host.refusals import explain_refusals
     from pytest_swarm.runtime.host.transport import ClosingAdapter, SshAdapter, TlsAdapter
 
     url = endpoint.url
@@ -103,6 +104,7 @@ def connect_endpoint(endpoint: Endpoint) -> tuple[docker.DockerClient, dict[str,
         reason = _root_cause(error)
         may_need_tls = url.startswith("tcp://") and endpoint.tls is None and "refused" not in reason
         raise DockerUnavailable(f"cannot connect to {url}: {reason}{_TLS_HINT if may_need_tls else ''}") from error
+    explain_refusals(client.api)
     return client, version
 
 
@@ -147,6 +149,7 @@ def connect_node(path: Path) -> docker.DockerClient:
     import docker
 
     from pytest_swarm.runtime.host.credentials import tolerate_failing_helpers
+    from pytest_swarm.runtime.host.refusals import explain_refusals
     from pytest_swarm.runtime.host.transport import ClosingAdapter
 
     _probe(str(path))
@@ -157,6 +160,7 @@ def connect_node(path: Path) -> docker.DockerClient:
     client.api.mount(client.api.base_url, ClosingAdapter(f"{_UNIX_SCHEME}{path}", timeout=API_TIMEOUT_SECONDS))
     allow_slow_transfers(client.api)
     tolerate_failing_helpers(client.api)
+    explain_refusals(client.api)
     return client
 
 

@@ -6,6 +6,7 @@ import re
 
 from pytest_swarm.runtime.errors import ExpectedError, message_of
 from pytest_swarm.runtime.host.engine_client import causes_of
+from pytest_swarm.runtime.host.error_advice import machine_advice, refusal_advice
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.runtime.one_line import one_line
 
@@ -13,32 +14,14 @@ _MAX_LENGTH = 500
 """A longer third-party message is shortened in the middle, because the cause is at its end."""
 _HEAD_LENGTH = 150
 
-# A pattern in the message, and the advice for it. The first match wins.
-_ADVICE = {
-    r"no space left on device|disk quota exceeded": (
-        "free some disk space, for example with swarm-rollout clean or docker system prune"
-    ),
-    r"too many open files": "raise the limit, for example with ulimit -n 4096",
-    r"toomanyrequests": "wait, or log in to the registry (docker login)",
-    r"pull access denied|unauthorized: |requested access to the resource is denied": (
-        "log in to the registry (docker login), or build the image yourself under that name"
-    ),
-    r'(?-i:Get|Head) "?https?://\S+/v2/|failed to resolve (reference|source metadata)': (
-        "the engine needs that registry: correct its proxy or mirror, or import the image with docker load"
-    ),
-    r"could not fetch the packages: .*connection broken by": "set PIP_INDEX_URL to a reachable index, or HTTPS_PROXY",
-    r"failed to fetch http": "give this machine access to that mirror, or its Docker Engine access to a registry",
-    r"^(page )?not found$": "the server is not a Docker Engine: correct DOCKER_HOST, or choose another context",
-    r"Docker Engine did not respond": "check whether its machine is overloaded (uptime), then try again",
-    r"connection to the Docker Engine broke": "check that it is running (systemctl status docker), then try again",
-}
-
 
 def format_error(error: BaseException, *, for_test: bool = False, dialect: Dialect = KEYWORDS) -> str:
     """Return the message for the user, or "" for a bug in this package, which needs its traceback.
 
     With `for_test`, an image error names its `swarm_images` key. `dialect` spells the settings in the message.
     """
+    from pytest_swarm.runtime.host.refusals import EngineRefused
+
     if isinstance(error, BaseExceptionGroup):
         messages = [format_error(inner, for_test=for_test, dialect=dialect) for inner in error.exceptions]
         return "; ".join(dict.fromkeys(messages)) if all(messages) else ""
@@ -47,7 +30,7 @@ def format_error(error: BaseException, *, for_test: bool = False, dialect: Diale
     text = _describe(error, for_test=for_test, dialect=dialect)
     if not isinstance(error, ExpectedError) and len(text) > _MAX_LENGTH:
         text = f"{text[:_HEAD_LENGTH]} ... {text[_HEAD_LENGTH - _MAX_LENGTH :]}"
-    advice = _find_advice(text)
+    advice = refusal_advice(text, error.status_code) if isinstance(error, EngineRefused) else machine_advice(text)
     return f"{text.removesuffix('.')}; {advice}" if advice else text
 
 
@@ -58,7 +41,7 @@ def advice_for(error: BaseException) -> str:
         return advice[0] if all(advice) else ""
     if not isinstance(error, _expected()) or _is_from_other_server(error):
         return ""
-    return _find_advice(_describe(error, for_test=True))
+    return machine_advice(_describe(error, for_test=True))
 
 
 def _is_from_other_server(error: BaseException) -> bool:
@@ -71,10 +54,6 @@ def _is_from_other_server(error: BaseException) -> bool:
         return False
     url = getattr(getattr(error, "request", None), "url", None) or ""
     return not re.match(r"http\+docker:|https?://[^/]+/v1\.\d+/", url)
-
-
-def _find_advice(text: str) -> str:
-    return next((advice for pattern, advice in _ADVICE.items() if re.search(pattern, text, re.IGNORECASE)), "")
 
 
 def _describe(error: BaseException, *, for_test: bool, dialect: Dialect = KEYWORDS) -> str:
