@@ -91,7 +91,7 @@ class ExistingService(Service):
         self.has_hold_policy = False
         try:
             with defer_interrupts():
-                return submit(attempt, what=f"restoring {self.name}", timeout=CONVERGE_SECONDS)
+                return submit(attempt, what=f"the restoration of {self.name}", timeout=CONVERGE_SECONDS)
         except api_errors(DeadlineExceeded) as error:
             raise NotRestored(f"{self.name} could not be restored ({one_line(error)}): run {command}") from None
 

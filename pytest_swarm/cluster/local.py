@@ -27,6 +27,7 @@ from pytest_swarm.cluster.lifecycle.boot import Booted, BootPlan, wait_until_rea
 from pytest_swarm.cluster.lifecycle.created import CreatedResources
 from pytest_swarm.cluster.lifecycle.unreachable import guard_addresses
 from pytest_swarm.cluster.node import Node
+from pytest_swarm.cluster.services.exposed_ports import exposed_ports
 from pytest_swarm.cluster.services.service import CONVERGE_SECONDS, Service, removal_steps
 from pytest_swarm.cluster.services.service_options import (
     COMPOSE_FIELDS,
@@ -38,7 +39,7 @@ from pytest_swarm.cluster.services.service_options import (
 )
 from pytest_swarm.cluster.services.service_spec import Deployment, EndpointMode, Replicas, service_spec
 from pytest_swarm.cluster.services.submission import api_errors, create_from_spec
-from pytest_swarm.cluster.services.task_ports import DEFAULT_PORT, expected_port, exposed_ports, observed_port
+from pytest_swarm.cluster.services.task_ports import DEFAULT_PORT, expected_port, observed_port
 from pytest_swarm.cluster.stack_images import StackImages
 from pytest_swarm.cluster.swarm import Swarm, Task, node_named, try_all
 from pytest_swarm.runtime import clock
@@ -130,7 +131,7 @@ class Cluster(Swarm, FaultMethods):
                     assert swarm.wait_for_leader() is not fault.node
             ```
         """
-        return wait_until(self._find_leader, what="a leader", timeout=timeout, interval=0.02)
+        return wait_until(self._find_leader, what="a leader", timeout=timeout, interval=0.02, obstacle=self._no_quorum)
 
     def failover_seconds(self, fault: Fault, timeout: Duration = 30.0) -> float:
         """Wait for a leader, and return the seconds since a fault began. Call it right after injecting the fault.
@@ -185,7 +186,8 @@ class Cluster(Swarm, FaultMethods):
 
     def wait_ready(self, timeout: Duration = 60.0) -> None:
         """Wait until all nodes are Ready and all managers are reachable. Raises DeadlineExceeded."""
-        wait_until_ready(self.faults.usable_managers()[0], len(self.nodes), self.managers, timeout)
+        manager = self.faults.usable_managers()[0]
+        wait_until_ready(manager, len(self.nodes), self.managers, timeout, self.faults.readiness_obstacle)
 
     def wait_answering(self, timeout: Duration = 30.0) -> None:
         """Wait until every node that no fault keeps down responds, such as after a crash. Raises DeadlineExceeded."""
@@ -485,6 +487,9 @@ class Cluster(Swarm, FaultMethods):
         for fault in self.faults.active:
             fault.cancel_limit()  # its nodes may be gone by then
         self._until_closed.close()
+
+    def _no_quorum(self, seconds: float) -> str:
+        return self.faults.quorum_obstacle(seconds)
 
     def _all_respond(self) -> Done[None] | NotYet:
         from docker.errors import APIError

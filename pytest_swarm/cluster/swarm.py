@@ -163,8 +163,13 @@ class Swarm(abc.ABC):
     def create_service(self, spec: Mapping[str, Any]) -> str:
         """Create a service from a specification in the Engine API's format, and return its ID without waiting."""
         auth = self._registry_auth(spec)
-        what = f"creation of {spec['Name']}"
-        return submit(lambda: create_from_spec(self.api, spec, auth), what=what, timeout=CONVERGE_SECONDS)
+        what = f"the creation of {spec['Name']}"
+        return submit(
+            lambda: create_from_spec(self.api, spec, auth),
+            what=what,
+            timeout=CONVERGE_SECONDS,
+            obstacle=self._no_quorum,
+        )
 
     def forget(self, service: object) -> None:
         """Stop tracking a service that was removed, and drop it from `services`."""
@@ -219,7 +224,7 @@ class Swarm(abc.ABC):
             node_id = self._set_availability(name, "drain", timeout)
             has_failed = True
             try:
-                what = f"drain of node {name}"
+                what = f"the drain of node {name}"
                 wait_until(lambda: node_is_empty(self.api.tasks(), node_id), what=what, timeout=timeout)
                 if reactivate:
                     stranded = wait_evacuated(self, name, self.node_ids(), timeout)
@@ -298,6 +303,10 @@ class Swarm(abc.ABC):
         finally:
             self.operations_in_progress.remove(operation)
 
+    def _no_quorum(self, seconds: float) -> str:
+        """Return why the managers cannot have a leader within `seconds`. Only a local cluster's faults show that."""
+        return ""
+
     def _wait_at_rest(self, timeout: float) -> None:
         for service in self.services:
             service.wait_converged(timeout=timeout, ends=AT_REST)
@@ -313,7 +322,7 @@ class Swarm(abc.ABC):
         """A stored specification names its networks by ID, so names would look like a change."""
         if not options.get("networks"):
             return options
-        networks = submit(self.api.networks, what="a lookup", timeout=CONVERGE_SECONDS)
+        networks = submit(self.api.networks, what="a lookup", timeout=CONVERGE_SECONDS, obstacle=self._no_quorum)
         ids = {network["Name"]: network["Id"] for network in networks if network["Scope"] == "swarm"}
         known = {network[key] for network in networks for key in ("Name", "Id")}
         for name in options["networks"]:
@@ -341,7 +350,8 @@ class Swarm(abc.ABC):
             self.api.update_node(node["ID"], node["Version"]["Index"], {**node["Spec"], "Availability": availability})
             return str(node["ID"])
 
-        return submit(attempt, what=f"{availability} of node {name}", timeout=timeout)
+        what = f"the change of node {name} to {availability}"
+        return submit(attempt, what=what, timeout=timeout, obstacle=self._no_quorum)
 
     def _stop_watching(self) -> None:
         for service in self._services:

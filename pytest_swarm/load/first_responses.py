@@ -7,7 +7,6 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 
 from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
-from pytest_swarm.cluster.services.listening_ports import listening_ports, loopback_ports
 from pytest_swarm.runtime.messages import Message
 from swarm_loadgen.browser_rules import REDIRECT_STATUSES, origin_of
 from swarm_loadgen.record import (
@@ -127,23 +126,6 @@ def redirect_path(records: Iterable[ClientRecord], request: Request) -> str:
         except ValueError:
             return ""
     return paths.pop() if len(paths) == 1 else ""
-
-
-def describe_listeners(service: str, tables: str, published: int, port: int, *, as_keyword: bool) -> str:
-    """Say where a task listens instead of on `port`, according to its socket tables."""
-    ports = sorted(listening_ports(tables))
-    local = sorted(loopback_ports(tables))
-    if port in local or (local and not ports):
-        return f"{service} listens only on localhost, on port {_listed(local)}: make it listen on 0.0.0.0"
-    if not ports:
-        return f"{service} listens on no TCP port: if it needs longer to start, give it a healthcheck"
-    template = "publish={{{}: {}}}" if as_keyword else 'ports: ["{}:{}"]'
-    settings = " or ".join(template.format(published, other) for other in ports)
-    return f"{service} listens on port {_listed(ports)}, not on {port}: deploy it with {settings}"
-
-
-def _listed(ports: Iterable[int]) -> str:
-    return " and ".join(map(str, ports))
 
 
 def describe_protocol(service: str, port: int, spoken: str, used: str) -> Message | None:

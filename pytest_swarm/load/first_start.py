@@ -9,14 +9,19 @@ from concurrent.futures import ThreadPoolExecutor
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.cluster.services.conditions import ApiObject, is_running, is_updating, revision_of, state_of
-from pytest_swarm.cluster.services.listening_ports import accepting_ports, listening_ports, loopback_ports
+from pytest_swarm.cluster.services.listening_ports import (
+    accepting_ports,
+    describe_listeners,
+    listening_ports,
+    loopback_ports,
+)
 from pytest_swarm.cluster.services.rejected_rules import rejected_rules
 from pytest_swarm.cluster.services.service import Service, with_diagnostics
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.services.task_failures import changed_at
 from pytest_swarm.cluster.services.task_ports import socket_tables
 from pytest_swarm.cluster.swarm import Swarm
-from pytest_swarm.load.first_responses import describe_listeners, describe_protocol
+from pytest_swarm.load.first_responses import describe_protocol
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.load.node_targets import published_port
 from pytest_swarm.load.proxy_route import probe_ports, wait_for_route

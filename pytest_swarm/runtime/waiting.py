@@ -36,7 +36,13 @@ class DeadlineExceeded(ExpectedError):
     """A condition was not met before its timeout. The message ends with the last observed state."""
 
 
+class CannotSucceed(DeadlineExceeded):
+    """A wait ended early, because its condition cannot be met before its timeout. The message gives the cause."""
+
+
 Condition = Callable[[], Done[Value] | NotYet]
+Obstacle = Callable[[float], str]
+"""Returns why a condition cannot be met within the given seconds, or "" while it can."""
 
 
 def wait_until(
@@ -45,10 +51,14 @@ def wait_until(
     what: str,
     timeout: float,
     interval: float = 0.1,
+    obstacle: Obstacle | None = None,
     clock: Callable[[], float] = time.monotonic,
     sleep: Callable[[float], None] = time.sleep,
 ) -> Value:
-    """Poll `condition` every `interval` seconds and return its value. Raises DeadlineExceeded, naming `what`."""
+    """Poll `condition` every `interval` seconds and return its value.
+
+    Raises DeadlineExceeded, naming `what`, and does so at once if there is an `obstacle`.
+    """
     deadline = clock() + timeout
     with waiting_for(what) as describe:
         while True:
@@ -56,7 +66,9 @@ def wait_until(
             if isinstance(result, Done):
                 return result.value
             if clock() >= deadline:
-                raise DeadlineExceeded(f"{what}: not within {timeout:g} s; last seen: {result.reason}")
+                raise DeadlineExceeded(f"timed out after {timeout:g} s waiting for {what}; last seen: {result.reason}")
+            if obstacle is not None and (cause := obstacle(deadline - clock())):
+                raise CannotSucceed(f"stopped waiting for {what}: {cause}")
             describe(f"{what}, up to {timeout:.0f} s: {result.reason}")
             sleep(interval)
 

@@ -13,7 +13,7 @@ from pytest_swarm.cluster.compose.provisioning import StackCluster, provide, run
 from pytest_swarm.cluster.services.conditions import LIVE_STATES, UPDATED, OperationFailed, describe_tasks, state_of
 from pytest_swarm.cluster.services.convergence import Convergence, PlacementWatch
 from pytest_swarm.cluster.services.one_shot import TaskExit, run_once, with_command
-from pytest_swarm.cluster.services.service import CONVERGE_SECONDS, Service, with_diagnostics
+from pytest_swarm.cluster.services.service import CONVERGE_SECONDS, Service, wait_for_service
 from pytest_swarm.cluster.services.service_spec import Spec
 from pytest_swarm.cluster.services.task_ports import wait_until_listening
 from pytest_swarm.cluster.services.update_limits import longest_start
@@ -214,16 +214,13 @@ def _wait_for(service: Service, wait: StartWait, timeout: float | None) -> None:
 
 def _wait_until_converged(service: Service, timeout: float | None) -> None:
     """As `Service.wait_converged`, but it also ends at a crash that a reloader hides."""
+    timeout = timeout or longest_start(service.inspect()["Spec"])
     # A one-shot service counts as converged while it still runs, but its work must be done.
-    convergence = Convergence(service, None, (), ends=UPDATED, to_complete=service.is_declared_one_shot)
+    convergence = Convergence(service, None, (), timeout, ends=UPDATED, to_complete=service.is_declared_one_shot)
     crashes = HiddenCrashWatch(cast(Swarm, service.cluster), service)
 
     def has_converged() -> Done[None] | NotYet:
         crashes.check()
         return convergence()
 
-    timeout = timeout or longest_start(service.inspect()["Spec"])
-    try:
-        wait_until(has_converged, what=f"service {service.name} to converge", timeout=timeout, interval=0.2)
-    except (DeadlineExceeded, OperationFailed) as error:
-        raise type(error)(with_diagnostics(service, str(error))) from None
+    wait_for_service(service, has_converged, timeout)

@@ -23,7 +23,7 @@ from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import ExpectedError, is_expected
 from pytest_swarm.runtime.values import Duration
-from pytest_swarm.runtime.waiting import DeadlineExceeded
+from pytest_swarm.runtime.waiting import CannotSucceed, DeadlineExceeded
 from pytest_swarm.stack.first_deploy import FirstDeploy
 from pytest_swarm.stack.preparation import prepare, with_new_images
 from pytest_swarm.stack.project import Notices, StackProject, read_stack
@@ -46,7 +46,8 @@ def starting() -> Iterator[None]:
     try:
         yield
     except (OperationFailed, DeadlineExceeded) as error:
-        advice = " in time (--start-timeout raises the limit)" if isinstance(error, DeadlineExceeded) else ""
+        is_timeout = isinstance(error, DeadlineExceeded) and not isinstance(error, CannotSucceed)
+        advice = " in time (--start-timeout raises the limit)" if is_timeout else ""
         raise NotStarted(f"the old version did not start{advice}, so nothing was updated: {error}") from None
 
 

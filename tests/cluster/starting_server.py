@@ -26,7 +26,9 @@ def response(request: bytes, number: int) -> bytes:
     return b"HTTP/1.1 %s\r\nContent-Length: 0\r\nConnection: close\r\n\r\n" % status
 
 
-if WAY in ("late", "crashes"):
+if WAY == "metrics-first":
+    metrics = socket.create_server(("", 9090))
+if WAY in ("late", "crashes", "metrics-first"):
     time.sleep(START_SECONDS)
 if WAY == "crashes":
     sys.stderr.write("fatal: bad configuration\n")

@@ -22,15 +22,18 @@ from pytest_swarm.cluster.access import ClusterAccess
 from pytest_swarm.cluster.dns.container_lifetimes import LifetimeRecorder, live_nodes
 from pytest_swarm.cluster.dns.ledger import DnsLedger, Life, Sample, Serving, Span, check_responses, read_samples
 from pytest_swarm.cluster.dns.networks import choose_network
+from pytest_swarm.cluster.dns.obstacles import watcher_obstacle
 from pytest_swarm.cluster.faults.fault import NodeIsDown
 from pytest_swarm.cluster.services.conditions import is_running, parse_timestamp
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.service_spec import stack_of
-from pytest_swarm.cluster.services.submission import submit
+from pytest_swarm.cluster.services.submission import api_errors, submit
 from pytest_swarm.runtime import clock
+from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.host.engine_client import SERVICE_LABEL
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
+__tracebackhide__ = is_expected
 INTERVAL_SECONDS = 0.05
 START_SECONDS = 60.0
 LINGER_SECONDS = 1.5
@@ -83,7 +86,8 @@ class DnsWatch:
             self._containers.start()
             self._probe_id = self._create_probe()
             cleanup.callback(self._remove_probe)
-            wait_until(self._all_responded, what=f"DNS responses for {self.name} on every node", timeout=START_SECONDS)
+            what = f"DNS responses for {self.name} on every node"
+            wait_until(self._all_responded, what=what, timeout=START_SECONDS, obstacle=self._obstacle)
             self._cleanup = cleanup.pop_all()
         self._began = clock.now()
         return self
@@ -133,7 +137,7 @@ class DnsWatch:
         return str(created["ID"])
 
     def _remove_probe(self) -> None:
-        what = "removal of the DNS watchers"
+        what = "the removal of the DNS watchers"
         submit(lambda: self.cluster.api.remove_service(self._probe_id), what=what, timeout=START_SECONDS)
         wait_until(self._probes_gone, what=what, timeout=START_SECONDS)
 
@@ -152,6 +156,15 @@ class DnsWatch:
         responded = {sample.watcher for sample in self._read_samples() if sample.is_useful}
         missing = [node.name for node in self.cluster.nodes if node.name not in responded]
         return NotYet(f"no response yet on {', '.join(missing)}") if missing else Done(None)
+
+    def _obstacle(self, seconds: float) -> str:
+        """Return why some node will have no watcher, or ""."""
+        api = self.cluster.api
+        try:
+            tasks = api.tasks(filters={"service": self._probe_id})
+            return watcher_obstacle(api.inspect_service(self._probe_id), tasks, api.nodes())
+        except api_errors():  # the managers may be electing a leader
+            return self.cluster._no_quorum(seconds)
 
     def _read_samples(self) -> Iterator[Sample]:
         for node_name, container in self._probes():

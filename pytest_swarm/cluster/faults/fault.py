@@ -6,6 +6,7 @@ import enum
 import logging
 import math
 import threading
+import time
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
@@ -75,6 +76,9 @@ class Fault:
         self._undo = undo
         self._lock = threading.RLock()
         self._timer: threading.Timer | None = None
+        self._expires = math.inf
+        self._injector = threading.current_thread()
+        self._earlier_threads = set(threading.enumerate())
 
     @property
     def node(self) -> Node:
@@ -131,9 +135,20 @@ class Fault:
 
     def limit_to(self, seconds: float) -> None:
         """End the fault automatically after `seconds`."""
+        self._expires = time.monotonic() + seconds
         self._timer = threading.Timer(seconds, self._expire, [seconds])
         self._timer.daemon = True
         self._timer.start()
+
+    def outlasts(self, seconds: float) -> bool:
+        """Whether the fault is still active after the current thread has waited this long.
+
+        Its limit may heal it, and so may another thread: the one that injected it, or one that has started since.
+        """
+        # The plugin's observers and timers are daemon threads.
+        later = {thread for thread in threading.enumerate() if not thread.daemon} - self._earlier_threads
+        has_other_healer = self._injector is not threading.current_thread() or bool(later)
+        return not (self.is_ending or has_other_healer) and time.monotonic() + seconds < self._expires
 
     def _expire(self, seconds: float) -> None:
         try:

@@ -11,12 +11,13 @@ from concurrent.futures import ThreadPoolExecutor
 from pytest_swarm.cluster.access import ClusterAccess
 from pytest_swarm.cluster.faults.fault import STOPPED, Fault, Kind, NodeIsDown
 from pytest_swarm.cluster.faults.inside_node import Process, process_id
-from pytest_swarm.cluster.faults.network_rules import Cut, rule_set, usable_managers
+from pytest_swarm.cluster.faults.network_rules import Cut, has_quorum, rule_set, usable_managers
 from pytest_swarm.cluster.lifecycle.boot import prepare_node
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services.conditions import no_stale_tasks
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.runtime import clock
+from pytest_swarm.runtime.messages import counted
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
@@ -86,6 +87,22 @@ class Faults:
         down = {node.name for node in nodes if node.is_down}
         managers = [node.name for node in nodes[: self.cluster.managers]]
         return [self.cluster.node(name) for name in usable_managers(managers, down, cuts)]
+
+    def quorum_obstacle(self, seconds: float) -> str:
+        """Return why the managers cannot have a leader within `seconds`, or "" if they can."""
+        lasting = [fault for fault in self.active if (fault.kind in STOPPED or fault.cuts) and fault.outlasts(seconds)]
+        down = {node.name for fault in lasting if fault.kind in STOPPED for node in fault.nodes}
+        cuts = [cut for fault in lasting for cut in fault.cuts]
+        managers = [node.name for node in self.cluster.nodes[: self.cluster.managers]]
+        if has_quorum(managers, down, cuts):
+            return ""
+        needed = f"{len(managers) // 2 + 1} of {counted(len(managers), 'manager')}"
+        return f"the swarm has no quorum, which needs {needed}: {_heal_first(lasting)}"
+
+    def readiness_obstacle(self, seconds: float) -> str:
+        """Return why some node cannot be Ready within `seconds`, or "" if all can."""
+        lasting = [fault for fault in self.active if fault.kind in STOPPED and fault.outlasts(seconds)]
+        return f"a node is down: {_heal_first(lasting)}" if lasting else self.quorum_obstacle(seconds)
 
     def remove(self, fault: Fault) -> None:
         """Mark a fault as healed, and record its end on the timeline."""
@@ -242,6 +259,10 @@ def _services_on(node: Node) -> set[str]:
     except api_errors():  # a node whose engine is broken can still be killed
         return set()
     return {container["Labels"][_SERVICE_NAME] for container in containers}
+
+
+def _heal_first(faults: Sequence[Fault]) -> str:
+    return f"heal a fault first ({', '.join(fault.name for fault in faults)}), or give it a shorter limit="
 
 
 def freeze(target: Node) -> None:

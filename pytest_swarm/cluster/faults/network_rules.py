@@ -66,15 +66,22 @@ def usable_managers(managers: Sequence[str], down: Collection[str], cuts: Iterab
 
     If all are down, return them all: a connection error is more informative than an empty list.
     """
+    peers = _reachable_peers(managers, down, cuts)
+    return sorted(peers, key=lambda name: -peers[name]) or list(managers)
+
+
+def has_quorum(managers: Sequence[str], down: Collection[str], cuts: Iterable[Cut]) -> bool:
+    """Whether any manager that is up forms a majority with those that it reaches."""
+    return any(2 * (1 + peers) > len(managers) for peers in _reachable_peers(managers, down, cuts).values())
+
+
+def _reachable_peers(managers: Sequence[str], down: Collection[str], cuts: Iterable[Cut]) -> dict[str, int]:
+    """Count, for each manager that is up, the others that it reaches."""
     severed = {
         frozenset((source, target)) for cut in cuts if cut.is_total for source in cut.sources for target in cut.targets
     }
     up = [name for name in managers if name not in down]
-
-    def peers(name: str) -> int:
-        return sum(frozenset((name, other)) not in severed for other in up if other != name)
-
-    return sorted(up, key=lambda name: -peers(name)) or list(managers)
+    return {name: sum(frozenset((name, other)) not in severed for other in up if other != name) for name in up}
 
 
 def _require_sides(a: Sequence[str], b: Sequence[str]) -> None:

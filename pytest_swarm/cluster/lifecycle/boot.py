@@ -37,7 +37,7 @@ from pytest_swarm.runtime.messages import counted
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.signals import defer_interrupts
-from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, cancellable_pool, wait_until
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, Obstacle, cancellable_pool, wait_until
 
 if TYPE_CHECKING:
     import docker
@@ -125,7 +125,9 @@ def docker_version(node: Node) -> str:
     return str(node.client.api.version()["Version"])
 
 
-def wait_until_ready(manager: Node, nodes: int, managers: int, timeout: float = READY_SECONDS) -> None:
+def wait_until_ready(
+    manager: Node, nodes: int, managers: int, timeout: float = READY_SECONDS, obstacle: Obstacle | None = None
+) -> None:
     """Wait until `manager` reports all nodes as Ready and all managers as reachable."""
 
     def condition() -> Done[None] | NotYet:
@@ -134,7 +136,7 @@ def wait_until_ready(manager: Node, nodes: int, managers: int, timeout: float = 
         except api_errors() as error:  # the node's daemon may be restarting
             return NotYet(one_line(error))
 
-    wait_until(condition, what=f"{nodes} nodes Ready", timeout=timeout, interval=0.05)
+    wait_until(condition, what=f"{nodes} nodes to be Ready", timeout=timeout, interval=0.05, obstacle=obstacle)
 
 
 def _create_network(plan: BootPlan, routes: str) -> Network:

@@ -68,7 +68,7 @@ def service_converged(
     all_completed = state == "paused" and completed > 0 and desired == 0
     if _IN_PROGRESS.get(state, state) not in ends and not all_completed:
         message = (service.get("UpdateStatus") or {}).get("Message", "")
-        raise OperationFailed(f"the update ended as {state}: {message}")
+        raise OperationFailed(f"the update ended as {state}: {message}{_cause_of_end(service, tasks)}")
     if _is_job(service):
         return _job_completed(service, tasks)
     running = [task for task in tasks if is_running(task)]
@@ -236,6 +236,22 @@ def _describe_task(task: ApiObject) -> str:
     # Our orchestrator also reports what a starting task is waiting for.
     reason = task["Status"].get("Err") or (message if ": " in message else "")
     return f"{describe_slot(task)} {state_of(task)}, wanted {task['DesiredState']}{f' ({reason})' if reason else ''}"
+
+
+def _cause_of_end(service: ApiObject, tasks: Sequence[ApiObject]) -> str:
+    """Describe the task that has ended an update, if it is listed. The update's own message has only its ID."""
+    status = service.get("UpdateStatus") or {}
+    ended = [task for task in tasks if state_of(task) in (*FAILED_STATES, "complete")]
+    causes = [task for task in ended if task["ID"] in status.get("Message", "")]
+    if not causes and status.get("StartedAt"):
+        # The message of a completed rollback names no task.
+        began = parse_timestamp(status["StartedAt"])
+        causes = [task for task in ended if parse_timestamp(task["Status"]["Timestamp"]) >= began]
+    if not causes:
+        return ""
+    task = causes[0]
+    image = task["Spec"]["ContainerSpec"]["Image"]
+    return f"; {describe_slot(task)} ended with the image {image}: {task['Status'].get('Err') or 'exit code 0'}"
 
 
 def _is_job(service: ApiObject) -> bool:

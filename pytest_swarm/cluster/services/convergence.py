@@ -11,12 +11,20 @@ from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services import conditions
 from pytest_swarm.cluster.services.conditions import ApiObject, OperationFailed
+from pytest_swarm.cluster.services.port_watch import PortWatch
 from pytest_swarm.cluster.services.rejected_rules import rejected_rules
 from pytest_swarm.cluster.services.submission import api_errors
-from pytest_swarm.cluster.services.task_failures import is_unplaced, permanent_failure, placement_failure
+from pytest_swarm.cluster.services.task_failures import (
+    CannotConverge,
+    is_unplaced,
+    permanent_failure,
+    placement_failure,
+    slow_failure,
+)
+from pytest_swarm.cluster.services.unhealthy_exits import UnhealthyExits
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.one_line import one_line
-from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet
+from pytest_swarm.runtime.waiting import CannotSucceed, Done, NotYet
 
 __tracebackhide__ = is_expected
 _TASK_POLL_SECONDS = 1.0  # during an update: listing the tasks more often would slow it down
@@ -25,8 +33,8 @@ _LONG_SECONDS = 5.0  # a shorter wait never prints its reason, so it needs no no
 _UNPLACED_SECONDS = 3.0  # the scheduler takes a moment to use a node that has become free
 
 
-class Unschedulable(DeadlineExceeded):
-    """No node can run a task. Callers expect the error with which their wait would end anyway."""
+class Unschedulable(CannotSucceed):
+    """No node can run a task."""
 
 
 class PlacementWatch:
@@ -57,6 +65,7 @@ class Convergence:
         service: ServiceAccess,
         image: str | None,
         superseded: Collection[str],
+        timeout: float,
         *,
         ends: Collection[str],
         to_complete: bool,
@@ -73,6 +82,8 @@ class Convergence:
         self._failure = ""
         self._ended_earlier: set[str] | None = None
         self._placement = PlacementWatch(service.cluster, f"service {service.name} does not converge")
+        self._unhealthy = UnhealthyExits(service.cluster)
+        self._ports = PortWatch(service, timeout)
         self._next_rules_poll = time.monotonic() + _RULES_POLL_SECONDS
         self._rejection = ""
 
@@ -87,7 +98,7 @@ class Convergence:
         state = self._service.inspect()
         if conditions.is_updating(state) and time.monotonic() < self._next_task_poll:
             return self._last
-        tasks = self._service.tasks()
+        tasks = self._unhealthy.as_failed(state, self._service.tasks())
         down = conditions.nodes_down(cluster.api.nodes()) if conditions.stopping_tasks(tasks) else ()
         result = conditions.service_converged(
             state, tasks, self._image, superseded=self._superseded, down=down, ends=self._ends
@@ -99,6 +110,7 @@ class Convergence:
         self._refuse_rejected_rules()
         self._refuse_failing_tasks(state, tasks)
         self._placement.check(tasks)
+        self._ports.check(state, tasks)
         if any(task["Status"].get("Err") for task in tasks):
             # A long wait prints its reason, and an error may quote the task's command.
             result = NotYet(OutputFilter(state["Spec"], cluster.confidential).mask_known(result.reason))
@@ -120,10 +132,11 @@ class Convergence:
     def _refuse_failing_tasks(self, state: ApiObject, tasks: Sequence[ApiObject]) -> None:
         if self._ended_earlier is None:
             self._ended_earlier = {task["ID"] for task in tasks if not conditions.is_live(task)}
-        failure = permanent_failure(
-            state, tasks, self._superseded, self._ended_earlier, self._service.cluster.api.tasks
-        )
+        evidence = state, tasks, self._superseded, self._ended_earlier, self._service.cluster.api.tasks
+        permanent = permanent_failure(*evidence)
+        failure = permanent or slow_failure(*evidence)
         # A failure must be seen twice, because the managers may be about to create another task.
         if failure and failure == self._failure:
-            raise OperationFailed(f"service {self._service.name} does not converge: {failure}")
+            error = OperationFailed if permanent else CannotConverge
+            raise error(f"service {self._service.name} does not converge: {failure}")
         self._failure = failure

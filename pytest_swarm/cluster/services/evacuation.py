@@ -8,9 +8,11 @@ from pytest_swarm.cluster.access import SwarmAccess
 from pytest_swarm.cluster.services.conditions import ApiObject, describe_tasks, is_live, is_running, with_node_names
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.services.task_failures import is_unplaced
+from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
+__tracebackhide__ = is_expected
 _WANTED = ("ready", "running")
 _POLL_SECONDS = 0.2
 
@@ -42,4 +44,5 @@ def wait_evacuated(cluster: SwarmAccess, node: str, node_ids: dict[str, str], ti
             return NotYet(one_line(error))
         return NotYet(with_node_names(result.reason, node_ids)) if isinstance(result, NotYet) else result
 
-    return wait_until(check, what=f"the tasks of {node} to move", timeout=timeout, interval=_POLL_SECONDS)
+    what = f"the tasks of {node} to move"
+    return wait_until(check, what=what, timeout=timeout, interval=_POLL_SECONDS, obstacle=cluster._no_quorum)

@@ -6,6 +6,8 @@ from collections.abc import Callable, Collection
 
 from pytest_swarm.cluster.access import ServiceAccess
 from pytest_swarm.cluster.services.conditions import half_updated, is_running
+from pytest_swarm.cluster.services.convergence import PlacementWatch
+from pytest_swarm.cluster.services.port_watch import PortWatch
 from pytest_swarm.cluster.services.service_spec import Spec, with_policy
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
@@ -34,10 +36,19 @@ class Hold:
         return lambda spec: with_policy(self._change(spec), None, self.half, pause=pause)
 
     def wait_halfway(self, timeout: float) -> None:
+        """Raises DeadlineExceeded, early if a new task has no node or a wrong port. A failed task ends the update."""
         service = self._service
+        placement = PlacementWatch(service.cluster, f"service {service.name} does not converge")
+        ports = PortWatch(service, timeout)
 
         def is_halfway() -> Done[None] | NotYet:
-            return half_updated(service.inspect(), service.tasks(), self._image, self.half, self._superseded)
+            state = service.inspect()
+            tasks = service.tasks()
+            result = half_updated(state, tasks, self._image, self.half, self._superseded)
+            if isinstance(result, NotYet):
+                placement.check(tasks)
+                ports.check(state, tasks)
+            return result
 
         wait_until(is_halfway, what=f"half of {service.name} to be updated", timeout=timeout, interval=_POLL_SECONDS)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 import re
+from collections.abc import Iterable
 
 _LISTENING = re.compile(r"^\s*\d+: ([0-9A-F]+):([0-9A-F]{4}) \S+ 0A\b(?: \w+:(\w+))?", re.MULTILINE)
 """The groups are the address, the port, and the number of connections that wait to be accepted."""
@@ -45,3 +46,20 @@ def accepting_ports(tables: str) -> set[int]:
     """Return the listening ports on which no connection waits to be accepted."""
     queued = {int(port, 16) for _, port, waiting in _LISTENING.findall(tables) if waiting.strip("0")}
     return listening_ports(tables) - queued
+
+
+def describe_listeners(service: str, tables: str, published: int, port: int, *, as_keyword: bool) -> str:
+    """Say where a task listens instead of on `port`, according to its socket tables."""
+    ports = sorted(listening_ports(tables))
+    local = sorted(loopback_ports(tables))
+    if port in local or (local and not ports):
+        return f"{service} listens only on localhost, on port {_listed(local)}: make it listen on 0.0.0.0"
+    if not ports:
+        return f"{service} listens on no TCP port: if it needs longer to start, give it a healthcheck"
+    template = "publish={{{}: {}}}" if as_keyword else 'ports: ["{}:{}"]'
+    settings = " or ".join(template.format(published, other) for other in ports)
+    return f"{service} listens on port {_listed(ports)}, not on {port}: deploy it with {settings}"
+
+
+def _listed(ports: Iterable[int]) -> str:
+    return " and ".join(map(str, ports))

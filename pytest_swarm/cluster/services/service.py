@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator
-from typing import Any, Unpack
+from typing import Any, TypeVar, Unpack
 
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.load_settings.keywords import RequestOptions
@@ -16,6 +16,7 @@ from pytest_swarm.cluster.access import SwarmAccess
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.image_names import version_names
 from pytest_swarm.cluster.logs.task_logs import LogReader, healthcheck_output, last_lines, plain_log
+from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services import conditions, service_spec
 from pytest_swarm.cluster.services.conditions import AT_REST, ROLLED_BACK, UPDATED, OperationFailed, is_running
 from pytest_swarm.cluster.services.convergence import Convergence
@@ -25,18 +26,23 @@ from pytest_swarm.cluster.services.observer import TaskObserver, replacements
 from pytest_swarm.cluster.services.service_options import ServiceOptions, read_options
 from pytest_swarm.cluster.services.service_spec import Deployment, Replicas, Spec, pinned_image_of, with_image
 from pytest_swarm.cluster.services.submission import api_errors, send_spec, submit
+from pytest_swarm.cluster.services.task_failures import lacks_image
 from pytest_swarm.cluster.services.update_limits import keep_alive_hint, longest_drain, longest_start, longest_update
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.host.engine_client import API_TIMEOUT_SECONDS, SERVICE_LABEL, engine_errors
+from pytest_swarm.runtime.messages import counted
 from pytest_swarm.runtime.values import BadArgument, Duration
-from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
+from pytest_swarm.runtime.waiting import Condition, DeadlineExceeded, Done, NotYet, wait_until
 
 __tracebackhide__ = is_expected
+T = TypeVar("T")
 CONVERGE_SECONDS = 120.0
 QUOTED_LINES = 5
 _POLL_SECONDS = 0.2
+_LOAD_IMAGE = "the nodes cannot pull images: add it to the fixture swarm_images, or call swarm.load_images()"
+_PUSH_IMAGE = "check the image's name, and that the nodes can pull it"
 
 
 @reads_arguments
@@ -163,7 +169,7 @@ class Service:
         configure: Callable[[Spec], Spec] = dict
         replaces_all = force
         if options:
-            before = submit(self.inspect, what="a lookup", timeout=CONVERGE_SECONDS)["Spec"]
+            before = self._submit(self.inspect)["Spec"]
             configure = self.cluster._configuring(before, options)
             # A swarm would move only the tasks that break new constraints, and does not say which.
             force = force or service_spec.constraints_of(before) != service_spec.constraints_of(configure(before))
@@ -230,7 +236,7 @@ class Service:
                 assert web.inspect()["Spec"]["UpdateConfig"]["FailureAction"] == "rollback"
             ```
         """
-        submit(lambda: self._send(self.inspect(), change), what=f"change of service {self.name}", timeout=timeout)
+        self._submit(lambda: self._send(self.inspect(), change), "change", timeout)
 
     def put_back(self, spec: Spec, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
         """Restore an earlier specification in full, and wait until the service has converged."""
@@ -327,7 +333,7 @@ class Service:
 
         self.observer.stop()
         with contextlib.suppress(NotFound):
-            submit(lambda: self.cluster.api.remove_service(self.id), what=f"removal of {self.name}", timeout=timeout)
+            self._submit(lambda: self.cluster.api.remove_service(self.id), "removal", timeout)
             self._is_removed = True
             self.observer.record_removal()
         self.cluster.forget(self)
@@ -335,7 +341,7 @@ class Service:
     def wait_removed(self, timeout: Duration = CONVERGE_SECONDS) -> None:
         """Wait until the containers are gone from every node, if `request_removal` has removed the service."""
         if self._is_removed:
-            wait_until(self._containers_gone, what=f"removal of {self.name}", timeout=timeout)
+            wait_until(self._containers_gone, what=f"the removal of {self.name}", timeout=timeout)
 
     def stop_watching(self) -> None:
         """Stop recording `transitions`. The service keeps running."""
@@ -354,16 +360,13 @@ class Service:
         With `to_complete`, also wait until the tasks of a one-shot service have exited. The default `timeout` is
         120 s plus the time that the service's healthcheck allows.
 
-        Raises DeadlineExceeded, early if no node can run a task, and OperationFailed if the update ends in another
+        Raises DeadlineExceeded, early if the wait cannot succeed, and OperationFailed if the update ends in another
         state or the tasks keep failing.
         """
         if timeout is None:
-            timeout = longest_start(submit(self.inspect, what="a lookup", timeout=CONVERGE_SECONDS)["Spec"])
-        condition = Convergence(self, image, superseded, ends=ends, to_complete=to_complete)
-        try:
-            wait_until(condition, what=f"service {self.name} to converge", timeout=timeout, interval=_POLL_SECONDS)
-        except (DeadlineExceeded, OperationFailed) as error:
-            raise type(error)(with_diagnostics(self, str(error))) from None
+            timeout = longest_start(self._submit(self.inspect)["Spec"])
+        condition = Convergence(self, image, superseded, timeout, ends=ends, to_complete=to_complete)
+        wait_for_service(self, condition, timeout)
 
     def longest_update(self) -> float:
         """Return how many seconds an update may take if clients never close their connections."""
@@ -371,8 +374,8 @@ class Service:
 
     def _time_limit(self, change: Callable[[Spec], Spec]) -> float:
         """Old tasks stop under the old settings, and new ones start under the new settings."""
-        spec = submit(self.inspect, what="a lookup", timeout=CONVERGE_SECONDS)["Spec"]
-        tasks = sum(map(is_running, submit(self.tasks, what="a lookup", timeout=CONVERGE_SECONDS)))
+        spec = self._submit(self.inspect)["Spec"]
+        tasks = sum(map(is_running, self._submit(self.tasks)))
         return max(longest_update(spec, tasks), longest_update(change(spec), tasks))
 
     def kept_connections(self, since: float) -> str:
@@ -434,7 +437,7 @@ class Service:
 
         with self.observer.follow():
             started = clock.now()
-            submit(attempt, what=f"change of service {self.name}", timeout=timeout)
+            self._submit(attempt, "change", timeout)
             has_failed = True
             try:
                 with reporting_drains([self]), explaining_delays(self, started):
@@ -451,6 +454,10 @@ class Service:
                 self.cluster.operations.append(operation)
         return operation
 
+    def _submit(self, request: Callable[[], T], kind: str = "lookup", timeout: float = CONVERGE_SECONDS) -> T:
+        what = f"the {kind} of service {self.name}"
+        return submit(request, what=what, timeout=timeout, obstacle=self.cluster._no_quorum)
+
     def _send(self, current: Spec, change: Callable[[Spec], Spec]) -> None:
         """Send the changed specification without registry credentials: the nodes of a local cluster pull nothing."""
         send_spec(self.cluster.api, self.id, change(current["Spec"]), current["Version"]["Index"])
@@ -459,12 +466,23 @@ class Service:
         filters = {"label": f"{SERVICE_LABEL}={self.id}"}
         for node in self.cluster.nodes:
             if not node.is_down and (left := node.client.api.containers(all=True, filters=filters)):
-                return NotYet(f"{len(left)} containers are left on {node.name}")
+                return NotYet(f"{node.name} still has {counted(len(left), 'container')}")
         return Done(None)
 
 
+def wait_for_service(service: Service, has_converged: Condition[None], timeout: float) -> None:
+    """Wait for the condition, and add the service's diagnostics to a DeadlineExceeded or an OperationFailed."""
+    what = f"service {service.name} to converge"
+    try:
+        wait_until(
+            has_converged, what=what, timeout=timeout, interval=_POLL_SECONDS, obstacle=service.cluster._no_quorum
+        )
+    except (DeadlineExceeded, OperationFailed) as error:
+        raise type(error)(with_diagnostics(service, str(error))) from None
+
+
 def with_diagnostics(service: Service, reason: str) -> str:
-    """Replace the node IDs in a failure message with names, and append the healthcheck output and the log."""
+    """Replace the node IDs in a failure message with names, and append advice, the healthcheck output and the log."""
     health = ""
     log = []
     redact = OutputFilter({}, service.cluster.confidential)
@@ -473,6 +491,8 @@ def with_diagnostics(service: Service, reason: str) -> str:
         reason = conditions.with_node_names(reason, service.cluster.node_ids())
         health = healthcheck_output(service.cluster.nodes, service.id, redact)
         log = excerpt(service.last_words(SEARCHED_LINES), QUOTED_LINES, redact)
+    if lacks_image(reason):
+        reason += f"; {_LOAD_IMAGE if isinstance(service.cluster.nodes[0], Node) else _PUSH_IMAGE}"
     reason = redact.mask_known(reason) + (f"; healthcheck output: {health}" if health else "")
     return "\n    ".join([f"{reason}\nThe log of {service.name} ends:", *log]) if log else reason
 
@@ -495,5 +515,5 @@ def explaining_delays(service: Service, since: float) -> Iterator[None]:
     except DeadlineExceeded as error:
         if hint := service.kept_connections(since):
             message, newline, log = str(error).partition("\n")
-            raise DeadlineExceeded(f"{message}; {hint}{newline}{log}") from None
+            raise type(error)(f"{message}; {hint}{newline}{log}") from None
         raise

@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, TypeVar
 
-from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
+from pytest_swarm.runtime.errors import is_expected
+from pytest_swarm.runtime.waiting import Done, NotYet, Obstacle, wait_until
 
+__tracebackhide__ = is_expected
 T = TypeVar("T")
 
 _TRANSIENT_ERRORS = (
@@ -23,10 +25,11 @@ def api_errors(*others: type[Exception]) -> tuple[type[Exception], ...]:
     return (DockerException, OSError, *others)
 
 
-def submit(request: Callable[[], T], *, what: str, timeout: float) -> T:
+def submit(request: Callable[[], T], *, what: str, timeout: float, obstacle: Obstacle | None = None) -> T:
     """Retry the request until it is accepted, and return its result.
 
-    Raises docker.errors.APIError for a permanent error, and DeadlineExceeded after `timeout` seconds.
+    Raises docker.errors.APIError for a permanent error, and DeadlineExceeded after `timeout` seconds or at an
+    `obstacle`.
     """
     from docker.errors import APIError
 
@@ -40,7 +43,7 @@ def submit(request: Callable[[], T], *, what: str, timeout: float) -> T:
         except OSError as error:  # the manager was killed during the request; the next attempt uses another one
             return NotYet(str(error))
 
-    return wait_until(attempt, what=f"{what} to be accepted", timeout=timeout)
+    return wait_until(attempt, what=f"{what} to be accepted", timeout=timeout, obstacle=obstacle)
 
 
 def send_spec(

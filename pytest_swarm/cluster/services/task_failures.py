@@ -10,6 +10,7 @@ from pytest_swarm.cluster.services.conditions import (
     FAILED_STATES,
     LIVE_STATES,
     ApiObject,
+    OperationFailed,
     describe_slot,
     is_live,
     is_running,
@@ -22,12 +23,16 @@ from pytest_swarm.cluster.services.conditions import (
     stopping_tasks,
 )
 from pytest_swarm.cluster.services.pins import explain_own_constraint, explain_pin_to_volume
+from pytest_swarm.cluster.services.service_options import NANOSECONDS
 from pytest_swarm.cluster.services.service_spec import update_policy
 from pytest_swarm.runtime.nested import lookup
+from pytest_swarm.runtime.waiting import CannotSucceed
 
-_FATAL_ERRORS = ("executable file not found", "no such image", "no such file or directory", "invalid mount config")
+_MISSING_IMAGE = "no such image"
+_FATAL_ERRORS = ("executable file not found", _MISSING_IMAGE, "no such file or directory", "invalid mount config")
 _FATAL_ATTEMPTS = 2  # how many tasks must fail with the same fatal error
 _CRASH_LOOP_FAILURES = 3  # identical failures in one slot; the managers keep five tasks per slot
+_SLOW_ATTEMPT_SECONDS = 60.0  # after faster attempts, a third one costs little
 _DEPENDENCY_SECONDS = 60.0  # how long a dependency, such as a database, may take to be ready once it is running
 _HOST_PORT = "host-mode port already in use"
 _CONSTRAINTS = "scheduling constraints not satisfied"
@@ -36,6 +41,10 @@ _RESOURCES = "insufficient resources"
 _PLATFORM = "unsupported platform"
 _PLUGIN = "missing plugin"
 _EXITED_CLEANLY = "exit code 0; if it should run only once, set deploy.restart_policy.condition to on-failure"
+
+
+class CannotConverge(OperationFailed, CannotSucceed):
+    """A service shows early that its tasks will not run. Left alone, the wait would end with either error."""
 
 
 def permanent_failure(
@@ -50,10 +59,8 @@ def permanent_failure(
     Tasks of older revisions and `superseded` tasks are ignored. The `earlier` tasks ended before the wait began and
     are no sign of a crash loop: a test may have killed them one by one. `all_tasks` lists the tasks of all services.
     """
-    revision = revision_of(service["Spec"]["TaskTemplate"])
-    current = [task for task in tasks if revision_of(task["Spec"]) == revision and task["ID"] not in superseded]
-    bad_states = FAILED_STATES if may_exit(service) else (*FAILED_STATES, "complete")
-    failed = [task for task in current if state_of(task) in bad_states]
+    current = _current_tasks(service, tasks, superseded)
+    failed = _failed_tasks(service, current)
     if not failed:
         return ""
     if not is_updating(service) and (exhausted := _out_of_restarts(service, tasks, failed)):
@@ -63,16 +70,42 @@ def permanent_failure(
     for error, count in Counter(map(_error_of, failed)).items():
         if count >= _FATAL_ATTEMPTS and any(fatal in error.lower() for fatal in _FATAL_ERRORS):
             return f"its tasks cannot start: {error}"
-    recent = [task for task in failed if task["ID"] not in earlier]
-    if len(recent) < _CRASH_LOOP_FAILURES:
+    repeats = _repeats_of_last([task for task in failed if task["ID"] not in earlier])
+    if len(repeats) < _CRASH_LOOP_FAILURES:
         return ""
-    last = max(recent, key=changed_at)
-    repeats = sum((slot_of(task), _error_of(task)) == (slot_of(last), _error_of(last)) for task in recent)
-    if repeats < _CRASH_LOOP_FAILURES:
+    last = repeats[-1]
+    if state_of(last) != "complete" and changed_at(last) < dependencies_ready_at(all_tasks(), service["ID"]):
         return ""
-    if state_of(last) != "complete" and changed_at(last) < _dependencies_ready_at(all_tasks(), service["ID"]):
+    return f"{describe_slot(last)} ended {len(repeats)} times in the same way: {_error_of(last)}"
+
+
+def slow_failure(
+    service: ApiObject,
+    tasks: Sequence[ApiObject],
+    superseded: Collection[str] = (),
+    earlier: Collection[str] = (),
+    all_tasks: Callable[[], Sequence[ApiObject]] = lambda: (),
+) -> str:
+    """Return why a third attempt is not worth its minutes, or "". The arguments are those of `permanent_failure`.
+
+    A task that is killed as unhealthy has had its whole start period. Its second attempt is final if it was that slow,
+    and began when all dependencies were ready.
+    """
+    current = _current_tasks(service, tasks, superseded)
+    repeats = _repeats_of_last([task for task in _failed_tasks(service, current) if task["ID"] not in earlier])
+    if len(repeats) < 2 or any(map(is_running, current)):
         return ""
-    return f"{describe_slot(last)} ended {repeats} times in the same way: {_error_of(last)}"
+    previous, last = repeats[-2:]
+    began = changed_at(previous) + (lookup(service, "Spec.TaskTemplate.RestartPolicy.Delay") or 0) / NANOSECONDS
+    seconds = changed_at(last) - began
+    if seconds < _SLOW_ATTEMPT_SECONDS or began < dependencies_ready_at(all_tasks(), service["ID"]):
+        return ""
+    return f"{describe_slot(last)} ended twice in the same way, last after {seconds:.0f} s: {_error_of(last)}"
+
+
+def lacks_image(message: str) -> bool:
+    """Whether a message quotes the error of a task whose node does not have its image."""
+    return _MISSING_IMAGE in message.lower()
 
 
 def is_unplaced(task: ApiObject) -> bool:
@@ -110,6 +143,25 @@ def placement_failure(service: ApiObject, all_tasks: Sequence[ApiObject], nodes:
     return f"{error}; each task needs a node of its own: run fewer replicas, or more than {len(nodes)} nodes"
 
 
+def _current_tasks(service: ApiObject, tasks: Sequence[ApiObject], superseded: Collection[str]) -> list[ApiObject]:
+    revision = revision_of(service["Spec"]["TaskTemplate"])
+    return [task for task in tasks if revision_of(task["Spec"]) == revision and task["ID"] not in superseded]
+
+
+def _failed_tasks(service: ApiObject, tasks: Sequence[ApiObject]) -> list[ApiObject]:
+    bad_states = FAILED_STATES if may_exit(service) else (*FAILED_STATES, "complete")
+    return [task for task in tasks if state_of(task) in bad_states]
+
+
+def _repeats_of_last(failed: Sequence[ApiObject]) -> list[ApiObject]:
+    """Return the latest failure and those like it in its slot, oldest first."""
+    if not failed:
+        return []
+    last = max(failed, key=changed_at)
+    alike = [task for task in failed if (slot_of(task), _error_of(task)) == (slot_of(last), _error_of(last))]
+    return sorted(alike, key=changed_at)
+
+
 def _reserves_until_exit(task: ApiObject) -> bool:
     may_complete = "JobIteration" in task or lookup(task, "Spec.RestartPolicy.Condition") in ("none", "on-failure")
     return may_complete and bool(lookup(task, "Spec.Resources.Reservations"))
@@ -128,7 +180,7 @@ def _out_of_restarts(service: ApiObject, tasks: Sequence[ApiObject], failed: Seq
     return max(abandoned, key=changed_at) if abandoned and (replicas is None or len(filled) < replicas) else None
 
 
-def _dependencies_ready_at(tasks: Sequence[ApiObject], service_id: str) -> float:
+def dependencies_ready_at(tasks: Sequence[ApiObject], service_id: str) -> float:
     """Return the Unix time after which no other service can explain a failure. Failing services do not count."""
     others = [task for task in tasks if task.get("ServiceID") != service_id]
     failing = {(task.get("ServiceID"), slot_of(task)) for task in others if state_of(task) in FAILED_STATES}

@@ -1,4 +1,4 @@
-"""Reads which ports an image exposes, and on which ones its tasks listen. Local clusters only."""
+"""Reads on which ports a service's tasks listen. Local clusters only."""
 
 from __future__ import annotations
 
@@ -6,20 +6,18 @@ import contextlib
 import functools
 import re
 from collections.abc import Callable, Sequence, Set
-from typing import cast
 
 from pytest_swarm.analysis.single_instances import STORE_PORTS
-from pytest_swarm.cluster.inspection_errors import inspection_errors
-from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services.conditions import ApiObject, is_live, is_running, state_of
 from pytest_swarm.cluster.services.convergence import PlacementWatch, Unschedulable
+from pytest_swarm.cluster.services.exposed_ports import exposed_ports
 from pytest_swarm.cluster.services.listening_ports import SOCKET_TABLES, listening_ports
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.task_failures import changed_at
+from pytest_swarm.cluster.services.task_scripts import run_script
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.host.engine_client import engine_errors
-from pytest_swarm.runtime.nested import lookup
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 
 DEFAULT_PORT = 8080
@@ -29,15 +27,6 @@ _CONNECT = 'timeout 1 nsenter --net --target $1 bash -c "</dev/tcp/127.0.0.1/$2"
 _CONNTRACK = "nsenter --net --target $1 conntrack -L -p tcp"
 _HEAD = r'exec 3<>/dev/tcp/127.0.0.1/$0 && printf "HEAD / HTTP/1.0\r\n\r\n" >&3 && head -c 5 <&3'
 _RESPONSE_START = 'timeout 2 nsenter --net --target $1 bash -c "$3" $2 2>/dev/null; echo .'
-
-
-def exposed_ports(cluster: Swarm, image: str) -> list[int]:
-    """Return the image's exposed TCP ports, lowest first."""
-    names = []
-    with contextlib.suppress(*engine_errors()):  # the tasks report a missing image
-        exposed = (cluster.api.inspect_image(image).get("Config") or {}).get("ExposedPorts") or {}
-        names = [name.removesuffix("/tcp") for name in exposed]
-    return sorted(int(name) for name in names if name.isdecimal())
 
 
 def expected_port(exposed: Sequence[int]) -> int:
@@ -129,29 +118,13 @@ def wait_until_listening(cluster: Swarm, service: Service, timeout: float, *, is
 
 def socket_tables(cluster: Swarm, task: ApiObject, *, connect_to: int = 0) -> str:
     """Return the task's socket tables, or "" if it has no process. `connect_to` first gets an empty connection."""
-    return _run_script(cluster, task, _CONNECT + SOCKET_TABLES if connect_to else SOCKET_TABLES, str(connect_to))
+    return run_script(cluster, task, _CONNECT + SOCKET_TABLES if connect_to else SOCKET_TABLES, str(connect_to))
 
 
 def connection_tables(cluster: Swarm, task: ApiObject) -> str:
     """Return the task's socket tables and its own conntrack table, or "" if one cannot be read."""
-    return _run_script(cluster, task, f"{SOCKET_TABLES} && {_CONNTRACK}")
+    return run_script(cluster, task, f"{SOCKET_TABLES} && {_CONNTRACK}")
 
 
 def _speaks_http(cluster: Swarm, task: ApiObject, port: int) -> bool:
-    return _run_script(cluster, task, _RESPONSE_START, str(port), _HEAD).startswith("HTTP/")
-
-
-def _run_script(cluster: Swarm, task: ApiObject, script: str, *arguments: str) -> str:
-    """Run a script on the task's node, with the task's PID as $1. Return its output, or "" if it fails."""
-    with contextlib.suppress(*inspection_errors()):
-        node = cast(Node, cluster.node_of(task))
-        if node.is_down:
-            return ""
-        pid = lookup(task, "Status.ContainerStatus.PID")
-        if not pid:  # the status of a task that is still starting may lack its container
-            containers = node.client.api.containers(filters={"label": f"com.docker.swarm.task.id={task['ID']}"})
-            if not containers:
-                return ""
-            pid = node.client.api.inspect_container(containers[0]["Id"])["State"]["Pid"]
-        return node.read_command(["sh", "-c", script, "sh", str(pid), *arguments])
-    return ""
+    return run_script(cluster, task, _RESPONSE_START, str(port), _HEAD).startswith("HTTP/")

@@ -7,8 +7,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_swarm.cluster.services.listening_ports import accepting_ports
-from pytest_swarm.cluster.services.task_ports import client_ports, expected_port, exposed_ports, serving_port
+from pytest_swarm.cluster.services.exposed_ports import exposed_ports
+from pytest_swarm.cluster.services.listening_ports import accepting_ports, describe_listeners
+from pytest_swarm.cluster.services.task_ports import client_ports, expected_port, serving_port
 from pytest_swarm.load import first_responses
 from swarm_loadgen.record import ClientRecord
 from swarm_loadgen.request import Request
@@ -76,7 +77,7 @@ def test_only_a_redirect_to_one_page_of_the_origin_is_followed(locations: list[s
     ],
 )
 def test_a_task_that_listens_elsewhere_gets_the_setting_to_paste(tables: str, text: str) -> None:
-    assert text in first_responses.describe_listeners("web", tables, 8080, 8080, as_keyword=True)
+    assert text in describe_listeners("web", tables, 8080, 8080, as_keyword=True)
 
 
 def test_a_port_with_a_queued_connection_does_not_accept_yet() -> None:

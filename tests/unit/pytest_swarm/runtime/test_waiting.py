@@ -32,11 +32,29 @@ def test_returns_the_value_once_it_is_there() -> None:
 def test_a_timeout_reports_the_last_reason() -> None:
     clock = Clock()
 
-    with pytest.raises(DeadlineExceeded, match=r"^4 nodes Ready: not within 3 s; last seen: 2 of 4 nodes ready$"):
-        wait_until(
-            lambda: NotYet("2 of 4 nodes ready"), what="4 nodes Ready", timeout=3, clock=clock, sleep=clock.sleep
-        )
+    with pytest.raises(DeadlineExceeded, match=r"^timed out after 3 s waiting for 4 nodes; last seen: 2 are ready$"):
+        wait_until(lambda: NotYet("2 are ready"), what="4 nodes", timeout=3, clock=clock, sleep=clock.sleep)
 
 
 def test_a_condition_is_tried_once_even_with_a_zero_timeout() -> None:
     assert wait_until(lambda: Done(1), what="it", timeout=0) == 1
+
+
+def test_an_obstacle_ends_the_wait_as_a_deadline_would() -> None:
+    clock = Clock()
+
+    def obstacle(seconds_left: float) -> str:
+        return "there is no quorum" if seconds_left <= 8 else ""
+
+    with pytest.raises(DeadlineExceeded, match=r"^stopped waiting for a leader: there is no quorum$"):
+        wait_until(
+            lambda: NotYet("none"),
+            what="a leader",
+            timeout=10,
+            interval=1,
+            obstacle=obstacle,
+            clock=clock,
+            sleep=clock.sleep,
+        )
+
+    assert clock.now == 2

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import threading
 from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
@@ -96,6 +97,9 @@ class FakeCluster(FaultMethods):
 
     def wait_ready(self, timeout: float) -> None:
         self.waits += 1
+
+    def _no_quorum(self, seconds: float) -> str:
+        return self.faults.quorum_obstacle(seconds)
 
 
 class FakeNode(Node):
@@ -419,3 +423,33 @@ def test_invalid_faults_are_refused(
 
     assert cluster.actions == ["n2 killed"]
     assert len(faults.active) == 1
+
+
+def test_a_quorum_is_lost_with_most_managers_until_a_limit_heals_one(cluster: FakeCluster) -> None:
+    with cluster.kill("n1"), cluster.kill("n4"):
+        assert cluster.faults.quorum_obstacle(30) == ""
+        assert "a node is down: heal a fault first (n1 killed, n4 killed)" in cluster.faults.readiness_obstacle(30)
+        with cluster.pause("n2"):
+            assert "no quorum, which needs 2 of 3 managers" in cluster.faults.quorum_obstacle(30)
+            assert cluster.faults.quorum_obstacle(120) == ""
+
+
+def test_a_partition_costs_the_quorum_only_if_no_side_has_a_majority(cluster: FakeCluster) -> None:
+    with cluster.isolate("n1"):
+        assert cluster.faults.quorum_obstacle(30) == ""
+        with cluster.partition("n2", "n3"):
+            assert "no quorum" in cluster.faults.quorum_obstacle(30)
+
+
+def test_another_thread_may_restore_the_quorum(cluster: FakeCluster) -> None:
+    seen_by_other: list[str] = []
+    with cluster.kill("n1"), cluster.kill("n2") as second:
+        waiter = threading.Thread(target=lambda: seen_by_other.append(cluster.faults.quorum_obstacle(30)), daemon=True)
+        waiter.start()
+        waiter.join()
+        healer = threading.Timer(30, second.heal)
+        healer.start()
+        seen_by_injector = cluster.faults.quorum_obstacle(30)
+        healer.cancel()
+
+    assert (seen_by_other, seen_by_injector) == ([""], "")

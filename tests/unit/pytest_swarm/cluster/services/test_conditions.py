@@ -240,3 +240,20 @@ def test_a_node_that_has_not_described_itself_is_not_ready() -> None:
     joining = {**node("n2", "unknown"), "ID": "abc", "Description": {}}
 
     assert "abc unknown/active" in str(nodes_ready([node("n1", manager=True, leader=True), joining], 2, 1))
+
+
+@pytest.mark.parametrize(
+    "status",
+    [
+        {"State": "paused", "Message": "update paused due to failure or early termination of task x7"},
+        {"State": "rollback_completed", "Message": "rollback completed", "StartedAt": "2026-01-01T00:00:05Z"},
+    ],
+)
+def test_a_failed_update_names_the_image_and_the_error_of_its_task(status: dict[str, str]) -> None:
+    earlier = task("x1", "failed", "shutdown")
+    earlier["Status"] |= {"Err": "task: non-zero exit (137)", "Timestamp": "2026-01-01T00:00:01Z"}
+    rejected = task("x7", "rejected", "shutdown", image="web:3")
+    rejected["Status"] |= {"Err": "No such image", "Timestamp": "2026-01-01T00:00:06Z"}
+
+    with pytest.raises(OperationFailed, match=r"; slot 1 on a ended with the image web:3: No such image$"):
+        service_converged({**service(), "UpdateStatus": status}, [earlier, rejected])

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.cluster.services.task_failures import permanent_failure, placement_failure
+from pytest_swarm.cluster.services.task_failures import permanent_failure, placement_failure, slow_failure
 
 NEVER_STARTS = 'exec: "serve": executable file not found in $PATH'
 EXIT_1 = "task: non-zero exit (1)"
@@ -104,6 +104,36 @@ def test_a_failed_task_that_is_not_restarted_is_a_permanent_failure_at_once(poli
 def test_during_an_update_the_managers_handle_task_failures() -> None:
     updating = {**service(Condition="none"), "UpdateStatus": {"State": "updating"}}
     assert permanent_failure(updating, [task(1)]) == ""
+
+
+UNHEALTHY = "dockerexec: unhealthy container"
+KILLED_TWICE = [task(100, error=UNHEALTHY), task(200, error=UNHEALTHY), task(201, "ready")]
+
+
+def test_a_second_slow_attempt_is_the_last() -> None:
+    database = task(10, "running", of="db")
+
+    failure = slow_failure(service(), KILLED_TWICE, all_tasks=lambda: [database])
+
+    assert failure == f"slot 1 on n1 ended twice in the same way, last after 100 s: {UNHEALTHY}"
+
+
+@pytest.mark.parametrize(
+    ("service", "tasks"),
+    [
+        pytest.param(service(), KILLED_TWICE[1:], id="it was killed once"),
+        pytest.param(service(), [task(10, error=UNHEALTHY), task(50, error=UNHEALTHY)], id="the attempts are fast"),
+        pytest.param(service(Delay=90 * 10**9), KILLED_TWICE, id="only the restart delay is long"),
+        pytest.param(service(), [task(100), *KILLED_TWICE[1:]], id="it has got further"),
+        pytest.param(service(2), [*KILLED_TWICE, task(20, "running", slot=2)], id="it runs elsewhere"),
+        pytest.param(service(), [*KILLED_TWICE, task(90, "running", of="db")], id="its database was late"),
+        pytest.param(service(), [*KILLED_TWICE, task(1, "starting", of="db")], id="its database is starting"),
+    ],
+)
+def test_a_third_attempt_is_awaited_while_it_may_help(service: dict[str, Any], tasks: list[dict[str, Any]]) -> None:
+    own = [each for each in tasks if each["ServiceID"] == "web"]
+
+    assert slow_failure(service, own, all_tasks=lambda: tasks) == ""
 
 
 HOST_PORT = "host-mode port already in use on 2 nodes"

@@ -44,7 +44,7 @@ CLOSED = 'Get "https://registry-1.docker.io/v2/": dial tcp: lookup registry-1.do
             "page not found; the server is not a Docker ",
         ),
         (LoadFailed("GET https://shop/v2/orders: 401 unauthorized"), "GET https://shop/v2/orders: 401 unauthorized"),
-        (DeadlineExceeded("4 nodes Ready: not within 120 s"), "4 nodes Ready: not within 120 s"),
+        (DeadlineExceeded("timed out after 30 s"), "timed out after 30 s"),
         (PermissionError(errno.EACCES, "Permission denied", "/x"), "/x: Permission denied"),
     ],
 )

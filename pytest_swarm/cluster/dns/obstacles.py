@@ -1,0 +1,23 @@
+"""Detects from the API's JSON that a DNS watch cannot get a watcher on every node."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from pytest_swarm.cluster.services.conditions import ApiObject
+from pytest_swarm.cluster.services.service_spec import image_of
+from pytest_swarm.cluster.services.task_failures import permanent_failure
+
+
+def watcher_obstacle(service: ApiObject, tasks: Sequence[ApiObject], nodes: Sequence[ApiObject]) -> str:
+    """Return the cause with its remedy, or "". `service` and `tasks` are those of the watchers."""
+    served = {task.get("NodeID") for task in tasks}
+    for node in nodes:
+        availability = node["Spec"]["Availability"]
+        if availability != "active" and node["ID"] not in served:
+            name = node["Description"]["Hostname"]
+            return f"{name} runs no watcher, because its availability is {availability}: begin the watch before that"
+    if failure := permanent_failure(service, tasks):
+        image = image_of(service["Spec"])
+        return f"the watchers fail in {image}: {failure}; pass image= with one of swarm_images that contains python3"
+    return ""
