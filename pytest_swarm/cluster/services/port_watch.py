@@ -56,7 +56,7 @@ class PortWatch:
             raise CannotConverge(f"service {self._service.name} does not converge: {reason}")
         if not self._has_reported:
             self._has_reported = True
-            cluster.progress.note(f"{reason}; swarmd still waits for port {target}")
+            cluster.progress.note(f"swarmd still waits for port {target}; unless that opens later, {reason}")
 
     def _observe(self, spec: ApiObject, task: ApiObject, tables: str, running: Sequence[ApiObject]) -> HeldTask | None:
         """Return None unless the task listens only elsewhere, and no task of its version has got further."""
