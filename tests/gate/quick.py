@@ -35,18 +35,18 @@ class Watch:
         self._other_threads = {thread.ident for thread in threading.enumerate()} - {threading.get_ident()}
         self._began = time.monotonic()
         self._began_cpu = time.thread_time()
-        self._offence = ""
+        self.offence = ""
 
     def note(self, event: str) -> None:
         if threading.get_ident() not in self._other_threads and not _is_importing():
-            self._offence = self._offence or f"{_SLOW_EVENTS[event]} ({event})"
+            self.offence = self.offence or f"{_SLOW_EVENTS[event]} ({event})"
 
-    def offence(self) -> str:
+    def excess_of_time(self) -> str:
         if time.thread_time() - self._began_cpu > MAX_CPU_SECONDS:
             return f"takes more than {MAX_CPU_SECONDS:g} s of CPU time"
         if time.monotonic() - self._began > MAX_SECONDS:
             return f"takes more than {MAX_SECONDS:g} s"
-        return self._offence
+        return ""
 
 
 def _is_importing() -> bool:
@@ -73,8 +73,7 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 def _must_be_quick(item: pytest.Item) -> bool:
     folders = tuple(f"{folder}/" for folder in item.config.getini("testpaths"))
-    is_debugged = item.config.getoption("usepdb") or item.config.getoption("trace")
-    return item.nodeid.startswith(folders) and not is_debugged and not any(map(item.get_closest_marker, _EXEMPT))
+    return item.nodeid.startswith(folders) and not any(map(item.get_closest_marker, _EXEMPT))
 
 
 def _watched(item: pytest.Item) -> Generator[None]:
@@ -86,7 +85,9 @@ def _watched(item: pytest.Item) -> Generator[None]:
         yield
     finally:
         Watch.current = outer
-    if offence := watch.offence():
+    # Outside `make test`, the same tests may run with many more cases, or in a debugger.
+    is_timed = f"not {INTEGRATION}" in item.config.getoption("markexpr")
+    if offence := watch.offence or (is_timed and watch.excess_of_time()):
         pytest.fail(f"this test {offence}: mark it with pytest.mark.{INTEGRATION}", pytrace=False)
 
 

@@ -130,7 +130,7 @@ def test_an_invalid_marker_is_an_error_of_the_collection(project: pytest.Pyteste
     result = run(project, source)
 
     result.assert_outcomes(errors=1)
-    result.stdout.fnmatch_lines(["*ERROR collecting *test_it*", message], consecutive=True)
+    result.stdout.fnmatch_lines(["*ERROR collecting *", message], consecutive=True)
     run(project, source, "--collect-only", "-q").stdout.fnmatch_lines([message])
     run(project, source, "--continue-on-collection-errors").assert_outcomes(errors=1, passed=1)
     run(project, source, "-k", "test_another").assert_outcomes(passed=1, deselected=1)

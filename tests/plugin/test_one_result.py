@@ -252,5 +252,5 @@ def test_an_interrupted_session_without_the_plugin_reports_nothing(
 
     project.inline_run("--swarm-report-dir=out", no_reraise_ctrlc=True)
 
-    assert "no tests ran" in capsys.readouterr().out
+    assert "swarm::" not in capsys.readouterr().out
     assert not (project.path / "out").exists()

@@ -162,7 +162,7 @@ def test_a_report_on_a_full_disk_fails_the_session(pytester: pytest.Pytester, fu
 
     result = pytester.runpytest_inprocess(f"--swarm-report-dir={full_disk}", "--swarm-keep=always")
 
-    result.assert_outcomes(passed=1)
+    result.assert_outcomes(passed=1, failed=1)
     assert result.ret == pytest.ExitCode.TESTS_FAILED
     # A kept cluster is still reported.
     result.stdout.fnmatch_lines(

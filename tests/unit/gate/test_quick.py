@@ -23,10 +23,10 @@ TESTS = """
 """
 
 
-def run(pytester, body, fixture="", marker=""):
+def run(pytester, body, fixture="", marker="", selection=""):
     pytester.makeini("[pytest]\ntestpaths = unit\nmarkers = integration")
     pytester.makepyfile(**{"unit/test_it": TESTS.format(body=body, fixture=fixture, marker=marker)})
-    return pytester.runpytest_inprocess("--disable-plugin-autoload", plugins=[quick])
+    return pytester.runpytest_inprocess("--disable-plugin-autoload", "-m", selection, plugins=[quick])
 
 
 @pytest.mark.parametrize(
@@ -45,12 +45,13 @@ def test_a_socket_or_a_process_needs_the_marker(pytester, body, fixture, offence
 
 @pytest.mark.parametrize(
     ("limit", "body"),
-    [("MAX_CPU_SECONDS", "sum(range(20_000_000))"), ("MAX_SECONDS", "time.sleep(0.1)")],
+    [("MAX_CPU_SECONDS", "sum(range(10_000_000))"), ("MAX_SECONDS", "time.sleep(0.1)")],
 )
 def test_a_long_test_needs_the_marker(pytester, monkeypatch, limit, body):
-    monkeypatch.setattr(quick, limit, 0.05)
+    monkeypatch.setattr(quick, limit, 0.01)
 
-    run(pytester, body).stdout.fnmatch_lines(["this test takes more than 0.05 s*"])
+    run(pytester, body, selection="not integration").stdout.fnmatch_lines(["this test takes more than 0.01 s*"])
+    run(pytester, body).assert_outcomes(passed=1)
 
 
 def test_an_event_loop_is_quick(pytester):

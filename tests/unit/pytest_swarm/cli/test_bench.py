@@ -196,7 +196,7 @@ def test_a_baseline_finds_a_slower_failover_and_never_meets_another_port_mode(ma
     run(*compare)
     machine.failovers = [0.8]
 
-    assert "failover was 0.5 s, is 0.8 s" in run(*compare, status=1)
+    assert "failover was 0.5 s in baseline main, and is 0.8 s now" in run(*compare, status=1)
 
 
 def test_no_drain_labels_the_service_and_says_so(machine: Machine, run) -> None:

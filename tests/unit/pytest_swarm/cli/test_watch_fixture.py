@@ -94,8 +94,9 @@ def test_failing_body(shop, watch, monkeypatch):
         (locust,) = processes
         assert locust.is_running()
         raise KeyError("the deploy failed")
-    assert not locust.is_running()
-    assert not run.has_ended
+    assert run.ledger.answered == run.ledger.requested > 0
+    assert "the test raised KeyError" in run.verdict
+    locust.wait(timeout=60)
 """
 LONG_DEPLOY = """
 def test_long_deploy(shop, watch):
@@ -137,7 +138,7 @@ def test_the_outcome_of_each_deploy_reaches_pytest_and_the_reports(pytester: pyt
     }
 
 
-def test_an_exception_in_the_body_leaves_no_locust_process(pytester: pytest.Pytester) -> None:
+def test_an_exception_in_the_body_ends_the_load_with_its_result(pytester: pytest.Pytester) -> None:
     run_tests(pytester, FAILING_BODY).assert_outcomes(passed=1)
 
 

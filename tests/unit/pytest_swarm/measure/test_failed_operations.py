@@ -30,9 +30,9 @@ def test_the_error_of_a_failed_operation_carries_the_verdict(stage: Stage, name:
     assert "no suitable node" in caught.value.__notes__[0]
 
 
-def test_any_other_timeout_discards_the_load(stage: Stage) -> None:
+def test_any_other_timeout_ends_the_load_early(stage: Stage) -> None:
     stage.end("answered")
     with pytest.raises(DeadlineExceeded), stage.run:
         raise DeadlineExceeded("the test's own wait")
 
-    assert not stage.run.has_ended
+    assert [finding.code for finding in stage.run.result.findings][:1] == ["test-raised"]

@@ -155,7 +155,7 @@ def test_a_test_that_fails_by_itself_keeps_its_own_failure(stage: Stage) -> None
     with pytest.raises(ValueError, match="the test's own failure"), stage.run:
         raise ValueError("the test's own failure")
 
-    assert not stage.run.has_ended
+    assert stage.run.lost == 1
 
 
 def test_a_missing_locust_file(tmp_path: Path) -> None:

@@ -150,7 +150,7 @@ def test_the_load_is_stopped_even_when_the_logs_fail(stage: Stage) -> None:
         raise ValueError("the test's own failure")
     stage.target.close()
 
-    assert sorted(stage.actions[-2:]) == ENDED[1:]
+    assert sorted(stage.actions[-3:]) == ENDED
 
 
 def test_the_reports_get_the_tasks_and_the_changes(stage: Stage) -> None:
