@@ -7,6 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.architecture.imports import ROOT, module_name, sources, statements, violations, within
 from tests.conftest import ARTICLE
 
@@ -85,6 +87,7 @@ def test_only_the_front_ends_and_the_methods_that_return_a_stack_import_stack_sk
     assert violations(plugin_sources(), is_allowed) == []
 
 
+@pytest.mark.integration
 def test_of_those_parts_a_plain_test_loads_only_the_explainers() -> None:
     """The fixtures import what they need when they run."""
     fixtures = ast.parse((ROOT / "pytest_swarm/plugin/fixtures.py").read_text("utf-8"))

@@ -10,6 +10,8 @@ import pytest
 from orchestrator.api.requests import DEPTH_MAX
 from tests.unit.api.client import Api, run
 
+pytestmark = pytest.mark.integration
+
 JSON = {"Content-Type": "application/json"}
 
 

@@ -12,6 +12,8 @@ from tests.fuzz.bounds import TIMES, bounded
 from tests.fuzz.openapi import document
 from tests.fuzz.world import INTERNAL_ERROR, World, served
 
+pytestmark = pytest.mark.integration
+
 DEADLINE_S = 5.0
 
 # The coverage phase adds thousands of boundary-value requests, so it runs only in soak runs.

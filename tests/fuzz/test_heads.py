@@ -5,6 +5,7 @@ import contextlib
 import tempfile
 from collections.abc import AsyncIterator
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -93,6 +94,7 @@ async def send(path: str, raw: bytes) -> bytes:
     return b""
 
 
+@pytest.mark.integration
 def test_proxy_responds_to_garbage_or_closes_and_serves_the_next_client() -> None:
     async def scenario(raw: bytes) -> None:
         async with asyncio.timeout(DEADLINE_S), running_proxy() as (proxy, path):

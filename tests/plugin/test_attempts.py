@@ -11,6 +11,8 @@ import pytest
 from tests.plugin.test_loss_budget import FAKE_LOAD, NO_REWRITING
 from tests.plugin.test_shutdown_check import FAKE_CHECK, summary_of
 
+pytestmark = pytest.mark.integration
+
 FLAKY = """
 import pytest
 

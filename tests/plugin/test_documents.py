@@ -75,6 +75,7 @@ def test_there_are_examples() -> None:
 # Python ------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.integration
 def test_the_fixtures_and_markers_of_the_examples_exist(
     pytester: pytest.Pytester, run_apart: Callable[..., pytest.RunResult]
 ) -> None:
@@ -135,6 +136,7 @@ def test_a_wrong_output_would_be_noticed(printed: str, missing: list[str]) -> No
 # Commands, options and settings ------------------------------------------------------------------------------
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("example", "command"), COMMANDS, ids=[f"{each.name}: {text}" for each, text in COMMANDS])
 def test_a_documented_command_is_accepted(
     example: Example, command: str, pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch

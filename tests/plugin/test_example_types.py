@@ -8,9 +8,13 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.manual.api import docstring_examples, fixture_types
 from tests.manual.documents import CHECKOUT, Example, examples, examples_at
 from tests.support.earlier_code import MANUALS
+
+pytestmark = pytest.mark.integration
 
 ARGUMENT_TYPES = {
     **fixture_types(),

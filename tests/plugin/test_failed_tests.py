@@ -52,6 +52,7 @@ def annotations(result: pytest.RunResult) -> list[str]:
     return sorted(line for line in result.outlines if line.startswith("::error"))
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("options", [[], pytest.param(["-n2"], marks=pytest.mark.weekly)], ids=["alone", "xdist"])
 def test_every_failure_is_reported_beside_a_pass(
     project: pytest.Pytester, run_apart: Callable[..., pytest.RunResult], options: list[str]
@@ -73,6 +74,7 @@ def test_every_failure_is_reported_beside_a_pass(
     ]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("options", [[], pytest.param(["-n2"], marks=pytest.mark.weekly)], ids=["alone", "xdist"])
 def test_a_file_that_cannot_be_collected_replaces_an_earlier_pass(
     project: pytest.Pytester, run_apart: Callable[..., pytest.RunResult], options: list[str]

@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.integration
+
 # Boots nothing, and records what the plugin would have done to a real cluster.
 FAKE_CLUSTER = """
     from types import SimpleNamespace

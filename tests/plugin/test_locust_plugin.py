@@ -6,6 +6,8 @@ from collections.abc import Callable
 
 import pytest
 
+pytestmark = pytest.mark.integration
+
 RunApart = Callable[..., pytest.RunResult]
 
 READS_THE_OPTION = """

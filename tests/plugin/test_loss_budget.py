@@ -233,6 +233,7 @@ def test_reports_say_that_a_test_expects_its_exceeded_budget(
     assert (project.path / "report/report.html").read_text().count('<details class="run bad"') == 1
 
 
+@pytest.mark.integration
 def test_a_junit_file_has_the_metrics_of_each_load(project: pytest.Pytester) -> None:
     source = """
         def test_it(load):

@@ -61,6 +61,7 @@ def test_every_test_that_uses_a_cluster_gets_the_marker(project: pytest.Pytester
     assert [line.rpartition("::")[2] for line in result.outlines if "::" in line] == ["test_url", "test_unrelated"]
 
 
+@pytest.mark.integration
 def test_an_earlier_fixture_cannot_change_the_engine(project: pytest.Pytester) -> None:
     project.makeconftest(
         """
@@ -78,6 +79,7 @@ def test_an_earlier_fixture_cannot_change_the_engine(project: pytest.Pytester) -
     result.stdout.fnmatch_lines([f"*cannot connect to the Docker Engine at {NO_DOCKER}: *"])
 
 
+@pytest.mark.integration
 def test_a_cluster_test_is_skipped_with_the_reason(project: pytest.Pytester) -> None:
     result = project.runpytest_inprocess("-rs")
 
@@ -87,6 +89,7 @@ def test_a_cluster_test_is_skipped_with_the_reason(project: pytest.Pytester) -> 
     )
 
 
+@pytest.mark.integration
 def test_an_explicit_node_count_fails_instead_of_skipping(project: pytest.Pytester) -> None:
     result = project.runpytest_inprocess("--swarm-nodes=4")
 
@@ -166,6 +169,7 @@ def test_the_environment_and_the_ini_file_work(project: pytest.Pytester, monkeyp
     result.stdout.fnmatch_lines(["swarm: 6 nodes, 3 managers, engine docker, keep never"])
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("arguments", [[], ["-q"]])
 def test_a_swarm_from_the_environment_is_reported(
     project: pytest.Pytester, monkeypatch: pytest.MonkeyPatch, arguments: list[str]
@@ -194,6 +198,7 @@ def test_repetitions_are_separate_tests(project: pytest.Pytester) -> None:
     result.stdout.fnmatch_lines(["*test_it[[]run1[]]", "*test_it[[]run2[]]", "*test_it[[]run3[]]"])
 
 
+@pytest.mark.integration
 def test_an_unused_plugin_imports_little_and_prints_nothing(project: pytest.Pytester) -> None:
     project.makepyfile(test_plain="def test_plain(record_property): record_property('owner', 'ann')")
     project.makeconftest(
@@ -216,6 +221,7 @@ def test_an_unused_plugin_imports_little_and_prints_nothing(project: pytest.Pyte
     assert result.errlines == []
 
 
+@pytest.mark.integration
 def test_the_cleanup_reports_a_missing_engine(
     request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -301,6 +307,7 @@ def test_each_test_runs_on_every_engine_grouped_by_engine(pytester: pytest.Pytes
     ]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("arguments", [["-p", "pytest_swarm.fixtures"], []])
 def test_a_project_may_name_the_fixtures_as_a_plugin(pytester: pytest.Pytester, run_apart, arguments) -> None:
     pytester.makeconftest('pytest_plugins = ["pytest_swarm.fixtures"]')

@@ -8,6 +8,8 @@ import pytest
 
 from pytest_swarm.plugin.markers import COMBINATIONS
 
+pytestmark = pytest.mark.integration
+
 PROJECT = """
 import types, pytest
 

@@ -7,6 +7,8 @@ from collections.abc import Callable
 
 import pytest
 
+pytestmark = pytest.mark.integration
+
 CONFTEST = """
     from types import SimpleNamespace
 

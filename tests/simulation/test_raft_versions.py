@@ -52,6 +52,7 @@ def start_earlier(
     return replica
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("seed", seeds(2))
 def test_mixed_versions_keep_the_same_state_during_an_upgrade(
     managers: Callable[[int], SimulatedManagers], earlier: ModuleType, seed: int, tmp_path: Path

@@ -96,6 +96,7 @@ def test_each_example_uses_what_it_documents(name: str) -> None:
     assert re.search(rf"\b{used}\b", example.source)
 
 
+@pytest.mark.integration
 def test_each_example_imports_what_it_uses(tmp_path: Path) -> None:
     for name, example in api.docstring_examples().items():
         (tmp_path / f"test_{name}.py").write_text(example.source)

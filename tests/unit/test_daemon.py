@@ -35,6 +35,7 @@ async def get(config: Config, path: str) -> tuple[int, Any]:
         return response.status, await response.json(content_type=None) if path != "/_ping" else await response.text()
 
 
+@pytest.mark.integration
 def test_daemon_serves_without_its_engine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(daemon, "ENGINE_TIMEOUT_S", 0.1)
 
@@ -48,6 +49,7 @@ def test_daemon_serves_without_its_engine(tmp_path: Path, monkeypatch: pytest.Mo
     asyncio.run(scenario())
 
 
+@pytest.mark.integration
 def test_docker_info_reports_failing_jobs(tmp_path: Path) -> None:
     async def info(_: web.Request) -> web.Response:
         warnings = ["WARNING: No swap limit support"]
@@ -98,6 +100,7 @@ def test_invalid_metrics_address_is_reported(wrong: str) -> None:
         from_environment({"SWARM_METRICS_ADDR": wrong})
 
 
+@pytest.mark.integration
 def test_waiting_clients_get_the_startup_error(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario() -> None:
         config = config_in(tmp_path)

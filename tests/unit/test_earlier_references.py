@@ -27,6 +27,7 @@ def sections(request: pytest.FixtureRequest, tmp_path: Path) -> dict[str, str]:
     return dict(zip(parts[1::2], parts[2::2], strict=True))
 
 
+@pytest.mark.integration
 def test_every_fixture_exists_with_its_type(sections: dict[str, str]) -> None:
     promised = dict(code.split(": ") for code in _items(sections["Fixtures"]))
 
@@ -34,6 +35,7 @@ def test_every_fixture_exists_with_its_type(sections: dict[str, str]) -> None:
     assert promised.items() <= fixture_types().items()
 
 
+@pytest.mark.integration
 def test_every_exception_exists_with_its_base_classes(sections: dict[str, str]) -> None:
     promised = dict(code.rstrip(")").split("(") for code in _items(sections["Exceptions"]))
 
@@ -43,6 +45,7 @@ def test_every_exception_exists_with_its_base_classes(sections: dict[str, str]) 
             assert issubclass(getattr(pytest_swarm, name), getattr(builtins, base, None) or getattr(pytest_swarm, base))
 
 
+@pytest.mark.integration
 def test_every_setting_exists(sections: dict[str, str]) -> None:
     of_load = set(re.findall(r"`(\w+): ", sections["Load"].partition("The settings")[2]))
     of_load |= _keywords_in_table(sections.get("Load settings", ""))
@@ -54,6 +57,7 @@ def test_every_setting_exists(sections: dict[str, str]) -> None:
     assert _keywords_in_table(sections["Watch"]) <= set(pytest_swarm.WatchKeywords.__annotations__)
 
 
+@pytest.mark.integration
 def test_every_member_exists_and_takes_its_arguments(sections: dict[str, str]) -> None:
     promised = list(_members(sections))
 

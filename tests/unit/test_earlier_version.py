@@ -27,6 +27,8 @@ from orchestrator.state.levels import MIN_FEATURE_LEVEL
 from tests.support import earlier_code
 from tests.support.builders import Scene, make_node, make_running_task, make_service, make_spec
 
+pytestmark = pytest.mark.integration
+
 CONTAINER = ContainerSpec(
     "db:1",
     env=("A=b",),

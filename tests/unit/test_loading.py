@@ -4,6 +4,10 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
+pytestmark = pytest.mark.integration
+
 CHECKOUT = Path(__file__).parents[2]
 MANAGER_MODULES = ("orchestrator.manager", "orchestrator.raft", "pysyncobj")
 WORKER = """

@@ -11,6 +11,7 @@ from orchestrator.service_manager import is_machine_shutting_down
 SOCKET = "/run/systemd/notify"
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("systemctl", "expected"),
     [

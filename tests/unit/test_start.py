@@ -84,6 +84,7 @@ def swarmd(folder: Path, api: str = "api", engine_deadline_s: float = 0.1) -> It
         process.wait()
 
 
+@pytest.mark.integration
 def test_help_and_version_start_nothing() -> None:
     help_result, version_result = command("--help"), command("--version")
     assert (help_result.returncode, help_result.stdout[:14], help_result.stderr) == (0, "usage: swarmd ", "")
@@ -92,6 +93,7 @@ def test_help_and_version_start_nothing() -> None:
     assert __version__ == project["version"]
 
 
+@pytest.mark.integration
 def test_unknown_arguments_are_refused_with_the_usage() -> None:
     result = command("--debug")
     assert result.returncode == 2
@@ -99,6 +101,7 @@ def test_unknown_arguments_are_refused_with_the_usage() -> None:
     assert result.stderr.endswith("swarmd: error: unrecognized arguments: --debug\n")
 
 
+@pytest.mark.integration
 def test_sigterm_exits_immediately_while_waiting_for_the_engine(tmp_path: Path) -> None:
     with swarmd(tmp_path, engine_deadline_s=2 * DEADLINE_S) as process:
         wait_until((tmp_path / "api").exists)
@@ -106,6 +109,7 @@ def test_sigterm_exits_immediately_while_waiting_for_the_engine(tmp_path: Path) 
         assert process.wait() == 0
 
 
+@pytest.mark.integration
 def test_second_daemon_is_rejected_before_it_touches_a_socket(tmp_path: Path) -> None:
     with swarmd(tmp_path):
         wait_until((tmp_path / "api").exists)
@@ -115,6 +119,7 @@ def test_second_daemon_is_rejected_before_it_touches_a_socket(tmp_path: Path) ->
         assert not (tmp_path / "another").exists()
 
 
+@pytest.mark.integration
 def test_a_socket_in_use_is_refused_in_one_line(tmp_path: Path) -> None:
     with socket.socket(socket.AF_UNIX) as theirs:
         theirs.bind(str(tmp_path / "api"))
@@ -125,6 +130,7 @@ def test_a_socket_in_use_is_refused_in_one_line(tmp_path: Path) -> None:
     assert process.errors().count("\n") == 1
 
 
+@pytest.mark.integration
 def test_service_manager_is_notified_when_the_api_is_ready(tmp_path: Path) -> None:
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(str(tmp_path / "notify"))
@@ -141,6 +147,7 @@ def test_service_manager_is_notified_when_the_api_is_ready(tmp_path: Path) -> No
             assert process.wait() == 0
 
 
+@pytest.mark.integration
 def test_machine_shutdown_extends_the_stop_timeout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "systemctl").write_text("#!/bin/sh\necho stopping\n")
     (tmp_path / "systemctl").chmod(0o755)
@@ -156,6 +163,7 @@ def test_machine_shutdown_extends_the_stop_timeout(tmp_path: Path, monkeypatch: 
             assert process.wait() == 0
 
 
+@pytest.mark.integration
 def test_missing_requirement_is_reported_on_stderr_and_to_waiting_clients(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

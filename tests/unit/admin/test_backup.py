@@ -201,6 +201,7 @@ def manager_with_peers(directory: Path, *others: socket.socket) -> Path:
     return directory
 
 
+@pytest.mark.integration
 def test_restore_is_rejected_while_a_peer_is_reachable(tmp_path: Path) -> None:
     with socket.socket() as dead, socket.create_server(("127.0.0.1", 0)) as reachable:
         dead.bind(("127.0.0.1", 0))
@@ -216,6 +217,7 @@ def test_restore_is_rejected_while_a_peer_is_reachable(tmp_path: Path) -> None:
     assert (tmp_path / "new" / "membership.json").exists()
 
 
+@pytest.mark.integration
 def test_restore_probes_unresponsive_managers_in_parallel(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "CONNECT_TIMEOUT_S", 0.5)
     # The kernel drops connection attempts when the accept queue is full.

@@ -11,6 +11,7 @@ from orchestrator.network.commands import run
 from orchestrator.network.kernel_features import Feature
 
 
+@pytest.mark.integration
 def test_a_missing_kernel_feature_fails_unless_it_has_a_fallback(monkeypatch: pytest.MonkeyPatch) -> None:
     features = (
         Feature("veth", "VETH", lambda: run("true")),
@@ -32,6 +33,7 @@ def test_finding_line_format() -> None:
     assert not Finding(NOTE, "engine", "").has_failed
 
 
+@pytest.mark.integration
 def test_port_in_use_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as taken:
         taken.bind(("127.0.0.1", 0))
@@ -54,6 +56,7 @@ def test_subnet_that_covers_the_address_pool_is_reported_with_a_remedy(monkeypat
     assert "--default-addr-pool" in finding.message
 
 
+@pytest.mark.integration
 def test_unreachable_manager_is_reported() -> None:
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))

@@ -84,6 +84,7 @@ def test_full_outbox_ends_the_session(monkeypatch: pytest.MonkeyPatch) -> None:
     asyncio.run(asyncio.wait_for(scenario(), DEADLINE_S))
 
 
+@pytest.mark.integration
 def test_connection_attempt_is_aborted_when_the_manager_is_considered_dead(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(session_module, "CONNECT_TIMEOUT_S", 60.0)
 

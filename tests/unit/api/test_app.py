@@ -10,6 +10,8 @@ from orchestrator.model.errors import InvalidTransition, LostLeadership, NoLeade
 from tests.fakes.cluster_backend import FakeEngineClient, FakeLifecycle, single_node_cluster
 from tests.unit.api.client import IMAGE_SPEC, Api, manager, run
 
+pytestmark = pytest.mark.integration
+
 WORKER = LocalNode(LocalNodeState.ACTIVE, "w", "127.0.0.2")
 
 NO_LEADER = (500, {"message": f"rpc error: code = Unknown desc = {NoLeader()}"})

@@ -6,6 +6,7 @@ from orchestrator.api import context
 from tests.unit.api.client import Api, run
 
 
+@pytest.mark.integration
 def test_stream_clients_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(context, "MAX_STREAM_CLIENTS", 2)
 

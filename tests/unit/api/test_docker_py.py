@@ -12,6 +12,8 @@ from orchestrator.model.session import LogFrame
 from tests.fakes.cluster_backend import FakeLifecycle, add_node
 from tests.unit.api.served import run_tasks, served
 
+pytestmark = pytest.mark.integration
+
 
 @pytest.fixture
 def lifecycle() -> FakeLifecycle:

@@ -11,6 +11,8 @@ from docker.types import ConfigReference, SecretReference
 from tests.fakes.cluster_backend import FakeLifecycle
 from tests.unit.api.served import served
 
+pytestmark = pytest.mark.integration
+
 
 @pytest.fixture
 def client(tmp_path: Path) -> Iterator[docker.DockerClient]:

@@ -22,6 +22,8 @@ from tests.unit.api.front import (
     write_forever,
 )
 
+pytestmark = pytest.mark.integration
+
 __all__ = ["run"]
 
 

@@ -14,6 +14,8 @@ from orchestrator.api.engine_proxy import EngineProxy
 from orchestrator.api.held_sockets import make_socket
 from tests.unit.executor.local_engine import LABEL, SOCKET, image_tar, imported_image, is_engine_reachable
 
+pytestmark = pytest.mark.integration
+
 IMAGE = f"swarm-unit-test-cli:{os.getpid()}"
 TIMEOUT_S = 60.0
 

@@ -45,6 +45,7 @@ def connected(path: Path) -> socket.socket:
     return client
 
 
+@pytest.mark.integration
 def test_command_inherits_the_sockets(tmp_path: Path) -> None:
     names = [str(tmp_path / "one"), str(tmp_path / "two")]
     held = f"from pathlib import Path; from orchestrator.api.held_sockets import exec_with_sockets; names = {names}; "
@@ -62,6 +63,7 @@ def test_command_inherits_the_sockets(tmp_path: Path) -> None:
             holder.kill()
 
 
+@pytest.mark.integration
 def test_listening_socket_is_not_replaced(tmp_path: Path) -> None:
     path = tmp_path / "docker.sock"
     with make_socket(str(path)) as theirs:
@@ -83,6 +85,7 @@ def test_regular_file_is_not_treated_as_a_stale_socket(tmp_path: Path) -> None:
     assert path.read_text() == "notes"
 
 
+@pytest.mark.integration
 def test_a_new_socket_belongs_to_the_group_docker(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     path = tmp_path / "docker.sock"
     own = grp.getgrgid(os.getgroups()[-1] if os.getgroups() else os.getgid())
@@ -91,6 +94,7 @@ def test_a_new_socket_belongs_to_the_group_docker(tmp_path: Path, monkeypatch: p
         assert (path.stat().st_gid, stat.S_IMODE(path.stat().st_mode)) == (own.gr_gid, 0o660)
 
 
+@pytest.mark.integration
 def test_inherited_sockets_are_matched_through_symlinks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "run").mkdir()
     (tmp_path / "var-run").symlink_to("run")
@@ -102,6 +106,7 @@ def test_inherited_sockets_are_matched_through_symlinks(tmp_path: Path, monkeypa
         taken[2].close()
 
 
+@pytest.mark.integration
 def test_unusable_inherited_socket_is_named_in_the_error(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with socket.create_server(("127.0.0.1", 0)) as passed:
         monkeypatch.setattr(held_sockets, "_inherited_sockets", lambda _: [passed])
@@ -110,6 +115,7 @@ def test_unusable_inherited_socket_is_named_in_the_error(tmp_path: Path, monkeyp
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.integration
 def test_client_queued_during_a_restart_is_served_by_the_new_daemon(tmp_path: Path) -> None:
     path = tmp_path / "api"
 
@@ -136,6 +142,7 @@ def test_client_queued_during_a_restart_is_served_by_the_new_daemon(tmp_path: Pa
         assert path.stat().st_ino == file
 
 
+@pytest.mark.integration
 def test_queued_client_gets_the_startup_error(tmp_path: Path) -> None:
     with make_socket(str(tmp_path / "api")) as holder, connected(tmp_path / "api") as client:
         client.sendall(REQUEST)
@@ -151,6 +158,7 @@ def refuses(path: Path) -> bool:
         return client.connect_ex(str(path)) == errno.ECONNREFUSED
 
 
+@pytest.mark.integration
 def test_in_flight_request_completes_before_shutdown(tmp_path: Path) -> None:
     async def scenario() -> None:
         arrived, is_closing = asyncio.Event(), asyncio.Event()

@@ -2,6 +2,8 @@
 
 import asyncio
 
+import pytest
+
 from tests.unit.api.front import (
     GET_INFO,
     GET_SWARM,
@@ -15,6 +17,8 @@ from tests.unit.api.front import (
     respond_once,
     run,
 )
+
+pytestmark = pytest.mark.integration
 
 __all__ = ["run"]
 

@@ -5,9 +5,12 @@ from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager
 from typing import Any
 
+import pytest
 from aiohttp import web
 
 from tests.unit.api.front import GET_SWARM, TIMEOUT_S, ProxyHarness, Run, front, respond_once, run
+
+pytestmark = pytest.mark.integration
 
 __all__ = ["run"]
 

@@ -19,6 +19,8 @@ from orchestrator.model.node import NodeRole
 from tests.fakes.cluster_backend import FakeLifecycle, add_node, single_node_cluster
 from tests.unit.api.client import Api, manager, run
 
+pytestmark = pytest.mark.integration
+
 REFUSALS: list[dict[str, Any]] = json.loads(Path(__file__).with_name("recorded_refusals.json").read_text())
 TOKEN = "SWMTKN-1-" + "3" * 50 + "-" + "w" * 25
 

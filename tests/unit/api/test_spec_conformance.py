@@ -11,6 +11,8 @@ from tests.fakes.cluster_backend import add_node, single_node_cluster
 from tests.unit.api.client import Api, manager, run
 from tests.unit.api.served import run_tasks
 
+pytestmark = pytest.mark.integration
+
 Shape = dict[str, Any]
 """Field -> its type, the shape of a nested object, or [the shape of a list's items]."""
 

@@ -6,6 +6,8 @@ import pytest
 
 from tests.unit.api.client import Api, run
 
+pytestmark = pytest.mark.integration
+
 IMAGE = {"Image": "nginx:1"}
 
 

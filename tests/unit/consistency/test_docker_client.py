@@ -13,6 +13,8 @@ from tests.consistency.docker_client import DockerClient, replicas_for
 from tests.consistency.history import Action, FailureReason, Outcome
 from tests.consistency.workload import CONFIG, SERVICE, Request, Response
 
+pytestmark = pytest.mark.integration
+
 NO_LEADER = (500, '{"message": "rpc error: code = Unknown desc = The swarm does not have a leader."}')
 RESPONSES = {
     "done": (201, "{}"),

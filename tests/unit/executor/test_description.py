@@ -13,6 +13,8 @@ from orchestrator.executor import docker_engine
 from orchestrator.executor.docker_engine import DockerEngine
 from orchestrator.executor.engine_client import EngineClient, EngineError
 
+pytestmark = pytest.mark.integration
+
 DEADLINE_S = 10.0
 
 

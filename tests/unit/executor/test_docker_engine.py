@@ -21,7 +21,7 @@ from orchestrator.model.task import NetworkAttachment, Task, TaskState
 from tests.fakes.conformance_engine import CHECKS, DEADLINE_S, Behaviour, Check, run_check
 from tests.unit.executor.local_engine import IMAGE, LABEL, SOCKET, LocalBed, local_bed
 
-pytestmark = pytest.mark.usefixtures("local_image")
+pytestmark = [pytest.mark.integration, pytest.mark.usefixtures("local_image")]
 
 
 def on_bed(scenario: Callable[[LocalBed], Awaitable[None]]) -> None:

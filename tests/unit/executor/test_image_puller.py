@@ -15,6 +15,8 @@ from orchestrator.executor.docker_engine import DockerEngine
 from orchestrator.executor.engine_client import EngineClient, EngineError
 from orchestrator.executor.image_puller import ImagePuller
 
+pytestmark = pytest.mark.integration
+
 DIGEST = "shop@sha256:" + "0" * 64
 UNRESPONSIVE_AFTER_S = 0.8
 """Long enough that the engine on a busy machine does not count as unresponsive."""

@@ -6,11 +6,14 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from orchestrator.executor.node_memory import NodeMemory
 
 MIB = 1 << 20
 
 
+@pytest.mark.integration
 def test_task_memory_is_the_sum_of_its_process_tree() -> None:
     """The child process allocates 60 MiB."""
     child = "import sys; taken = b'x' * (60 << 20); print('ready', flush=True); sys.stdin.read()"

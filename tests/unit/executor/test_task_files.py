@@ -128,6 +128,7 @@ def restricted(tmp_path: Path) -> Iterator[Path]:
     subprocess.run(["umount", "--recursive", tmp_path], check=True)
 
 
+@pytest.mark.integration
 def test_a_config_can_be_run_as_a_script(restricted: Path) -> None:
     task = a_task(configs=(FileReference("c1", "run", "/run.sh", mode=0o755),))
     files = MemoryTaskFiles(restricted / "files", lambda: NODE)
@@ -141,6 +142,7 @@ def test_a_config_can_be_run_as_a_script(restricted: Path) -> None:
     assert Path("/proc/self/mountinfo").read_text().count(f" {restricted / 'files'} ") == 1
 
 
+@pytest.mark.integration
 def test_remount_keeps_existing_files(restricted: Path) -> None:
     earlier = restricted / "files" / "earlier"
     earlier.mkdir(parents=True)

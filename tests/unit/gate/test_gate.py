@@ -5,6 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.gate.parts import INTEGRATION, QUICK, ROOT, Part, check_parts
 from tests.gate.results import closing_line
 from tests.gate.runner import Runner
@@ -43,6 +45,7 @@ def test_only_the_quick_tier_runs_the_linters():
     assert (lints(QUICK), lints(INTEGRATION), lints(None)) == (1, 0, 1)
 
 
+@pytest.mark.integration
 def test_the_closing_line_names_a_part_that_broke_without_a_failed_test(tmp_path):
     nested = script("api", "echo 1 failed in 0.1s; echo 3 passed, 1 skipped in 0.2s")
     crashed = script("plugin", "echo 2 passed in 0.1s; echo Traceback; exit 1")
@@ -52,6 +55,7 @@ def test_the_closing_line_names_a_part_that_broke_without_a_failed_test(tmp_path
     assert line == "BROKEN: plugin (exit status 1); 5 passed, 1 skipped in 1.00s"
 
 
+@pytest.mark.integration
 def test_parts_share_no_folder_and_leave_no_temporary_one(tmp_path):
     folders = "printenv TMPDIR PYTEST_DEBUG_TEMPROOT XDG_CACHE_HOME MYPY_CACHE_DIR HYPOTHESIS_STORAGE_DIRECTORY"
 
@@ -62,18 +66,21 @@ def test_parts_share_no_folder_and_leave_no_temporary_one(tmp_path):
     assert not Path(first[0]).exists()
 
 
+@pytest.mark.integration
 def test_a_broken_part_ends_only_those_that_need_it(tmp_path):
     parts = script("a", "exit 2"), script("b", "true", after="a"), script("c", "true")
 
     assert [result.failure for result in run(tmp_path, *parts)] == ["exit status 2", "not started", ""]
 
 
+@pytest.mark.integration
 def test_a_part_that_hangs_is_stopped(tmp_path):
     (result,) = run(tmp_path, Part("a", ["sleep", "30"]), timeout=0.1)
 
     assert result.failure == "not finished after 0.1 s"
 
 
+@pytest.mark.integration
 def test_without_docker_nothing_runs_and_the_alternative_is_named(tmp_path):
     environment = os.environ | {"DOCKER_HOST": f"unix://{tmp_path}/s"}
     command = [sys.executable, "-m", "tests.gate", "clusters"]

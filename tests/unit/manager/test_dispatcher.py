@@ -22,6 +22,8 @@ from orchestrator.state.actions import (
 from tests.support.until import until
 from tests.unit.manager.session_rig import CLUSTER, DEADLINE_S, Relay, Rig
 
+pytestmark = pytest.mark.integration
+
 FAILOVER_TIMEOUT_S = 1.5
 """Far less than the timeout for a silent manager's pong or close frame."""
 

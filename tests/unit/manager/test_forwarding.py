@@ -139,6 +139,7 @@ def run(monkeypatch: pytest.MonkeyPatch, scenario: Callable[[Rig], Awaitable[Non
     asyncio.run(asyncio.wait_for(run_it(), 20.0))
 
 
+@pytest.mark.integration
 def test_a_request_is_forwarded_to_the_leader(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario(rig: Rig) -> None:
         await rig.lead("127.0.0.2")
@@ -148,6 +149,7 @@ def test_a_request_is_forwarded_to_the_leader(monkeypatch: pytest.MonkeyPatch) -
     run(monkeypatch, scenario)
 
 
+@pytest.mark.integration
 def test_a_request_waits_a_bounded_time_for_an_election(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario(rig: Rig) -> None:
         await rig.lead("127.0.0.2")
@@ -212,6 +214,7 @@ def test_catching_up_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
     asyncio.run(scenario())
 
 
+@pytest.mark.integration
 def test_a_read_is_retried_on_the_successor_of_a_silent_leader(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario(rig: Rig) -> None:
         await rig.lead("127.0.0.2")
@@ -226,6 +229,7 @@ def test_a_read_is_retried_on_the_successor_of_a_silent_leader(monkeypatch: pyte
     run(monkeypatch, scenario)
 
 
+@pytest.mark.integration
 def test_a_write_a_silent_leader_may_have_begun_is_not_sent_twice(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(forwarding, "WRITE_OUTCOME_TIMEOUT_S", 0.2)
 
@@ -243,6 +247,7 @@ def test_a_write_a_silent_leader_may_have_begun_is_not_sent_twice(monkeypatch: p
     run(monkeypatch, scenario)
 
 
+@pytest.mark.integration
 def test_a_deposed_leader_can_still_return_the_outcome_of_a_write(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario(rig: Rig) -> None:
         await rig.lead("127.0.0.2")
@@ -258,6 +263,7 @@ def test_a_deposed_leader_can_still_return_the_outcome_of_a_write(monkeypatch: p
     run(monkeypatch, scenario)
 
 
+@pytest.mark.integration
 def test_an_unsent_write_is_retried_on_the_successor(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario(rig: Rig) -> None:
         await rig.lead("127.0.0.3")
@@ -271,6 +277,7 @@ def test_an_unsent_write_is_retried_on_the_successor(monkeypatch: pytest.MonkeyP
     run(monkeypatch, scenario)
 
 
+@pytest.mark.integration
 def test_a_request_fails_if_a_dead_leader_has_no_successor(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario(rig: Rig) -> None:
         rig.store.follow("127.0.0.2")
@@ -279,6 +286,7 @@ def test_a_request_fails_if_a_dead_leader_has_no_successor(monkeypatch: pytest.M
     run(monkeypatch, scenario)
 
 
+@pytest.mark.integration
 def test_a_truncated_response_is_an_error_for_the_client(monkeypatch: pytest.MonkeyPatch) -> None:
 
     async def scenario(rig: Rig) -> None:
@@ -306,6 +314,7 @@ def test_a_truncated_response_is_an_error_for_the_client(monkeypatch: pytest.Mon
     run(monkeypatch, scenario)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("method", ["DELETE", "POST"])
 def test_a_write_is_not_retried_when_the_connection_breaks(method: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Retrying a removal that succeeded would return "not found"."""

@@ -125,5 +125,6 @@ def test_a_local_probe_error_gives_no_result(
     assert asyncio.run(probe_host("10.9.0.1")) is machine
 
 
+@pytest.mark.integration
 def test_a_refused_connection_shows_that_the_host_is_up() -> None:
     assert asyncio.run(probe_host("127.0.0.1")) is HostProbe.REFUSED

@@ -24,6 +24,8 @@ from orchestrator.state.actions import CreateCluster, CreateNetwork, SetNodeStat
 from orchestrator.state.levels import MAX_FEATURE_LEVEL, MIN_FEATURE_LEVEL
 from tests.fakes.memory_store import MemoryStore
 
+pytestmark = pytest.mark.integration
+
 CLUSTER = authority.bootstrap_cluster("c1", ClusterSpec(), clock.now())
 
 

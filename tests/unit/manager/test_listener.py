@@ -15,6 +15,8 @@ from orchestrator.model.cluster import ClusterSpec
 from orchestrator.model.node import NodeRole
 from orchestrator.pki import authority
 
+pytestmark = pytest.mark.integration
+
 STEPS = range(8)
 """Event loop iterations between connecting and closing: from before the accept to during the handshake."""
 

@@ -16,6 +16,8 @@ from orchestrator.state.codec import decode_message, encode_message
 from tests.support.until import until
 from tests.unit.manager.session_rig import DEADLINE_S, OWN, Rig
 
+pytestmark = pytest.mark.integration
+
 
 def test_an_older_agent_is_sent_everything() -> None:
     async def scenario() -> None:

@@ -29,6 +29,8 @@ from tests.unit.manager.port import (
     served,
 )
 
+pytestmark = pytest.mark.integration
+
 DEADLINE_S = 10.0
 JSON = {"Content-Type": "application/json"}
 MANAGERS_PATHS = (

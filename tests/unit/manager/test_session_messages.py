@@ -17,6 +17,7 @@ from tests.support.until import until
 from tests.unit.manager.session_rig import DEADLINE_S, OWN, Rig
 
 
+@pytest.mark.integration
 def test_a_message_that_is_too_long_ends_the_session() -> None:
     async def scenario() -> None:
         rig = Rig()
@@ -34,6 +35,7 @@ def test_files_are_limited_to_the_message_size() -> None:
     assert truncate_to_size_limit(files, "n1") == tuple(files[: MAX_FILES_BYTES // 2**20])
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     "message",
     [
@@ -69,6 +71,7 @@ def test_a_malformed_first_message_closes_the_session(message: bytes) -> None:
     asyncio.run(scenario())
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     "message",
     [b"\xff", b"[[], {}]", b"[" * 100_000, b'["LogFrame", {"number": 1, "data": "\xe2\x82\xac"}]'],

@@ -11,6 +11,8 @@ import pytest
 from orchestrator.network import commands
 from orchestrator.network.commands import CommandFailed, run
 
+pytestmark = pytest.mark.integration
+
 
 def test_command_receives_stdin_and_returns_stdout() -> None:
     assert asyncio.run(run("cat", stdin="rules\n")) == "rules\n"

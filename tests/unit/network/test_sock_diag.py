@@ -24,6 +24,7 @@ def seen_by_server(port: int) -> TcpSocket:
     return found
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("family", [socket.AF_INET, socket.AF_INET6])
 def test_request_is_in_flight_until_the_response_is_sent(family: socket.AddressFamily) -> None:
     with socket.create_server(("", 0), family=family, dualstack_ipv6=family is socket.AF_INET6) as listener:
@@ -48,6 +49,7 @@ def test_request_is_in_flight_until_the_response_is_sent(family: socket.AddressF
             assert not is_idle(activity, 60.0)
 
 
+@pytest.mark.integration
 def test_calling_thread_stays_in_its_namespace() -> None:
     before = os.readlink("/proc/thread-self/ns/net")
     read_sockets(Path("/proc/self/ns/net"))
@@ -60,6 +62,7 @@ def test_exited_process_has_no_sockets() -> None:
     assert asyncio.run(NamespaceConnections(Path("/nowhere")).count_in_flight(7, 1.0)) == 0
 
 
+@pytest.mark.integration
 def test_without_sock_diag_every_open_connection_counts(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -73,6 +76,7 @@ def test_without_sock_diag_every_open_connection_counts(
     assert "this kernel lacks CONFIG_INET_TCP_DIAG" in caplog.text
 
 
+@pytest.mark.integration
 def test_a_quick_client_with_a_slow_request_is_not_idle() -> None:
     """As with `ab -k`, the next request arrives within a tick of the response, which has two packets here."""
     with socket.create_server(("", 0)) as listener:
@@ -93,6 +97,7 @@ def test_a_quick_client_with_a_slow_request_is_not_idle() -> None:
             assert not is_idle(activity, activity.last_data_sent / 2)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("family", [socket.AF_INET, socket.AF_INET6])
 def test_readiness_does_not_read_the_slow_tables(family: socket.AddressFamily, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr(NamespaceConnections, "_read_table")

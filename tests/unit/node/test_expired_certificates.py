@@ -18,6 +18,8 @@ from orchestrator.state.actions import CreateConfig
 from tests.support.until import until
 from tests.unit.node.swarm_of_nodes import Nodes, cluster_of, nodes, ready
 
+pytestmark = pytest.mark.integration
+
 YEAR_S = 365 * 86400.0
 
 

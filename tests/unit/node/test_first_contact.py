@@ -40,10 +40,12 @@ def download(ca_pem: str, token: str) -> str:
     return asyncio.run(serve_and_fetch())
 
 
+@pytest.mark.integration
 def test_root_is_verified_by_the_token_digest() -> None:
     assert download(CLUSTER.ca_certificate, CLUSTER.worker_token) == CLUSTER.ca_certificate
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("served", [OTHER.ca_certificate, "", "x" * 100_000])
 def test_another_root_is_refused(served: str) -> None:
     with pytest.raises(InvalidArgument, match=r"^remote CA does not match fingerprint(\. Expected: [0-9a-f]{64})?$"):
@@ -55,6 +57,7 @@ def test_malformed_token_is_rejected_before_any_request() -> None:
         asyncio.run(joining.download_root_ca(["127.0.0.1:1"], "SWMTKN-1-" + identity.new_secret(), 5.0))
 
 
+@pytest.mark.integration
 def test_download_times_out_without_a_response() -> None:
     with pytest.raises(Unavailable, match=r"^could not get the root certificate from 127\.0\.0\.1:1: "):
         asyncio.run(joining.download_root_ca(["127.0.0.1:1"], CLUSTER.worker_token, 0.1))

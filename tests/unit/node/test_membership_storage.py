@@ -89,6 +89,7 @@ def test_newer_format_is_rejected(tmp_path: Path) -> None:
         MembershipStorage(tmp_path).load()
 
 
+@pytest.mark.integration
 def test_version_without_format_numbers_reads_and_rewrites_the_file(tmp_path: Path) -> None:
     checkout = Path(__file__).parents[3]
     archive = subprocess.run(

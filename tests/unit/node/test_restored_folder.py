@@ -52,6 +52,7 @@ def force_new_cluster(swarm: Nodes) -> InitOptions:
     return InitOptions(addresses=Addresses(listen=f"{swarm.address(1)}:2377"), force_new_cluster=True)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("managers", [1, 3])
 def test_a_restored_manager_has_the_swarm(tmp_path: Path, managers: int) -> None:
     async def scenario(swarm: Nodes) -> None:
@@ -100,6 +101,7 @@ def lose_and_restore(swarm: Nodes, file: Path) -> SwarmNode:
     return swarm.make(1)
 
 
+@pytest.mark.integration
 def test_workers_follow_a_restored_manager_although_they_know_later_revisions(tmp_path: Path) -> None:
     """This also holds when the same backup is restored again while the worker is down."""
 
@@ -129,6 +131,7 @@ def test_workers_follow_a_restored_manager_although_they_know_later_revisions(tm
     run(tmp_path / "kept", scenario)
 
 
+@pytest.mark.integration
 def test_the_other_managers_are_workers_after_a_restore(tmp_path: Path) -> None:
     async def scenario(swarm: Nodes) -> None:
         first = await swarm.bootstrap()
@@ -148,6 +151,7 @@ def test_the_other_managers_are_workers_after_a_restore(tmp_path: Path) -> None:
     run(tmp_path / "kept", scenario)
 
 
+@pytest.mark.integration
 def test_restore_is_rejected_while_another_manager_is_reachable(tmp_path: Path) -> None:
     async def scenario(swarm: Nodes) -> None:
         first = await swarm.bootstrap()
@@ -164,6 +168,7 @@ def test_restore_is_rejected_while_another_manager_is_reachable(tmp_path: Path) 
     run(tmp_path / "kept", scenario)
 
 
+@pytest.mark.integration
 def test_a_restored_manager_may_read_its_log_for_longer_than_a_new_one(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -186,6 +191,7 @@ def test_systemd_lets_a_restored_manager_read_its_log() -> None:
     assert store_waits.RECOVERY_TIMEOUT_S < int(limit) < START_TIMEOUT_S
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("by", ["restore", "force"])
 def test_recovery_with_a_damaged_log_fails_immediately(tmp_path: Path, by: str) -> None:
     async def scenario(swarm: Nodes) -> None:
@@ -210,6 +216,7 @@ def test_recovery_with_a_damaged_log_fails_immediately(tmp_path: Path, by: str) 
     run(tmp_path / "kept", scenario)
 
 
+@pytest.mark.integration
 def test_a_locked_manager_is_restored_locked(tmp_path: Path) -> None:
     async def scenario(swarm: Nodes) -> None:
         first = await swarm.bootstrap(ClusterSpec(auto_lock_managers=True))
@@ -227,6 +234,7 @@ def test_a_locked_manager_is_restored_locked(tmp_path: Path) -> None:
     run(tmp_path / "kept", scenario)
 
 
+@pytest.mark.integration
 def test_log_of_another_swarm_is_reported(tmp_path: Path) -> None:
     async def scenario(swarm: Nodes) -> None:
         await bootstrap_and_copy(swarm, tmp_path / "copy")
@@ -244,6 +252,7 @@ def test_log_of_another_swarm_is_reported(tmp_path: Path) -> None:
     run(tmp_path / "kept", scenario)
 
 
+@pytest.mark.integration
 def test_membership_without_its_log_is_reported(tmp_path: Path) -> None:
     async def scenario(swarm: Nodes) -> None:
         await bootstrap_and_copy(swarm, tmp_path / "copy")
@@ -257,6 +266,7 @@ def test_membership_without_its_log_is_reported(tmp_path: Path) -> None:
     run(tmp_path / "kept", scenario)
 
 
+@pytest.mark.integration
 def test_init_is_rejected_over_the_log_of_another_swarm(tmp_path: Path) -> None:
     async def scenario(swarm: Nodes) -> None:
         await bootstrap_and_copy(swarm, tmp_path / "copy")

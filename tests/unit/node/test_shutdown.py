@@ -16,6 +16,8 @@ from tests.support.builders import make_service, make_spec
 from tests.support.until import until
 from tests.unit.node.swarm_of_nodes import DEADLINE_S, Nodes, cluster_of, nodes, ready
 
+pytestmark = pytest.mark.integration
+
 
 def state_of(node: SwarmNode) -> ClusterState:
     assert node.manager is not None

@@ -50,6 +50,7 @@ async def bootstrap(node: SwarmNode, listen: str, advertise: str = FIRST, data_p
     await node.init(InitOptions(addresses=addresses, data_path_port=data_path_port))
 
 
+@pytest.mark.integration
 def test_managers_listen_on_the_configured_ports(tmp_path: Path) -> None:
     """docker-py's own tests initialize every cluster on a port of their choice."""
 
@@ -101,6 +102,7 @@ def test_an_advertised_port_is_the_one_listened_on(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
+@pytest.mark.integration
 def test_node_leaves_although_a_standalone_container_uses_its_network(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -117,6 +119,7 @@ def test_node_leaves_although_a_standalone_container_uses_its_network(
     assert "network webnet has active endpoints" in caplog.text
 
 
+@pytest.mark.integration
 def test_leave_and_failed_init_keep_foreign_files(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with nodes(tmp_path) as swarm:
@@ -134,6 +137,7 @@ def test_leave_and_failed_init_keep_foreign_files(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
+@pytest.mark.integration
 def test_a_promoted_node_whose_port_is_taken_becomes_a_manager_when_it_is_free(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -155,6 +159,7 @@ def test_a_promoted_node_whose_port_is_taken_becomes_a_manager_when_it_is_free(
     asyncio.run(scenario())
 
 
+@pytest.mark.integration
 def test_failed_force_new_cluster_leaves_the_manager_running(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def fails(_: Path) -> None:
         raise OSError(errno.ENOSPC, "No space left on device")
@@ -187,6 +192,7 @@ def cluster_managers(node: SwarmNode) -> list[str]:
     return [each.id for each in state_of(node).nodes.values() if each.role is NodeRole.MANAGER]
 
 
+@pytest.mark.integration
 def test_restarted_node_resumes_once_its_port_is_free(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with a_node(tmp_path, FakeDataPlane()) as node:
@@ -208,6 +214,7 @@ def test_restarted_node_resumes_once_its_port_is_free(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
+@pytest.mark.integration
 def test_partial_role_change_exits_the_daemon(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario() -> None:
         crashed: list[str] = []

@@ -15,7 +15,10 @@ from tests.fakes.cluster_backend import FakeEngineClient
 from tests.support.until import until
 from tests.unit.node.swarm_of_nodes import Nodes, cluster_of, nodes, ready
 
-pytestmark = pytest.mark.skipif(shutil.which("docker") is None, reason="there is no docker CLI")
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.skipif(shutil.which("docker") is None, reason="there is no docker CLI"),
+]
 
 Docker = Callable[..., Awaitable[tuple[int, str]]]
 """Runs `docker` with the given arguments and stdin; returns (exit status, output)."""

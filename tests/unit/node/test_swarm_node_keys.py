@@ -23,6 +23,8 @@ from orchestrator.state.actions import BeginRootRotation, SetUnlockKey
 from tests.support.until import until
 from tests.unit.node.swarm_of_nodes import Nodes, cluster_of, nodes, ready
 
+pytestmark = pytest.mark.integration
+
 
 def run(directory: Path, scenario: Callable[[Nodes], Awaitable[None]]) -> None:
     async def bounded() -> None:

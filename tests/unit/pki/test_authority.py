@@ -116,27 +116,32 @@ def connect(server: NodeIdentity, client: ssl.SSLContext) -> PeerIdentity | None
     return asyncio.run(handshake(authority.server_context(server), client))
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("member", [MANAGER, WORKER], ids=["manager", "worker"])
 def test_server_identifies_the_member(member: NodeIdentity) -> None:
     seen = connect(MANAGER, authority.client_context(member))
     assert seen == PeerIdentity(member.node_id, member.role, "cluster-a")
 
 
+@pytest.mark.integration
 def test_client_without_a_certificate_connects_anonymously() -> None:
     assert connect(MANAGER, authority.anonymous_context(CLUSTER.ca_certificate)) is None
 
 
+@pytest.mark.integration
 def test_worker_cannot_pose_as_a_manager() -> None:
     with pytest.raises(ssl.SSLCertVerificationError, match="swarm-manager"):
         connect(WORKER, authority.client_context(MANAGER))
 
 
+@pytest.mark.integration
 def test_manager_of_another_cluster_is_not_trusted() -> None:
     foreign = authority.issue(OTHER, "node-m", NodeRole.MANAGER, NOW)
     with pytest.raises(ssl.SSLCertVerificationError):
         connect(foreign, authority.client_context(WORKER))
 
 
+@pytest.mark.integration
 def test_member_of_another_cluster_is_refused() -> None:
     foreign = authority.issue(OTHER, "node-w", NodeRole.WORKER, NOW)
     intruder = authority.client_context(replace(foreign, ca_pem=CLUSTER.ca_certificate))
@@ -144,12 +149,14 @@ def test_member_of_another_cluster_is_refused() -> None:
         connect(MANAGER, intruder)
 
 
+@pytest.mark.integration
 def test_expired_member_is_refused() -> None:
     expired = authority.issue(CLUSTER, "node-x", NodeRole.WORKER, NOW - ClusterSpec().node_certificate_expiry - 60)
     with pytest.raises((ssl.SSLError, ConnectionError)):
         connect(MANAGER, authority.client_context(expired))
 
 
+@pytest.mark.integration
 def test_old_tls_is_refused() -> None:
     old = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     old.check_hostname = False

@@ -47,6 +47,7 @@ STAGES = {
 ORDER = list(STAGES)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("manager", ORDER)
 @pytest.mark.parametrize("worker", ORDER)
 def test_nodes_one_step_apart_accept_each_other(manager: str, worker: str) -> None:
@@ -58,6 +59,7 @@ def test_nodes_one_step_apart_accept_each_other(manager: str, worker: str) -> No
     assert accept_each_other(one, issued(other[0], NodeRole.WORKER, other[1])) is expected
 
 
+@pytest.mark.integration
 def test_certificate_of_the_old_root_is_rejected_afterwards() -> None:
     assert not accept_each_other(issued(AFTER, NodeRole.MANAGER, AFTER), issued(BEFORE, NodeRole.WORKER, AFTER))
     assert not accept_each_other(issued(BEFORE, NodeRole.MANAGER, AFTER), issued(AFTER, NodeRole.WORKER, AFTER))
@@ -110,6 +112,7 @@ CURVE_KEY = ec.generate_private_key(ec.SECP384R1())
 RSA_KEY = rsa.generate_private_key(65537, 2048)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("key", [CURVE_KEY, RSA_KEY], ids=["EC", "RSA"])
 def test_user_provided_root_works(key: Key) -> None:
     certificate, key_pem = user_root(key)

@@ -27,6 +27,7 @@ def test_type_checkers_see_the_same_names_from_the_same_modules() -> None:
     assert exported == {name: f"pytest_swarm.{module}" for name, module in pytest_swarm._MODULE_OF.items()}
 
 
+@pytest.mark.integration
 def test_the_version_is_read_from_the_metadata_on_first_use() -> None:
     program = "import sys, pytest_swarm; print('importlib.metadata' in sys.modules, pytest_swarm.__version__)"
 

@@ -15,6 +15,8 @@ import pytest
 
 from tests.unit.pytest_swarm.ruler import CLASSES, KINDS_ON_FRESH_CONNECTIONS, measure
 
+pytestmark = pytest.mark.integration
+
 CONNECTIONS = pytest.mark.parametrize(
     "keep_alive", [False, pytest.param(True, marks=pytest.mark.soak)], ids=["fresh", "keep-alive"]
 )

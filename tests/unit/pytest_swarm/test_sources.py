@@ -31,6 +31,7 @@ def python(directory: Path, source: str) -> str:
     return result.stdout.strip()
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("name", ["workloads.packing", "workloads.blocking.image"])
 def test_a_moved_module_is_found_by_its_old_name(tmp_path: Path, name: str) -> None:
     assert python(tmp_path, f"import {name} as old; print(old.__name__)").startswith("pytest_swarm.cluster.images.")
@@ -42,6 +43,7 @@ def test_the_old_name_is_the_same_module() -> None:
     assert workloads.packing is sample_service
 
 
+@pytest.mark.integration
 def test_packages_of_the_users_own_come_first(tmp_path: Path) -> None:
     for name in ("orchestrator", "workloads"):
         (tmp_path / name).mkdir()

@@ -23,6 +23,7 @@ def test_wrong_key_cannot_decrypt() -> None:
         EntryCipher(secret_vault.new_key()).open(sealed)
 
 
+@pytest.mark.integration
 def test_journal_and_snapshot_contain_no_plaintext(tmp_path: Path) -> None:
     async def scenario(port: int) -> None:
         store = RaftStore("127.0.0.1", tmp_path, peer_tls(1), port=port, timing=TIMING, log_key=KEY)

@@ -19,6 +19,8 @@ from orchestrator.state.actions import RotateJoinTokens
 from tests.support.until import until as eventually
 from tests.unit.raft.group import TIMING, Group, force_snapshot, token, until, wait_for_token
 
+pytestmark = pytest.mark.integration
+
 
 def fill_disk(monkeypatch: pytest.MonkeyPatch, *numbers: int, left: int = 0) -> Callable[[], None]:
     """Fill these managers' disks, with `left` bytes free in their journals; returns a function that undoes it."""

@@ -16,6 +16,8 @@ from orchestrator.state.actions import RotateJoinTokens
 from orchestrator.state.codec import encode_state
 from tests.unit.raft.group import DEFAULT_TIMING, Group, force_snapshot, token, wait_caught_up, wait_for_token
 
+pytestmark = pytest.mark.integration
+
 
 @pytest.mark.parametrize("size", [1_000, 65_000, 66_000, 140_000, 1_000_000])
 def test_a_manager_joins_by_a_snapshot_of_any_size(tmp_path: Path, size: int) -> None:

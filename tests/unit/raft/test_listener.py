@@ -60,6 +60,7 @@ def run(directory: Path, scenario: Callable[[Group], Awaitable[None]]) -> None:
     asyncio.run(bounded())
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("prefix", GARBAGE.values(), ids=GARBAGE)
 def test_flooding_peer_is_disconnected_early(tmp_path: Path, prefix: bytes) -> None:
     async def scenario(group: Group) -> None:
@@ -72,6 +73,7 @@ def test_flooding_peer_is_disconnected_early(tmp_path: Path, prefix: bytes) -> N
     run(tmp_path, scenario)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("data", [b"", b"\x00", *GARBAGE.values()], ids=["silence", "a byte", *GARBAGE])
 def test_stalled_handshake_is_disconnected(tmp_path: Path, data: bytes) -> None:
     async def scenario(group: Group) -> None:
@@ -81,6 +83,7 @@ def test_stalled_handshake_is_disconnected(tmp_path: Path, data: bytes) -> None:
     run(tmp_path, scenario)
 
 
+@pytest.mark.integration
 def test_pending_connections_do_not_lock_out_managers(tmp_path: Path) -> None:
     async def scenario(group: Group) -> None:
         leader = await group.bootstrap()

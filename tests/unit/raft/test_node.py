@@ -23,6 +23,8 @@ from orchestrator.state.actions import CreateConfig, RotateJoinTokens, UpdateClu
 from orchestrator.state.codec import encode_state
 from tests.unit.raft.group import CREATE_CLUSTER, DEFAULT_TIMING, TIMING, Group, force_snapshot, token, until
 
+pytestmark = pytest.mark.integration
+
 
 def test_single_manager_becomes_leader_immediately(tmp_path: Path) -> None:
     slow_elections = replace(TIMING, election_timeout_min=20.0, election_timeout_max=30.0, connection_timeout=30.0)

@@ -10,6 +10,8 @@ from orchestrator.state.actions import RotateJoinTokens
 from orchestrator.state.codec import encode_state
 from tests.unit.raft.group import Group, force_snapshot, token, until, wait_caught_up, wait_for_leader, wait_for_token
 
+pytestmark = pytest.mark.integration
+
 
 @pytest.mark.parametrize("compacted", [False, True], ids=["log", "snapshot"])
 def test_follower_forces_a_new_cluster_with_the_whole_state(tmp_path: Path, compacted: bool) -> None:

@@ -22,6 +22,8 @@ from orchestrator.state.apply import HANDLERS
 from orchestrator.state.codec import encode_state
 from tests.unit.raft.group import TIMING, Group, token, until, wait_for_leader, wait_for_token
 
+pytestmark = pytest.mark.integration
+
 
 def test_three_managers_hold_the_same_state(tmp_path: Path) -> None:
     async def scenario() -> None:

@@ -64,6 +64,7 @@ def run(directory: Path, scenario: Callable[[Group], Awaitable[None]]) -> None:
     asyncio.run(bounded())
 
 
+@pytest.mark.integration
 def test_manager_at_its_own_address_is_accepted(tmp_path: Path) -> None:
     async def scenario(group: Group) -> None:
         assert not await is_rejected(group, peer_tls(2).client_context(), f"127.0.0.2:{group.port}")
@@ -71,6 +72,7 @@ def test_manager_at_its_own_address_is_accepted(tmp_path: Path) -> None:
     run(tmp_path, scenario)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("number", "role"),
     [(3, NodeRole.MANAGER), (9, NodeRole.MANAGER), (2, NodeRole.WORKER)],
@@ -83,6 +85,7 @@ def test_other_certificates_are_rejected(tmp_path: Path, number: int, role: Node
     run(tmp_path, scenario)
 
 
+@pytest.mark.integration
 def test_rejoined_machine_is_accepted_from_its_own_address(tmp_path: Path) -> None:
     """A manager that was offline does not know the new node yet, and must not reject it as leader."""
 
@@ -94,6 +97,7 @@ def test_rejoined_machine_is_accepted_from_its_own_address(tmp_path: Path) -> No
     run(tmp_path, scenario)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("first_message", ["readonly", "127.0.0.7:1", ["status"], {}], ids=repr)
 def test_first_message_must_be_a_known_address(tmp_path: Path, first_message: object) -> None:
     async def scenario(group: Group) -> None:
@@ -102,6 +106,7 @@ def test_first_message_must_be_a_known_address(tmp_path: Path, first_message: ob
     run(tmp_path, scenario)
 
 
+@pytest.mark.integration
 def test_peer_without_a_certificate_is_rejected(tmp_path: Path) -> None:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE

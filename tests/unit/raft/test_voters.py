@@ -15,6 +15,8 @@ from orchestrator.raft.voters import Voters
 from orchestrator.state.actions import RotateJoinTokens
 from tests.unit.raft.group import TIMING, Group, token, until, wait_caught_up, wait_for_leader, wait_for_token
 
+pytestmark = pytest.mark.integration
+
 
 def test_a_manager_that_cannot_be_reached_is_not_added(tmp_path: Path) -> None:
     async def scenario() -> None:

@@ -17,6 +17,8 @@ from tests.support.until import until
 from tests.unit.api.client import Api, manager, run
 from tests.unit.api.networks_engine import LOCAL, Engine, create
 
+pytestmark = pytest.mark.integration
+
 LISTED = {
     "Id": "c" * 64,
     "HostConfig": {"NetworkMode": "webnet"},

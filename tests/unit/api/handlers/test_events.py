@@ -48,6 +48,7 @@ def past(filters: str = "") -> list[dict[str, Any]]:
     return events
 
 
+@pytest.mark.integration
 def test_past_events_include_changed_attributes() -> None:
     events = [event for event in past() if event["Type"] == "node" and event["Actor"]["Attributes"]["name"] == "n2"]
     assert [event["Action"] for event in events] == ["create", "update", "update", "remove"]
@@ -60,6 +61,7 @@ def test_past_events_include_changed_attributes() -> None:
     assert (events[0]["scope"], events[0]["time"], events[0]["timeNano"]) == ("swarm", int(START), int(START * 10**9))
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("filters", "count"),
     [
@@ -76,6 +78,7 @@ def test_filters(filters: str, count: int) -> None:
     assert len(past(filters)) == count
 
 
+@pytest.mark.integration
 def test_noop_update_emits_an_event() -> None:
     """A second `docker stack deploy` of the same file makes such updates."""
     backend = single_node_cluster()
@@ -114,6 +117,7 @@ def test_internal_bookkeeping_emits_no_event() -> None:
     assert [event_of(changed) for changed in changes] == [None, None]
 
 
+@pytest.mark.integration
 def test_engine_and_cluster_events_are_merged() -> None:
     engine = FakeEngineClient(lines=[LOCAL])
 
@@ -141,6 +145,7 @@ def test_engine_and_cluster_events_are_merged() -> None:
     run(scenario, engine=engine)
 
 
+@pytest.mark.integration
 def test_worker_streams_only_engine_events() -> None:
     engine = FakeEngineClient(lines=[LOCAL])
     engine.stream_ends.set()
@@ -153,6 +158,7 @@ def test_worker_streams_only_engine_events() -> None:
     run(scenario, lifecycle=FakeLifecycle(), engine=engine)
 
 
+@pytest.mark.integration
 def test_invalid_query_is_rejected() -> None:
     async def scenario(api: Api) -> None:
         for params in ({"since": "yesterday"}, {"filters": "{"}):
@@ -161,6 +167,7 @@ def test_invalid_query_is_rejected() -> None:
     run(scenario)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("path", ["/events", "/services/web/logs?stdout=1&follow=1"])
 def test_client_disconnect_is_not_logged_as_a_failure(
     path: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
@@ -178,6 +185,7 @@ def test_client_disconnect_is_not_logged_as_a_failure(
     assert "request failed" not in caplog.text
 
 
+@pytest.mark.integration
 def test_client_disconnect_during_replay_unsubscribes(monkeypatch: pytest.MonkeyPatch) -> None:
     async def gone(response: web.StreamResponse, data: bytes) -> None:
         raise ConnectionResetError

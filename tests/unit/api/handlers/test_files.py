@@ -7,6 +7,8 @@ import pytest
 
 from tests.unit.api.client import Api, run
 
+pytestmark = pytest.mark.integration
+
 KINDS = ("secret", "config")
 DATA = base64.b64encode(b"s3same").decode()
 

@@ -18,6 +18,7 @@ from tests.unit.api.networks_engine import Engine, create
 NOW = 1_795_459_831.5
 
 
+@pytest.mark.integration
 def test_network_in_use_cannot_be_removed() -> None:
     async def scenario(api: Api) -> None:
         network_id = await create(api, "webnet")
@@ -32,6 +33,7 @@ def test_network_in_use_cannot_be_removed() -> None:
     run(scenario, engine=Engine())
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("can_forward", [True, False])
 def test_standalone_container_on_any_node_blocks_removal(can_forward: bool) -> None:
     backend = single_node_cluster()
@@ -52,6 +54,7 @@ def test_standalone_container_on_any_node_blocks_removal(can_forward: bool) -> N
     run(scenario, lifecycle=manager(backend), engine=Engine(), can_forward=can_forward)
 
 
+@pytest.mark.integration
 def test_prune_skips_bridges_and_networks_in_use() -> None:
     engine = Engine()
 
@@ -67,6 +70,7 @@ def test_prune_skips_bridges_and_networks_in_use() -> None:
     run(scenario, engine=engine)
 
 
+@pytest.mark.integration
 def test_prune_skips_networks_newer_than_until() -> None:
     backend = single_node_cluster()
 
@@ -81,6 +85,7 @@ def test_prune_skips_networks_newer_than_until() -> None:
     run(scenario, lifecycle=manager(backend), engine=Engine())
 
 
+@pytest.mark.integration
 def test_prune_on_a_follower_is_also_forwarded_to_the_leader() -> None:
     backend = single_node_cluster()
     backend.is_leader = False
@@ -118,6 +123,7 @@ def end_tasks(backend: FakeClusterBackend) -> None:
     backend.apply(act.RemoveNetwork(network.id))
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("name", "options"), [("new", FIXED), ("back", FIXED), ("back", {"Driver": "overlay"})])
 def test_create_waits_for_the_name_and_subnet_of_a_removed_network(name: str, options: dict[str, Any]) -> None:
     async def scenario(api: Api) -> None:
@@ -132,6 +138,7 @@ def test_create_waits_for_the_name_and_subnet_of_a_removed_network(name: str, op
     run(scenario, engine=Engine())
 
 
+@pytest.mark.integration
 def test_subnet_still_held_after_the_timeout_is_rejected_with_the_reason(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(networks, "SUBNET_RELEASE_TIMEOUT_S", 0.05)
 
@@ -144,6 +151,7 @@ def test_subnet_still_held_after_the_timeout_is_rejected_with_the_reason(monkeyp
     run(scenario, engine=Engine())
 
 
+@pytest.mark.integration
 def test_subnet_of_a_live_network_is_rejected_immediately() -> None:
     async def scenario(api: Api) -> None:
         await remove_with_a_task_that_ends(api)

@@ -29,6 +29,7 @@ def test_all_network_paths_are_handled_by_our_api(path: str, ours: bool) -> None
     assert is_swarm_path("GET", path) is ours
 
 
+@pytest.mark.integration
 def test_overlay_network_is_created_in_the_cluster() -> None:
     async def scenario(api: Api) -> None:
         network_id = await create(api, "webnet", Attachable=True, Labels={"a": "b"})
@@ -46,6 +47,7 @@ def test_overlay_network_is_created_in_the_cluster() -> None:
     run(scenario, engine=Engine())
 
 
+@pytest.mark.integration
 def test_other_networks_are_passed_to_the_engine() -> None:
     engine = Engine()
 
@@ -61,6 +63,7 @@ def test_other_networks_are_passed_to_the_engine() -> None:
     run(scenario, engine=engine)
 
 
+@pytest.mark.integration
 def test_overlay_network_is_rejected_outside_a_swarm() -> None:
     async def scenario(api: Api) -> None:
         status, response = await api.call("POST", "/networks/create", {"Name": "n", "Driver": "overlay"})
@@ -70,6 +73,7 @@ def test_overlay_network_is_rejected_outside_a_swarm() -> None:
     run(scenario, lifecycle=FakeLifecycle(), engine=Engine())
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("body", "status", "message"),
     [
@@ -124,6 +128,7 @@ def slow_cluster() -> FakeClusterBackend:
     return backend
 
 
+@pytest.mark.integration
 def test_concurrent_creates_get_distinct_subnets() -> None:
     async def scenario(api: Api) -> None:
         await asyncio.gather(*(create(api, f"n{number}") for number in range(8)))
@@ -134,6 +139,7 @@ def test_concurrent_creates_get_distinct_subnets() -> None:
     run(scenario, lifecycle=manager(slow_cluster()), engine=Engine())
 
 
+@pytest.mark.integration
 def test_only_one_concurrent_create_gets_a_requested_subnet() -> None:
     async def scenario(api: Api) -> None:
         wanted = {"Driver": "overlay", "IPAM": {"Config": [{"Subnet": "10.7.0.0/24"}]}}
@@ -146,6 +152,7 @@ def test_only_one_concurrent_create_gets_a_requested_subnet() -> None:
     run(scenario, lifecycle=manager(slow_cluster()), engine=Engine())
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("target", "status"), [("mine", 403), ("none", 404), ("ingress", 400), ("host", 501)])
 def test_services_join_only_cluster_networks(target: str, status: int) -> None:
     async def scenario(api: Api) -> None:
@@ -156,6 +163,7 @@ def test_services_join_only_cluster_networks(target: str, status: int) -> None:
     run(scenario, engine=Engine())
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("filters", "names"),
     [
@@ -178,6 +186,7 @@ def test_filters(filters: dict[str, list[str]], names: list[str]) -> None:
     run(scenario, engine=Engine())
 
 
+@pytest.mark.integration
 def test_node_local_networks_are_rejected_in_swarm_scope() -> None:
     async def scenario(api: Api) -> None:
         for name in ("host", "bridge"):
@@ -187,6 +196,7 @@ def test_node_local_networks_are_rejected_in_swarm_scope() -> None:
     run(scenario, engine=Engine())
 
 
+@pytest.mark.integration
 def test_local_name_takes_precedence_over_a_cluster_id_prefix() -> None:
     engine = Engine()
 
@@ -203,6 +213,7 @@ def test_local_name_takes_precedence_over_a_cluster_id_prefix() -> None:
     run(scenario, engine=engine)
 
 
+@pytest.mark.integration
 def test_bridge_is_shown_as_its_cluster_network() -> None:
     engine = Engine()
 
@@ -219,6 +230,7 @@ def test_bridge_is_shown_as_its_cluster_network() -> None:
     run(scenario, engine=engine)
 
 
+@pytest.mark.integration
 def test_containers_connect_only_to_attachable_networks() -> None:
     engine = Engine()
 
@@ -236,6 +248,7 @@ def test_containers_connect_only_to_attachable_networks() -> None:
     run(scenario, engine=engine)
 
 
+@pytest.mark.integration
 def test_containers_are_disconnected_from_any_network() -> None:
     """This includes task containers, which is how an operator isolates a task."""
     engine = Engine()
@@ -249,6 +262,7 @@ def test_containers_are_disconnected_from_any_network() -> None:
     run(scenario, engine=engine)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("path", "body", "status", "message"),
     [
@@ -277,6 +291,7 @@ def test_malformed_bodies_are_rejected_or_passed_to_the_engine(
     run(scenario, engine=engine)
 
 
+@pytest.mark.integration
 def test_worker_sees_its_attached_networks() -> None:
     attached = AttachedNetwork("n" * 25, "webnet", "10.0.1.0/24", 4097, "10.0.1.2", attachable=True, created_at=1.0)
     worker = FakeLifecycle(
@@ -293,6 +308,7 @@ def test_worker_sees_its_attached_networks() -> None:
     run(scenario, lifecycle=worker, engine=Engine())
 
 
+@pytest.mark.integration
 def test_follower_forwards_requests_that_it_cannot_serve() -> None:
     lifecycle = manager(single_node_cluster())
     backend = lifecycle.backend
@@ -312,6 +328,7 @@ def test_follower_forwards_requests_that_it_cannot_serve() -> None:
     run(scenario, lifecycle=lifecycle, engine=Engine())
 
 
+@pytest.mark.integration
 def test_docker_py_drives_networks(tmp_path: Path) -> None:
     lifecycle = FakeLifecycle()
     with served(lifecycle, tmp_path / "api.sock") as url:
@@ -350,6 +367,7 @@ def test_docker_py_drives_networks(tmp_path: Path) -> None:
         client.close()
 
 
+@pytest.mark.integration
 def test_manager_without_a_leader_fails_cluster_network_requests() -> None:
     """Networks may have been created or removed since the manager last had contact with a leader."""
     lifecycle = manager(single_node_cluster())

@@ -7,6 +7,8 @@ from orchestrator.state import actions as act
 from tests.fakes.cluster_backend import add_node, single_node_cluster
 from tests.unit.api.client import Api, manager, run
 
+pytestmark = pytest.mark.integration
+
 
 def test_list_shows_leader_and_manager_status() -> None:
     backend = single_node_cluster()

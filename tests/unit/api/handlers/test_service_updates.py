@@ -11,6 +11,8 @@ from tests.unit.api.client import IMAGE_SPEC, Api, run
 from tests.unit.api.handlers.test_services import RPC, published, template
 from tests.unit.api.served import run_tasks
 
+pytestmark = pytest.mark.integration
+
 
 def test_update_and_two_rollbacks() -> None:
     async def scenario(api: Api) -> None:

@@ -27,6 +27,7 @@ def published(port: int, mode: str = "ingress") -> dict[str, Any]:
     return {"EndpointSpec": {"Ports": [{"TargetPort": 80, "PublishedPort": port, "PublishMode": mode}]}}
 
 
+@pytest.mark.integration
 def test_create_and_inspect() -> None:
     async def scenario(api: Api) -> None:
         status, response = await api.call("POST", "/v1.45/services/create", IMAGE_SPEC)
@@ -45,6 +46,7 @@ def test_create_and_inspect() -> None:
     run(scenario)
 
 
+@pytest.mark.integration
 def test_create_and_update_warn_about_ineffective_settings() -> None:
     preferences = [{"Spread": {"SpreadDescriptor": "zone"}}]
     body = {**IMAGE_SPEC, "TaskTemplate": {**IMAGE_SPEC["TaskTemplate"], "Placement": {"Preferences": preferences}}}
@@ -58,6 +60,7 @@ def test_create_and_update_warn_about_ineffective_settings() -> None:
     run(scenario)
 
 
+@pytest.mark.integration
 def test_a_service_without_a_name_gets_one() -> None:
     async def scenario(api: Api) -> None:
         await api.create(Name="")
@@ -67,6 +70,7 @@ def test_a_service_without_a_name_gets_one() -> None:
     run(scenario)
 
 
+@pytest.mark.integration
 def test_inspect_shows_allocations_and_update_status() -> None:
     async def scenario(api: Api) -> None:
         service_id = await api.create(**published(0))
@@ -92,6 +96,7 @@ def test_inspect_shows_allocations_and_update_status() -> None:
     run(scenario)
 
 
+@pytest.mark.integration
 def test_list_with_status_and_filters() -> None:
     async def scenario(api: Api) -> None:
         await api.create(Mode={"Replicated": {"Replicas": 3}}, Labels={"tier": "front"})
@@ -118,6 +123,7 @@ def test_list_with_status_and_filters() -> None:
     run(scenario)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("container", "message"),
     [
@@ -142,6 +148,7 @@ def test_invalid_container_options(container: dict[str, Any], message: str) -> N
     run(scenario)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("changes", "status", "message"),
     [
@@ -188,6 +195,7 @@ def test_rejected_creations(changes: Any, status: int, message: str) -> None:
     run(scenario)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("mode", "words"), [("ingress", "an ingress port"), ("host", "a host-published port")])
 def test_a_published_port_belongs_to_one_service(mode: str, words: str) -> None:
     async def scenario(api: Api) -> None:
@@ -199,6 +207,7 @@ def test_a_published_port_belongs_to_one_service(mode: str, words: str) -> None:
     run(scenario)
 
 
+@pytest.mark.integration
 def test_services_share_a_host_port() -> None:
     async def scenario(api: Api) -> None:
         await api.create(**published(8080, "host"))
@@ -207,6 +216,7 @@ def test_services_share_a_host_port() -> None:
     run(scenario)
 
 
+@pytest.mark.integration
 def test_registry_credentials_are_stored_but_never_returned() -> None:
     async def scenario(api: Api) -> None:
         headers = {"X-Registry-Auth": "c2VjcmV0"}
@@ -220,6 +230,7 @@ def test_registry_credentials_are_stored_but_never_returned() -> None:
     run(scenario)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("call", ["create", "web/update?version={version}"])
 def test_non_base64_registry_credentials_are_rejected(call: str) -> None:
     async def scenario(api: Api) -> None:
@@ -232,6 +243,7 @@ def test_non_base64_registry_credentials_are_rejected(call: str) -> None:
     run(scenario)
 
 
+@pytest.mark.integration
 def test_remove() -> None:
     async def scenario(api: Api) -> None:
         service_id = await api.create()
@@ -243,6 +255,7 @@ def test_remove() -> None:
     run(scenario)
 
 
+@pytest.mark.integration
 def test_jobs_show_their_execution() -> None:
     backend = single_node_cluster()
 

@@ -15,6 +15,8 @@ from orchestrator.state.actions import FinishRootRotation
 from tests.fakes.cluster_backend import UNLOCK_KEY, FakeLifecycle, add_node, single_node_cluster
 from tests.unit.api.client import Api, manager, run
 
+pytestmark = pytest.mark.integration
+
 INIT = {"ListenAddr": "0.0.0.0:2377", "AdvertiseAddr": "127.0.0.1", "RemoteAddrs": None, "DefaultAddrPool": None}
 JOIN = {"ListenAddr": "0.0.0.0:2377", "RemoteAddrs": ["127.0.0.1:2377"], "JoinToken": "SWMTKN-1-x-y"}
 WORKER = FakeLifecycle(local=LocalNode(LocalNodeState.ACTIVE, "w"))

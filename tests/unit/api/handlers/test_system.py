@@ -1,9 +1,13 @@
 """`GET /debug/swarm`."""
 
+import pytest
+
 from orchestrator.model.consensus import ConsensusStatus, PeerStatus
 from orchestrator.model.network import NetworkConfiguration
 from tests.fakes.cluster_backend import FakeLifecycle
 from tests.unit.api.client import Api, run
+
+pytestmark = pytest.mark.integration
 
 STATUS = ConsensusStatus(
     address="10.0.0.1:2378",

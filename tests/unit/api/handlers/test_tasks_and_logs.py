@@ -14,6 +14,8 @@ from tests.fakes.cluster_backend import FakeClusterBackend, single_node_cluster
 from tests.unit.api.client import IMAGE_SPEC, Api, manager, run
 from tests.unit.api.served import run_tasks
 
+pytestmark = pytest.mark.integration
+
 
 def frames(data: bytes) -> list[tuple[int, str]]:
     found = []

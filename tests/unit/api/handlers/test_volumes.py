@@ -2,10 +2,14 @@
 
 from typing import Any
 
+import pytest
+
 from orchestrator.api.backend import LocalNode, LocalNodeState
 from orchestrator.model.docker import NOT_A_MANAGER
 from tests.fakes.cluster_backend import FakeEngineClient, FakeLifecycle
 from tests.unit.api.client import Api, run
+
+pytestmark = pytest.mark.integration
 
 CLUSTER_VOLUME: dict[str, Any] = {"Name": "v", "Driver": "csi", "ClusterVolumeSpec": {"AccessMode": {}}}
 UNSUPPORTED = {

@@ -20,6 +20,7 @@ def write(proc: Path, text: str) -> None:
     (folder / "tcp").write_text(HEADER + text)
 
 
+@pytest.mark.integration
 def test_own_process_is_read_from_the_kernel() -> None:
     connections = NamespaceConnections()
     with socket.create_server(("", 0)) as listener:

@@ -71,6 +71,7 @@ def test_hung_engine_does_not_block_port_claims(monkeypatch: pytest.MonkeyPatch)
     asyncio.run(scenario())
 
 
+@pytest.mark.integration
 def test_kernel_without_udp_diag_is_reported_once(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:

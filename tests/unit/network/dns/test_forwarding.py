@@ -17,6 +17,8 @@ from tests.unit.network.dns.name_server import (
     run,
 )
 
+pytestmark = pytest.mark.integration
+
 
 def test_query_is_forwarded_over_the_same_transport() -> None:
     async def test(rig: Rig) -> None:

@@ -60,6 +60,7 @@ def test_reused_address_is_tracked_again() -> None:
     assert recent.may_be_in_use(WEB, LONG_AFTER)
 
 
+@pytest.mark.integration
 def test_server_records_the_addresses_that_it_returns(monkeypatch: pytest.MonkeyPatch) -> None:
     async def test(rig: Rig) -> None:
         monkeypatch.setattr(clock, "monotonic", lambda: time.monotonic() + LONG_AFTER)

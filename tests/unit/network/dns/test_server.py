@@ -22,6 +22,7 @@ from tests.support.until import until
 from tests.unit.network.dns.name_server import GATEWAY, MANY, Rig, addresses, configuration, run
 
 
+@pytest.mark.integration
 def test_responds_over_udp_and_tcp() -> None:
     async def test(rig: Rig) -> None:
         for reply in (await rig.udp("web"), await rig.tcp("web")):
@@ -33,6 +34,7 @@ def test_responds_over_udp_and_tcp() -> None:
     run(test)
 
 
+@pytest.mark.integration
 def test_an_unknown_name_and_an_unknown_type() -> None:
     async def test(rig: Rig) -> None:
         assert (await rig.udp("nobody")).rcode() == dns.rcode.NXDOMAIN
@@ -43,6 +45,7 @@ def test_an_unknown_name_and_an_unknown_type() -> None:
     run(test)
 
 
+@pytest.mark.integration
 def test_addresses_are_shuffled() -> None:
     async def test(rig: Rig) -> None:
         firsts = [addresses(await rig.udp("tasks.web"))[0] for _ in range(60)]
@@ -52,6 +55,7 @@ def test_addresses_are_shuffled() -> None:
     run(test)
 
 
+@pytest.mark.integration
 def test_applied_configuration_takes_effect_immediately() -> None:
     async def test(rig: Rig) -> None:
         await rig.server.apply(configuration(2, web=("10.0.1.7",)))
@@ -61,6 +65,7 @@ def test_applied_configuration_takes_effect_immediately() -> None:
     run(test)
 
 
+@pytest.mark.integration
 def test_a_network_that_is_gone_is_not_listened_on() -> None:
     async def test(rig: Rig) -> None:
         await rig.server.apply(NetworkConfiguration(2))
@@ -72,6 +77,7 @@ def test_a_network_that_is_gone_is_not_listened_on() -> None:
     run(test)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("payload", "most"), [(None, 512), (1232, 1232), (4096, 1232)])
 def test_long_response_is_truncated_over_udp_and_complete_over_tcp(payload: int | None, most: int) -> None:
     async def test(rig: Rig) -> None:
@@ -86,6 +92,7 @@ def test_long_response_is_truncated_over_udp_and_complete_over_tcp(payload: int 
     run(test)
 
 
+@pytest.mark.integration
 def test_unknown_edns_version_gets_badvers() -> None:
     async def test(rig: Rig) -> None:
         assert (await rig.udp("web", use_edns=1)).rcode() == dns.rcode.BADVERS
@@ -93,6 +100,7 @@ def test_unknown_edns_version_gets_badvers() -> None:
     run(test)
 
 
+@pytest.mark.integration
 def test_one_client_has_a_limit_of_its_own() -> None:
     async def test(rig: Rig) -> None:
         writers = []
@@ -107,6 +115,7 @@ def test_one_client_has_a_limit_of_its_own() -> None:
     run(test, MAX_CONNECTIONS_PER_CLIENT=1)
 
 
+@pytest.mark.integration
 def test_idle_and_surplus_connections_are_closed() -> None:
     async def test(rig: Rig) -> None:
         first = await asyncio.open_connection(GATEWAY, rig.port)
@@ -119,6 +128,7 @@ def test_idle_and_surplus_connections_are_closed() -> None:
     run(test, MAX_CONNECTIONS=1, IDLE_TIMEOUT_S=0)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("data", [b"", b"x", b"\xff\xff" + bytes(20), b"\x00\x0cabc"])
 def test_garbage_on_a_connection_ends_it_and_nothing_else(data: bytes) -> None:
     async def test(rig: Rig) -> None:
@@ -132,6 +142,7 @@ def test_garbage_on_a_connection_ends_it_and_nothing_else(data: bytes) -> None:
     run(test)
 
 
+@pytest.mark.integration
 def test_garbage_in_datagrams_is_refused_or_dropped() -> None:
     async def test(rig: Rig) -> None:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
@@ -155,6 +166,7 @@ def test_reading_garbage_ends_in_a_question_or_malformed(data: bytes) -> None:
         assert reply[2] & 0x80
 
 
+@pytest.mark.integration
 def test_task_nameservers_are_the_gateways_of_its_networks() -> None:
     async def test(rig: Rig) -> None:
         attachments = (NetworkAttachment("mesh", "10.0.0.9"), NetworkAttachment("net1", "10.0.1.9"))
@@ -164,6 +176,7 @@ def test_task_nameservers_are_the_gateways_of_its_networks() -> None:
     run(test)
 
 
+@pytest.mark.integration
 def test_port_in_use_does_not_block_apply(caplog: pytest.LogCaptureFixture) -> None:
     async def test(rig: Rig) -> None:
         second = NameServer(Forwarder(tuple))
@@ -177,6 +190,7 @@ def test_port_in_use_does_not_block_apply(caplog: pytest.LogCaptureFixture) -> N
     run(test)
 
 
+@pytest.mark.integration
 def test_closing_the_server_closes_connections_without_logging(caplog: pytest.LogCaptureFixture) -> None:
     async def test(rig: Rig) -> None:
         reader, writer = await asyncio.open_connection(GATEWAY, rig.port)
@@ -189,6 +203,7 @@ def test_closing_the_server_closes_connections_without_logging(caplog: pytest.Lo
     assert caplog.messages == []
 
 
+@pytest.mark.integration
 def test_server_does_not_listen_on_an_unavailable_network() -> None:
     async def test(rig: Rig) -> None:
         await rig.server.apply(configuration(), unavailable={"net1"})

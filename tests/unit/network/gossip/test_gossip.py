@@ -17,6 +17,8 @@ from orchestrator.network.gossip.messages import MAX_DATAGRAM_BYTES, NONCE_BYTES
 from tests.support.reserved_port import reserved_port
 from tests.support.until import until
 
+pytestmark = pytest.mark.integration
+
 DEADLINE_S = 20.0
 KEYRING = Keyring("cluster", ("first",))
 NEXT = Keyring("cluster", ("first", "second"))

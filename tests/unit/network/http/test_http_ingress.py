@@ -8,6 +8,8 @@ from collections.abc import Callable, Coroutine
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from orchestrator.model.http_ingress import HttpPort
 from orchestrator.model.network import Endpoint, LoadBalancedService, NetworkConfiguration
 from orchestrator.model.replacing import replace
@@ -15,6 +17,8 @@ from orchestrator.model.service import PortConfig
 from orchestrator.network.http.http_ingress import HaproxyProcess, HttpIngress
 from orchestrator.supervision import FAILING
 from tests.unit.network.http.fake_haproxy import Haproxy
+
+pytestmark = pytest.mark.integration
 
 ENDPOINTS = tuple(Endpoint(f"t{number}", f"web.{number}", "n1", f"10.0.0.{number}") for number in (1, 2))
 WEB = LoadBalancedService("s", "web", (PortConfig(80, 8080),), ENDPOINTS, http_ports=(HttpPort(8080),))

@@ -10,6 +10,8 @@ from orchestrator.network.overlay import overlay
 from orchestrator.network.overlay.overlay import Devices, Overlay
 from orchestrator.network.overlay.overlay_rules import Tunnel, TunnelChanges, bridge_name
 
+pytestmark = pytest.mark.integration
+
 FRONT = AttachedNetwork("front0000", "front", vni=4097, subnet="10.0.1.0/24", gateway="10.0.1.2")
 BACK = AttachedNetwork("back00000", "back", vni=4098, subnet="10.0.2.0/24", gateway="10.0.2.2")
 

@@ -53,6 +53,7 @@ def installed(tmp_path: Path) -> None:
     (folder / "swarm-rollout").chmod(0o755)
 
 
+@pytest.mark.integration
 @pytest.mark.usefixtures("installed")
 def test_a_passing_run_prints_two_lines_and_writes_the_step_summary(tmp_path: Path) -> None:
     with scripted_server(shop) as server:
@@ -70,6 +71,7 @@ def test_a_passing_run_prints_two_lines_and_writes_the_step_summary(tmp_path: Pa
     assert (tmp_path / "swarm-report/report.html").exists()
 
 
+@pytest.mark.integration
 @pytest.mark.usefixtures("installed")
 def test_losses_fail_the_step_and_are_undone(tmp_path: Path) -> None:
     bad = tmp_path / "it's bad"
@@ -93,6 +95,7 @@ def test_losses_fail_the_step_and_are_undone(tmp_path: Path) -> None:
     assert (tmp_path / "the report/summary.json").exists()
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("options", "extras"), [("--rate=5", "http2"), ("--rate=5\n--explore", "http2,browser")])
 def test_playwright_is_installed_only_to_explore(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, options: str, extras: str
@@ -114,6 +117,7 @@ def test_nothing_that_users_type_is_pasted_into_a_script() -> None:
     assert set(DEPLOY["env"].values()) == {f"${{{{ inputs.{name} }}}}" for name in ACTION["inputs"]}
 
 
+@pytest.mark.integration
 def test_a_runner_without_a_recent_python_gets_advice(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     old = tmp_path / "python3"
     old.write_text("#!/bin/sh\nexit 1\n")

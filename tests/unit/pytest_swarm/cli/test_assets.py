@@ -67,6 +67,7 @@ def watch(
     return status, run, server.seen
 
 
+@pytest.mark.integration
 def test_a_script_that_the_old_version_lacks_is_a_loss_of_its_own_kind(capfd: pytest.CaptureFixture[str]) -> None:
     shop = Shop(late=3)
     status, run, seen = watch(shop, "--contains", "<script", wait=UNTIL_SERVED)
@@ -91,6 +92,7 @@ def test_a_script_that_the_old_version_lacks_is_a_loss_of_its_own_kind(capfd: py
     assert "; the page's assets; no other host is contacted\n" in stderr
 
 
+@pytest.mark.integration
 def test_the_deploy_waits_until_the_first_pages_assets_are_known() -> None:
     shop = Shop(late=0)
 
@@ -105,6 +107,7 @@ def test_the_deploy_waits_until_the_first_pages_assets_are_known() -> None:
     assert "already missing before the change, and not counted: /gone.png" in run["unproven"]
 
 
+@pytest.mark.integration
 def test_a_tab_that_was_left_open_lacks_the_old_script_permanently(capfd: pytest.CaptureFixture[str]) -> None:
     shop = Shop(late=0, forgets=True)
     status, run, _ = watch(shop, wait=UNTIL_SERVED.replace("served", "missed"))

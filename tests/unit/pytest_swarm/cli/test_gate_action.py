@@ -82,6 +82,7 @@ def pull_request(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
     return base
 
 
+@pytest.mark.integration
 def test_a_test_finds_the_base_branch_and_its_submodules(pull_request: str) -> None:
     Path("backend").mkdir()
     for _ in range(2):  # the second time, the clone is complete and has the branch
@@ -94,6 +95,7 @@ def test_a_test_finds_the_base_branch_and_its_submodules(pull_request: str) -> N
     assert git(Path.cwd(), "status", "--porcelain") == ""
 
 
+@pytest.mark.integration
 @pytest.mark.usefixtures("pull_request")
 def test_a_failed_fetch_does_not_stop_tests_that_need_no_history(tmp_path: Path) -> None:
     (tmp_path / "shop").rename(tmp_path / "gone")
@@ -104,6 +106,7 @@ def test_a_failed_fetch_does_not_stop_tests_that_need_no_history(tmp_path: Path)
     assert ended.stdout.startswith("::warning::the history could not be fetched")
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("on_default_branch", "saved", "expected"),
     [("true", "main", ("main", None)), ("false", "main", (None, "main")), ("false", "other", (None, None))],
@@ -125,6 +128,7 @@ def test_pytest_gets_the_inputs_and_decides_the_status(
     assert Path("outputs").exists() is bool(options.save)
 
 
+@pytest.mark.integration
 def test_a_runner_without_a_recent_python_gets_advice(monkeypatch: pytest.MonkeyPatch) -> None:
     replace_program("python", "exit 1", monkeypatch)
 
@@ -134,6 +138,7 @@ def test_a_runner_without_a_recent_python_gets_advice(monkeypatch: pytest.Monkey
     assert "put actions/setup-python before it" in ended.stdout
 
 
+@pytest.mark.integration
 def test_a_project_in_a_subfolder_is_installed_and_tested_there(monkeypatch: pytest.MonkeyPatch) -> None:
     replace_program("python", 'echo "$@" >> calls', monkeypatch)
     Path("backend").mkdir()
@@ -146,6 +151,7 @@ def test_a_project_in_a_subfolder_is_installed_and_tested_there(monkeypatch: pyt
     assert all("inputs.working-directory" in step["with"]["path"] for step in ACTION["runs"]["steps"] if "with" in step)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("status", "notices"), [(0, 0), (1, 1)])
 def test_the_job_goes_on_without_ipvs(monkeypatch: pytest.MonkeyPatch, status: int, notices: int) -> None:
     replace_program("sudo", f"exit {status}", monkeypatch)
@@ -156,6 +162,7 @@ def test_the_job_goes_on_without_ipvs(monkeypatch: pytest.MonkeyPatch, status: i
     assert ended.stdout.count("::notice::ip_vs was not loaded") == notices
 
 
+@pytest.mark.integration
 def test_a_profile_that_stays_loaded_does_not_stop_the_job(monkeypatch: pytest.MonkeyPatch) -> None:
     step = "Unload MySQL's AppArmor profile"
     replace_program("sudo", "exit 254", monkeypatch)
@@ -169,6 +176,7 @@ def test_a_profile_that_stays_loaded_does_not_stop_the_job(monkeypatch: pytest.M
     assert ended.stdout.startswith("::notice::profile was not unloaded")
 
 
+@pytest.mark.integration
 def test_the_rules_of_another_repository_drop_no_source_of_a_copy(tmp_path: Path) -> None:
     sources = ["pytest_swarm/cluster/logs/a.py", "pytest_swarm/cli/release/a.py", "pytest_swarm/report/a.min.js"]
     copy = tmp_path / ".github/swarm-rollout"

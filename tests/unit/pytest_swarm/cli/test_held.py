@@ -17,6 +17,8 @@ from pytest_swarm.cli.main import main
 from tests.support.printed import unwrapped
 from tests.unit.pytest_swarm.cli.visited_server import Reply, VisitedServer, visited_server
 
+pytestmark = pytest.mark.integration
+
 
 def watch(port: int, *options: str, path: str = "/cable?token=secret", scheme: str = "http") -> int:
     """Watch a command that creates the file `begun` and then runs for a second.

@@ -11,6 +11,8 @@ from tests.support.until import wait_until
 from tests.unit.pytest_swarm.cli.http2_server import Http2Server, http2_server
 from tests.unit.pytest_swarm.cli.test_held import once_begun, the_run
 
+pytestmark = pytest.mark.integration
+
 GRPC = ("--header", "Content-Type: application/grpc", "--data", "item")
 
 

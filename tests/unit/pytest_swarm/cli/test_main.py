@@ -40,6 +40,7 @@ def test_a_wrong_argument_is_a_usage_error(words: str, complaint: str, capsys: p
     assert complaint in capsys.readouterr().err
 
 
+@pytest.mark.integration
 def test_a_check_does_not_import_pytest() -> None:
     """Importing pytest takes as long as all other imports of the command together."""
     program = "import sys, pytest_swarm.cli.release.check, pytest_swarm.cli.watch; print('_pytest' in sys.modules)"

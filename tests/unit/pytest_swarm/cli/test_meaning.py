@@ -14,6 +14,8 @@ from pytest_swarm.cli.main import main
 from tests.support.printed import unwrapped
 from tests.unit.pytest_swarm.cli.visited_server import Reply, visited_server
 
+pytestmark = pytest.mark.integration
+
 KEY = "OpenSesameQuietly"
 JAVASCRIPT = (200, "text/javascript", "x")
 

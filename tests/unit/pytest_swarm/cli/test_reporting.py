@@ -64,6 +64,7 @@ def test_a_check_without_a_result_writes_what_it_printed() -> None:
     assert (reports.write(UNPROVEN), messages("error")) == (UNPROVEN, ["unproven: no request was recorded"])
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("options", "message"),
     [

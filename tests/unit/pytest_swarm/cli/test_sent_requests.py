@@ -69,6 +69,7 @@ def ipv6() -> None:
         pytest.skip("this machine has no ::1")
 
 
+@pytest.mark.integration
 @pytest.mark.usefixtures("ipv6")
 def test_slow_uploads_follow_a_service_to_its_other_address(monkeypatch: pytest.MonkeyPatch) -> None:
     look_up = socket.getaddrinfo
@@ -95,6 +96,7 @@ def test_slow_uploads_follow_a_service_to_its_other_address(monkeypatch: pytest.
     assert all(each["sent"] - each["connected"] >= 0.24 for each in records()[1:] if each["sent"])
 
 
+@pytest.mark.integration
 def test_a_refusal_at_both_addresses_is_a_loss() -> None:
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
@@ -103,6 +105,7 @@ def test_a_refusal_at_both_addresses_is_a_loss() -> None:
             assert (record.request_class, record.error) == ("refused", "ECONNREFUSED")
 
 
+@pytest.mark.integration
 def test_another_server_of_the_same_ip_version_is_not_tried() -> None:
     with shop("127.0.0.1") as server:
         record = SingleShotClient("u", Settings()).send("r1", "127.0.0.2|127.0.0.1", server.server_port, method="POST")
@@ -123,6 +126,7 @@ def test_an_empty_file_is_posted() -> None:
         assert (settings.method, settings.body) == ("POST", b"")
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("options", "message"),
     [

@@ -17,6 +17,8 @@ from tests.support.printed import unwrapped
 from tests.unit.pytest_swarm.cli.test_held import once_begun, the_run
 from tests.unit.pytest_swarm.scripted_server import on_a_thread
 
+pytestmark = pytest.mark.integration
+
 
 class EventServer:
     """Sends an event every 50 ms on each connection until it is cut; `open` has the remaining connections."""

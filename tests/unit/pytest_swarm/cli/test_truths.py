@@ -35,6 +35,7 @@ def in_turn(*replies: Reply) -> Callable[[str], Reply]:
     return lambda _: next(turns)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("script", "complaint"),
     [
@@ -63,6 +64,7 @@ def test_no_deploy_starts_if_the_run_would_prove_nothing(
     assert not Path("updated").exists()
 
 
+@pytest.mark.integration
 def test_errors_of_a_starting_service_are_tolerated() -> None:
     replies = itertools.chain([(500, "", "")] * 12, itertools.repeat(OK))
     with visited_server(lambda _: (200, "", "new") if Path("new").exists() else next(replies)) as server:
@@ -71,6 +73,7 @@ def test_errors_of_a_starting_service_are_tolerated() -> None:
     assert the_run()["lost"] == 0
 
 
+@pytest.mark.integration
 def test_a_redirect_within_the_origin_is_followed(capfd: pytest.CaptureFixture[str]) -> None:
     def script(path: str) -> Reply:
         return (302, "", "/login?next=/") if path == "/" else (200, "", f"version {1 + Path('new').exists()}")
@@ -82,6 +85,7 @@ def test_a_redirect_within_the_origin_is_followed(capfd: pytest.CaptureFixture[s
     assert "note: following the redirect from / to /login\n" in capfd.readouterr().err
 
 
+@pytest.mark.integration
 def test_a_command_that_changes_nothing_proves_nothing(capfd: pytest.CaptureFixture[str]) -> None:
     with visited_server(lambda _: OK) as server:
         assert watch(server.port, "true") == 6
@@ -107,6 +111,7 @@ def test_an_unchanged_version_is_named(capfd: pytest.CaptureFixture[str]) -> Non
     assert "raise --after, such as to 60s; all responses name version 7. " in unwrapped(capfd.readouterr().out)
 
 
+@pytest.mark.integration
 def test_a_deploy_that_outlasts_the_run_proves_nothing(capfd: pytest.CaptureFixture[str]) -> None:
     old_and_new = in_turn((200, "", "version 1"), (200, "", "version 2"))
     with visited_server(lambda path: old_and_new(path) if Path("new").exists() else (200, "", "version 1")) as server:
@@ -134,6 +139,7 @@ def test_a_hang_is_reported_as_downtime_although_nothing_is_lost(capfd: pytest.C
     assert (output + errors).count("downtime: ") == 1
 
 
+@pytest.mark.integration
 def test_a_service_that_stays_down_is_reported(capfd: pytest.CaptureFixture[str]) -> None:
     def script(_: str) -> Reply:
         if Path("gone").exists():

@@ -38,6 +38,7 @@ def the_run() -> dict[str, Any]:
     return run
 
 
+@pytest.mark.integration
 def test_each_planted_fault_is_counted_once(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
     has_begun = tmp_path / "begun"
     planted: Iterator[str] = iter(PLANTED)
@@ -67,6 +68,7 @@ def test_each_planted_fault_is_counted_once(tmp_path: Path, capfd: pytest.Captur
     )
 
 
+@pytest.mark.integration
 def test_a_service_that_loses_nothing(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
     with scripted_server(lambda _: "newer" if Path("new").exists() else "ok") as server:
         deploy = ["sh", "-c", 'touch new; sleep 0.5; echo "$@"', "--", "--", "-x", "deployed"]
@@ -92,6 +94,7 @@ def test_a_service_that_loses_nothing(tmp_path: Path, capfd: pytest.CaptureFixtu
     assert case.find("properties/property[@name='swarm.load1.lost']") is not None
 
 
+@pytest.mark.integration
 def test_refused_requests_are_counted_exactly(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
     """The service is down for 10 ms ten times: each request that it did not serve is lost, and nothing else.
 
@@ -153,6 +156,7 @@ class Restarting:
             connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\nok")
 
 
+@pytest.mark.integration
 def test_the_deploy_does_not_run_if_the_url_does_not_respond(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(pytest_swarm.load.generator, "warm_up_timeout", lambda records, has_locustfile: 0.1)
     with refusing_port() as port:

@@ -17,6 +17,8 @@ from pytest_swarm.watch.url_target import KEEP_ALIVE_EVERY
 from tests.support.printed import unwrapped
 from tests.unit.pytest_swarm.scripted_server import scripted_server
 
+pytestmark = pytest.mark.integration
+
 
 class Closing:
     """Closes a few keep-alive connections `after` seconds after a request arrives."""

@@ -116,6 +116,7 @@ def run_tests(pytester: pytest.Pytester, tests: str, *options: str) -> pytest.Ru
     return pytester.runpytest_inprocess(*plugins, *options)
 
 
+@pytest.mark.integration
 def test_the_outcome_of_each_deploy_reaches_pytest_and_the_reports(pytester: pytest.Pytester) -> None:
     result = run_tests(pytester, DEPLOYS, "--swarm-report-dir=out", "--junitxml=junit.xml")
 
@@ -138,10 +139,12 @@ def test_the_outcome_of_each_deploy_reaches_pytest_and_the_reports(pytester: pyt
     }
 
 
+@pytest.mark.integration
 def test_an_exception_in_the_body_ends_the_load_with_its_result(pytester: pytest.Pytester) -> None:
     run_tests(pytester, FAILING_BODY).assert_outcomes(passed=1)
 
 
+@pytest.mark.integration
 def test_a_bad_keyword_gives_one_line_in_keyword_spelling(pytester: pytest.Pytester) -> None:
     messages = {
         "rate=0": "rate is 0: expected 1 to 1000 requests per second",
@@ -162,6 +165,7 @@ def test_a_bad_keyword_gives_one_line_in_keyword_spelling(pytester: pytest.Pytes
     assert errors == list(messages.values())
 
 
+@pytest.mark.integration
 def test_a_raised_rate_drops_after_the_request_limit(
     pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch
 ) -> None:

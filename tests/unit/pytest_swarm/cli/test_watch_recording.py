@@ -17,6 +17,7 @@ from swarm_loadgen.routes import Routes
 from tests.unit.pytest_swarm.function_server import Received, Reply, function_server
 
 
+@pytest.mark.integration
 def test_a_url_that_leads_to_another_origin_is_refused_before_the_recording(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -42,6 +43,7 @@ def test_the_load_masks_secrets_that_none_of_its_routes_has() -> None:
     assert "horse" not in repr((settings, config))
 
 
+@pytest.mark.integration
 def test_a_signal_ends_the_replay_and_the_verdict_is_still_reported(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -27,6 +27,8 @@ from pytest_swarm.load.launcher import ProcessLauncher
 from tests.support.printed import unwrapped
 from tests.support.until import wait_until
 
+pytestmark = pytest.mark.integration
+
 PAGE = {"Content-Type": "text/html"}
 JSON = {"Content-Type": "application/json"}
 SHOP = (200, PAGE, "<title>Shop</title>")

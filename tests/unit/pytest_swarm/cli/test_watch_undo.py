@@ -35,6 +35,7 @@ def operations() -> list[str]:
     return [each["name"] for each in run["operations"]]
 
 
+@pytest.mark.integration
 def test_a_bad_update_is_ended_and_undone(capfd: pytest.CaptureFixture[str]) -> None:
     """The undo starts only after the whole update has stopped, including the processes that its script started."""
     step = "sh -c 'echo $$ > step; touch bad; exec sleep 61'; touch next-step"
@@ -63,6 +64,7 @@ def test_an_update_that_fails_only_later_is_undone_too(capfd: pytest.CaptureFixt
     assert "the service has not recovered: " in output
 
 
+@pytest.mark.integration
 def test_a_limit_that_was_not_measured_fails_the_run_without_a_rollback(capfd: pytest.CaptureFixture[str]) -> None:
     assert watch("touch undone", "true", "--loss-budget", "lost=0,p99=10s,duplicates=0") == 1
     assert not Path("undone").exists()
@@ -70,6 +72,7 @@ def test_a_limit_that_was_not_measured_fails_the_run_without_a_rollback(capfd: p
     assert "duplicates: allowed 0, not measured" in capfd.readouterr().out
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("budget", "command"),
     [pytest.param("p50=0.000001", "true", marks=pytest.mark.weekly), ("ratio=0.1", "sleep 0.3; touch bad")],
@@ -79,6 +82,7 @@ def test_a_limit_that_more_requests_may_fix_is_judged_at_the_end(budget: str, co
     assert Path("undone").exists()
 
 
+@pytest.mark.integration
 def test_the_wait_for_the_last_responses_is_no_gap() -> None:
     limits = ("--loss-budget", "longest_gap=2.5s", "--timeout", "4s")
     watch("touch undone", "touch stuck", *limits)
@@ -86,12 +90,14 @@ def test_the_wait_for_the_last_responses_is_no_gap() -> None:
     assert not Path("undone").exists()
 
 
+@pytest.mark.integration
 def test_an_undo_that_hangs_is_terminated(monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]) -> None:
     monkeypatch.setattr(undo_command, "TIMEOUT_SECONDS", 0.2)
     assert watch("sleep 620", "touch bad") == 1
     assert "; `sleep` timed out and was terminated after " in unwrapped(capfd.readouterr().out)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("undo", "status", "complaint"),
     [
@@ -114,6 +120,7 @@ def test_an_undo_that_cannot_run_is_found_before_anything_is_updated(
     assert not Path("updated").exists()
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("undo", ["cd / && ls", "(exit 0)", "if true; then ls; fi", "A=1 ls", "$HOME/x", "! ls # it's"])
 def test_a_valid_shell_command_is_accepted(undo: str) -> None:
     undo_command.require_shell_command(undo)
@@ -135,6 +142,7 @@ def test_an_undo_that_names_no_version_is_recognised(undo: str, is_relative: boo
     assert undo_command.names_no_version(undo) == is_relative
 
 
+@pytest.mark.integration
 def test_a_step_that_starts_while_the_deploy_is_ended_is_ended_too() -> None:
     trap = "trap 'sleep 60 & echo $! > late; exit' TERM"
     deploy = RunningCommand(["sh", "-c", f"{trap}; touch begun; while :; do sleep 0.05; done"])

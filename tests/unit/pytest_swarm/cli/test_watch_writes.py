@@ -19,6 +19,8 @@ from pytest_swarm.cli.main import main
 from tests.support.printed import unwrapped
 from tests.unit.pytest_swarm.function_server import Received, Reply, function_server
 
+pytestmark = pytest.mark.integration
+
 BEGUN = Path("begun")
 MIGRATE_A_COPY = """
 import os, sqlite3, time

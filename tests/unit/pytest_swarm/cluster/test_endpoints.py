@@ -141,18 +141,21 @@ def version_response(endpoint: Endpoint) -> dict[str, Any]:
         client.close()
 
 
+@pytest.mark.integration
 def test_tls_is_configured_by_the_environment_as_for_docker(secure_url: str, certificates: Path) -> None:
     environment = {"DOCKER_TLS_VERIFY": "1", "DOCKER_CERT_PATH": str(certificates)}
 
     assert version_response(endpoint_of_host(secure_url, environment))["Path"] == "/v1.45/version"
 
 
+@pytest.mark.integration
 def test_tls_is_configured_by_a_context(secure_url: str, certificates: Path, tmp_path: Path) -> None:
     endpoint = endpoint_of_context("staging", context_with(tmp_path, secure_url, certificates))
 
     assert version_response(endpoint)["Path"] == "/v1.45/version"
 
 
+@pytest.mark.integration
 @pytest.mark.filterwarnings("ignore::urllib3.exceptions.InsecureRequestWarning")
 def test_a_context_may_skip_the_verification(secure_url: str, certificates: Path, tmp_path: Path) -> None:
     untrusted = tmp_path / "untrusted"
@@ -165,6 +168,7 @@ def test_a_context_may_skip_the_verification(secure_url: str, certificates: Path
     assert version_response(endpoint)["Path"] == "/v1.45/version"
 
 
+@pytest.mark.integration
 def test_a_server_that_requires_tls_is_named_as_such(secure_url: str) -> None:
     with pytest.raises(NoSwarm, match="DOCKER_TLS_VERIFY=1") as refused:
         open_client(endpoint_of_host(secure_url, {}))
@@ -202,6 +206,7 @@ def logins(server: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> P
     return log
 
 
+@pytest.mark.integration
 def test_the_user_s_own_ssh_logs_in_once(logins: Path, server: Server) -> None:
     client = open_client(endpoint_of_host("ssh://me@staging:2222", {}))
     for _ in range(3):
@@ -213,6 +218,7 @@ def test_the_user_s_own_ssh_logs_in_once(logins: Path, server: Server) -> None:
     assert server.connections == 1
 
 
+@pytest.mark.integration
 def test_the_error_of_ssh_is_reported(logins: Path) -> None:
     with pytest.raises(NoSwarm) as refused:
         open_client(endpoint_of_host("ssh://nobody@staging", {}))

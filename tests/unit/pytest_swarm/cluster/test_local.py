@@ -12,6 +12,8 @@ from pytest_swarm.cluster.faults.fault import Kind
 from pytest_swarm.cluster.lifecycle.boot import Booted, BootTimes
 from pytest_swarm.cluster.local import Cluster
 
+pytestmark = pytest.mark.integration
+
 
 class Service:
     """A service whose removal may fail."""

@@ -10,6 +10,8 @@ import pytest
 
 from tests.support.wheel import unpack_wheel
 
+pytestmark = pytest.mark.integration
+
 
 @pytest.fixture(scope="module")
 def installed(tmp_path_factory: pytest.TempPathFactory) -> Path:

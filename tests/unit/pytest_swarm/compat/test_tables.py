@@ -63,6 +63,7 @@ def earlier_names() -> Iterator[tuple[str, list[str]]]:
                     yield module, names + constants_in(source)
 
 
+@pytest.mark.integration
 def test_every_old_name_and_every_alias_can_be_imported() -> None:
     modules = [*earlier_names(), *((module, list(names)) for module, names in RENAMED.items())]
     assert len(modules) > 300

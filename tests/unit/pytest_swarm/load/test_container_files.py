@@ -7,6 +7,8 @@ import sys
 import tarfile
 from pathlib import Path
 
+import pytest
+
 from pytest_swarm.cluster.images.locust import GENERATOR_MOUNT, generator_files
 from pytest_swarm.load.container_files import archive_of
 from tests.support.archives import extract
@@ -22,6 +24,7 @@ def test_links_are_followed_and_missing_files_left_out(tmp_path: Path) -> None:
     assert members == [("user/link", True), ("results", False)]
 
 
+@pytest.mark.integration
 def test_the_container_s_code_needs_nothing_else_of_the_plugin(tmp_path: Path) -> None:
     with archive_of(generator_files(), {}) as file:
         extract(file.read(), tmp_path)

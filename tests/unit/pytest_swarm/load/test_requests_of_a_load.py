@@ -20,6 +20,8 @@ from swarm_loadgen.record import ClientRecord
 from tests.unit.pytest_swarm.locust_runs import run_closed
 from tests.unit.pytest_swarm.scripted_server import scripted_server
 
+pytestmark = pytest.mark.integration
+
 
 class Shop(http.server.BaseHTTPRequestHandler):
     """Records each request, and responds with the status that its path names."""

@@ -82,6 +82,7 @@ def interruption_of(link: Link, record: ClientRecord, publish_mode: str, results
     return LoadGenerator(targets, launcher, results, settings, "load1", results).interruption()
 
 
+@pytest.mark.integration
 def test_a_loss_during_a_stall_is_invalid_only_if_the_load_follows_the_tasks(
     host: Host, link: Link, tmp_path: Path
 ) -> None:
@@ -98,6 +99,7 @@ def test_a_loss_during_a_stall_is_invalid_only_if_the_load_follows_the_tasks(
     assert link.interruptions == []
 
 
+@pytest.mark.integration
 def test_a_short_delay_is_no_stall(host: Host, link: Link, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(link_module, "_STALL_SECONDS", 20.0)
     link.check()

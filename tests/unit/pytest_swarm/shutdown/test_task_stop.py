@@ -22,6 +22,8 @@ from pytest_swarm.shutdown.observation import ObservedStop
 from pytest_swarm.shutdown.task_stop import RunningTask, stop
 from pytest_swarm.shutdown.traffic import traffic_of_keywords
 
+pytestmark = pytest.mark.integration
+
 SERVER = str(Path(__file__).with_name("stopping_server.py"))
 EVENT_LOOP = str(Path(__file__).with_name("event_loop_server.py"))
 Stop = Callable[..., ObservedStop]

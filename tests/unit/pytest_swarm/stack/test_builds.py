@@ -11,6 +11,8 @@ from pytest_swarm.cluster.compose import compose_build
 from pytest_swarm.cluster.compose.compose_files import BadStack, Merged, resolve
 from pytest_swarm.stack.builds import built_images
 
+pytestmark = pytest.mark.integration
+
 COMPOSE = """name: shop
 services:
   base: {build: ., profiles: [build]}

@@ -5,10 +5,13 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+import pytest
+
 from pytest_swarm.stack.git_changes import list_changes, read_commits
 from tests.unit.pytest_swarm.stack.test_git_ref import git, write
 
 
+@pytest.mark.integration
 def test_the_commits_are_named_with_the_state_of_the_working_tree(tmp_path: Path) -> None:
     git(tmp_path, "init", "-qb", "main")
     for subject in ("Add the shop", "Send invoices"):

@@ -38,6 +38,7 @@ def repository(tmp_path: Path) -> Path:
     return folder
 
 
+@pytest.mark.integration
 def test_the_ref_gets_the_settings_but_not_the_data_of_the_working_tree(repository: Path) -> None:
     before = git(repository, "status", "--porcelain"), (repository / ".git/index").read_bytes()
 
@@ -62,6 +63,7 @@ def test_the_ref_gets_the_settings_but_not_the_data_of_the_working_tree(reposito
     assert ((repository / ".git/index").read_bytes(), git(repository, "status", "--porcelain")) == before[::-1]
 
 
+@pytest.mark.integration
 def test_paths_in_the_working_tree_are_replaced(repository: Path) -> None:
     mount = {"type": "bind", "source": str(repository / "src"), "target": "/app"}
     model = {"services": {"web": {"volumes": [mount], "build": {"context": str(repository)}}, "db": {}}}
@@ -72,6 +74,7 @@ def test_paths_in_the_working_tree_are_replaced(repository: Path) -> None:
         }
 
 
+@pytest.mark.integration
 def test_a_shallow_clone_gets_the_command_that_fetches_the_ref(repository: Path, tmp_path: Path) -> None:
     git(repository, "checkout", "-qb", "feature")
     git(repository, "commit", "-qam", "Change the shop")
@@ -88,6 +91,7 @@ def test_a_shallow_clone_gets_the_command_that_fetches_the_ref(repository: Path,
         assert (checkout.root / "compose.yml").read_text() == "old"
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("ref", "message"), [("mian", "git knows no mian"), ("--all", "git knows no --all")])
 def test_an_unknown_ref_is_named(repository: Path, ref: str, message: str) -> None:
     with pytest.raises(BadStack, match=message), checked_out(ref, repository):
@@ -100,6 +104,7 @@ def write(folder: Path, files: dict[str, str]) -> None:
         (folder / name).write_text(text)
 
 
+@pytest.mark.integration
 def test_ignored_code_is_left_out_and_named_but_settings_are_copied(repository: Path) -> None:
     settings = ["local_settings.py", "certs/key.pem", "certs/renew.sh", "config/database.php", "_version.py"]
     code = {"dist/app.js": "", "dist/config.js": "", "api_pb2.py": "", "server": "\x7fELF", "htmlcov/index.html": ""}
@@ -111,6 +116,7 @@ def test_ignored_code_is_left_out_and_named_but_settings_are_copied(repository: 
             assert each.left_out == ["api_pb2.py", "dist", "server"]
 
 
+@pytest.mark.integration
 def test_links_do_not_lead_back_to_the_code_of_the_working_tree(repository: Path) -> None:
     write(repository, {"client/index.js": "old", ".venv/.gitignore": "*", ".venv/lib/a.py": ""})
     (repository / "current").symlink_to(repository / "client")
@@ -127,6 +133,7 @@ def test_links_do_not_lead_back_to_the_code_of_the_working_tree(repository: Path
         assert old.with_own_paths(Merged({}, model=model)) == {"web": {"build": {"context": str(old.root / "client")}}}
 
 
+@pytest.mark.integration
 def test_only_the_exports_of_a_killed_run_are_removed(
     repository: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -140,6 +147,7 @@ def test_only_the_exports_of_a_killed_run_are_removed(
         assert (left.exists(), running.root.exists()) == (False, True)
 
 
+@pytest.mark.integration
 def test_permissions_that_git_does_not_record_are_no_change(repository: Path) -> None:
     (repository / "compose.yml").chmod(0o440)
 
@@ -147,6 +155,7 @@ def test_permissions_that_git_does_not_record_are_no_change(repository: Path) ->
         assert len({(each.root / "compose.yml").stat().st_mode for each in versions}) == 1
 
 
+@pytest.mark.integration
 def test_a_sparse_checkout_deletes_nothing(repository: Path) -> None:
     write(repository, {"omitted/a": "kept", "present/b": ""})
     git(repository, "add", ".")
@@ -157,6 +166,7 @@ def test_a_sparse_checkout_deletes_nothing(repository: Path) -> None:
         assert (new.root / "omitted/a").read_text() == "kept"
 
 
+@pytest.mark.integration
 def test_a_venv_that_is_a_file_is_a_setting(repository: Path) -> None:
     write(repository, {".git/info/exclude": ".venv", ".venv": "shop-environment"})
 
@@ -172,6 +182,7 @@ def test_migrations_and_code_may_be_released_but_not_tests_or_documents() -> Non
     assert [name for name in f"{released} {others}".split() if may_be_released(Path(name))] == released.split()
 
 
+@pytest.mark.integration
 def test_a_sparse_partial_clone_fetches_its_files_at_once(repository: Path, tmp_path: Path, monkeypatch) -> None:
     write(repository, {f"other/{name}": name for name in "abc"})
     git(repository, "add", "other")
@@ -186,6 +197,7 @@ def test_a_sparse_partial_clone_fetches_its_files_at_once(repository: Path, tmp_
     assert (tmp_path / "trace").read_text().count("built-in: git fetch") == 1
 
 
+@pytest.mark.integration
 def test_an_lfs_file_has_the_form_that_it_has_in_the_working_tree(repository: Path, monkeypatch) -> None:
     for name in ("GIT_CONFIG_SYSTEM", "GIT_CONFIG_GLOBAL"):  # they may install the real filter
         monkeypatch.setenv(name, os.devnull)
@@ -200,6 +212,7 @@ def test_an_lfs_file_has_the_form_that_it_has_in_the_working_tree(repository: Pa
         assert [(old.root / name).read_text() for name in ("pulled.bin", "skipped.bin")] == ["content", pointer]
 
 
+@pytest.mark.integration
 def test_a_build_that_misses_the_history_gets_it(repository: Path) -> None:
     git(repository, "tag", "v1")
 
@@ -213,6 +226,7 @@ def test_a_build_that_misses_the_history_gets_it(repository: Path) -> None:
         assert not (old.root / ".git").exists()
 
 
+@pytest.mark.integration
 def test_a_build_that_misses_ignored_data_says_why(repository: Path) -> None:
     with checked_out("main", repository) as (old, _), pytest.raises(BadStack, match=r"the ignored data in dev\.db:"):
         _build_in(old, Mock(side_effect=NotBuilt('"/dev.db": not found')), "")

@@ -66,6 +66,7 @@ def test_only_a_service_that_migrates_replaces_a_dormant_migration(command: str,
     assert len(plan_dormant(services, services, ["setup"], ReleaseRequest(("app:2",)), can_run=False).skipped) == count
 
 
+@pytest.mark.integration
 def test_an_enabled_migration_follows_the_image_that_it_shares(tmp_path: Path) -> None:
     file, images = tmp_path / "compose.yml", tmp_path / "images.yml"
     file.write_text("services: {web: {image: app}, migrate: {image: app, profiles: [tools], scale: 0}}")
@@ -89,6 +90,7 @@ def test_added_dependencies_start_before_the_new_version() -> None:
     assert needed_early(added, ["web"], members, "web") == {"api", "cache"}
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("other", "service", "runner"), [("postgres", "", ""), ("app", "", "e2e"), ("app", "e2e", "")])
 def test_a_runner_that_must_migrate_is_an_idle_member(tmp_path: Path, other: str, service: str, runner: str) -> None:
     file = tmp_path / "compose.yml"

@@ -50,6 +50,7 @@ def banner() -> Iterator[int]:
         server.shutdown(socket.SHUT_RDWR)
 
 
+@pytest.mark.integration
 def test_the_port_that_speaks_http_is_found() -> None:
     """The probe runs in a container that has only Python."""
     with banner() as ssh, http.server.ThreadingHTTPServer(("127.0.0.1", 0), Page) as web:
@@ -168,6 +169,7 @@ class Proxy(http.server.BaseHTTPRequestHandler):
         pass
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("words", "is_proxied", "request_count"),
     [

@@ -57,6 +57,7 @@ def preflight(said: list[Any], **settings: Any) -> Preflight:
     )
 
 
+@pytest.mark.integration
 def test_all_obstacles_come_at_once_with_their_remedies(tmp_path: Path, pulled: list[str]) -> None:
     (file := tmp_path / "stack.yml").write_text(STACK)
     checks = preflight([], request=ReleaseRequest(service="shop"))

@@ -73,6 +73,7 @@ ALL_SETTINGS = (
 weekly = pytest.mark.weekly
 
 
+@pytest.mark.integration
 @pytest.mark.skipif(not shutil.which("docker"), reason="needs the docker command, but no engine")
 @pytest.mark.parametrize(
     ("version", "healthcheck", "edits"),

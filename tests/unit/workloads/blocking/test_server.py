@@ -22,6 +22,8 @@ from tests.support.reserved_port import reserved_port
 from tests.support.until import wait_until
 from workloads.blocking import server as blocking
 
+pytestmark = pytest.mark.integration
+
 SECONDS = 10.0  # no wait in this file is longer
 Start = Callable[..., "Service"]
 

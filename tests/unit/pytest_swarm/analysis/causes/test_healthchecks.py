@@ -72,6 +72,7 @@ def passes(check: Sequence[str]) -> bool:
     return subprocess.run(check, capture_output=True, timeout=30, check=False).returncode == 0
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("index", range(COUNT))
 def test_a_check_passes_only_while_the_service_responds(index: int, secure: ssl.SSLContext) -> None:
     words = " ".join(checks(80)[index])
@@ -119,6 +120,7 @@ def test_a_compose_file_has_the_same_command() -> None:
         assert "$" not in " ".join(test).replace("$$", "")
 
 
+@pytest.mark.integration
 def test_each_program_can_send_the_host_header() -> None:
     with server(200, None, host="shop.test") as port:
         without, with_host, *_ = candidate_checks(port, ["/"], ["it's", "shop.test"])
@@ -127,6 +129,7 @@ def test_each_program_can_send_the_host_header() -> None:
         assert {passes(check) for check in with_host if shutil.which(check[0])} == {True}
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("old", ["true", "false"])
 @pytest.mark.parametrize("new", ["true", "false"])
 def test_a_combined_check_is_never_weaker(old: str, new: str) -> None:

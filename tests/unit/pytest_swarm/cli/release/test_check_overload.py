@@ -17,6 +17,8 @@ from tests.unit.pytest_swarm.cli.release.test_existing_service import NEW, Manag
 from tests.unit.pytest_swarm.fake_engine import engine_at
 from tests.unit.pytest_swarm.function_server import Received, Reply, function_server
 
+pytestmark = pytest.mark.integration
+
 
 @pytest.fixture
 def manager(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Manager]:

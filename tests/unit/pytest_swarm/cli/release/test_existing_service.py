@@ -22,6 +22,8 @@ from pytest_swarm.runtime.progress import Progress
 from tests.support.printed import unwrapped
 from tests.unit.pytest_swarm.fake_engine import engine_at
 
+pytestmark = pytest.mark.integration
+
 OLD = f"registry.test/shop:latest@sha256:{'a' * 64}"
 NEW = f"registry.test/shop@sha256:{'b' * 64}"
 POLICY = {"Parallelism": 1, "Delay": 2_000_000_000, "Order": "start-first", "FailureAction": "pause"}

@@ -63,6 +63,7 @@ def versions(shop: Path) -> Any:
     return releasable(built_versions("main", [shop / "compose.yml"], ReleaseRequest(), Mock(), None, print, print))
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("command", ["skew", pytest.param("check", marks=pytest.mark.weekly)])
 def test_nothing_to_release_passes_in_every_report(shop: Path, command: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("GITHUB_STEP_SUMMARY", "step.md")
@@ -78,11 +79,13 @@ def test_nothing_to_release_passes_in_every_report(shop: Path, command: str, mon
     assert json.loads(Path("out/summary.json").read_text())["conclusion"]["subject"] == "main -> the working tree"
 
 
+@pytest.mark.integration
 def test_the_fixture_skips_if_there_is_nothing_to_release(shop: Path) -> None:
     with contextlib.ExitStack() as cleanup, pytest.raises(pytest.skip.Exception, match="nothing to release"):
         ComposeSwitch(cleanup, MagicMock()).serve(shop / "compose.yml", from_ref="main")
 
 
+@pytest.mark.integration
 def test_the_fixture_finds_the_file_and_selects_services(shop: Path) -> None:
     commit(shop, {"compose.yml": COMPOSE.replace("services:\n", "services:\n  tool: {image: a, network_mode: host}\n")})
 
@@ -90,6 +93,7 @@ def test_the_fixture_finds_the_file_and_selects_services(shop: Path) -> None:
         ComposeSwitch(cleanup, MagicMock()).serve(from_ref="main", without=["tool"])
 
 
+@pytest.mark.integration
 @pytest.mark.usefixtures("shop")
 def test_the_fixture_reads_its_arguments_as_the_command_does() -> None:
     options = "--update=web=shop:2 --service=web --start-timeout=1m --path=/up --run=true"
@@ -100,6 +104,7 @@ def test_the_fixture_reads_its_arguments_as_the_command_does() -> None:
     assert (config.release, config.start_timeout, config.workload.path) == (expected.release, 60, "/up")
 
 
+@pytest.mark.integration
 @pytest.mark.usefixtures("shop")
 def test_the_fixture_takes_the_trust_of_a_certificate() -> None:
     site = {"from_ref": "main", "url": "https://localhost/"}
@@ -118,6 +123,7 @@ def config_of_fixture(**keywords: Any) -> Any:
     return chosen.call_args.args[1]
 
 
+@pytest.mark.integration
 def test_the_fixture_names_an_obstacle_that_only_the_old_version_has(shop: Path) -> None:
     commit(shop, {"compose.yml": COMPOSE.replace("services:\n", "services:\n  tool: {image: a, network_mode: host}\n")})
     write(shop, {"compose.yml": COMPOSE})
@@ -127,6 +133,7 @@ def test_the_fixture_names_an_obstacle_that_only_the_old_version_has(shop: Path)
         ComposeSwitch(cleanup, MagicMock()).serve(from_ref="main")
 
 
+@pytest.mark.integration
 def test_a_stack_without_the_code_is_unproven(shop: Path, capsys: pytest.CaptureFixture[str]) -> None:
     commit(shop, {"compose.yml": COMPOSE.replace("./src", "./start.sh"), "start.sh": "#!/bin/sh"})
     write(shop, {"src/app.py": "new"})
@@ -135,6 +142,7 @@ def test_a_stack_without_the_code_is_unproven(shop: Path, capsys: pytest.Capture
     assert "`build:`" in capsys.readouterr().out
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     "name",
     [
@@ -150,6 +158,7 @@ def test_a_file_that_a_service_reads_is_a_release(shop: Path, name: str) -> None
         assert release.names.pair == ("main", "the working tree")
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("change", "old", "new"),
     [
@@ -176,6 +185,7 @@ def test_each_version_has_the_files_that_compose_finds_in_it(shop: Path, change:
     assert names == [old.split(), new.split()]
 
 
+@pytest.mark.integration
 def test_an_override_is_a_release_once_git_tracks_it(shop: Path, capsys: pytest.CaptureFixture[str]) -> None:
     write(shop, OVERRIDE)
     assert main(["skew", "--from=main", "--run=false"]) == 0
@@ -187,6 +197,7 @@ def test_an_override_is_a_release_once_git_tracks_it(shop: Path, capsys: pytest.
     assert "the stack would start" in str(capsys.readouterr())
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("changed", "options", "status"),
     [
@@ -207,6 +218,7 @@ def test_changed_code_behind_an_inactive_profile_is_no_pass(
     assert ("start api with" in " ".join(capsys.readouterr().out.split())) is bool(status)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     "name",
     [
@@ -227,6 +239,7 @@ def test_a_change_that_reaches_no_service_is_named(shop: Path, name: str, monkey
     assert (name in str(found.value.doubt)) is (name != "README.md")
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("name", "status"), [("sql/2.sql", 6), pytest.param("jobs/worker.py", 0, marks=pytest.mark.weekly)]
 )
@@ -237,6 +250,7 @@ def test_a_service_that_is_left_out_excuses_no_shared_migration(shop: Path, name
     assert main(["skew", "--from=main", "--run=false", "--without=worker"]) == status
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("compose", "name", "text"),
     [
@@ -262,6 +276,7 @@ def test_each_version_reads_its_own_settings(
         assert release.to
 
 
+@pytest.mark.integration
 def test_the_current_folder_is_no_change(shop: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PWD", str(shop))
     commit(shop, {"compose.yml": "services: {web: {image: a, working_dir: '${PWD}', volumes: ['${PWD}/src:/app']}}"})
@@ -273,6 +288,7 @@ def test_the_current_folder_is_no_change(shop: Path, monkeypatch: pytest.MonkeyP
     assert [model["services"]["web"]["working_dir"] for model in models] == [str(shop), str(shop)]
 
 
+@pytest.mark.integration
 def test_a_changed_migration_that_does_not_run_is_no_pass(shop: Path) -> None:
     write(shop, {"db/2.sql": ""})
 
@@ -280,6 +296,7 @@ def test_a_changed_migration_that_does_not_run_is_no_pass(shop: Path) -> None:
         raise NoChange
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     "other",
     ["proxy: {build: db}", pytest.param("tests: {image: python, volumes: ['.:/app']}", marks=pytest.mark.weekly)],
@@ -301,6 +318,7 @@ def test_changed_code_is_no_pass_if_the_application_is_pulled(
     assert "not compared, because they do not start: api" in found.value.notes
 
 
+@pytest.mark.integration
 def test_a_changed_mount_that_the_stack_leaves_out_is_no_pass(shop: Path) -> None:
     write(shop, {"src/1.sql": ""})
 
@@ -308,6 +326,7 @@ def test_a_changed_mount_that_the_stack_leaves_out_is_no_pass(shop: Path) -> Non
         raise NoChange
 
 
+@pytest.mark.integration
 def test_a_command_that_changes_the_schema_is_a_release(shop: Path) -> None:
     request = ReleaseRequest(migrate=("psql", "-c", "DROP TABLE orders"))
 
@@ -328,6 +347,7 @@ def test_a_ref_is_not_replaced_in_evidence() -> None:
     assert Versions(("main",), ("next",)).shorten("in main") == "in main"
 
 
+@pytest.mark.integration
 def test_a_shallow_clone_knows_only_its_parent_to_be_an_ancestor(shop: Path, tmp_path: Path) -> None:
     first, second, _ = (commit(shop, {"a": each}) for each in "123")
     git(tmp_path, "clone", "-q", "--depth=1", shop.as_uri(), "clone")
@@ -348,6 +368,7 @@ def run_action(checkout: Path, **variables: str) -> list[str]:
     return result.stdout.decode().splitlines()
 
 
+@pytest.mark.integration
 def test_the_action_compares_with_the_base_that_was_merged(shop: Path) -> None:
     stale = git(shop, "rev-parse", "HEAD").strip()
     git(shop, "checkout", "-qb", "feature")
@@ -361,6 +382,7 @@ def test_the_action_compares_with_the_base_that_was_merged(shop: Path) -> None:
     assert run_action(shop, GITHUB_EVENT_NAME="pull_request", **event)[1] == f"--from={current}"
 
 
+@pytest.mark.integration
 def test_the_action_fetches_the_merge_base_and_its_submodules(
     shop: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

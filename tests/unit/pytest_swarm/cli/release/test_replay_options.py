@@ -26,6 +26,7 @@ def _in_own_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
 
 
+@pytest.mark.integration
 def test_watch_replays_only_safe_requests_and_reports_each_route(capfd: pytest.CaptureFixture[str]) -> None:
     writes = []
 
@@ -60,6 +61,7 @@ def test_watch_replays_only_safe_requests_and_reports_each_route(capfd: pytest.C
     assert b"otter" not in written
 
 
+@pytest.mark.integration
 def test_tests_that_send_nothing_leave_the_run_unproven(capfd: pytest.CaptureFixture[str]) -> None:
     with function_server(lambda _: (200, {}, "ok")) as port:
         status = main(["watch", f"http://127.0.0.1:{port}/", "--run", "exit 3", "--", "touch", "deployed"])

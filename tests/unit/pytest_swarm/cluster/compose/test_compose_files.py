@@ -26,6 +26,7 @@ def service(folder: Path, text: str) -> tuple[dict[str, Any], Merged]:
     return body, found
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("encoding", "end"), [("utf-8", "\r"), ("utf-8-sig", "\r\n"), ("utf-16", "\r\n")])
 def test_a_file_is_read_as_it_was_saved(tmp_path: Path, encoding: str, end: str) -> None:
     file = tmp_path / "compose.yml"
@@ -42,6 +43,7 @@ def test_a_file_is_found_whatever_its_letter_case(tmp_path: Path) -> None:
         find_file(tmp_path / "stack.yml")
 
 
+@pytest.mark.integration
 def test_paths_are_relative_to_a_symlink_not_to_its_target(tmp_path: Path) -> None:
     for name in ("shared", "shop"):
         (tmp_path / name).mkdir()
@@ -53,6 +55,7 @@ def test_paths_are_relative_to_a_symlink_not_to_its_target(tmp_path: Path) -> No
     assert found.configuration["services"]["web"]["volumes"][0]["source"] == f"{tmp_path}/shop/data"
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("text", "message"),
     [
@@ -87,6 +90,7 @@ def test_an_invalid_compose_file_is_one_line(tmp_path: Path, text: str, message:
     assert "\n" not in str(caught.value)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("content", "problem"),
     [
@@ -108,6 +112,7 @@ def test_unrelated_settings_are_ignored_unless_a_service_needs_them(
         merged(tmp_path, "services: {web: {image: w, env_file: .env}}")
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("name", "content"),
     [
@@ -126,6 +131,7 @@ def test_an_env_file_with_bare_cr_line_ends_is_named(tmp_path: Path, name: str, 
     assert "secret" not in str(caught.value)
 
 
+@pytest.mark.integration
 def test_variables_are_interpolated_anywhere(tmp_path: Path) -> None:
     """A path with a variable cannot be read without its value."""
     (tmp_path / ".env").write_text("FOLDER=parts\nPAIR=A=b\nUNUSED=x\n")
@@ -146,6 +152,7 @@ volumes: {data: {external: "${IS_EXTERNAL:-false}"}}
     assert found.notes == (f"FOLDER, PAIR from {tmp_path}/.env, which docker stack deploy does not read",)
 
 
+@pytest.mark.integration
 def test_no_part_of_a_password_is_printed(tmp_path: Path) -> None:
     (tmp_path / "web.env").write_text("PASSWORD=s3$cret\n")
 
@@ -154,6 +161,7 @@ def test_no_part_of_a_password_is_printed(tmp_path: Path) -> None:
     assert "cret" not in note
 
 
+@pytest.mark.integration
 def test_a_later_file_overrides_ports_and_external_resources(tmp_path: Path) -> None:
     first, second = tmp_path / "compose.yml", tmp_path / "test.yml"
     first.write_text(
@@ -173,6 +181,7 @@ def test_a_file_past_the_limit_is_refused(tmp_path: Path) -> None:
         merged(tmp_path, "#" * 4_000_001)
 
 
+@pytest.mark.integration
 def test_variables_come_from_the_shell_and_from_dot_env(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / ".env").write_bytes(b"# ours\r\nTAG=7\r\nTOKEN='a&b $x' # secret\r\nSTAGE=file\r\nUNUSED=1\r\n")
     (tmp_path / "web.env").write_text("PORT=8000 # Only change...\nPROXIES='*'\n")
@@ -186,10 +195,12 @@ def test_variables_come_from_the_shell_and_from_dot_env(tmp_path: Path, monkeypa
     assert found.notes == (f"TAG, TOKEN from {tmp_path}/.env, which docker stack deploy does not read",)
 
 
+@pytest.mark.integration
 def test_an_unset_variable_is_named_as_a_possible_cause(tmp_path: Path) -> None:
     assert merged(tmp_path, "services: {web: {image: 'w:$NO_TAG'}}").hint == "NO_TAG is not set"
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("text", "expected", "note"),
     [
@@ -235,6 +246,7 @@ def test_keys_of_docker_compose_are_translated(tmp_path: Path, text: str, expect
     assert found.notes == ((note,) if note else ())
 
 
+@pytest.mark.integration
 def test_names_that_only_docker_compose_gives_are_aliases(tmp_path: Path) -> None:
     body, found = service(
         tmp_path, "container_name: shop, links: ['db:redash', db], networks: {default: {aliases: [w]}}"
@@ -249,6 +261,7 @@ def test_names_that_only_docker_compose_gives_are_aliases(tmp_path: Path) -> Non
     )
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("restart", ["", "restart: always", "deploy: {restart_policy: {condition: any}}"])
 def test_a_job_that_others_wait_for_may_end(tmp_path: Path, restart: str) -> None:
     text = """
@@ -265,6 +278,7 @@ services:
     assert found.project == "other"
 
 
+@pytest.mark.integration
 def test_profiles_must_be_selected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     text = "services: {web: {image: w}, debug: {image: d, profiles: [debug]}}"
 
@@ -276,6 +290,7 @@ def test_profiles_must_be_selected(tmp_path: Path, monkeypatch: pytest.MonkeyPat
     assert set(merged(tmp_path, text).configuration["services"]) == {"web", "debug"}
 
 
+@pytest.mark.integration
 def test_extends_and_include_are_merged_by_compose_s_rules(tmp_path: Path) -> None:
     (tmp_path / "db").mkdir()
     (tmp_path / "db" / "compose.yml").write_text("services: {db: {image: 'db:${DB_TAG}'}}")
@@ -306,6 +321,7 @@ services:
     assert "delay" not in web.get("deploy", {}).get("update_config", {})
 
 
+@pytest.mark.integration
 def test_several_files_may_repeat_a_value(tmp_path: Path) -> None:
     """`docker stack` duplicates each value, and then rejects its own output."""
     files = [tmp_path / "compose.yml", tmp_path / "more.yml"]
@@ -317,12 +333,14 @@ def test_several_files_may_repeat_a_value(tmp_path: Path) -> None:
     assert body == {"image": "w", "cap_add": ["NET_RAW"], "dns": ["1.1.1.1"]}
 
 
+@pytest.mark.integration
 def test_a_folder_whose_name_docker_rejects(tmp_path: Path) -> None:
     (tmp_path / "店").mkdir()
 
     assert merged(tmp_path / "店", TEXT).project == "stack"
 
 
+@pytest.mark.integration
 def test_a_config_may_be_a_text_and_a_secret_a_variable(tmp_path: Path) -> None:
     (tmp_path / ".env").write_text('KEY="a\nb"\n')
     text = (
@@ -336,6 +354,7 @@ def test_a_config_may_be_a_text_and_a_secret_a_variable(tmp_path: Path) -> None:
     assert found["secrets"] == {"key": {"content": "a\nb"}}
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("content", "message"),
     [
@@ -354,6 +373,7 @@ def test_an_error_in_a_file_of_variables_names_only_the_line(tmp_path: Path, con
     assert "bat" not in str(caught.value).removeprefix(str(tmp_path))
 
 
+@pytest.mark.integration
 def test_a_rejected_value_from_the_settings_is_masked(tmp_path: Path) -> None:
     (tmp_path / ".env").write_text("PORT=wombat")
 
@@ -363,6 +383,7 @@ def test_a_rejected_value_from_the_settings_is_masked(tmp_path: Path) -> None:
     assert "wombat" not in str(caught.value)
 
 
+@pytest.mark.integration
 def test_the_values_that_messages_must_mask(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SHOP_TOKEN", "heron")
     (tmp_path / ".env").write_text("PIN=otter")
@@ -375,6 +396,7 @@ def test_the_values_that_messages_must_mask(tmp_path: Path, monkeypatch: pytest.
     assert set(found.confidential) == {"heron", "otter", "wombat", "lynx"}
 
 
+@pytest.mark.integration
 def test_values_that_only_the_application_reads_are_confidential(tmp_path: Path) -> None:
     (tmp_path / "app").mkdir()
     (tmp_path / ".env").write_text("export MAIL=teapot7 # of Ann\nKEY='first\nsecond'\n")
@@ -386,6 +408,7 @@ def test_values_that_only_the_application_reads_are_confidential(tmp_path: Path)
     assert {"teapot7", "second", "kettle8", "orders"}.difference(found) == {"orders"}
 
 
+@pytest.mark.integration
 def test_ordinary_words_are_confidential_only_under_secret_names(tmp_path: Path) -> None:
     (tmp_path / ".env").write_text("LEVEL=ERROR\nLOG=info\r\nDB_HOST='localhost'\nDB_PORT=5432\nDB_PW=otter\nA=teapot7")
 

@@ -27,6 +27,7 @@ def image_in_file(folder: Path) -> str:
     return str(resolve([folder / "compose.yml"], print).configuration["services"]["web"]["image"])
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("version", "image"),
     [("2.40.3+ds1-0ubuntu1", "read-by:script"), ("v10.0.0", "read-by:script"), ("2.9.0", "shop:1"), ("", "shop:1")],
@@ -40,6 +41,7 @@ def test_the_user_s_own_is_used_if_it_is_recent_enough(
     assert image_in_file(tmp_path) == image
 
 
+@pytest.mark.integration
 def test_a_build_without_a_version_is_judged_by_its_options(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     script(tmp_path / "bin" / "docker", "if [ $2 = version ]; then echo dev; else echo --no-env-resolution; fi")
     monkeypatch.setenv("PATH", str(tmp_path / "bin"))

@@ -130,6 +130,7 @@ def test_the_probe_speaks_dns() -> None:
     assert (code, ttl, sorted(addresses)) == (0, 1, [OLD, NEW])
 
 
+@pytest.mark.integration
 def test_the_probe_retries_a_truncated_response_over_tcp(monkeypatch: pytest.MonkeyPatch) -> None:
     import dns.flags
     import dns.message

@@ -24,6 +24,7 @@ def engine() -> Any:
     return FakeEngine()
 
 
+@pytest.mark.integration
 def test_a_folder_is_built(engine: Any, tmp_path: Path) -> None:
     folder = tmp_path / "shop"
     folder.mkdir()
@@ -33,6 +34,7 @@ def test_a_folder_is_built(engine: Any, tmp_path: Path) -> None:
     assert ("build", "Dockerfile") in engine.calls
 
 
+@pytest.mark.integration
 def test_dockerignore_is_matched_with_case(engine: Any, tmp_path: Path) -> None:
     (folder := tmp_path / "shop").mkdir()
     for name, text in {"Dockerfile": "FROM a", ".dockerignore": "STATUS\nD*\n.*", "status": "", "Draft": ""}.items():
@@ -58,6 +60,7 @@ def docker_command(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest
     return command
 
 
+@pytest.mark.integration
 def test_build_options_reach_the_builder(engine: Any, tmp_path: Path) -> None:
     (tmp_path / "Slim").write_text("FROM scratch")
 
@@ -67,6 +70,7 @@ def test_build_options_reach_the_builder(engine: Any, tmp_path: Path) -> None:
     assert [options[each] for each in ("dockerfile", "buildargs", "target")] == ["Slim", {"A": "1"}, "small"]
 
 
+@pytest.mark.integration
 def test_buildkit_builds_wherever_it_is_available(engine: Any, tmp_path: Path, docker_command: Path) -> None:
     (tmp_path / "Dockerfile").write_text("FROM scratch")
     fake_docker(docker_command, 'while [ "$1" != --tag ]; do shift; done; printf %s "$2" >"$0.tag"')
@@ -76,6 +80,7 @@ def test_buildkit_builds_wherever_it_is_available(engine: Any, tmp_path: Path, d
     assert engine.removed == [docker_command.with_suffix(".tag").read_text()]
 
 
+@pytest.mark.integration
 def test_a_failure_of_buildkit_is_final(engine: Any, tmp_path: Path, docker_command: Path) -> None:
     (tmp_path / "Dockerfile").write_text("FROM scratch")
     output = "#4 0.1 fine\n#5 0.1 oops\n#5 ERROR: exit code: 3\nERROR: exit code: 3\n\nView build details\n"
@@ -86,6 +91,7 @@ def test_a_failure_of_buildkit_is_final(engine: Any, tmp_path: Path, docker_comm
     assert engine.calls == []
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("text", "feature"),
     [
@@ -110,6 +116,7 @@ def test_the_legacy_builder_gets_nothing_that_it_would_build_differently(
     assert engine.calls == []
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     "text",
     [
@@ -128,6 +135,7 @@ def test_the_legacy_builder_gets_what_both_builders_build_alike(engine: Any, tmp
     assert "with the legacy builder instead of BuildKit" in messages[2]
 
 
+@pytest.mark.integration
 def test_the_legacy_builder_would_ignore_the_ignore_file_of_a_dockerfile(engine: Any, tmp_path: Path) -> None:
     (tmp_path / "Dockerfile").write_text("FROM a")
     (tmp_path / "Dockerfile.dockerignore").touch()
@@ -136,6 +144,7 @@ def test_the_legacy_builder_would_ignore_the_ignore_file_of_a_dockerfile(engine:
         archives(engine, tmp_path, tmp_path)
 
 
+@pytest.mark.integration
 def test_missing_buildkit_is_reported_with_advice(engine: Any, tmp_path: Path, docker_command: Path) -> None:
     docker_command.unlink()
     (tmp_path / "Dockerfile").write_text("FROM scratch\nRUN --mount=type=cache,target=/x true\n")
@@ -150,6 +159,7 @@ def test_a_folder_without_a_dockerfile(engine: Any, tmp_path: Path) -> None:
         archives(engine, tmp_path, tmp_path)
 
 
+@pytest.mark.integration
 def test_the_legacy_builder_shows_the_output_of_the_failed_step(engine: Any, tmp_path: Path) -> None:
     (tmp_path / "Dockerfile").write_text("FROM scratch\n")
     lines = ["Step 1/2 : RUN a\n", "fine\n", "Step 2/2 : RUN b\n", " ---> Running in 1\n", "\x1b[91moops\n\x1b[0m"]
@@ -159,6 +169,7 @@ def test_the_legacy_builder_shows_the_output_of_the_failed_step(engine: Any, tmp
         archives(engine, tmp_path, tmp_path / "Dockerfile")
 
 
+@pytest.mark.integration
 def test_a_build_that_fails(engine: Any, tmp_path: Path) -> None:
     (tmp_path / "Dockerfile").write_text("FROM nowhere\n")
     engine.build_fails = BuildError("pull access denied\nfor nowhere", iter([]))
@@ -166,6 +177,7 @@ def test_a_build_that_fails(engine: Any, tmp_path: Path) -> None:
         archives(engine, tmp_path, tmp_path)
 
 
+@pytest.mark.integration
 def test_a_failed_build_shows_no_secret(engine: Any, tmp_path: Path, docker_command: Path) -> None:
     (tmp_path / "Dockerfile").write_text("FROM scratch")
     (tmp_path / ".env").write_text("TENANT=otter-1")

@@ -12,6 +12,8 @@ import pytest
 from pytest_swarm.cluster.images.node import node_run_options
 from tests.unit.pytest_swarm.fake_engine import engine_at
 
+pytestmark = pytest.mark.integration
+
 NO_IMAGE = (404, {"message": "No such image: swarm-rollout-probe:none"})
 REJECTED = (
     400,

@@ -31,6 +31,7 @@ def test_versions_share_no_tag() -> None:
     assert len(set(tags)) == len(tags)
 
 
+@pytest.mark.integration
 def test_a_version_that_debian_has_replaced_names_the_others(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "apt-get").write_text(APT)
     (tmp_path / "apt-get").chmod(0o755)

@@ -54,6 +54,7 @@ def test_the_node_gets_every_source_file_and_an_entrypoint_it_can_run() -> None:
     assert os.access(files[image.ENTRYPOINT], os.X_OK)
 
 
+@pytest.mark.integration
 def test_an_installed_wheel_gives_the_node_the_same_files(tmp_path: Path) -> None:
     site = unpack_wheel(tmp_path)
     source = "from pytest_swarm.cluster.images import node; print(node.__file__, *node._source_files())"

@@ -6,6 +6,8 @@ import subprocess
 from pathlib import Path
 from unittest.mock import Mock
 
+import pytest
+
 from pytest_swarm.cluster.images.node import DATA, node_run_options
 
 SCRIPT = """
@@ -16,6 +18,7 @@ limit_engine_log
 """
 
 
+@pytest.mark.integration
 def test_an_engine_s_log_is_rotated_and_its_end_is_kept(tmp_path: Path) -> None:
     log = tmp_path / "dockerd.log"
     log.write_text("early\n" * 500 + "late\n")

@@ -69,6 +69,7 @@ def test_without_any_pip_the_message_says_what_to_install(tmp_path: Path, monkey
         download(["aiohttp"], "amd64", tmp_path)
 
 
+@pytest.mark.integration
 def test_pip_gets_its_constraints_without_a_space(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(container_packages, "LOCKED_VERSIONS", Path("/Application Support/locked.txt"))
 

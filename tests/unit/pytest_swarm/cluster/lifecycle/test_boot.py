@@ -25,6 +25,7 @@ def without_relay(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "Link", lambda *_: SimpleNamespace(routes=lambda: "", close=lambda: None))
 
 
+@pytest.mark.integration
 def test_a_node_that_has_ended_is_not_waited_for(tmp_path: Path) -> None:
     container: Any = SimpleNamespace(status="exited", reload=lambda: None, logs=lambda tail: b"starting\nno cgroups\n")
 

@@ -93,6 +93,7 @@ class Machine:
         subprocess.run([*command[:2], script, *command[3:]], check=True)
 
 
+@pytest.mark.integration
 def test_the_next_stack_finds_a_cluster_without_the_last_one(tmp_path: Path) -> None:
     folder = tmp_path / "cluster"
     folder.mkdir()
@@ -134,6 +135,7 @@ def write(path: Path) -> None:
     path.write_text("orders")
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("mounted", "before", "is_left"),
     [

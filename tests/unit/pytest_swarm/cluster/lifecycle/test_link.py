@@ -17,7 +17,7 @@ from pytest_swarm.runtime.host.ownership import Owner
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.unit.pytest_swarm.local_relay import Host, listening
 
-pytestmark = pytest.mark.timeout(60)
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
 
 SHIFTED = "import pathlib, time; real = time.time; time.time = lambda: real() + int(pathlib.Path({!r}).read_text())\n"
 

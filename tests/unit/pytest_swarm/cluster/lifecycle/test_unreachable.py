@@ -12,6 +12,8 @@ from pytest_swarm.cluster.lifecycle import unreachable
 from pytest_swarm.cluster.lifecycle.unreachable import NodeUnreachable, guard_addresses
 from tests.unit.pytest_swarm.local_relay import listening
 
+pytestmark = pytest.mark.integration
+
 NETWORK: Any = SimpleNamespace(attrs={"IPAM": {"Config": [{"Gateway": "127.0.0.1"}]}})
 NODE: Any = SimpleNamespace(name="n2", address="127.0.0.1")
 

@@ -88,6 +88,7 @@ def test_a_long_line_is_not_cut_inside_a_secret() -> None:
     assert "womb" not in text
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("limit", ["_MAX_LINES", "_MAX_BYTES"])
 def test_a_large_log_keeps_its_end(limit: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(log_archive, limit, 100)
@@ -102,6 +103,7 @@ def test_a_large_log_keeps_its_end(limit: str, tmp_path: Path, monkeypatch: pyte
     assert 0 < len(lines) <= 100
 
 
+@pytest.mark.integration
 def test_the_parts_of_a_long_line_are_masked_together_and_are_no_read_error(tmp_path: Path) -> None:
     parts = [line(1, "login wombat"), line(1, "-walks\n"), "the rest of an interrupted line\n"]
     archive = LogArchive()
@@ -111,6 +113,7 @@ def test_the_parts_of_a_long_line_are_masked_together_and_are_no_read_error(tmp_
     assert saved(archive, tmp_path) == [line(1, "web.1 (web:1) | login *")]
 
 
+@pytest.mark.integration
 def test_an_unreachable_node_makes_a_log_incomplete(tmp_path: Path) -> None:
     archive = LogArchive()
     with log_engine(lambda _: [frame(b"Error grabbing logs: node n2 is not available\n")]) as api:
@@ -119,6 +122,7 @@ def test_an_unreachable_node_makes_a_log_incomplete(tmp_path: Path) -> None:
     assert saved(archive, tmp_path)[0].endswith("could not be read: Error grabbing logs: node n2 is not available]")
 
 
+@pytest.mark.integration
 def test_stalled_logs_share_one_deadline(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def stalling(ended: threading.Event) -> Iterator[bytes]:
         yield frame(line(1, "first\n").encode()) + frame(line(2, "half a secr").encode())
@@ -136,6 +140,7 @@ def test_stalled_logs_share_one_deadline(tmp_path: Path, monkeypatch: pytest.Mon
     assert lines[40:] == [line(1, "web.0 (web:1) | first")]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("total", "is_whole"), [(20, True), (0.6, False)])
 def test_a_slow_log_is_read_while_it_keeps_arriving(
     total: float, is_whole: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -156,6 +161,7 @@ def test_a_slow_log_is_read_while_it_keeps_arriving(
     assert lines[-1].startswith(line(19, "")) is is_whole
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("is_final", [False, True])
 def test_a_failed_read_keeps_the_earlier_one(is_final: bool, tmp_path: Path) -> None:
     archive = LogArchive()

@@ -86,6 +86,7 @@ def never_ending_a_frame(ended: threading.Event) -> Iterator[bytes]:
         yield b"x"
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("chunks", [stalling, chattering, never_ending_a_frame])
 def test_a_log_that_never_ends_is_cut_off_at_the_deadline(chunks: Callable[[threading.Event], Iterator[bytes]]) -> None:
     read: list[bytes] = []
@@ -98,11 +99,13 @@ def test_a_log_that_never_ends_is_cut_off_at_the_deadline(chunks: Callable[[thre
     assert b"".join(read).startswith(b"first\n")
 
 
+@pytest.mark.integration
 def test_a_log_that_never_ends_is_quoted_as_far_as_it_arrived() -> None:
     with log_engine(stalling) as api:
         assert read_log(api, "tasks/t", {}, 0.5) == "first\n"
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("size", [1, 5, 11, 1000])
 @pytest.mark.parametrize("pack", [frame, bytes], ids=["frames", "terminal"])
 def test_chunks_may_end_anywhere(pack: Callable[[bytes], bytes], size: int) -> None:
@@ -113,6 +116,7 @@ def test_chunks_may_end_anywhere(pack: Callable[[bytes], bytes], size: int) -> N
         assert read_log(api, "tasks/t", {}, 30) == "".join(lines)
 
 
+@pytest.mark.integration
 def test_an_error_of_the_engine_is_not_taken_for_a_log() -> None:
     with log_engine(lambda _: [b'{"message": "no such task"}'], status=404) as api:
         assert read_log(api, "tasks/t", {}, 30) == ""
@@ -120,6 +124,7 @@ def test_an_error_of_the_engine_is_not_taken_for_a_log() -> None:
             LogReader(api, "tasks/t", {}, 30)
 
 
+@pytest.mark.integration
 def test_a_followed_log_outlasts_the_timeouts_and_ends_when_it_is_closed() -> None:
     def quiet(ended: threading.Event) -> Iterator[bytes]:
         ended.wait(1.0)

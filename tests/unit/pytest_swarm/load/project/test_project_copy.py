@@ -130,6 +130,7 @@ def test_only_named_variables_are_inherited(monkeypatch: pytest.MonkeyPatch) -> 
     assert scan_project(Path(FILE), (), {}).variables.keys() == inherited
 
 
+@pytest.mark.integration
 def test_a_local_process_runs_in_the_working_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     source = "import os, shop\nos.write(1, (open('data').read() + os.environ['API_KEY']).encode())\nos._exit(0)"
     write({FILE: source, "src/shop.py": "", "data": "key ", "flask.py": "1 / 0", "load/gevent.py": "1 / 0"})

@@ -30,6 +30,7 @@ def test_the_image_the_ports_and_the_processes_show_the_harm(image, port, comman
     assert bool(found) is bool(harm)
 
 
+@pytest.mark.integration
 @pytest.mark.skipif(sys.platform != "linux", reason="the script reads a node's /proc")
 def test_the_kernel_shows_an_exclusive_lock_but_not_a_shared_one(tmp_path):
     with (tmp_path / "own data").open("w") as own, (tmp_path / "shared").open("w") as shared:

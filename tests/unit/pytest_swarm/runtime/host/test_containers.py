@@ -50,6 +50,7 @@ def test_a_failed_start_leaves_the_users_settings_unchanged(host):
     assert settings() == before
 
 
+@pytest.mark.integration
 def test_invalid_settings_get_a_message():
     program = "from pytest_swarm.runtime.host.containers import without_reaper; without_reaper('node:1')"
     environment = {**os.environ, "TESTCONTAINERS_CONNECTION_MODE": "fast"}

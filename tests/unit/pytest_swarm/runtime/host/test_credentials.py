@@ -11,6 +11,8 @@ import pytest
 
 from pytest_swarm.runtime.host.credentials import tolerate_failing_helpers
 
+pytestmark = pytest.mark.integration
+
 HELPERS = {
     "working": """echo '{"Username": "user", "Secret": "password"}'""",
     "expired": "echo the login has expired; exit 1",

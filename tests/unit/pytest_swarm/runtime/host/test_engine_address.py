@@ -105,6 +105,7 @@ def test_a_nested_run_has_its_own_engine(home: Path, monkeypatch: pytest.MonkeyP
     assert engine_address() == outer
 
 
+@pytest.mark.integration
 def test_rootless_docker_is_found_if_there_is_no_other_engine(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     use(home, "")
     monkeypatch.setattr(module, "_SOCKET", home / "none.sock")
@@ -116,6 +117,7 @@ def test_rootless_docker_is_found_if_there_is_no_other_engine(home: Path, monkey
         assert engine.requests
 
 
+@pytest.mark.integration
 def test_an_engine_that_only_the_context_knows_is_used(home: Path) -> None:
     with engine_at(home / "colima.sock") as engine:
         connect_host().close()
@@ -130,6 +132,7 @@ def refusal() -> str:
     return str(refused.value)
 
 
+@pytest.mark.integration
 def test_a_context_without_an_engine_is_named(home: Path) -> None:
     assert refusal() == (
         f"cannot connect to the Docker Engine at unix://{home}/colima.sock (Docker context colima): start it, or "
@@ -137,6 +140,7 @@ def test_a_context_without_an_engine_is_named(home: Path) -> None:
     )
 
 
+@pytest.mark.integration
 def test_the_engine_of_testcontainers_is_the_last_choice(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     configured = f"unix://{home}/tc.sock"
     default = f"unix://{home}/docker.sock"
@@ -157,6 +161,7 @@ def test_the_engine_of_testcontainers_is_the_last_choice(home: Path, monkeypatch
     assert find_engine(os.environ).url == default
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("content", "has_socket", "expected"),
     [
@@ -189,6 +194,7 @@ def test_a_context_that_is_gone_is_named(home: Path) -> None:
     assert refusal() == ("docker has no context 'rootless': it has colima, staging; choose one with docker context use")
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("api", ["1.40", "1.41"])
 def test_podman_is_recognised(home: Path, api: str) -> None:
     """Versions 3 and 4 respond like an old and like a recent Docker."""

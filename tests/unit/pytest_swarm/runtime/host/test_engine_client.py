@@ -80,6 +80,7 @@ def test_an_engine_of_the_oldest_version_is_accepted(monkeypatch: pytest.MonkeyP
     assert not engine.closed
 
 
+@pytest.mark.integration
 @pytest.mark.usefixtures("on_linux")
 def test_no_engine_is_installed(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/none.sock")
@@ -90,6 +91,7 @@ def test_no_engine_is_installed(monkeypatch: pytest.MonkeyPatch, tmp_path: Path)
     )
 
 
+@pytest.mark.integration
 @pytest.mark.usefixtures("on_linux")
 def test_the_engine_is_not_running(monkeypatch: pytest.MonkeyPatch, silent_socket: Path) -> None:
     monkeypatch.setenv("DOCKER_HOST", f"unix://{silent_socket}")
@@ -100,6 +102,7 @@ def test_the_engine_is_not_running(monkeypatch: pytest.MonkeyPatch, silent_socke
     )
 
 
+@pytest.mark.integration
 @pytest.mark.usefixtures("on_linux")
 def test_the_port_refuses_connections(monkeypatch: pytest.MonkeyPatch) -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
@@ -122,6 +125,7 @@ def test_the_user_may_not_use_the_engine(monkeypatch: pytest.MonkeyPatch) -> Non
     )
 
 
+@pytest.mark.integration
 def test_the_listener_is_no_engine(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     with engine_at(tmp_path / "other.sock") as server:
         server.responses["GET /version"] = None
@@ -130,6 +134,7 @@ def test_the_listener_is_no_engine(monkeypatch: pytest.MonkeyPatch, tmp_path: Pa
         assert refusal().endswith("; check DOCKER_HOST, and that the engine is running")
 
 
+@pytest.mark.integration
 def test_a_mac_is_not_told_to_use_apt(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/none.sock")
     monkeypatch.setattr(engine_client, "sys", SimpleNamespace(platform="darwin"))

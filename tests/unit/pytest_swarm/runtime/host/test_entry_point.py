@@ -34,6 +34,7 @@ def rollout(words: str) -> Callable[[], int]:
     return lambda: main.main(words.split())
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("version", "response", "reason"),
     [

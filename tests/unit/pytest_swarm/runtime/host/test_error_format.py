@@ -76,6 +76,7 @@ def test_a_long_message_keeps_its_end() -> None:
     assert message.endswith(f"{FULL}; {SPACE}")
 
 
+@pytest.mark.integration
 def test_an_engine_that_drops_the_connection(tmp_path: Path) -> None:
     with engine_at(tmp_path / "docker.sock") as engine:
         engine.responses["GET /info"] = None

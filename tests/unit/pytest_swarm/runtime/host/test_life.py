@@ -49,6 +49,7 @@ def test_an_owner_is_dead_only_if_that_is_proved(owner: Owner, view: ProcessView
     assert infer_state(owner, view) is expected
 
 
+@pytest.mark.integration
 def test_a_process_is_alive_until_it_has_ended() -> None:
     describe = (
         "from pytest_swarm.runtime.host.ownership import Owner; print(Owner.current().label, flush=True); input()"

@@ -15,6 +15,8 @@ from pytest_swarm.runtime.host import engine_client
 from pytest_swarm.runtime.host.error_format import format_error
 from tests.unit.pytest_swarm.fake_engine import FakeEngine, engine_at
 
+pytestmark = pytest.mark.integration
+
 
 @pytest.fixture(params=["host", "node"])
 def api(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:

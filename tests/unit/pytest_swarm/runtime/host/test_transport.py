@@ -14,6 +14,7 @@ import requests
 from pytest_swarm.runtime.host.transport import ClosingAdapter, TlsAdapter
 
 
+@pytest.mark.integration
 def test_a_socket_is_closed_after_a_refused_connection(tmp_path: Path) -> None:
     path = tmp_path / "dead.sock"
     with socket.socket(socket.AF_UNIX) as dead:

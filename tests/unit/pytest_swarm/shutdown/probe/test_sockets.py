@@ -7,6 +7,8 @@ import pytest
 
 from pytest_swarm.shutdown.probe.sockets import SocketLookup
 
+pytestmark = pytest.mark.integration
+
 EXPERIMENTAL_PROTOCOL = 253
 
 

@@ -62,6 +62,7 @@ def images(model: dict) -> dict[str, str]:
     return {name: body["image"] for name, body in model["services"].items()}
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("names", "dotenv"),
     [
@@ -87,6 +88,7 @@ def test_files_are_found_as_compose_finds_them(names: str, dotenv: str, monkeypa
     assert images(ours().model) == theirs("config")
 
 
+@pytest.mark.integration
 def test_services_and_profiles_are_selected_as_in_compose(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("COMPOSE_PROFILES", "debug")
     assert images(ours(profiles=("docs",)).model) == theirs("--profile=docs", "config")
@@ -99,6 +101,7 @@ def test_services_and_profiles_are_selected_as_in_compose(monkeypatch: pytest.Mo
     assert list(merged.depends_on["web"]) == ["db"]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("selection", [Selection(services=("web",)), Selection(without=("migrate",))])
 def test_a_selection_does_not_hide_a_migration(selection: Selection, tmp_path: Path) -> None:
     with chosen(selection) as (config, _):
@@ -106,6 +109,7 @@ def test_a_selection_does_not_hide_a_migration(selection: Selection, tmp_path: P
         assert ("migrate" in outline(files, print).depends_on) == (not plan.skipped) == (not selection.without)
 
 
+@pytest.mark.integration
 def test_all_obstacles_are_named_with_what_removes_them() -> None:
     if subprocess.check_output([*compose_command(print), "version", "--short"], timeout=60).lstrip(b"v")[:2] == b"2.":
         pytest.skip("Compose 2 stops at a missing env file, even with --no-env-resolution")
@@ -122,12 +126,14 @@ def test_all_obstacles_are_named_with_what_removes_them() -> None:
         pass
 
 
+@pytest.mark.integration
 def test_a_changed_database_is_no_entrance() -> None:
     merged = ours()
     main = main_of(merged, declared_members(merged, images(merged.model)), ["db", "worker"], RELEASE, "")
     assert (main, [each.service for each in entrances_of(merged, main, "", None)]) == ("worker", ["web"])
 
 
+@pytest.mark.integration
 def test_a_dashboard_with_the_image_of_the_application_is_no_entrance() -> None:
     Path("compose.yml").write_text("""services:
       web: {image: "app:1"}

@@ -30,6 +30,7 @@ def calls(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path / "calls"
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     "command", ["docker compose -p ps run web", "sh -c 'docker-compose exec web a' || true", "docker -l a compose down"]
 )
@@ -40,6 +41,7 @@ def test_compose_is_stopped_with_advice(command: str, calls: Path) -> None:
     assert not calls.exists()
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("services", "action", "runs"),
     [
@@ -66,6 +68,7 @@ def test_compose_runs_with_a_file_that_is_separate_from_the_stack(
     assert (run.status == 0) is runs
 
 
+@pytest.mark.integration
 def test_other_docker_commands_run(calls: Path) -> None:
     with guarding_compose() as variables:
         run_suite(Suite("docker compose version; docker run compose up"), "", variables)
@@ -73,6 +76,7 @@ def test_other_docker_commands_run(calls: Path) -> None:
     assert calls.read_text() == "4 compose version\n4 run compose up\n"
 
 
+@pytest.mark.integration
 def test_a_taken_port_is_reported_before_the_tests_start() -> None:
     warnings: list[str] = []
     with socket.create_server(("127.0.0.1", 0)) as taken:

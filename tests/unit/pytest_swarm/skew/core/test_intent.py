@@ -14,6 +14,8 @@ from tests.unit.pytest_swarm.function_server import Received, Reply
 from tests.unit.pytest_swarm.skew.core.notebook import JSON, Task, named
 from tests.unit.pytest_swarm.verdicts import audited, conclusion_of, evidence
 
+pytestmark = pytest.mark.integration
+
 
 class Board(Task):
     def __call__(self, request: Received) -> Reply:

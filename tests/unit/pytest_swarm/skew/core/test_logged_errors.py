@@ -16,6 +16,8 @@ from tests.unit.pytest_swarm.skew.core.notebook import (
 )
 from tests.unit.pytest_swarm.verdicts import audited, conclusion_of, evidence
 
+pytestmark = pytest.mark.integration
+
 
 def test_a_server_error_fails_even_if_no_test_asserts_on_it(check: Callable[..., Audits]) -> None:
     audits = check("unasserted error")

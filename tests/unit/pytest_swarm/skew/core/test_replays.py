@@ -65,6 +65,7 @@ def codes(audit: ReplayAudit) -> list[str]:
     return [each.code for each in audit.findings()]
 
 
+@pytest.mark.integration
 def test_a_safe_release_passes_on_all_routes_that_repeat(check: Check) -> None:
     audits, workload, _ = check()
     audit = audits.replay
@@ -83,6 +84,7 @@ def test_a_safe_release_passes_on_all_routes_that_repeat(check: Check) -> None:
     assert (load.count(("POST", "/orders")), ("GET", "/orders/*") in load) == (1, True)
 
 
+@pytest.mark.integration
 def test_a_write_that_the_old_version_cannot_make_is_named_with_its_exception(check: Check) -> None:
     audits, workload, database = check("required column")
     audit = audits.replay
@@ -102,6 +104,7 @@ def test_a_write_that_the_old_version_cannot_make_is_named_with_its_exception(ch
     assert not [each for each in (PASSWORD, *database.sessions) if each in shown]
 
 
+@pytest.mark.integration
 def test_the_old_version_reads_what_the_new_one_wrote(check: Check) -> None:
     audits, *_ = check("new format")
     audit = audits.replay
@@ -111,6 +114,7 @@ def test_the_old_version_reads_what_the_new_one_wrote(check: Check) -> None:
     assert (audit.failures[0].version, audit.failures[0].after) == ("shop:1", "POST /orders")
 
 
+@pytest.mark.integration
 def test_a_route_that_fails_beside_a_second_task_is_a_failure(check: Check) -> None:
     audits, *_ = check("second task")
     audit = audits.replay
@@ -121,6 +125,7 @@ def test_a_route_that_fails_beside_a_second_task_is_a_failure(check: Check) -> N
     assert [each.partition(": ")[2] for each in evidence(problem, "log")] == ["OperationalError: database is locked"]
 
 
+@pytest.mark.integration
 def test_a_route_that_no_copy_can_serve_is_named_and_sent_to_the_updated_stack(check: Check) -> None:
     audits, *_ = check("second task", has_overlap=False)
     audit = audits.replay
@@ -130,6 +135,7 @@ def test_a_route_that_no_copy_can_serve_is_named_and_sent_to_the_updated_stack(c
     assert Combination.SECOND_TASK not in audit.combinations
 
 
+@pytest.mark.integration
 def test_an_old_version_that_cannot_start_again_fails_all_routes(check: Check) -> None:
     audits, *_ = check("no restart")
     audit = audits.replay
@@ -140,6 +146,7 @@ def test_an_old_version_that_cannot_start_again_fails_all_routes(check: Check) -
     assert audit.metrics()["routes_failed"] == len(audit.routes)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("fault", "response"),
     [
@@ -157,6 +164,7 @@ def test_a_script_that_the_new_version_lacks_has_its_own_limit(check: Check, fau
     assert audit.metrics() == {"routes_failed": 0, "assets_missing": 1}
 
 
+@pytest.mark.integration
 def test_a_script_that_fails_on_the_old_version_is_a_warning(check: Check) -> None:
     audits, *_ = check("broken script")
 
@@ -164,6 +172,7 @@ def test_a_script_that_fails_on_the_old_version_is_a_warning(check: Check) -> No
     assert "such as /app.js" in conclusion_of(audited(audits)).warnings[0]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("fault", "notes"),
     [
@@ -182,6 +191,7 @@ def test_what_is_not_version_skew_raises_no_alarm(check: Check, fault: str, note
     assert all(each.severity is Severity.NOTE for each in audit.findings())
 
 
+@pytest.mark.integration
 def test_a_quota_is_not_judged_if_no_other_version_can_be_compared(check: Check) -> None:
     audits, *_ = check("quota", "exclusive lock")
     audit = audits.replay
@@ -192,6 +202,7 @@ def test_a_quota_is_not_judged_if_no_other_version_can_be_compared(check: Check)
     assert not audit.doubts()
 
 
+@pytest.mark.integration
 def test_a_route_that_both_versions_reject_is_not_shown_as_passed(check: Check) -> None:
     audits, *_ = check("quota")
 
@@ -200,6 +211,7 @@ def test_a_route_that_both_versions_reject_is_not_shown_as_passed(check: Check) 
     )
 
 
+@pytest.mark.integration
 def test_a_changed_response_is_shown_without_failing(check: Check) -> None:
     audits, *_ = check("renamed member")
     audit = audits.replay
@@ -210,11 +222,13 @@ def test_a_changed_response_is_shown_without_failing(check: Check) -> None:
     )
 
 
+@pytest.mark.integration
 def test_redirects_to_the_login_prove_nothing(check: Check) -> None:
     with pytest.raises(NothingRecorded, match="2 of 3 recorded routes only ask for a login"):
         check(logs_in=False)
 
 
+@pytest.mark.integration
 def test_without_writes_a_session_that_was_ended_is_reported(check: Check) -> None:
     with pytest.raises(NothingRecorded, match="the recorded session has expired"):
         check(allow_writes=False)

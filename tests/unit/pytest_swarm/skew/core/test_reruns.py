@@ -38,6 +38,7 @@ from tests.unit.pytest_swarm.verdicts import audited, conclusion_of, evidence
 OVERLAPPING = {"workers": ("worker",), "overlapping_workers": ("worker",)}
 
 
+@pytest.mark.integration
 def test_a_safe_release_passes_in_each_combination(check: Callable[..., Audits]) -> None:
     audits = check("", layout=ALL_SERVICES)
 
@@ -51,6 +52,7 @@ def test_a_safe_release_passes_in_each_combination(check: Callable[..., Audits])
     } == {(route, Outcome.PASSED) for route in ("/", "/notes", "/notes/*")}
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("fault", "cause", "words", "first"),
     [
@@ -75,6 +77,7 @@ def test_the_pattern_names_the_cause(check: Callable, fault: str, cause: str, wo
     assert [each.code for each in problems_of(audited(audits))] == [cause]
 
 
+@pytest.mark.integration
 def test_versions_that_cannot_read_each_other_have_two_problems(check: Callable[..., Audits]) -> None:
     problems = check("both formats").skew.problems
 
@@ -84,6 +87,7 @@ def test_versions_that_cannot_read_each_other_have_two_problems(check: Callable[
     ]
 
 
+@pytest.mark.integration
 def test_workers_that_overlap_run_together(check: Callable[..., Audits]) -> None:
     audits = check("duplicate work", layout=OVERLAPPING)
 
@@ -93,6 +97,7 @@ def test_workers_that_overlap_run_together(check: Callable[..., Audits]) -> None
     assert not check("duplicate work", layout={"workers": ("worker",)}).skew.problems
 
 
+@pytest.mark.integration
 def test_a_rejection_names_its_version_although_another_test_provokes_the_same(check: Callable[..., Audits]) -> None:
     def is_refused(base_url: str) -> bool:
         return bool(send(base_url, "GET", "/notes/999"))
@@ -102,18 +107,21 @@ def test_a_rejection_names_its_version_although_another_test_provokes_the_same(c
     assert problem.message.startswith("the old version rejects sessions")
 
 
+@pytest.mark.integration
 def test_the_last_requests_show_which_version_served_them(check: Callable[..., Audits]) -> None:
     (problem,) = problems_of(audited(check("moved page")))
 
     assert evidence(problem, "requests") == ["new POST /notes 201; old GET /-/pages/* 404"]
 
 
+@pytest.mark.integration
 def test_a_format_that_the_old_version_cannot_read_names_the_write(check: Callable[..., Audits]) -> None:
     (problem,) = problems_of(audited(check("new enum value")))
 
     assert evidence(problem, "after") == ["POST /notes on new"]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("fault", "is_shown"), [("wrong value", False), ("dropped column", True)])
 def test_estimated_times_show_only_requests_that_failed(
     check: Callable[..., Audits], monkeypatch: pytest.MonkeyPatch, fault: str, is_shown: bool
@@ -124,12 +132,14 @@ def test_estimated_times_show_only_requests_that_failed(
     assert bool(evidence(problem, "requests")) is is_shown
 
 
+@pytest.mark.integration
 def test_an_application_that_migrates_as_it_starts_is_started_before_the_old_one_runs(check: Callable) -> None:
     (problem,) = check("new enum value", layout={"has_migration": False}).skew.problems
 
     assert (problem.cause, problem.combinations[0], "has started" in problem.message) == ("migration", "old", True)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("failing_runs", [{1}, {2}, {3}, {4, 5, 6, 7}])
 def test_a_flaky_test_is_named_and_raises_no_alarm(check: Callable[..., Audits], failing_runs: set[int]) -> None:
     runs = itertools.count(1)
@@ -157,6 +167,7 @@ def test_a_test_that_fails_one_time_in_five_almost_never_counts() -> None:
     assert alarms <= 5
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("has_fresh", [True, False])
 def test_a_test_that_fails_between_two_old_tasks_is_not_split(check: Callable[..., Audits], has_fresh: bool) -> None:
     audits = check("local state", has_fresh=has_fresh)
@@ -168,6 +179,7 @@ def test_a_test_that_fails_between_two_old_tasks_is_not_split(check: Callable[..
     assert "not judged, because it fails between two tasks of the old version" in "\n".join(notes_of(audits))
 
 
+@pytest.mark.integration
 def test_a_test_that_uses_up_a_quota_is_not_blamed_on_the_release(check: Callable[..., Audits]) -> None:
     skew = check("quota", has_fresh=False).skew
 
@@ -176,6 +188,7 @@ def test_a_test_that_uses_up_a_quota_is_not_blamed_on_the_release(check: Callabl
     assert "stopped passing on both versions" in skew.tests[0].not_judged
 
 
+@pytest.mark.integration
 def test_tests_that_skip_themselves_do_not_pass(check: Callable[..., Audits]) -> None:
     def skips(base_url: str) -> bool | None:
         return note_is_saved(base_url) or None
@@ -189,6 +202,7 @@ def always_fails(base_url: str) -> bool:
     return False
 
 
+@pytest.mark.integration
 def test_a_run_in_which_most_tests_do_not_count_is_unproven(check: Callable[..., Audits]) -> None:
     runs = itertools.count(1)
 
@@ -198,6 +212,7 @@ def test_a_run_in_which_most_tests_do_not_count_is_unproven(check: Callable[...,
     assert [each.code for each in check("", fails_last, has_fresh=False).doubts()] == ["tests-not-judged"]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("result", [False, None])
 def test_a_replay_does_not_make_up_for_tests_that_never_pass(check: Callable[..., Audits], result: bool | None) -> None:
     audits = check("wrong value", lambda base_url: home_is_requested(base_url) and result)
@@ -205,6 +220,7 @@ def test_a_replay_does_not_make_up_for_tests_that_never_pass(check: Callable[...
     assert (audits.skew.methods, [each.code for each in audits.doubts()]) == ((Method.REPLAY,), ["tests-not-judged"])
 
 
+@pytest.mark.integration
 def test_data_that_mixed_versions_may_have_damaged_is_not_taken_for_a_quota(check: Callable[..., Audits]) -> None:
     runs = itertools.count(1)
 
@@ -214,6 +230,7 @@ def test_data_that_mixed_versions_may_have_damaged_is_not_taken_for_a_quota(chec
     assert [each.code for each in check("", stops, has_fresh=False).skew.doubts()] == ["test-stopped-passing"]
 
 
+@pytest.mark.integration
 def test_an_optional_address_that_looks_like_a_known_route_does_not_fail(check: Callable[..., Audits]) -> None:
     runs = itertools.count(1)
 
@@ -229,6 +246,7 @@ def once() -> Callable[[str], bool]:
     )
 
 
+@pytest.mark.integration
 def test_tests_that_do_not_repeat_are_replayed(check: Callable[..., Audits]) -> None:
     alone, beside = (check("new enum value", once(), *each) for each in ([], [home_is_requested]))
 
@@ -240,6 +258,7 @@ def test_tests_that_do_not_repeat_are_replayed(check: Callable[..., Audits]) -> 
         check("", once(), method=Method.RERUN, has_fresh=False)
 
 
+@pytest.mark.integration
 def test_a_test_that_the_data_of_another_one_breaks_is_not_blamed_on_the_migration(check: Callable) -> None:
     def starts_empty(base_url: str) -> bool:
         return send(base_url, "GET", "/notes/0")[1] == b"{}"
@@ -249,6 +268,7 @@ def test_a_test_that_the_data_of_another_one_breaks_is_not_blamed_on_the_migrati
     assert (skew.problems, skew.tests[0].not_judged) == ((), "does not pass repeatedly on the old version")
 
 
+@pytest.mark.integration
 def test_a_name_that_a_test_makes_up_is_no_part_of_its_route(check: Callable) -> None:
     names = ("a" * each for each in itertools.count(1))
 
@@ -257,6 +277,7 @@ def test_a_name_that_a_test_makes_up_is_no_part_of_its_route(check: Callable) ->
     assert {each.route for each in audits.replay.routes} == {"/", "/users/*/preview"}
 
 
+@pytest.mark.integration
 def test_the_load_deletes_the_rows_that_the_tests_would_delete(check: Callable) -> None:
     class Counting(notebook.Task):
         def read(self, path: str) -> tuple:
@@ -278,6 +299,7 @@ class OwnTokens(notebook.Task):
         return 200 if request.path in ("/", f"/orders/{self.version}") else 401, notebook.JSON, '{"ok": true}'
 
 
+@pytest.mark.integration
 def test_versions_that_reject_each_other_s_tokens_have_no_safe_rollback(check: Callable[..., Audits]) -> None:
     def order_is_placed(base_url: str) -> bool:
         send(base_url, "POST", send(base_url, "POST", "/tokens")[0])
@@ -289,12 +311,14 @@ def test_versions_that_reject_each_other_s_tokens_have_no_safe_rollback(check: C
     assert conclusion_of(audited(audits)).safety["rollback"] == "unsafe"
 
 
+@pytest.mark.integration
 def test_a_rollback_is_not_safe_if_the_old_version_never_got_the_new_one_s_output(check: Callable[..., Audits]) -> None:
     audits = check("", combinations=(Combination.OLD, Combination.OLD_RESTARTED, Combination.ROLLED_BACK))
 
     assert conclusion_of(audited(audits)).safety["rollback"] == "partly tested"
 
 
+@pytest.mark.integration
 def test_one_entry_accepts_a_failed_restart(check: Callable[..., Audits]) -> None:
     class Command(Dialect):
         is_command = True
@@ -312,6 +336,7 @@ def test_one_entry_accepts_a_failed_restart(check: Callable[..., Audits]) -> Non
     assert conclusion_of(audited(accepted)).safety == {"rollout": "safe", "rollback": "risk accepted"}
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("method", Method)
 @pytest.mark.parametrize(("status", "header"), [(302, "Location"), (200, "HX-Redirect")])
 def test_a_redirect_to_the_login_fails_either_method(check: Callable, method: Method, status: int, header: str) -> None:

@@ -18,6 +18,8 @@ from tests.unit.pytest_swarm.skew.core.notebook import (
 )
 from tests.unit.pytest_swarm.verdicts import audited, conclusion_of
 
+pytestmark = pytest.mark.integration
+
 
 def test_slow_tests_are_replayed(check: Callable[..., Audits]) -> None:
     skew = check("", rerun_seconds=5, can_select=False).skew

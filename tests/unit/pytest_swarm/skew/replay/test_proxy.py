@@ -26,6 +26,7 @@ PUBLIC = "https://shop.example"
 JSON = (("Content-Type", "application/json"),)
 
 
+@pytest.mark.integration
 def test_the_application_sees_its_public_origin_and_the_client_the_proxy() -> None:
     received = []
 
@@ -52,6 +53,7 @@ def test_the_application_sees_its_public_origin_and_the_client_the_proxy() -> No
     assert list(recorder.limits) == ["requests with a body of more than 1 MB were not recorded"]
 
 
+@pytest.mark.integration
 def test_a_websocket_passes_through_in_both_directions_without_being_recorded() -> None:
     recorder = Recorder()
     with socket.create_server(("127.0.0.1", 0)) as server:
@@ -72,6 +74,7 @@ def test_a_websocket_passes_through_in_both_directions_without_being_recorded() 
     assert recorder.exchanges == []
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("target", "status"), [("http://127.0.0.1:1/", b"400"), ("/", b"502")])
 def test_the_proxy_reaches_only_its_upstream(target: str, status: bytes) -> None:
     with function_server(lambda _: (0, {}, "")) as port, serving(lambda _: Upstream("127.0.0.1", port), PUBLIC) as url:

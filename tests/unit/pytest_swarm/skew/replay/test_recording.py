@@ -44,6 +44,7 @@ def raw(base_url: str, head: bytes) -> bytes:
         return b"".join(iter(lambda: client.recv(65536), b""))
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("sent", "status", "error"),
     [
@@ -68,12 +69,14 @@ def test_the_final_response_counts(sent: bytes, status: int, error: str) -> None
     assert (response.status, response.error) == (status, error)
 
 
+@pytest.mark.integration
 def test_a_query_in_utf8_is_forwarded_and_invalid_http_is_refused() -> None:
     with proxied(lambda each: (200, {}, each.path)) as (base_url, _):
         assert raw(base_url, "GET /?q=café&r=%20 HTTP/1.1\r\nHost: a".encode()).endswith(b"/?q=caf%C3%A9&r=%20")
         assert raw(base_url, b"GET /a b HTTP/1.1\r\nHost: a").startswith(b"HTTP/1.1 400")
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("condition", "status"),
     [('If-None-Match: "a", W/"b"', b"304"), ('If-None-Match: "c"', b"200"), ("If-Modified-Since: then", b"304")],
@@ -98,6 +101,7 @@ def test_given_headers_win_and_given_cookies_join_those_of_the_client() -> None:
     assert origins.inbound(sent).headers[1:] == (("Accept-Language", "de"), ("Cookie", "csrf=1; sid=renewed; lang=de"))
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("name", ["sid", "__Host-sid", "__Http-sid"])
 def test_a_secure_cookie_returns_once_under_its_own_name(name: str) -> None:
     def respond(request: Received) -> Reply:
@@ -111,6 +115,7 @@ def test_a_secure_cookie_returns_once_under_its_own_name(name: str) -> None:
         assert client.get(base_url, headers=as_a_browser).text == f"{name}=1"
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("head", "status"),
     [
@@ -127,6 +132,7 @@ def test_credentials_are_not_lent_to_other_sites(head: str, status: bytes) -> No
     assert (response.split()[1], len(recorder.exchanges)) == (status, status == b"200")
 
 
+@pytest.mark.integration
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can start a process of another user")
 def test_credentials_are_not_lent_to_other_users() -> None:
     with proxied(lambda _: (200, {}, ""), KEY) as (base_url, _):
@@ -137,6 +143,7 @@ def test_credentials_are_not_lent_to_other_users() -> None:
     assert done.stdout.split()[1] == b"403"
 
 
+@pytest.mark.integration
 def test_a_visit_keeps_any_type_and_follows_only_harmless_redirects_within_the_site() -> None:
     targets = {"/a": f"{PUBLIC}/a/#top", "/away": "https://other.example/", "/bye": "/logout", "/loop": "/loop"}
 
@@ -152,6 +159,7 @@ def test_a_visit_keeps_any_type_and_follows_only_harmless_redirects_within_the_s
     assert [each.split()[3] for each in recorder.limits] == ["/away", "/bye", "/loop"]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("hook", "target"), [("-p swarm_rollout_hook", "/api/orders"), ("", "/orders")])
 def test_pytest_gets_the_address_despite_its_addopts_and_excluded_paths_are_left_out(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, hook: str, target: str

@@ -42,6 +42,7 @@ def _in_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     write(tmp_path, {"test_shop.py": TESTS, "test_other.py": "def test_other(): ..."})
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     "command",
     [f"{PYTEST} test_other.py && {PYTEST} test_shop.py", pytest.param(f"{PYTEST} -n1", marks=pytest.mark.weekly)],
@@ -58,12 +59,14 @@ def test_pytest_selects_without_our_plugin(command: str) -> None:
     assert (second.status, second.cases[1].is_estimated) == (0, False)
 
 
+@pytest.mark.integration
 def test_a_pytest_that_cannot_see_the_hook_runs_as_usual() -> None:
     run = run_suite(Suite(f"PYTHONPATH=. {PYTEST}", is_quiet=True), URL)
 
     assert (run.can_select, len(run.cases), run.cases[1].place) == (False, 5, "test_shop.py:2")
 
 
+@pytest.mark.integration
 def test_playwright_selects_a_test_with_what_it_depends_on(tmp_path: Path) -> None:
     program = Path(os.environ.get("NODE_PATH", ""), "playwright/cli.js")
     if not program.exists():
@@ -80,6 +83,7 @@ def test_playwright_selects_a_test_with_what_it_depends_on(tmp_path: Path) -> No
     assert [each.name.split()[-2:] for each in second.cases] == [["in", "[login]"], ["fills", "[b]"], ["pays", "[b]"]]
 
 
+@pytest.mark.integration
 def test_a_folder_of_reports_is_read() -> None:
     command = """mkdir $JUNIT_XML; for n in a b; do echo "<testcase name='$n'/>" >$JUNIT_XML/$n.xml; done"""
 

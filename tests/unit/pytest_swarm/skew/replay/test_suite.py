@@ -33,6 +33,7 @@ PLAYWRIGHT = b"""<testsuites><testsuite name="a.spec.ts" hostname="chromium">
 </testsuite></testsuites>"""
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("options", ["-p swarm_rollout", "--junitxml=own.xml"])
 def test_pytest_reports_each_test(options: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
@@ -51,6 +52,7 @@ def test_pytest_reports_each_test(options: str, tmp_path: Path, monkeypatch: pyt
         assert run.cases[0].finished <= run.cases[1].started <= float(Path("ran").read_text()) <= run.cases[1].finished
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("command", "cases"),
     [
@@ -70,6 +72,7 @@ def test_the_exit_status_counts_where_no_report_explains_it(command: str, cases:
     ] == cases
 
 
+@pytest.mark.integration
 def test_a_command_that_hangs_is_ended() -> None:
     started = time.monotonic()
 
@@ -85,6 +88,7 @@ def test_a_name_that_repeats_is_numbered_and_times_are_estimated_from_the_end() 
     assert (first.started < 98, first.finished) == (True, 100.0)
 
 
+@pytest.mark.integration
 def test_a_later_runner_does_not_hide_the_results_of_an_earlier_one(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -106,6 +110,7 @@ sys.meta_path.append(sys.modules[__name__])
 """
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     "installed",
     [

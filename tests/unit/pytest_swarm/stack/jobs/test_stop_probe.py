@@ -9,6 +9,8 @@ import pytest
 from pytest_swarm.shutdown.probe.processes import opened_process
 from pytest_swarm.stack.jobs import stop_probe
 
+pytestmark = pytest.mark.integration
+
 
 @pytest.mark.parametrize(
     ("handler", "hold", "grace", "seen"),

@@ -133,6 +133,7 @@ def probing(*passwords: str) -> Iterator[tuple[Any, subprocess.Popen[str]]]:
             server.shutdown()
 
 
+@pytest.mark.integration
 def test_the_probe_reports_no_values_and_ends_with_its_input() -> None:
     with probing("wrong", "right") as (server, probe):
         assert json.loads(probe.stdout.readline())["queues"] == []
@@ -147,6 +148,7 @@ def test_the_probe_reports_no_values_and_ends_with_its_input() -> None:
     assert probe.returncode == 0
 
 
+@pytest.mark.integration
 def test_an_unknown_password_is_a_problem() -> None:
     with probing("wrong") as (_, probe):
         assert "password was not found" in json.loads(probe.stdout.readline())["problem"]

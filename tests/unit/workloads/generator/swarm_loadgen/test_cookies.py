@@ -9,6 +9,8 @@ import pytest
 from swarm_loadgen.http_client import Settings, SingleShotClient
 from tests.unit.workloads.generator.swarm_loadgen.test_http_client import raw_server, read_until
 
+pytestmark = pytest.mark.integration
+
 
 def sent_back(*lines: str, host: str = "www.shop.example", own: str = "") -> str:
     """Return the Cookie header after one response for each Set-Cookie line. The host is only named, not looked up."""

@@ -7,6 +7,8 @@ import pytest
 
 from swarm_loadgen.dead_node import end_connections_to
 
+pytestmark = pytest.mark.integration
+
 
 @pytest.mark.parametrize(("dead", "has_ended"), [("127.0.0.77", True), ("127.0.0.78", False)])
 def test_an_idle_connection_to_the_node_looks_closed_to_its_client(dead: str, has_ended: bool) -> None:

@@ -24,6 +24,8 @@ from swarm_loadgen.record import ClientRecord
 from tests.unit.pytest_swarm.locust_runs import config_for, records_in, run_closed, run_locust, start_locust
 from tests.unit.pytest_swarm.scripted_server import on_a_thread, scripted_server
 
+pytestmark = pytest.mark.integration
+
 GOOD = [(":status", "200"), ("content-type", "application/grpc"), ("grpc-status", "0")]
 
 

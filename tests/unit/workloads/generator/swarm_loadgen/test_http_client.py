@@ -39,6 +39,7 @@ def read_until(connection: socket.socket, end: bytes) -> list[bytes]:
     return pieces
 
 
+@pytest.mark.integration
 def test_a_slow_body_is_sent_in_pieces() -> None:
     pieces: list[bytes] = []
 
@@ -61,6 +62,7 @@ def test_a_slow_body_is_sent_in_pieces() -> None:
     assert b"Transfer-Encoding" not in received
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("size", [0, 1, 7])
 def test_a_tiny_body_can_be_slow_too(size: int) -> None:
     with scripted_server(lambda _: "ok") as server:
@@ -71,6 +73,7 @@ def test_a_tiny_body_can_be_slow_too(size: int) -> None:
     assert outcome.request_class == "answered"
 
 
+@pytest.mark.integration
 def test_a_reset_while_the_body_is_sent() -> None:
     def serve(connection: socket.socket) -> None:
         read_until(connection, b"x")
@@ -85,6 +88,7 @@ def test_a_reset_while_the_body_is_sent() -> None:
     assert outcome.error in ("ECONNRESET", "EPIPE")
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("interim", ["102 ", "103 Early Hints\r\nLink: </a.css>; rel=preload"])
 def test_interim_responses_are_skipped(interim: str) -> None:
     def serve(connection: socket.socket) -> None:
@@ -101,6 +105,7 @@ def test_interim_responses_are_skipped(interim: str) -> None:
     assert responses == [(200, b"one"), (200, b"two")]
 
 
+@pytest.mark.integration
 def test_an_unrequested_protocol_switch_is_a_response() -> None:
     def serve(connection: socket.socket) -> None:
         read_until(connection, b"\r\n\r\n")
@@ -112,6 +117,7 @@ def test_an_unrequested_protocol_switch_is_a_response() -> None:
     assert (record.request_class, record.status) == ("http-error", 101)
 
 
+@pytest.mark.integration
 def test_the_time_of_a_request_counts_from_when_it_was_due() -> None:
     with scripted_server(lambda _: "ok") as server:
         due = Moment.now().after(-3.0)
@@ -122,6 +128,7 @@ def test_the_time_of_a_request_counts_from_when_it_was_due() -> None:
     assert (outcome.scheduled, outcome.started_monotonic) == due
 
 
+@pytest.mark.integration
 @pytest.mark.usefixtures("without_dns")
 def test_a_dns_failure_differs_from_a_refused_connection() -> None:
     client = SingleShotClient("u", Settings())
@@ -134,6 +141,7 @@ def test_a_dns_failure_differs_from_a_refused_connection() -> None:
     assert (nameless.request_class, nameless.error) == ("refused", "gaierror")
 
 
+@pytest.mark.integration
 def test_a_response_reports_how_long_its_request_was_held() -> None:
     with scripted_server(lambda identity: identity) as server:
         client = SingleShotClient("u", Settings())
@@ -159,6 +167,7 @@ def test_how_long_a_request_was_held_is_read_from_the_header(header: str, second
     assert held_seconds([header]) == seconds
 
 
+@pytest.mark.integration
 def test_a_client_keeps_its_cookies_and_reports_replaced_ones() -> None:
     """A service that no longer knows a session starts a new one."""
     heads: list[bytes] = []
@@ -185,6 +194,7 @@ def test_a_client_keeps_its_cookies_and_reports_replaced_ones() -> None:
     assert replaced == [(), (), ("session",), ("theme",), ()]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("settings", [b"", b"\0\x05\0\0\x40\0"], ids=["empty", "with-a-setting"])
 def test_a_server_that_speaks_only_http2_is_known_by_its_first_frame(settings: bytes) -> None:
     def serve(connection: socket.socket) -> None:
@@ -200,6 +210,7 @@ def test_a_server_that_speaks_only_http2_is_known_by_its_first_frame(settings: b
     )
 
 
+@pytest.mark.integration
 def test_a_keep_alive_connection_outlives_the_withdrawal_of_its_target() -> None:
     """The client leaves the target only when the server closes the connection, and opens no other until then."""
     client = SingleShotClient("u", Settings(keep_alive=True))
@@ -215,6 +226,7 @@ def test_a_keep_alive_connection_outlives_the_withdrawal_of_its_target() -> None
         assert client.usable_targets(listed) == listed
 
 
+@pytest.mark.integration
 def test_a_withdrawn_target_that_closed_an_idle_connection_gets_no_further_request() -> None:
     def serve(connection: socket.socket) -> None:
         read_until(connection, b"\r\n\r\n")

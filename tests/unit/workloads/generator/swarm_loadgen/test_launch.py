@@ -6,9 +6,13 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.support.until import wait_until
 from tests.unit.pytest_swarm.locust_runs import ROOT, config_for, records_in
 from tests.unit.pytest_swarm.scripted_server import scripted_server
+
+pytestmark = pytest.mark.integration
 
 
 def test_a_prepared_locust_sends_nothing_before_it_is_configured(tmp_path: Path) -> None:

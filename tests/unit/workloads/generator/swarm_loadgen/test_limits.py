@@ -20,6 +20,8 @@ from swarm_loadgen.masking import Mask
 from swarm_loadgen.record import ClientRecord
 from tests.unit.workloads.generator.swarm_loadgen.test_http_client import raw_server, read_until
 
+pytestmark = pytest.mark.integration
+
 OK = b"HTTP/1.1 200 OK\r\n"
 MIB = 1024 * 1024
 FILLER = [b"x" * MIB] * 48

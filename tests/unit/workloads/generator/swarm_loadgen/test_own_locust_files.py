@@ -19,6 +19,8 @@ from pytest_swarm.load.locust_output import user_errors
 from tests.unit.pytest_swarm.locust_runs import needs_final_statistics, records_in, run_user_file
 from tests.unit.pytest_swarm.scripted_server import refusing_port
 
+pytestmark = pytest.mark.integration
+
 EVENTS = """
 import os
 from pathlib import Path

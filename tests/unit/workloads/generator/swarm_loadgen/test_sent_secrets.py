@@ -70,6 +70,7 @@ class Buyer({base}):
 """
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("base", "workers"), [("HttpUser", 1), ("FastHttpUser", 2)])
 def test_a_load_hands_its_secrets_over_and_leaves_none(tmp_path: Path, base: str, workers: int) -> None:
     keywords = {"workers": workers, "users": workers, "expect": {"/book/Zqhook-pear_x": 409}}

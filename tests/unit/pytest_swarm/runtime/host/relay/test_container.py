@@ -17,7 +17,7 @@ from pytest_swarm.runtime.host.relay.listeners import Listeners
 from pytest_swarm.runtime.host.relay.multiplexer import WINDOW_BYTES
 from tests.unit.pytest_swarm.local_relay import Host, listening
 
-pytestmark = pytest.mark.timeout(60)
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
 
 
 @pytest.fixture(scope="module")

@@ -31,6 +31,8 @@ from tests.unit.pytest_swarm.locust_runs import (
 from tests.unit.pytest_swarm.remote_workers import remote_worker
 from tests.unit.pytest_swarm.scripted_server import ScriptedServer, scripted_server, take_turns
 
+pytestmark = pytest.mark.integration
+
 USER_FILE = """
 import time
 from locust import HttpUser, constant, events, task

@@ -22,6 +22,8 @@ from swarm_loadgen.control_target import Responder
 from tests.unit.pytest_swarm.locust_runs import records_in, run_closed, run_open
 from tests.unit.pytest_swarm.scripted_server import CLASS_OF, refusing_port, scripted_server, take_turns
 
+pytestmark = pytest.mark.integration
+
 ACTIONS = tuple(CLASS_OF)
 REQUESTS = 6 * len(ACTIONS)
 WITH_HANGS: dict[str, Any] = {"read_timeout": 2}

@@ -14,6 +14,8 @@ from pytest_swarm.analysis.phases import split_into_phases
 from tests.unit.pytest_swarm.locust_runs import records_in, run_user_file
 from tests.unit.pytest_swarm.scripted_server import ScriptedServer, scripted_server
 
+pytestmark = pytest.mark.integration
+
 THEIRS = """
 import itertools
 

@@ -23,6 +23,8 @@ from tests.support.reserved_port import reserved_port
 from tests.support.until import TIMEOUT_S, wait_until
 from tests.unit.pytest_swarm.locust_runs import needs_final_statistics, records_in, start_locust
 
+pytestmark = pytest.mark.integration
+
 HEAD = """\
 import itertools, time, gevent, requests
 from time import sleep

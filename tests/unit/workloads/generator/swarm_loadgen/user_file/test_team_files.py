@@ -19,6 +19,8 @@ from tests.support.reserved_port import reserved_port
 from tests.unit.pytest_swarm.conftest import certificate as certificate
 from tests.unit.pytest_swarm.locust_runs import records_in, run_locust
 
+pytestmark = pytest.mark.integration
+
 HEAD = """\
 import os, subprocess, sys, time, gevent, requests
 from locust import *
