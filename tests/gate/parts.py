@@ -33,6 +33,7 @@ CHECKS = {
     "commands": (f"{_PLUGIN}/cli",),
     "watch": (f"{_PLUGIN}/cli/test_watch",),
     "plugin": (_PLUGIN,),
+    "analysis": (f"{_PLUGIN}/analysis",),
     "skew": (f"{_PLUGIN}/skew",),
     "measure": (f"{_PLUGIN}/load", f"{_PLUGIN}/measure", f"{_PLUGIN}/shutdown", f"{_PLUGIN}/test_ruler"),
     "whole": ("tests",),
@@ -43,6 +44,7 @@ CHECKS = {
 The longest parts come first, so that no core is idle at the end. `commands`, `watch` and `measure` time real processes,
 which stall for seconds while the clusters boot, so they must not be among the first three.
 """
+_LONGEST_QUICK_PARTS = ("whole", "swarmd", "plugin", "analysis")
 CLUSTERS = {
     "shared-cluster": ("tests",),
     "own-clusters": (
@@ -83,6 +85,8 @@ def check_parts(tier: str | None = None) -> list[Part]:
             plugins += ["-p", "schemathesis"]
         command = _pytest(*plugins, "-m", f"not weekly{_SELECTIONS[tier]}", *_as_folders(own, files))
         parts.append(Part(name, command, after=BYTECODE.name))
+    if tier == QUICK:
+        parts.sort(key=lambda part: part.name not in _LONGEST_QUICK_PARTS)
     return parts if tier == INTEGRATION else _with_linters(parts)
 
 

@@ -176,6 +176,7 @@ def test_a_later_file_overrides_ports_and_external_resources(tmp_path: Path) -> 
     assert found["secrets"] == {"key": {"file": str(tmp_path / "key")}}
 
 
+@pytest.mark.integration
 def test_a_file_past_the_limit_is_refused(tmp_path: Path) -> None:
     with pytest.raises(BadStack, match=r"has 4,000,001 bytes: expected a compose file of at most 4,000,000"):
         merged(tmp_path, "#" * 4_000_001)
