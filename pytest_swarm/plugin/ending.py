@@ -47,6 +47,7 @@ def end_session(session: Session, run: pytest.Session, reporter: pytest.Terminal
     lines, error = _write_reports(session)
     if error:
         failures.append(_Failure("swarm::reports", error))
+        lines.append(error)  # with --tb=no, pytest omits the failure's text
         must_fail = True
     if must_fail and not has_failed:
         run.exitstatus = pytest.ExitCode.TESTS_FAILED

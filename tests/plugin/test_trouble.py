@@ -170,7 +170,7 @@ def test_a_report_on_a_full_disk_fails_the_session(pytester: pytest.Pytester, fu
     result.stdout.fnmatch_lines(
         [
             "and remove it with: swarm-rollout clean *",
-            f"some reports were not written: {full_disk}/summary.json: No space left on device; free some disk space*",
+            f"Some reports were not written: {full_disk}/summary.json: No space left on device; free some disk space*",
         ]
     )
     assert [path.name for path in full_disk.iterdir()] == ["filling"]
