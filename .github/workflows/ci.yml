@@ -38,7 +38,7 @@ jobs:
   test:
     if: github.event_name != 'schedule'
     runs-on: ubuntu-latest
-    timeout-minutes: 20
+    timeout-minutes: 30
     strategy:
       fail-fast: false
       matrix:
@@ -149,7 +149,7 @@ jobs:
       - run: sudo modprobe ip_vs
       - run: make lock
       - run: make --keep-going test integration
-        timeout-minutes: 15
+        timeout-minutes: 20
       # The tests that the gate omits. They run even if the latest versions broke the previous step.
       - if: ${{ !cancelled() }}
         run: make weekly

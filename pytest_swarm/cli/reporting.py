@@ -66,6 +66,8 @@ class Reporter:
         load_baseline(self.session)
         if junit is not None and (problem := write_problem(junit.parent)):
             raise UsageError(f"--junitxml is {str(junit)!r}: {problem}")
+        if junit is not None and junit.is_dir():
+            raise UsageError(f"--junitxml is {str(junit)!r}: that is a folder; name a file")
         if self.session.report_dir is not None:
             remove_reports(self.session.report_dir)
 

@@ -489,7 +489,9 @@ class Cluster(Swarm, FaultMethods):
         self._until_closed.close()
 
     def _no_quorum(self, seconds: float) -> str:
-        return self.faults.quorum_obstacle(seconds)
+        obstacle = self.faults.quorum_obstacle(seconds)
+        # The test may have changed the managers since the boot, as --force-new-cluster does.
+        return "" if obstacle and isinstance(self._find_leader(), Done) else obstacle
 
     def _all_respond(self) -> Done[None] | NotYet:
         from docker.errors import APIError

@@ -62,7 +62,7 @@ def pytest_configure(config: pytest.Config) -> None:
     session.is_pytest = True
     session.progress.is_brief = config.getoption("verbose", 0) <= 0
     config.stash[SESSION_KEY] = session
-    config.pluginmanager.register(workers.FigureCollector(session), "swarm_figures")
+    config.pluginmanager.register(workers.ReportCollector(session), "swarm_figures")
 
 
 def pytest_unconfigure(config: pytest.Config) -> None:
@@ -94,15 +94,14 @@ def pytest_sessionfinish_first(session: pytest.Session) -> Generator[None]:
 def pytest_sessionfinish(session: pytest.Session) -> None:
     """Runs after the fixtures of an interrupted test have ended, and after other plugins have set the exit status."""
     own = session_of(session.config)
-    reporter = session.config.pluginmanager.get_plugin("terminalreporter")
     # A worker would append a verdict of only its own tests to GitHub's step summary.
-    if reporter is None or not workers.is_controller(session.config):
+    if not workers.is_controller(session.config):
         return
     if own.is_unused and own.baseline is None and session.exitstatus == pytest.ExitCode.OK:
         return
     from pytest_swarm.plugin.ending import end_session
 
-    session.config.stash[_SECTION_KEY] = end_session(own, session, reporter)
+    session.config.stash[_SECTION_KEY] = end_session(own, session)
 
 
 @pytest.hookimpl(optionalhook=True)
@@ -159,10 +158,13 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> Generator[None]:
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Generator[None]:
     yield
     # Other plugins have now added their markers, and deselected tests.
+    count = len(items)
     markers.reject_mistakes(items)
+    if len(items) < count and workers.is_worker(config) and not config.getoption("continue_on_collection_errors"):
+        items.clear()  # pytest-xdist would go on, and boot a cluster for the other tests
 
 
 @pytest.hookimpl(tryfirst=True)

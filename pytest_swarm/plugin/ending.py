@@ -25,9 +25,9 @@ class _Failure(NamedTuple):
     message: str
 
 
-def end_session(session: Session, run: pytest.Session, reporter: pytest.TerminalReporter) -> list[str]:
+def end_session(session: Session, run: pytest.Session) -> list[str]:
     """Compare with the baseline, write the reports, and settle the exit status. Return the lines for the terminal."""
-    reports = [*reporter.stats.get("failed", ()), *reporter.stats.get("error", ())]
+    reports = session.failed_reports
     if wants_failures(session, reports):
         from pytest_swarm.plugin.failed_tests import summarize_failures
 
@@ -38,7 +38,7 @@ def end_session(session: Session, run: pytest.Session, reporter: pytest.Terminal
     from pytest_swarm.session.comparison import has_regressed
 
     failures = []
-    if not reports and (reason := _why_pytest_fails(run, reporter)):
+    if not reports and (reason := _why_pytest_fails(run)):
         session.failure = reason
         failures.append(_Failure("swarm::session", reason))
     must_fail = has_regressed(session)
@@ -52,7 +52,7 @@ def end_session(session: Session, run: pytest.Session, reporter: pytest.Terminal
     if must_fail and not has_failed:
         run.exitstatus = pytest.ExitCode.TESTS_FAILED
     if failures:
-        _add_failed_tests(failures, run.config, reporter)
+        _add_failed_tests(failures, run.config)
     return lines
 
 
@@ -62,14 +62,17 @@ def _was_needed(session: Session, run: pytest.Session) -> bool:
     return any(map(uses_plugin, items)) if items else is_requested(session)
 
 
-def _why_pytest_fails(run: pytest.Session, reporter: pytest.TerminalReporter) -> str:
+def _why_pytest_fails(run: pytest.Session) -> str:
     """Return why a session without a failed test fails, or "" if it does not."""
     if run.exitstatus == pytest.ExitCode.INTERRUPTED:
         return "The session was interrupted"
     if run.exitstatus not in _EXITS_WITHOUT_FAILURE:
         return f"pytest exits with status {int(run.exitstatus)}: see its output"
-    # pytest 9.1 and later apply this limit only after all other plugins have ended.
-    limit = reporter._get_max_warnings() if hasattr(reporter, "_get_max_warnings") else None
+    # Recent versions of pytest apply this limit only after all other plugins have ended.
+    reporter = run.config.pluginmanager.get_plugin("terminalreporter")
+    if reporter is None or not hasattr(reporter, "_get_max_warnings"):
+        return ""
+    limit = reporter._get_max_warnings()
     warnings = len(reporter.stats.get("warnings", ()))
     if run.exitstatus == pytest.ExitCode.OK and limit is not None and warnings > limit:
         return f"The session exceeds its limit of warnings: {warnings} > {limit}"
@@ -100,13 +103,15 @@ def _write_reports(session: Session) -> tuple[list[str], str]:
     return lines, error
 
 
-def _add_failed_tests(failures: list[_Failure], config: pytest.Config, reporter: pytest.TerminalReporter) -> None:
+def _add_failed_tests(failures: list[_Failure], config: pytest.Config) -> None:
     """Only the terminal and JUnit get the reports: other plugins, such as that of --last-failed, expect real tests."""
+    reporter = config.pluginmanager.get_plugin("terminalreporter")
     junit = config.stash.get(xml_key, None)
     for name, message in failures:
         location = (name.partition("::")[0], None, name)
         failed = pytest.TestReport(name, location, {}, "failed", message, "call")
-        reporter.stats.setdefault("failed", []).append(failed)
+        if reporter is not None:
+            reporter.stats.setdefault("failed", []).append(failed)
         if junit is not None:
             junit.pytest_runtest_logreport(failed)
             junit.pytest_runtest_logreport(pytest.TestReport(name, location, {}, "passed", None, "teardown"))

@@ -25,8 +25,8 @@ from pytest_swarm.runtime.aliases import with_aliases
 from pytest_swarm.runtime.errors import SwarmError
 from pytest_swarm.runtime.host.error_format import format_error
 
-_ERRORS_OF_A_TEST = (Exception, pytest.fail.Exception, pytest.skip.Exception)
-"""Any other exception, such as that of Ctrl-C, stops the load without a result."""
+_ERRORS_OF_A_TEST = (Exception, pytest.fail.Exception)
+"""Any other exception, such as that of Ctrl-C or of a skip, stops the load without a result."""
 
 
 class BudgetBroken(SwarmError, AssertionError):

@@ -16,13 +16,19 @@ from pytest_swarm.session.session import Session
 _WORKER_KEY = "swarm"
 
 
-class FigureCollector:
-    """Collects each test's metrics. It is a separate plugin object, because its hook does not receive the config."""
+class ReportCollector:
+    """Collects the failures and each test's metrics. It is an object, because its hooks do not receive the config."""
 
     def __init__(self, session: Session) -> None:
         self._session = session
 
+    def pytest_collectreport(self, report: pytest.CollectReport) -> None:
+        if report.failed:
+            self._session.failed_reports.append(report)
+
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        if report.failed and not hasattr(report, "wasxfail"):  # as pytest counts its failures
+            self._session.failed_reports.append(report)
         if report.when != "teardown":
             return
         if report.nodeid in self._session.tests_with_loads:  # the test ran again

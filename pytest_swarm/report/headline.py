@@ -12,7 +12,6 @@ from typing import NamedTuple
 from msgspec import structs
 
 from pytest_swarm.analysis.budget import OF_LOSSES
-from pytest_swarm.analysis.findings import Code
 from pytest_swarm.report.model import FailedTest, RunSummary, ShutdownSummary, Summary
 from pytest_swarm.runtime.messages import counted
 from pytest_swarm.verdict.model import Conclusion, Word
@@ -20,7 +19,7 @@ from pytest_swarm.verdict.model import Conclusion, Word
 _NO_BUDGET = "no budget"
 _EXPECTED = "expected failure"
 _FAILURES = (Word.FAILED, Word.INVALID, Word.INTERRUPTED)
-_TEST_RAISED = Code.TEST_RAISED().code
+_ERRORS_OF_A_RUN = ("BudgetBroken: ", "InvalidRun: ")
 
 
 class Headline(NamedTuple):
@@ -71,15 +70,17 @@ def _measured(summary: Summary) -> str:
 
 
 def unexplained_failures(summary: Summary) -> list[FailedTest]:
-    """Return the failed tests that have no failed run or shutdown check to show why."""
-    explained = {run.test for run in summary.runs if has_failed(run) and not _is_cut_short(run)}
+    """Return the failed tests whose error no verdict shows. A test may catch a run's error, and fail later."""
+    failed_runs = [run for run in summary.runs if has_failed(run)]
+    explained = {run.test for run in failed_runs if run.has_change_failed}
     explained |= {check.test for check in summary.shutdowns or () if check.result.fault}
-    return [failure for failure in summary.failed_tests or () if failure.test not in explained]
-
-
-def _is_cut_short(run: RunSummary) -> bool:
-    """Whether an exception of its test ended the run, which then is only a consequence of the test's failure."""
-    return any(finding.code == _TEST_RAISED for finding in run.findings or ())
+    with_failed_run = {run.test for run in failed_runs}
+    return [
+        failure
+        for failure in summary.failed_tests or ()
+        if failure.test not in explained
+        and not (failure.test in with_failed_run and failure.error.startswith(_ERRORS_OF_A_RUN))
+    ]
 
 
 def _has_fault(run: RunSummary) -> bool:

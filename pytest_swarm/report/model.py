@@ -362,6 +362,8 @@ class FailedTest(_Part):
 
     @property
     def heading(self) -> str:
+        if self.stage == "collect" and "::" in self.test:
+            return "the test could not be collected"
         return {
             "collect": "the file could not be collected",
             "setup": "the test failed in its setup",

@@ -87,7 +87,7 @@ def _with_result(summary: Summary, session: Session) -> Summary:
     runs = []
     for run in summary.runs:
         if session.is_pytest:
-            was_interrupted = run.test not in session.tests_with_loads
+            was_interrupted = session.has_failed and run.test not in session.tests_with_loads
             run = structs.replace(run, test_failed=was_interrupted or run.test in failed_tests)
         regressions = session.comparison.regressions_of(f"{run.test} {run.load}") if session.comparison else []
         runs.append(structs.replace(run, regressions=regressions or UNSET))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.analysis.budget import ABANDONED_KEY
 from pytest_swarm.options import Options
@@ -40,6 +40,7 @@ class Session:
     tests_with_loads: set[str] = dataclasses.field(default_factory=set)
     """The node ids of all tests that had a run, valid or not."""
     passed_tests: set[str] = dataclasses.field(default_factory=set)  # the node ids, in this process
+    failed_reports: list[Any] = dataclasses.field(default_factory=list)  # pytest's own, of all processes
     failed_tests: list[FailedTest] = dataclasses.field(default_factory=list)
     """Those of all processes; set before the reports are written."""
     explained_runs: set[tuple[str, str]] = dataclasses.field(default_factory=set)

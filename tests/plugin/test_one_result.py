@@ -94,6 +94,12 @@ ENDINGS = {
     "assertion without a budget": Ending(
         1, f'measures("reset")\n{LOAD}\nassert run.lost == 0', "assert 1 == 0", marker="", word="FAILED"
     ),
+    "assertion after a caught breach": Ending(
+        1,
+        'measures("reset")\nwith pytest.raises(AssertionError), load("web"):\n    pass\nassert 0, "the real reason"',
+        "the real reason",
+        word="FAILED",
+    ),
     "exception in the load": Ending(1, 'with load("web"):\n    1 / 0', "division by zero", word="INVALID"),
     "pytest.fail in the load": Ending(1, 'with load("web"):\n    pytest.fail("gave up")', "gave up", word="INVALID"),
     "caught exception under a budget": Ending(
@@ -122,6 +128,7 @@ ENDINGS = {
         1, reason="reports were not written", options=["--swarm-save=next"], unwritable=".swarm/next.json"
     ),
     "pass": Ending(0, word="PASSED"),
+    "pytest.exit with 0": Ending(0, f'{LOAD}\npytest.exit("done", 0)', word="PASSED"),
     "pass within the baseline": Ending(0, options=GATE, word="PASSED"),
     "losses without a budget": Ending(0, f'measures("reset")\n{LOAD}', marker="", word="NO BUDGET"),
     "caught breach": Ending(
@@ -214,6 +221,15 @@ def test_the_five_outputs_agree_with_workers(
     assert_agreement(project, ending, result.ret, result.stdout.str())
 
 
+@pytest.mark.weekly
+def test_a_bad_marker_keeps_the_workers_from_running_other_tests(
+    project: pytest.Pytester, run_apart: Callable[..., pytest.RunResult]
+) -> None:
+    project.makepyfile(test_other="def test_other(): pass")
+
+    run_apart(*prepare(project, ENDINGS["bad marker"]), "-n2").assert_outcomes(errors=1)
+
+
 @pytest.mark.parametrize(
     ("marker", "fate", "remark"),
     [
@@ -242,6 +258,13 @@ def test_a_regression_keeps_the_meaning_of_the_json_fields(project: pytest.Pytes
     assert summary["session_failure"] == "The figures are worse than the baseline"
     assert "failed_tests" not in summary
     assert not (project.path / ".pytest_cache/v/cache/lastfailed").exists()
+
+
+def test_a_regression_fails_a_session_without_a_terminal(project: pytest.Pytester) -> None:
+    recorder = project.inline_run(*prepare(project, ENDINGS["regression"]), "-p", "no:terminal")
+
+    assert recorder.ret == pytest.ExitCode.TESTS_FAILED
+    assert REGRESSION in (project.path / "junit.xml").read_text()
 
 
 def test_an_interrupted_session_without_the_plugin_reports_nothing(

@@ -108,7 +108,8 @@ def session_of(*runs: Result) -> Session:
 
 
 def failed_test(test: str) -> FailedTest:
-    return FailedTest(test=test, stage="call", error="assert 1 == 2", file="tests/test_shop.py", line=7)
+    """A test whose error is that of its own run, if that has failed."""
+    return FailedTest(test=test, stage="call", error="BudgetBroken: lost", file="tests/test_shop.py", line=7)
 
 
 def cluster_of(engine: str) -> Any:

@@ -16,7 +16,7 @@ Reading = tuple[str, int]
 _MAX_STEPS = 32  # a long chain such as `%252525` would otherwise take quadratic time
 _MAX_CODE_POINT = 0x10FFFF
 _MAX_SPELLING_LENGTH = 24
-_START = re.compile(r"\\+|[+\xc2-\xf4]|%(?=[0-9a-fA-F]{2})|&(?=\w{1,32}[;%]|[#%])")
+_START = re.compile(r"(?:\\|%5[cC])++|[+\xc2-\xf4]|%(?=[0-9a-fA-F]{2})|&(?=\w{1,32}[;%]|[#%])")
 _BACKSLASHES = re.compile(r"\\+")
 _BACKSLASH_TAIL = re.compile(
     r"""(?P<run> (?: \\++ | %5[cC] )++ )
@@ -34,7 +34,7 @@ _ENTITY_TAIL = re.compile(
     re.VERBOSE | re.IGNORECASE | re.ASCII,
 )
 _TRUNCATED = re.compile(
-    r"""(?: %[89a-f][0-9a-f] | \\ud[89ab][0-9a-f]{2} ){0,3}  # the first units of a character
+    r"""(?: %[89a-f][0-9a-f] | [\x80-\xf4] | \\ud[89ab][0-9a-f]{2} ){0,3}  # the first units of a character
         (?: %[0-9a-f]?+(?![0-9a-f]) | \\[ux][0-9a-f]{0,3}+(?![0-9a-f]) | &\#?\w{0,4}+(?![\w;=]) | \\(?![\\"/u]) )?""",
     re.VERBOSE | re.IGNORECASE,
 )

@@ -14,6 +14,7 @@ import msgspec
 import pytest
 
 from pytest_swarm.runtime.secret_values import secret_values, values_in_file
+from swarm_loadgen.escapes import escape_starts
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.value_index import ValueIndex
 
@@ -138,3 +139,15 @@ def test_the_password_of_a_url_is_also_known_decoded() -> None:
 
     assert list(secret_values([("DATABASE_URL", url)])) == ["Harbor%23Lantern", "Harbor#Lantern"]
     assert "Harbor#Lantern" in values_in_file(url.encode())
+
+
+def test_a_latin_1_echo_that_ends_inside_a_character_is_masked():
+    secret = "pässwörd€geheim12345"
+    echo = secret.encode()[:12].decode("latin-1")
+
+    assert Mask.of([secret])(f"got {echo} ...") == "got * ..."
+
+
+def test_a_run_of_encoded_backslashes_is_read_once():
+    """Reading it again from each of its escapes would take quadratic time."""
+    assert list(escape_starts("a" + "%5C" * 1000)) == [1]
