@@ -62,7 +62,7 @@ def pytest_configure(config: pytest.Config) -> None:
     session.is_pytest = True
     session.progress.is_brief = config.getoption("verbose", 0) <= 0
     config.stash[SESSION_KEY] = session
-    config.pluginmanager.register(workers.ReportCollector(session), "swarm_figures")
+    config.pluginmanager.register(workers.FigureCollector(session), "swarm_figures")
 
 
 def pytest_unconfigure(config: pytest.Config) -> None:

@@ -16,7 +16,7 @@ from pytest_swarm.session.session import Session
 _WORKER_KEY = "swarm"
 
 
-class ReportCollector:
+class FigureCollector:
     """Collects the failures and each test's metrics. It is an object, because its hooks do not receive the config."""
 
     def __init__(self, session: Session) -> None:
