@@ -7,7 +7,7 @@ NODES ?= 4
 REPORT ?= swarm-report
 # Load only the named plugins: autoloading all installed ones adds seconds to every process.
 PYTEST_ALONE := .venv/bin/pytest --disable-plugin-autoload -p swarm_rollout -p pytest_timeout
-PYTEST := $(PYTEST_ALONE) -p hypothesispytest -q
+PYTEST := $(PYTEST_ALONE) -p hypothesispytest -p syrupy -q
 # No test on a cluster uses Hypothesis.
 ON_CLUSTERS := $(PYTEST_ALONE)
 CLUSTER = $(ON_CLUSTERS) --swarm-nodes=$(NODES) --swarm-report-dir=$(REPORT)$(WITHIN_REPORT)

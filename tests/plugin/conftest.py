@@ -25,7 +25,7 @@ import pytest_swarm.stack.verdict.explainers  # noqa: F401
 from tests.support import forked
 
 # Autoloaded in this environment but needed by few inner runs or none; loading them takes two thirds of a run.
-NOT_NEEDED = ("schemathesis", "hypothesispytest", "anyio", "rerunfailures")
+NOT_NEEDED = ("schemathesis", "hypothesispytest", "anyio", "rerunfailures", "syrupy")
 
 
 def _may_be_loaded(package: metadata.Distribution) -> bool:

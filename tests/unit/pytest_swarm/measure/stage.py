@@ -194,10 +194,17 @@ class Stage:
             status=status,
             error="ECONNREFUSED",
         )
-        (self.results / "requests.jsonl").write_text(json.dumps(dataclasses.asdict(record)) + "\n")
-        probe = dataclasses.replace(record, request_class=control)
-        (self.results / "control.jsonl").write_text(json.dumps(dataclasses.asdict(probe)) + "\n")
-        account = {"requested": 1, "started": 1, "finished": 1, "in_flight": 0}
+        self.end_with([record], {}, control)
+
+    def end_with(
+        self, records: Sequence[ClientRecord], files: Mapping[str, Sequence[Any]], control: str = "answered"
+    ) -> None:
+        """End the load with these requests, and with further files of records."""
+        probe = dataclasses.replace(records[0], request_class=control)
+        for name, lines in {"requests.jsonl": records, "control.jsonl": [probe], **files}.items():
+            (self.results / name).write_text("".join(json.dumps(dataclasses.asdict(line)) + "\n" for line in lines))
+        count = len(records)
+        account = {"requested": count, "started": count, "finished": count, "in_flight": 0}
         (self.results / "end.json").write_text(json.dumps(account))
         self.container.status = "exited"
 

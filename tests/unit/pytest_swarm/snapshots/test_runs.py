@@ -1,0 +1,146 @@
+"""The verdict and the `summary.json` of recorded and scripted runs.
+
+After an intended change, run these tests with --snapshot-update, and review the difference.
+"""
+
+import contextlib
+import dataclasses
+import json
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from pytest_swarm import BudgetBroken, InvalidRun
+from pytest_swarm.analysis.audits.release.schema import SchemaAudit
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
+from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.analysis.load_settings.settings import parse_settings
+from pytest_swarm.analysis.phases import Operation, operations_in
+from pytest_swarm.measure.recording_file import read_recording
+from pytest_swarm.report.summary import summarize_run
+from pytest_swarm.runtime import clock
+from swarm_loadgen.user_file.reports import TASK_ERRORS_FILE, TaskError
+from swarm_loadgen.write_record import TRIAL_FILE, WRITES_FILE, Trial, WriteRecord
+from tests.unit.pytest_swarm.analysis.audits import test_accepted_downtime as downtime
+from tests.unit.pytest_swarm.books import record
+from tests.unit.pytest_swarm.measure.stage import Stage
+from tests.unit.pytest_swarm.rollouts import books, load_run
+from tests.unit.pytest_swarm.shutdown.test_after_loads import FAULT, STOP
+from tests.unit.pytest_swarm.stack.sweeps.scripted_stack import Site
+from tests.unit.pytest_swarm.verdict import releases
+
+RECORDINGS = sorted((Path(__file__).parents[1] / "analysis/causes/recordings").iterdir())
+OF_EACH_REQUEST = ("losses", "loss_groups", "tasks")
+
+
+def shown(result):
+    """Return the verdict, and each field of the run's summary on one line."""
+    summary = msgspec.to_builtins(summarize_run(result))
+    fields = [f"{name}: {json.dumps(value)}" for name, value in summary.items() if name not in OF_EACH_REQUEST]
+    return "\n".join([result.explain(), "", *fields]).replace(str(result.results.absolute()), "RESULTS")
+
+
+@pytest.mark.parametrize("file", RECORDINGS, ids=lambda file: file.name.removesuffix(".json.gz"))
+def test_recorded_run(file, snapshot):
+    recording, _ = read_recording(file)
+    result = load_run(recording.ledger, operations_in(recording.ledger.phases))
+
+    assert shown(dataclasses.replace(result, causes=recording.causes())) == snapshot
+
+
+def failing(*states, path="/list", status=500):
+    return lambda state, requested, _: status if state in states and requested == path else 200
+
+
+def logging_in(state, service="web"):
+    return lambda now: [(service, f"ERROR {releases.MISSING}")] if now is state else []
+
+
+RELEASES = {
+    "correct": {},
+    "old version fails after the migration": {
+        "respond": failing(State.MIGRATED, State.OLD_WEB),
+        "log": logging_in(State.MIGRATED),
+        "schema": SchemaAudit(compared=("db",), changes=(releases.UNUSED, releases.DROPPED)),
+    },
+    "new version fails": {"respond": failing(State.NEW, State.OLD_WORKERS)},
+    "new error in the log": {"log": logging_in(State.NEW, "worker")},
+    "old worker fails a job": {"jobs": lambda state: ["failed" if state is State.OLD_WORKERS else "finished"] * 5},
+    "stop loses jobs": {"cut_by_update": 2, "stop": {"outcome": "lost", "was_killed": True}},
+    "no jobs": {"jobs": lambda _: []},
+    "old version does not start again": {"old_starts_again": False},
+}
+
+
+@pytest.mark.parametrize("name", RELEASES)
+def test_swept_release(name, monkeypatch, snapshot):
+    site = Site(monkeypatch, **RELEASES[name]).release()
+    audits = msgspec.structs.replace(
+        site.result.audits, sweeps=msgspec.structs.replace(site.result.audits.sweeps, seconds=0.0)
+    )
+
+    assert shown(dataclasses.replace(site.result, audits=audits)) == snapshot
+
+
+@pytest.mark.parametrize("build", [releases.dropped_column, releases.three_problems])
+def test_replayed_release(build, snapshot):
+    assert shown(build()) == snapshot
+
+
+@pytest.mark.parametrize("limits", [{}, {"downtime": {"cache": 10}}, {"downtime": {"cache": 1}}], ids=str)
+def test_restart(limits, snapshot):
+    assert shown(downtime.judged(downtime.restart_of_cache(), lost=0, **limits)) == snapshot
+
+
+@pytest.mark.parametrize("budget", ["lost=0", "lost=0,abandoned=0"])
+def test_faulty_shutdown(budget, snapshot):
+    ledger, update = books(60, {30: "reset"})
+    result = dataclasses.replace(load_run(ledger, [update], budget=budget), verdicts=())
+    audit = ShutdownAudit(service="web", image="web:2", is_own_request=True, stops=(STOP,), fault=FAULT, abandoned=1)
+
+    assert shown(result.with_shutdown(audit)) == snapshot
+
+
+def write(number, copies):
+    return WriteRecord(f"load1-{number:06d}", f"m{number}", 100.0 + number, True, was_seen=True, copies=copies)
+
+
+READ_BACK = {"method": "POST", "path": "/orders/{id}", "rate": 1, "read_back": "/orders/{id}"}
+LOCUST = {"locustfile": "visitors.py"}
+KEY_ERROR = TaskError(112.0, "visitors.py:9", 'reply.json()["token"]', "KeyError", "'token'", "", False, 5)
+LOADS = {
+    "refused": ({"rate": 1}, {12: 0}, {}),
+    "accepted writes": ({"method": "POST", "rate": 1}, dict.fromkeys(range(20), 202), {}),
+    "stored writes": (READ_BACK, {}, {WRITES_FILE: [write(number, 1) for number in range(20)]}),
+    "lost write": (READ_BACK, {}, {WRITES_FILE: [write(number, int(number != 12)) for number in range(20)]}),
+    "unread writes": (READ_BACK, {}, {}),
+    "route that always fails": (LOCUST, dict.fromkeys(range(0, 20, 2), 500), {}),
+    "task that raises": (LOCUST, {}, {TASK_ERRORS_FILE: [KEY_ERROR]}),
+}
+"""A load's settings, the statuses other than 200 by request number (0 if refused), and its further files."""
+
+
+@pytest.mark.filterwarnings("ignore:load1 is unproven")
+@pytest.mark.parametrize("name", LOADS)
+def test_measured_load(name, tmp_path, monkeypatch, snapshot):
+    """Twenty requests, one a second, pass through the whole measurement. An update lasts from the 10th to the 15th."""
+    settings, statuses, files = LOADS[name]
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(clock, "now", lambda: 109.0)
+    monkeypatch.setattr("pytest_swarm.measure.service_target.AFTER_SECONDS", 0.0)
+    stage = Stage(tmp_path, monkeypatch, Budget.parse("lost=0"), parse_settings(settings))
+    requests = [request(number, statuses.get(number, 200)) for number in range(20)]
+    stage.end_with(requests, {TRIAL_FILE: [Trial()], **files})
+
+    with contextlib.suppress(BudgetBroken, InvalidRun), stage.run:
+        stage.run.cluster.operations.append(Operation("update", 110.0, 115.0, images=("shop:1", "shop:2")))
+
+    assert shown(stage.run.result) == snapshot
+
+
+def request(number, status):
+    request_class = "refused" if not status else "answered" if status < 400 else "http-error"
+    sent = record(number, request_class, at=100.0 + number, seconds=0.01, version="1" if number < 13 else "2")
+    return dataclasses.replace(sent, status=status or None, path="/odd" if number % 2 else "/even")
