@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     from pytest_swarm.analysis.load_settings.keywords import RequestOptions as RequestOptions
     from pytest_swarm.analysis.load_settings.settings import BadLoad as BadLoad
     from pytest_swarm.analysis.phases import Operation as Operation
+    from pytest_swarm.checks.skew.replay.recording import NothingRecorded as NothingRecorded
     from pytest_swarm.cluster.access import SwarmNode as SwarmNode
     from pytest_swarm.cluster.compose.compose_files import BadStack as BadStack
     from pytest_swarm.cluster.dns.ledger import DnsLedger as DnsLedger
@@ -73,7 +74,6 @@ if TYPE_CHECKING:
     from pytest_swarm.runtime.host.refusals import EngineRefused as EngineRefused
     from pytest_swarm.runtime.values import BadArgument as BadArgument
     from pytest_swarm.runtime.waiting import DeadlineExceeded as DeadlineExceeded
-    from pytest_swarm.skew.replay.recording import NothingRecorded as NothingRecorded
     from pytest_swarm.stack.release import MigrationFailed as MigrationFailed
     from pytest_swarm.stack.release import Release as Release
     from pytest_swarm.stack.stack import Stack as Stack
@@ -125,7 +125,7 @@ _EXPORTS = {
     "plugin.run": ("BudgetBroken", "Run"),
     "plugin.version_skew": ("Record", "Recording", "VersionSwitch"),
     "plugin.watch": ("Watch", "WatchKeywords"),
-    "skew.replay.recording": ("NothingRecorded",),
+    "checks.skew.replay.recording": ("NothingRecorded",),
     "stack.release": ("MigrationFailed", "Release"),
     "stack.stack": ("Stack",),
     "runtime.errors": ("SwarmError",),

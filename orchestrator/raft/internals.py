@@ -1,7 +1,7 @@
 """PySyncObj's private state and methods under Raft's names. No other module uses its name-mangled attributes.
 
-The library has no public interface for them. `tests/unit/raft/test_internals.py` lists every private name that this
-package relies on, and fails if the installed version has changed one.
+The library has no public interface for them. `tests/unit/orchestrator/raft/test_internals.py` lists every private
+name that this package relies on, and fails if the installed version has changed one.
 """
 
 import os

@@ -34,7 +34,7 @@ ADDED_IN_LEVEL: Mapping[str, int] = {
 """The level that added a class ("RaiseLevel"), a field ("Service.labels") or an enum value ("ServiceMode=global").
 
 The names are the serialized ones. Unlisted names belong to the first level. A class entry covers its fields.
-`tests/unit/state/test_levels.py` checks this table against the classes.
+`tests/unit/orchestrator/state/test_levels.py` checks this table against the classes.
 """
 
 

@@ -19,6 +19,7 @@ from pytest_swarm.bench.plan import Plan
 from pytest_swarm.bench.scenarios import Scenario
 from pytest_swarm.bench.stage import prepare_stage
 from pytest_swarm.bench.table import ScenarioRow, cells, failures
+from pytest_swarm.checks.registry import checks_for
 from pytest_swarm.cli.reporting import FAILED, PASSED, add_result
 from pytest_swarm.cluster.engines import STAND_IN, docker_named
 from pytest_swarm.cluster.images.node import ensure_service_images
@@ -222,7 +223,7 @@ def measure(
     cluster: Cluster, scenario: Scenario, labels: Mapping[str, str], configure: Callable[[str], MeasureConfig]
 ) -> Result:
     """Run one scenario under load."""
-    with contextlib.closing(Series(cluster, configure)) as series:
+    with contextlib.closing(Series(cluster, configure, checks_for)) as series:
         series.prepare()
         stage = prepare_stage(cluster, scenario, labels)
 

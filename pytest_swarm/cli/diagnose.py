@@ -30,11 +30,11 @@ def add_diagnose_command(commands: Commands) -> None:
 
 def _run(args: argparse.Namespace, progress: Progress) -> int:
     # Imported late, to keep --help fast.
-    from pytest_swarm.analysis.audits.release.judge import judge
     from pytest_swarm.analysis.audits.release.observations import Judgment
     from pytest_swarm.analysis.causes.recording import BadRecording
+    from pytest_swarm.checks.sweeps.judge import judge
+    from pytest_swarm.checks.sweeps.views import audit_from
     from pytest_swarm.measure.recording_file import RECORDING_FILE, read_recording
-    from pytest_swarm.stack.sweeps.views import audit_from
 
     try:
         recording, rows = read_recording(args.recording)

@@ -5,7 +5,11 @@ from __future__ import annotations
 from pathlib import Path
 
 from pytest_swarm.analysis.audits.release.release import VersionNames
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.checks.registry import checks_for
+from pytest_swarm.checks.shutdown.check import ShutdownCheck
 from pytest_swarm.cluster.logs.log_archive import LOGS_FOLDER
+from pytest_swarm.measure.check import Check
 from pytest_swarm.measure.measurement import results_directory
 from pytest_swarm.measure.result import MeasureConfig, Result, Status
 from pytest_swarm.options import Options
@@ -20,7 +24,6 @@ from pytest_swarm.session.comparison import has_regressed, load_baseline
 from pytest_swarm.session.reports import remove_reports, write_reports
 from pytest_swarm.session.session import Session
 from pytest_swarm.stack.changes import NothingToRelease
-from pytest_swarm.stack.verdict.explainers import RELEASE_EXPLAINERS
 from pytest_swarm.verdict.conclusion import verdict_of
 from pytest_swarm.verdict.model import Conclusion, Evidence, Problem, Word
 from pytest_swarm.verdict.text import brief, quiet, unabridged, warnings
@@ -74,18 +77,12 @@ class Reporter:
     def configure(self, scenario: str, name: str = "load1") -> MeasureConfig:
         self._results = results_directory(self._report_dir, scenario, name)
         budget = self.session.options.loss_budget
-        tests_shutdown = self._command == "check"
-        explainers = (*RELEASE_EXPLAINERS, DeployExplainer())
-        return MeasureConfig(
-            scenario,
-            self._results,
-            budget,
-            name,
-            names=self.names,
-            tests_shutdown=tests_shutdown,
-            explainers=explainers,
-            stops_workers=not self.session.options.no_shutdown_check,
-        )
+        return MeasureConfig(scenario, self._results, budget, name, names=self.names, explainers=(DeployExplainer(),))
+
+    def checks_for(self, workload: LoadSettings) -> list[Check]:
+        """Return the checks of the command's measurement. Only `check` tests the shutdown."""
+        shutdown = ShutdownCheck(is_turned_off=self.session.options.no_shutdown_check)
+        return checks_for(workload, shutdown if self._command == "check" else None)
 
     def record(self, result: Result, status: int) -> int:
         """Add the command's only result, and print its verdict. Return the exit status, which a baseline may change."""

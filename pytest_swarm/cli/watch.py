@@ -10,6 +10,13 @@ from collections.abc import Callable
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.load_settings.settings import BadLoad, LoadSettings
+from pytest_swarm.checks.skew.core.backend import UrlBackend
+from pytest_swarm.checks.skew.core.entry import prepare_check
+from pytest_swarm.checks.skew.core.plan import Choices
+from pytest_swarm.checks.skew.core.stages import Stages
+from pytest_swarm.checks.skew.core.steps import SkewRun
+from pytest_swarm.checks.skew.replay.comparison import record_of
+from pytest_swarm.checks.skew.replay.recording import NothingRecorded
 from pytest_swarm.cli.arguments import options_from
 from pytest_swarm.cli.release.replay_options import sources_from
 from pytest_swarm.cli.reporting import UNPROVEN, Reporter, exit_status
@@ -25,13 +32,6 @@ from pytest_swarm.runtime.host.entry_point import UsageError
 from pytest_swarm.runtime.messages import Message
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.waiting import DeadlineExceeded
-from pytest_swarm.skew.core.backend import UrlBackend
-from pytest_swarm.skew.core.check import Check
-from pytest_swarm.skew.core.entry import prepare_check
-from pytest_swarm.skew.core.plan import Choices
-from pytest_swarm.skew.core.stages import Stages
-from pytest_swarm.skew.replay.comparison import record_of
-from pytest_swarm.skew.replay.recording import NothingRecorded
 from pytest_swarm.stack.client.messages import Request
 from pytest_swarm.watch import preconditions, rate_selection, undo_command
 from pytest_swarm.watch.deploy_command import DeployCommand
@@ -79,7 +79,8 @@ def watch(args: argparse.Namespace, progress: Progress) -> int:
                 change = functools.partial(_deploy_and_replay, deploy, skew)
             target = cleanup.enter_context(contextlib.closing(UrlTarget(options, console)))
             _announce(workload, options, undo, console)
-            result = Measurement(target, workload, reporter.configure(f"watch::{address_of(workload)}")).run(change)
+            measured = reporter.configure(f"watch::{address_of(workload)}")
+            result = Measurement(target, workload, measured, reporter.checks_for(workload)).run(change)
         except CannotRun as error:
             return reporter.fail(str(error), error.status)
         except NoSuchHost as error:
@@ -109,7 +110,7 @@ def _require_own_origin(stages: Stages, workload: LoadSettings) -> None:
         hop = dataclasses.replace(hop, path=path)
 
 
-def _deploy_and_replay(deploy: DeployCommand, skew: Check, target: UrlTarget) -> ChangeOutcome:
+def _deploy_and_replay(deploy: DeployCommand, skew: SkewRun, target: UrlTarget) -> ChangeOutcome:
     """Only the deploy decides which version responds, so the replay runs once, after it."""
     outcome = deploy(target)
     if outcome.was_interrupted or outcome.exit_status:

@@ -422,7 +422,7 @@ class Cluster(Swarm, FaultMethods):
         return deploy_project(self, arguments, timeout)
 
     def _check_shutdown(self, service: Service, request: Mapping[str, Any]) -> ShutdownAudit:
-        from pytest_swarm.shutdown.explicit import check_service
+        from pytest_swarm.checks.shutdown.explicit import check_service
 
         audit = check_service(self, service, request)
         self.shutdown_checks.append(audit)

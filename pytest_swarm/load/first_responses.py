@@ -7,6 +7,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 
 from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
+from pytest_swarm.analysis.responses.changes import format_paths
 from pytest_swarm.runtime.messages import Message
 from swarm_loadgen.browser_rules import REDIRECT_STATUSES, origin_of
 from swarm_loadgen.record import (
@@ -26,6 +27,7 @@ from swarm_loadgen.record import (
     ClientRecord,
 )
 from swarm_loadgen.request import Request
+from swarm_loadgen.user_file.accepted import has_error_status, route_of
 
 # The two results of `warm_up_timeout`.
 STARTUP_SECONDS = 10.0
@@ -206,3 +208,13 @@ def _templates(record: ClientRecord, has_locustfile: bool) -> tuple[str, str]:
         "try again when the service is healthy" if status >= 500 else "{use.expect:{status}} if that is correct"
     )
     return symptom, _ADVICE_BY_STATUS.get(status, "{use.path}, or " + alternative)
+
+
+def server_errors(before: Sequence[ClientRecord]) -> str:
+    """Describe the server errors among the requests before the change; "" if there are none."""
+    failed = [record for record in before if has_error_status(record) and (record.status or 0) >= 500]
+    if not failed:
+        return ""
+    statuses = " or ".join(sorted({str(record.status) for record in failed}))
+    routes = format_paths(list(dict.fromkeys(map(route_of, failed))))
+    return f"the old version already returns {statuses} for {routes}: {len(failed)} of {len(before)} requests so far"

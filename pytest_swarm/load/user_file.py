@@ -15,7 +15,7 @@ from pytest_swarm.analysis.findings import RunFinding
 from pytest_swarm.analysis.guards import LoadOutput
 from pytest_swarm.analysis.load_settings.settings import MAX_LOAD_SECONDS, LoadSettings
 from pytest_swarm.analysis.responses.changes import format_paths
-from pytest_swarm.analysis.user_file.routes import frequent_routes
+from pytest_swarm.analysis.route_history import frequent_routes
 from pytest_swarm.load.generator import AFTER_SECONDS, InvalidRun, LoadFailed, LoadGenerator
 from pytest_swarm.load.generator_config import build_config, user_workload
 from pytest_swarm.load.launcher import ContainerLauncher, Launcher

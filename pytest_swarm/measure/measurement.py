@@ -1,14 +1,15 @@
-"""The measurement core: a target, a workload, a change and a configuration go in, and a Result comes out.
+"""The measurement core: a target, a workload, a configuration, checks and a change go in, and a Result comes out.
 
-    result = Measurement(target, workload, config).run(change)
+    result = Measurement(target, workload, config, checks).run(change)
 
 In a test, the body of a `with` block is the change, so the fixtures call `start` and `finish` themselves.
 """
 
 from __future__ import annotations
 
+import dataclasses
 import shutil
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Generic, Protocol, TypeVar
 
@@ -16,10 +17,10 @@ from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.scenario_names import folder_name
 from pytest_swarm.cluster.logs.log_archive import LOGS_FOLDER
 from pytest_swarm.load.locust_report import REPORT_FILE
+from pytest_swarm.measure.check import Check
 from pytest_swarm.measure.override_file import save_override
 from pytest_swarm.measure.recording_file import RECORDING_FILE
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, evaluate
-from pytest_swarm.measure.writes import with_writes
 from swarm_loadgen.config import CONTROL_FILE, REQUESTS_FILE, STREAMS_FILE, SUMMARY_FILE, WEBSOCKETS_FILE
 from swarm_loadgen.user_file.reports import READS_FILE, SECRETS_FILE, TASK_ERRORS_FILE, USERS_FILE
 from swarm_loadgen.write_record import TRIAL_FILE, WRITES_FILE
@@ -52,10 +53,11 @@ T = TypeVar("T", bound=Target)
 class Measurement(Generic[T]):
     """One load on one target, during one change. The caller closes the target."""
 
-    def __init__(self, target: T, workload: LoadSettings, config: MeasureConfig) -> None:
+    def __init__(self, target: T, workload: LoadSettings, config: MeasureConfig, checks: Sequence[Check] = ()) -> None:
         self.target = target
         self.workload = workload
         self.config = config
+        self._checks = checks
 
     def run(self, change: Callable[[T], ChangeOutcome]) -> Result:
         """Apply the change under load."""
@@ -78,8 +80,16 @@ class Measurement(Generic[T]):
 
     def finish(self, outcome: ChangeOutcome) -> Result:
         __tracebackhide__ = True
-        observed = with_writes(self.target.finish(outcome), self.config.results)
-        return save_override(evaluate(observed, self.config, outcome))
+        return save_override(result_of(self.target.finish(outcome), self.config, outcome, self._checks))
+
+
+def result_of(observed: Observation, config: MeasureConfig, change: ChangeOutcome, checks: Sequence[Check]) -> Result:
+    """Let the checks complete an observation, and evaluate it. The result keeps only their explainers."""
+    observed = dataclasses.replace(observed, audits=change.audits.merged(observed.audits))
+    for check in checks:
+        observed = check.before_verdict(observed, config)
+    explainers = [explainer for check in checks for explainer in check.explainers]
+    return evaluate(observed, dataclasses.replace(config, explainers=(*explainers, *config.explainers)), change)
 
 
 def results_directory(root: Path, scenario: str, name: str) -> Path:

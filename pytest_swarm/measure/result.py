@@ -6,13 +6,10 @@ import dataclasses
 from collections.abc import Sequence
 from pathlib import Path
 
-from msgspec import structs
-
 from pytest_swarm.analysis import loss_groups
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.release import VersionNames
-from pytest_swarm.analysis.audits.shutdown import DOWNTIME_IS_ACCEPTED, ShutdownAudit
-from pytest_swarm.analysis.budget import ABANDONED_KEY, Budget, Verdict
+from pytest_swarm.analysis.budget import Budget, Verdict
 from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.findings import Code, RunFinding, Severity
 from pytest_swarm.analysis.guards import Control, Expectations, blind_spots, not_judged, verdict, violations
@@ -50,14 +47,10 @@ class MeasureConfig:
     name: str = "load1"
     location: Location = ("", 0)
     names: VersionNames | None = None
-    tests_shutdown: bool = False
-    """Whether the shutdown check follows, which then judges the key `abandoned`."""
     explainers: Sequence[Explainer] = ()
-    """What the optional checks contribute to the verdict."""
+    """What the optional checks and the front end contribute to the verdict."""
     expect_change: bool = False
     """Whether a run on a service that meets a budget is unproven if nothing changed."""
-    stops_workers: bool = True
-    """Whether the sweeps of a release test the stop of its workers."""
     marked_budget: Budget = dataclasses.field(default_factory=Budget)
     """The part of the budget that the test's markers set."""
 
@@ -81,6 +74,11 @@ class Observation:
     task_spans: Sequence[TaskSpan] = ()
     outside_downtime: Ledger | None = None
     """The ledger without the accepted downtime, if there was any."""
+    deferred_keys: tuple[str, ...] = ()
+    """The budget keys that a check judges after the measurement."""
+
+    def with_audits(self, audits: Audits) -> Observation:
+        return dataclasses.replace(self, audits=self.audits.merged(audits))
 
 
 @dataclasses.dataclass(frozen=True, eq=False, repr=False)
@@ -147,16 +145,6 @@ class Result:
     def explainers(self) -> list[Explainer]:
         return explainers_of(self, self.config.explainers)
 
-    def with_shutdown(self, audit: ShutdownAudit | None) -> Result:
-        """Return the result with the shutdown check's audit, and with the verdict on `abandoned` if that is limited."""
-        if audit is None:
-            return self
-        verdicts = self.verdicts
-        limit = self.config.budget.limits.get(ABANDONED_KEY)
-        if limit is not None and audit.not_tested != DOWNTIME_IS_ACCEPTED:
-            verdicts += (Verdict(ABANDONED_KEY, limit, audit.metrics().get(ABANDONED_KEY), audit.not_tested),)
-        return dataclasses.replace(self, verdicts=verdicts, audits=structs.replace(self.audits, shutdown=audit))
-
     def messages(self, *severities: str) -> list[str]:
         """Return the messages of the findings with these severities."""
         return [str(finding) for finding in self.findings if finding.severity in severities]
@@ -196,13 +184,12 @@ def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome
     """Check an observation against the guards and the budget."""
     ledger = observed.ledger
     expected = observed.expected
-    audits = observed.audits.merged(change.audits)
+    audits = observed.audits
     if config.names:
         audits = audits.with_names(config.names)
         change = dataclasses.replace(change, failure=audits.named(change.failure))
-    verdicts = tuple(config.budget.judge(observed.outside_downtime or ledger, audits.metrics(), audits.covered()))
-    if config.tests_shutdown:
-        verdicts = tuple(limit for limit in verdicts if limit.key != ABANDONED_KEY)
+    limits = config.budget.judge(observed.outside_downtime or ledger, audits.metrics(), audits.covered())
+    verdicts = tuple(limit for limit in limits if limit.key not in observed.deferred_keys)
     denials = list(not_judged(ledger))
     findings = audits.findings(_findings_of_load(observed, denials))
     has_accepted_losses = audits.downtime is not None and audits.downtime.accepted_lost > 0

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from pytest_swarm.analysis.load_settings.routes import distinct_routes
 from pytest_swarm.analysis.load_settings.settings import BadLoad, LoadSettings
@@ -13,12 +13,11 @@ from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.launcher import ContainerLauncher, files_of, has_local_network
 from pytest_swarm.load.node_targets import published_port, require_nodes, resolve_url
+from pytest_swarm.measure.check import Check
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.result import MeasureConfig
 from pytest_swarm.measure.saved_logs import notes_on_logs, save_logs
-from pytest_swarm.measure.service_downtime import require_known_services
-from pytest_swarm.measure.service_target import ServiceTarget, SweepSource
-from pytest_swarm.measure.stack_watch import SchemaSource
+from pytest_swarm.measure.service_target import ServiceTarget
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.secret_values import secret_values
 from swarm_loadgen import routes
@@ -29,7 +28,9 @@ __tracebackhide__ = is_expected
 
 
 class Series:
-    """Creates and closes the measurements `load1`, `load2`, ... `configure` maps such a name to its configuration.
+    """Creates and closes the measurements `load1`, `load2`, ...
+
+    `configure` maps such a name to its configuration, and `checks_for` returns new checks for a workload.
 
     Each measurement saves the services' logs. If none began, as after a failed first deploy, `close` saves those of a
     local cluster, and reports that to `notes`.
@@ -39,17 +40,14 @@ class Series:
         self,
         swarm: Swarm,
         configure: Callable[[str], MeasureConfig],
+        checks_for: Callable[[LoadSettings], Sequence[Check]],
         notes: Callable[[str], None] | None = None,
-        *,
-        schemas: SchemaSource | None = None,
-        sweeps: SweepSource | None = None,
     ) -> None:
         swarm.log_archive.clear()  # of an earlier test
         self._notes = notes or swarm.progress
         self.swarm = swarm
         self._configure = configure
-        self._schemas = schemas
-        self._sweeps = sweeps
+        self._checks_for = checks_for
         self._targets: list[ServiceTarget] = []
         self._prepared: ContainerLauncher | None = None
 
@@ -87,13 +85,11 @@ class Series:
         # The previous load's process would take CPU time from this one.
         self._close_targets()
         config = dataclasses.replace(self._configure(f"load{len(self._targets) + 1}"), expect_change=expect_change)
-        require_known_services(config.budget, self.swarm, [service, through or service])
         prepared = None if self._targets else self._prepared
-        target = ServiceTarget(
-            self.swarm, service, config.name, through, prepared, schemas=self._schemas, sweeps=self._sweeps
-        )
+        checks = self._checks_for(workload)
+        target = ServiceTarget(self.swarm, service, config.name, through, prepared, checks)
         self._targets.append(target)
-        return Measurement(target, workload, config)
+        return Measurement(target, workload, config, checks)
 
     def close(self) -> None:
         try:

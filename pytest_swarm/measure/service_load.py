@@ -13,10 +13,10 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from pytest_swarm.analysis.findings import Code, RunFinding
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.phases import Operation
-from pytest_swarm.analysis.user_file.steady_failures import server_errors
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load import first_responses
+from pytest_swarm.load.first_responses import server_errors
 from pytest_swarm.load.first_start import START_SECONDS, FirstStart
 from pytest_swarm.load.generator import LoadGenerator, Overloaded
 from pytest_swarm.load.launcher import Launcher, files_of, has_local_network, launcher_for

@@ -20,14 +20,14 @@ from pytest_swarm.measure.observers.service_inspection import facts_from_spec, f
 from pytest_swarm.measure.observers.watched_services import WatchedService, watch_others
 from pytest_swarm.measure.saved_logs import read_logs
 from pytest_swarm.measure.service_load import ServiceLoad
-from pytest_swarm.measure.stack_watch import SchemaSource, StackWatch
+from pytest_swarm.measure.stack_watch import StackWatch
 from swarm_loadgen.record import ANSWERED
 
 
 class ServiceObservers:
     """Holds the service's state before the load, and what its logs, tasks and connections show until `stop`."""
 
-    def __init__(self, load: ServiceLoad, schemas: SchemaSource | None) -> None:
+    def __init__(self, load: ServiceLoad) -> None:
         swarm = self._swarm = load.swarm
         service = self._service = load.service
         self._results = load.config.results
@@ -42,12 +42,17 @@ class ServiceObservers:
         self.measured = WatchedService(swarm, service, before)
         self.others = watch_others(swarm, service, load.entrance)
         self.logs = LogCollector(swarm.nodes if has_local_network(swarm) else (), service.id)
-        self.stack = StackWatch(swarm, service, spec, schemas)
+        self.stack = StackWatch(swarm, service, spec)
         self.nodes = NodeStates(swarm)
         self.cpu = CpuSampler()
         # Behind a proxy, the client's connections end at the proxy.
         ports = [] if load.is_proxied else service.published_ports
         self.connections = ConnectionFollower(swarm, service, load.workload.port or ports[0]) if ports else None
+
+    @property
+    def watched(self) -> list[WatchedService]:
+        """The measured service, followed by the others."""
+        return [self.measured, *self.others]
 
     @contextlib.contextmanager
     def starting(self) -> Iterator[None]:
@@ -68,7 +73,6 @@ class ServiceObservers:
         self._running.enter_context(self._service.observer.follow(self.measured.on_tasks))
         for other in self.others:
             self._running.enter_context(other.service.observer.listen(other.on_tasks))
-        self.stack.before_change()
 
     def stop(self, output: LoadOutput) -> list[ServerEvent]:
         """Return the events of the service's log."""

@@ -7,13 +7,11 @@ import dataclasses
 import math
 import secrets
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple
 
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.release.observations import Row
 from pytest_swarm.analysis.audits.release.release import ReleaseAudit, combined
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.audits.release.sweeps import SweepAudit
 from pytest_swarm.analysis.findings import Code, RunFinding
 from pytest_swarm.analysis.guards import LoadOutput
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
@@ -27,13 +25,13 @@ from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.generator import AFTER_SECONDS
 from pytest_swarm.load.launcher import Launcher, has_local_network
 from pytest_swarm.load.user_file import UserFileGenerator
+from pytest_swarm.measure.check import Check
 from pytest_swarm.measure.observers.proxy_traffic import ArrivalCounter, wait_for_stale_upstreams
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation
 from pytest_swarm.measure.saved_logs import write_logs
 from pytest_swarm.measure.service_load import ServiceLoad
-from pytest_swarm.measure.service_observation import EndedLoad, observe
+from pytest_swarm.measure.service_observation import CollectedLoad, observe
 from pytest_swarm.measure.service_observers import ServiceObservers
-from pytest_swarm.measure.stack_watch import SchemaSource, SchemaWatch
 from pytest_swarm.runtime import clock
 from swarm_loadgen.sent_secrets import secrets_of
 
@@ -51,26 +49,11 @@ def cooldown_after(operations: Sequence[Operation], task_changes: Sequence[float
     return min(max(max(task_changes, default=now) + AFTER_SECONDS - now, _MIN_COOLDOWN_SECONDS), AFTER_SECONDS)
 
 
-def cooldown_after_sweep(began: float, ended: float, now: float) -> float:
-    """Return what is left of the cooldown. The load went on during the last sweep, which changed nothing."""
+def cooldown_after_checks(began: float, ended: float, now: float) -> float:
+    """Return what is left of the cooldown. The load went on while the checks tested the last state."""
     if now - ended > _MIN_COOLDOWN_SECONDS:  # the test has done more since
         return AFTER_SECONDS
     return max(AFTER_SECONDS - (ended - began), _MIN_COOLDOWN_SECONDS)
-
-
-class Sweeps(Protocol):
-    """Runs every task of a Locust file in every state of a release. The methods are in the order of their use."""
-
-    def prepare(self) -> None: ...
-    def sweep(self, release: Any, state: State) -> None: ...
-    def has_passed(self, state: State) -> bool: ...
-    def after_users(self) -> None: ...
-    def close(self) -> None: ...
-    def audit(self) -> SweepAudit | None: ...
-    def rows(self) -> Sequence[Row]: ...
-
-
-SweepSource = Callable[[ServiceLoad, SchemaWatch | None], Sweeps]
 
 
 class _Parts(NamedTuple):
@@ -88,9 +71,7 @@ class ServiceTarget:
         name: str,
         through: Service | None,
         prepared: Launcher | None = None,
-        *,
-        schemas: SchemaSource | None = None,
-        sweeps: SweepSource | None = None,
+        checks: Sequence[Check] = (),
     ) -> None:
         self.swarm = swarm
         self.service = service
@@ -99,10 +80,9 @@ class ServiceTarget:
         self.run_id = f"{name}-{secrets.token_hex(6)}"
         self._name = name
         self._prepared = prepared
-        self._schemas = schemas
-        self._sweep_source = sweeps
-        self._sweeps: Sweeps | None = None
-        self._last_sweep = (0.0, 0.0)
+        self._checks = checks
+        self._during_load = contextlib.ExitStack()
+        self._last_test = (0.0, 0.0)  # when the checks began and ended their test of a release's last state
         self._began = self._warmed_up = 0.0
         self._operations_end: int | None = None
         self._during_change = contextlib.ExitStack()
@@ -133,27 +113,20 @@ class ServiceTarget:
         if audit not in self._releases:
             self._releases.append(audit)
 
-    def sweep(self, release: Any, state: State) -> None:
-        """Sweep the state that a release has reached, if the load has a Locust file."""
-        if self._sweeps is not None:
-            began = clock.now()
-            self._sweeps.sweep(release, state)
-            self._last_sweep = (began, clock.now())
+    def on_state(self, release: Any, state: State) -> bool:
+        """Let the checks test the state that a release has reached. Return whether one has shown that it works."""
+        began = clock.now()
+        works = [check.on_state(release, state) for check in self._checks]
+        self._last_test = (began, clock.now())
+        return any(works)
 
-    def has_cleared_migration(self) -> bool:
-        """Whether every task has passed on the migrated data, and no table's use needs to be observed for longer."""
-        schemas = self._started.observers.stack.schemas
-        if self._sweeps is None or (schemas is not None and schemas.may_break_old_version()):
-            return False
-        return self._sweeps.has_passed(State.MIGRATED)
-
-    def watching_migration(self) -> contextlib.AbstractContextManager[None]:
-        schemas = self._started.observers.stack.schemas
-        return schemas.watching_migration() if schemas else contextlib.nullcontext()
-
-    def counting_table_use(self) -> contextlib.AbstractContextManager[None]:
-        schemas = self._started.observers.stack.schemas
-        return schemas.counting_table_use() if schemas else contextlib.nullcontext()
+    @contextlib.contextmanager
+    def during_state(self, state: State) -> Iterator[None]:
+        """Let the checks observe a state of a release during the block."""
+        with contextlib.ExitStack() as observing:
+            for check in self._checks:
+                observing.enter_context(check.during_state(state))
+            yield
 
     @property
     def _started(self) -> _Parts:
@@ -172,17 +145,15 @@ class ServiceTarget:
             run_id=self.run_id,
             prepared=self._prepared,
         )
-        observers = ServiceObservers(load, self._schemas)
+        observers = ServiceObservers(load)
         self._parts = _Parts(load, observers)
-        if self._sweep_source and workload.locustfile is not None:
-            self._sweeps = self._sweep_source(load, observers.stack.schemas)
         self._began = clock.now()
         try:
             with self._timed("warm-up"):
                 with observers.starting():
                     load.prepare(has_fault=bool(self.operations))
-                if self._sweeps is not None:
-                    self._sweeps.prepare()
+                for check in self._checks:
+                    self._during_load.enter_context(check.during_load(load, observers))
                 load.start()
                 for held, path in zip(observers.held, (workload.websocket, workload.stream), strict=True):
                     if path:
@@ -209,6 +180,7 @@ class ServiceTarget:
         try:
             with self._timed("cooldown"):
                 output, route = self._end_early() if change.test_error else self._cool_down()
+                self._during_load.close()
         except BaseException as error:
             self._discard(error)
             raise
@@ -219,20 +191,18 @@ class ServiceTarget:
         with self._timed("reading logs"):
             load.stop_in_background(self.operations)
             events = observers.stop(output)
-        ended = EndedLoad(
+        collected = CollectedLoad(
             output=output,
             events=events,
             route=route,
             operations=self.operations,
-            began=self._began,
             warmed_up=self._warmed_up,
-            sweeps=self._sweeps.audit() if self._sweeps else None,
-            rows=self._sweeps.rows() if self._sweeps else (),
+            audits=change.audits,
         )
-        observed = observe(load, observers, ended, change.audits.replay)
+        observed = observe(load, observers, collected, self._checks)
         if self._releases:
             release = combined([audit() for audit in self._releases])
-            observed = dataclasses.replace(observed, audits=observed.audits.merged(Audits(release=release)))
+            observed = observed.with_audits(Audits(release=release))
         needs_change = load.config.expect_change and bool(load.config.budget.limits)
         if unfinished:
             observed = dataclasses.replace(observed, findings_if_passing=unfinished)
@@ -277,11 +247,10 @@ class ServiceTarget:
         ]
 
     def _after_users(self) -> None:
-        """A task that fails beside a paused worker or a copy is no failure of the release."""
-        if self._sweeps is not None:
-            self._started.observers.stack.after_change()
-            self._sweeps.after_users()
-            self._sweeps.close()
+        # A task that fails beside a check's paused worker or copy is not a failure of the release.
+        self._started.observers.stack.after_change()
+        for check in self._checks:
+            check.after_users()
 
     def _end_change(self) -> None:
         self._during_change.close()
@@ -292,11 +261,8 @@ class ServiceTarget:
         return self._started.observers.facts.name if has_local_network(self.swarm) else self.service.deployment.name
 
     def _end_early(self) -> tuple[LoadOutput, ServiceRoute]:
-        """Wait only for the in-flight requests. The sweeps that would follow the load are left out."""
-        output = self._started.load.generator.end_early()
-        if self._sweeps is not None:
-            self._sweeps.close()
-        return output, ServiceRoute(self._shown_name)
+        """Wait only for the in-flight requests. The checks' tests after the users are left out."""
+        return self._started.load.generator.end_early(), ServiceRoute(self._shown_name)
 
     def _cool_down(self) -> tuple[LoadOutput, ServiceRoute]:
         """Let the load end. Behind a proxy, check meanwhile where the proxy sends the requests."""
@@ -325,10 +291,10 @@ class ServiceTarget:
         )
 
     def _cooldown_left(self) -> float:
-        began, ended = self._last_sweep
+        began, ended = self._last_test
         if any(operation.finished > began for operation in self.operations):
             return AFTER_SECONDS
-        return cooldown_after_sweep(began, ended, clock.now())
+        return cooldown_after_checks(began, ended, clock.now())
 
     def _unfinished_updates(self, output: LoadOutput) -> list[RunFinding]:
         """Find the updates that outlasted the load, including those that the test did not wait for."""
@@ -356,8 +322,7 @@ class ServiceTarget:
             observers.discard()
         finally:
             load.generator.stop()
-            if self._sweeps is not None:
-                self._sweeps.close()
+            self._during_load.close()
         if not isinstance(error, KeyboardInterrupt):
             observers.archive_logs()
             for finding in self._save_logs():

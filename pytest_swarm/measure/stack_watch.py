@@ -1,18 +1,16 @@
-"""Collects the evidence around a measured service: its exceptions, the other services of its stack, and the schema."""
+"""Collects the evidence around a measured service: its exceptions, and the other services of its stack."""
 
 from __future__ import annotations
 
 import contextlib
-import functools
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import Any, Protocol
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
 
 from msgspec import structs
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.quotes import LogLine, TaskLog, may_have_exception, quote_exceptions
-from pytest_swarm.analysis.audits.release.schema import SchemaAudit
 from pytest_swarm.analysis.audits.release.services import LoggedException, ServicesAudit
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.phases import Operation
@@ -32,27 +30,10 @@ _REMOTE_LINES = 10_000  # per task of an existing swarm
 _REMOTE_SECONDS = 10.0  # for all of its tasks
 
 
-class SchemaWatch(Protocol):
-    """Observes the databases of a stack during a change."""
-
-    def read_before(self) -> None: ...
-    def watching_migration(self) -> contextlib.AbstractContextManager[None]: ...
-    def counting_table_use(self) -> contextlib.AbstractContextManager[None]: ...
-    def may_break_old_version(self) -> bool: ...
-    def row_counts(self) -> Mapping[str, int]: ...
-    def compare(self) -> SchemaAudit | None: ...
-
-
-SchemaSource = Callable[[Swarm, str], SchemaWatch]
-"""Takes the swarm and the name of the stack."""
-
-
 class StackWatch:
-    """For a service outside a stack, it sends no request of its own unless requests were lost."""
+    """Builds the audit of the services. Outside a stack, it calls the API only if requests were lost."""
 
-    def __init__(
-        self, swarm: Swarm, service: Service, spec: Mapping[str, Any], schemas: SchemaSource | None = None
-    ) -> None:
+    def __init__(self, swarm: Swarm, service: Service, spec: Mapping[str, Any]) -> None:
         self._swarm = swarm
         self._service = service
         self._spec = spec
@@ -60,7 +41,6 @@ class StackWatch:
         namespace = stack_of(spec)
         one_shots = [other.id for other in swarm.services if other.is_declared_one_shot] if namespace else []
         self._tasks = StackTasks(swarm, namespace, one_shots) if namespace else None
-        self.schemas = schemas(swarm, namespace) if schemas and namespace else None
 
     @contextlib.contextmanager
     def watching(self) -> Iterator[None]:
@@ -72,10 +52,6 @@ class StackWatch:
                 running.callback(self._tasks.stop)
             yield
 
-    def before_change(self) -> None:
-        if self.schemas is not None:
-            self.schemas.read_before()
-
     def after_change(self) -> None:
         """Start the last look at the stack's tasks."""
         if self._tasks is not None:
@@ -86,15 +62,7 @@ class StackWatch:
         services = self._tasks.audit(began, operations) if self._tasks is not None else None
         if exceptions := self._exceptions(ledger, began, logs):
             services = structs.replace(services or ServicesAudit(), exceptions=exceptions)
-        schema = self._compared_schemas
-        if schema is not None and services is not None:
-            lines = [*(exception.line for exception in exceptions), *(failure.line for failure in services.failures)]
-            schema = schema.explaining(lines)
-        return Audits(services=services, schema=schema.with_requests(ledger) if schema else None)
-
-    def has_new_schema(self) -> bool:
-        """Whether the schema of one of the stack's databases has changed. Call this after the change."""
-        return self._compared_schemas is not None and self._compared_schemas.has_changed
+        return Audits(services=services)
 
     def keep_streamed(self, collector: LogCollector) -> None:
         """Archive the streamed logs: they are all that is left of a deleted task, or one on a failed node."""
@@ -103,10 +71,6 @@ class StackWatch:
         self._swarm.log_archive.add(
             bounded_log(source_of(task, self._spec), output[key]) for key, task in tasks.items() if key in output
         )
-
-    @functools.cached_property
-    def _compared_schemas(self) -> SchemaAudit | None:
-        return self.schemas.compare() if self.schemas is not None else None
 
     def _on_tasks(self, tasks: Sequence[ApiObject]) -> None:
         for task in tasks:

@@ -9,6 +9,10 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm.analysis.load_settings.settings import parse_settings
+from pytest_swarm.checks.skew.compose.chosen_stack import chosen_stack
+from pytest_swarm.checks.skew.compose.deployment import ComposeConfig, deployed
+from pytest_swarm.checks.skew.compose.engine import connected
+from pytest_swarm.checks.skew.core.switch import Switch
 from pytest_swarm.cluster.compose.selection import Selection
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.load.keyword_files import with_files_read
@@ -17,10 +21,6 @@ from pytest_swarm.runtime.arguments import read, reads_arguments
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.values import Duration
 from pytest_swarm.session.session import Session
-from pytest_swarm.skew.compose.chosen_stack import chosen_stack
-from pytest_swarm.skew.compose.deployment import ComposeConfig, deployed
-from pytest_swarm.skew.compose.engine import connected
-from pytest_swarm.skew.core.switch import Switch
 from pytest_swarm.stack.changes import NothingToRelease
 from pytest_swarm.stack.release_plan import ReleaseRequest, parse_command
 

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Annotated, TypeAlias, Unpack
 
 import pytest
 
-from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.budget import breach_report
 from pytest_swarm.analysis.load_settings.keywords import LoadOptions
 from pytest_swarm.analysis.load_settings.settings import LoadSettings, parse_settings, until_stopped
@@ -25,7 +24,7 @@ from pytest_swarm.load.generator import InvalidRun, LoadFailed
 from pytest_swarm.load.keyword_files import with_files_read
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.override_file import save_override
-from pytest_swarm.measure.result import ChangeOutcome, Location
+from pytest_swarm.measure.result import ChangeOutcome, Location, Result
 from pytest_swarm.measure.series import Series, require_locustfile
 from pytest_swarm.measure.service_target import ServiceTarget
 from pytest_swarm.plugin.run import BudgetBroken, Run
@@ -87,9 +86,9 @@ class LoadRun(Run):
             return
         error.add_note(self.explain())
 
-    def attach_shutdown(self, audit: ShutdownAudit | None) -> None:
-        """Add the result of the shutdown check, which follows the load, and renew `breach` with it."""
-        self._result = save_override(self.result.with_shutdown(audit))
+    def revise(self, result: Result) -> None:
+        """Replace the result with one that a check has completed after the load, and renew `breach` with it."""
+        self._result = save_override(result)
         if not self.broken:
             return
         if self.breach is None:

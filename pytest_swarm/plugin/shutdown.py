@@ -12,6 +12,8 @@ import pytest
 
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.budget import ABANDONED_KEY, Budget, Verdict, breach_report
+from pytest_swarm.checks.shutdown.after_loads import ShutdownAfterLoads, StopTarget
+from pytest_swarm.checks.shutdown.check import add_audit
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.plugin.load import LoadRun, warn
@@ -19,7 +21,6 @@ from pytest_swarm.plugin.run import Run
 from pytest_swarm.plugin.stash import session_of
 from pytest_swarm.report.junit import shutdown_properties
 from pytest_swarm.report.model import ShutdownSummary
-from pytest_swarm.shutdown.after_loads import ShutdownAfterLoads, StopTarget
 
 
 class ShutdownAfterTest:
@@ -100,7 +101,7 @@ class ShutdownAfterTest:
         if run.result.change.failure:
             obstacle = "the release failed" if run.result.audits.release else "the change failed"
         audit = self._check.audit_of(run.result, run.service, run.entrance, target=target, obstacle=obstacle)
-        run.attach_shutdown(audit)
+        run.revise(add_audit(run.result, audit))
 
     def _verdict_on(self, audit: ShutdownAudit) -> Verdict | None:
         limit = self._budget().limits.get(ABANDONED_KEY)

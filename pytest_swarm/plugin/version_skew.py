@@ -13,6 +13,14 @@ import pytest
 from pytest_swarm.analysis.audits.release.combinations import Combination
 from pytest_swarm.analysis.load_settings.keywords import LoadOptions
 from pytest_swarm.analysis.load_settings.settings import parse_settings
+from pytest_swarm.checks.skew.core.control import Visit, recording
+from pytest_swarm.checks.skew.core.entry import prepare_check
+from pytest_swarm.checks.skew.core.plan import Choices
+from pytest_swarm.checks.skew.core.stages import Stages
+from pytest_swarm.checks.skew.core.switch import Switch
+from pytest_swarm.checks.skew.replay.explorer import Scope
+from pytest_swarm.checks.skew.replay.recording import Recorder
+from pytest_swarm.checks.skew.swarm.backend import SwarmBackend
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.load.keyword_files import with_files_read
@@ -21,14 +29,6 @@ from pytest_swarm.plugin.markers import CONTROL, HAS_PASSED_KEY, LAST_REQUESTS_K
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.values import Duration
-from pytest_swarm.skew.core.control import Visit, recording
-from pytest_swarm.skew.core.entry import prepare_check
-from pytest_swarm.skew.core.plan import Choices
-from pytest_swarm.skew.core.stages import Stages
-from pytest_swarm.skew.core.switch import Switch
-from pytest_swarm.skew.replay.explorer import Scope
-from pytest_swarm.skew.replay.recording import Recorder
-from pytest_swarm.skew.swarm.backend import SwarmBackend
 from pytest_swarm.stack.release import Release
 from pytest_swarm.stack.release_change import ReleaseChange
 

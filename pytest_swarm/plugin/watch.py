@@ -9,6 +9,7 @@ from typing import Any, Unpack
 
 from pytest_swarm.analysis.load_settings.keywords import SharedOptions
 from pytest_swarm.analysis.load_settings.settings import BadLoad, LoadSettings
+from pytest_swarm.checks.registry import checks_for
 from pytest_swarm.load.keyword_files import with_files_read
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.result import MeasureConfig, Status
@@ -84,7 +85,8 @@ class Watch:
         target = self._cleanup.enter_context(contextlib.closing(UrlTarget(options, self._console)))
         config = self._configure(f"watch{len(self.runs) + 1}")
         # An unproven run fails too: without a cluster, only the responses show that the test deployed anything.
-        self.runs.append(Run(Measurement(target, workload, config), (Status.INVALID, Status.UNPROVEN)))
+        measurement = Measurement(target, workload, config, checks_for(workload))
+        self.runs.append(Run(measurement, (Status.INVALID, Status.UNPROVEN)))
         return self.runs[-1]
 
 

@@ -186,8 +186,8 @@ class Release:
         if self._runs:
             self._was_hurried = not self.under_load.can_pause
             with self.under_load.counting_table_use():
-                self._sweep(State.MIGRATED)
-                self.under_load.settle_after_migration()
+                self.under_load.reach(self, State.MIGRATED)
+                self.under_load.settle()
         self.is_held = bool(hold)
         if hold:
             self._unheld = tuple(name for name, change in self.changes.items() if len(_live_tasks(change.service)) == 1)
@@ -201,7 +201,7 @@ class Release:
         # The stack no longer runs the git ref.
         self.swarm.stack_facts[self.services[self.main].deployment.stack].old_tree = None
         if operation is not None:
-            self._sweep(State.NEW)
+            self.under_load.reach(self, State.NEW)
         return operation
 
     def rollback(self, *, timeout: Duration | None = None) -> Operation | None:
@@ -248,7 +248,7 @@ class Release:
                 keep_log(self.swarm, LoggedService(service.id, self.added[name]))
                 service.remove(timeout=timeout)
         self._old_tasks = {}
-        self._sweep(State.ROLLED_BACK)
+        self.under_load.reach(self, State.ROLLED_BACK)
         return operations[0]
 
     def summary(self) -> str:
@@ -293,11 +293,7 @@ class Release:
     def _join_loads(self) -> None:
         for load in self.under_load.loads:
             load.add_release(self.audit)
-        self._sweep(State.OLD)
-
-    def _sweep(self, state: State) -> None:
-        for load in self.under_load.loads:
-            load.sweep(self, state)
+        self.under_load.reach(self, State.OLD)
 
     def _is_healthy(self, name: str, spec: Spec) -> bool | None:
         """A task runs only once it is healthy. Never False, because an unhealthy one fails the update itself."""

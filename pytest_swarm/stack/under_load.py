@@ -1,4 +1,4 @@
-"""Paces a release for the loads that measure it, and lets them observe its migration."""
+"""Paces a release for the loads that measure it, and tells them which state it is in."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import contextlib
 import time
 from collections.abc import Iterator, Mapping
 
+from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.load_settings.settings import AFTER_SECONDS
 from pytest_swarm.cluster.access import RunningLoad
 from pytest_swarm.cluster.services.service import Service
@@ -17,7 +18,7 @@ def loads_on(swarm: Swarm, services: Mapping[str, Service]) -> list[RunningLoad]
 
 
 class UnderLoad:
-    """Without a running load, nothing here waits or observes.
+    """The running loads on the services of a release. Without one, nothing here waits or observes.
 
     Each observation is made once for a release, so a check of version skew can open it around more than the step.
     """
@@ -48,11 +49,11 @@ class UnderLoad:
             with self._swarm.progress.durations.of("release: one version serves alone"):
                 time.sleep(seconds)
 
-    def settle_after_migration(self) -> None:
-        """As `settle`, unless a sweep has already shown what the pause waits for."""
-        if all(load.has_cleared_migration() for load in self.loads):
+    def reach(self, release: object, state: State) -> None:
+        """Let the loads test a state. If all have shown that the migrated data works, `settle` no longer waits."""
+        works = [load.on_state(release, state) for load in self.loads]
+        if state is State.MIGRATED and all(works):
             self._settled = 0.0
-        self.settle()
 
     @contextlib.contextmanager
     def watching_migration(self) -> Iterator[None]:
@@ -61,7 +62,7 @@ class UnderLoad:
             if not self._has_watched:
                 self._has_watched = True
                 for load in self.loads:
-                    watches.enter_context(load.watching_migration())
+                    watches.enter_context(load.during_state(State.MIGRATION))
             yield
 
     @contextlib.contextmanager
@@ -71,6 +72,6 @@ class UnderLoad:
             if self.can_pause and not self._has_counted:
                 self._has_counted = True
                 for load in self.loads:
-                    counters.enter_context(load.counting_table_use())
+                    counters.enter_context(load.during_state(State.MIGRATED))
             yield
             self.settle()

@@ -20,7 +20,10 @@ class Topic(enum.IntEnum):
     """
 
     VERSIONS = enum.auto()
+    REQUESTS = enum.auto()
     SERVICES = enum.auto()
+    TASKS = enum.auto()
+    DATABASES = enum.auto()
     RESPONSES = enum.auto()
     CHANGE = enum.auto()
 

@@ -1,4 +1,4 @@
-"""The explainers that every run has. A front end adds those of the optional checks. Pure."""
+"""The explainers that every run has. The optional checks add their own. Pure."""
 
 from __future__ import annotations
 
@@ -13,19 +13,15 @@ from pytest_swarm.analysis.resolution import resolution_line
 from pytest_swarm.analysis.responses.changes import Change
 from pytest_swarm.runtime.messages import Dialect, Message, counted
 from pytest_swarm.verdict import clients
-from pytest_swarm.verdict.downtime_problems import DowntimeExplainer, line_that_accepts
+from pytest_swarm.verdict.downtime_budget import line_that_accepts
 from pytest_swarm.verdict.drafts import Draft
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Routine, Topic
-from pytest_swarm.verdict.locustfile_problems import LocustfileExplainer
 from pytest_swarm.verdict.loss_problems import loss_drafts
 from pytest_swarm.verdict.outcome import Measured, Status
-from pytest_swarm.verdict.same_stop import with_one_explanation
 from pytest_swarm.verdict.scope import has_untested_assets
-from pytest_swarm.verdict.shutdown_problems import ShutdownExplainer
 from pytest_swarm.verdict.stack_problems import ServicesExplainer
 from pytest_swarm.verdict.text import with_config
 from pytest_swarm.verdict.wording import Versions
-from pytest_swarm.verdict.write_problems import WritesExplainer
 from swarm_loadgen.ids import path_without_ids
 
 COMMON_LIMITS = (Code.NO_REQUEST_LOG, Code.NO_VERSION_HEADER)
@@ -41,15 +37,11 @@ _UNTESTED: Mapping[FindingKind, str] = {
 
 
 class LossesExplainer(Explainer):
+    topic = Topic.REQUESTS
     warning_kinds = (Code.ALL_FAILED, Code.LOCUSTFILE_ERROR, Code.BROKEN_ASSETS, Code.NOT_CHECKED)
 
     def symptoms(self, run: ExplainedRun) -> Iterable[Draft]:
         return loss_drafts(run, Versions.of(run))
-
-    def complete(self, run: ExplainedRun, drafts: list[Draft], dialect: Dialect) -> list[Draft]:
-        for audit in run.audits.shutdown.of_each_service() if run.audits.shutdown else ():
-            drafts = with_one_explanation(drafts, audit)
-        return drafts
 
     def closing_notes(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
         if run.service is None or run.status is not Status.PASSED or run.judged.lost:
@@ -71,6 +63,8 @@ class LossesExplainer(Explainer):
 
 
 class OrchestrationExplainer(Explainer):
+    topic = Topic.TASKS
+
     def facts(self, run: ExplainedRun) -> Iterable[str]:
         return run.audits.orchestration.facts() if run.audits.orchestration else ()
 
@@ -117,14 +111,10 @@ class ConnectionsExplainer(Explainer):
 
 _CORE = (
     LossesExplainer(),
-    LocustfileExplainer(),
     ServicesExplainer(),
-    WritesExplainer(),
     OrchestrationExplainer(),
-    ShutdownExplainer(),
     ChangedResponsesExplainer(),
     ConnectionsExplainer(),
-    DowntimeExplainer(),
 )
 
 

@@ -38,13 +38,13 @@ PLUGIN_LAYERS = (
 """A part of the plugin imports only itself and the parts in earlier rows."""
 
 ROW_OF = {part: row for row, parts in enumerate(PLUGIN_LAYERS) for part in parts}
-RELEASES = ("pytest_swarm.stack", "pytest_swarm.skew")
+RELEASES = ("pytest_swarm.stack", "pytest_swarm.checks.skew")
 WATCH = "pytest_swarm.watch"
 EXPLAINERS = ("stack.verdict", "watch.verdict", "watch.outage", "watch.url_findings", "watch.version_evidence")
 FRONT_ENDS = ("pytest_swarm.cli", "pytest_swarm.plugin")
 RETURNING_A_STACK = ("pytest_swarm.cluster.local", "pytest_swarm.cluster.existing")
 """`deploy_stack()` and `stack()` import the class that they return when they are called."""
-CHECKING_A_SHUTDOWN = ("pytest_swarm.cluster.local", "pytest_swarm.shutdown.explicit")
+CHECKING_A_SHUTDOWN = ("pytest_swarm.cluster.local", "pytest_swarm.checks.shutdown.explicit")
 """`check_shutdown()` imports the check when it is called."""
 RESPONSE_MODULES = ("content", "server_text", "shapes", "strict_response")
 
@@ -56,7 +56,7 @@ def part_of(module: str) -> str:
 
 def plugin_sources() -> list[Path]:
     """All but the packages that span several layers, and the functions that only old programs call."""
-    exempt = ("pytest_swarm", "pytest_swarm.skew", "pytest_swarm.compat.removed")
+    exempt = ("pytest_swarm", "pytest_swarm.checks.skew", "pytest_swarm.compat.removed")
     return [path for path in sources() if within(name := module_name(path), "pytest_swarm") and name not in exempt]
 
 

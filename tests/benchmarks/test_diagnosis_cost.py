@@ -17,15 +17,15 @@ from typing import NamedTuple
 
 import pytest
 
-from pytest_swarm.analysis.audits.release.judge import judge
 from pytest_swarm.analysis.causes.causes import Cause, LossCause, ObservedService, ServiceFacts, find_causes
 from pytest_swarm.analysis.ledger import Ledger, balance
 from pytest_swarm.analysis.phases import Operation, operations_in, split_into_phases
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
-from pytest_swarm.stack.sweeps.control import observe_load
-from pytest_swarm.stack.sweeps.responses import Responses
-from pytest_swarm.stack.sweeps.timeline import state_at
-from pytest_swarm.stack.sweeps.views import audit_from
+from pytest_swarm.checks.sweeps.control import observe_load
+from pytest_swarm.checks.sweeps.judge import judge
+from pytest_swarm.checks.sweeps.responses import Responses
+from pytest_swarm.checks.sweeps.timeline import state_at
+from pytest_swarm.checks.sweeps.views import audit_from
 from swarm_loadgen.record import ANSWERED, HTTP_ERROR, ClientRecord
 from tests.benchmarks.result_log import print_uncaptured
 from tests.unit.pytest_swarm.books import record

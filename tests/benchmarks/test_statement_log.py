@@ -15,10 +15,10 @@ from pathlib import Path
 
 import pytest
 
-from pytest_swarm.stack.database.comparison import Table
-from pytest_swarm.stack.database.sql.log_formats import END, mysql_entries, postgres_entries
-from pytest_swarm.stack.database.sql.recording import SqlRecording
-from pytest_swarm.stack.database.sql.scripts import Script
+from pytest_swarm.checks.skew.sql.log_formats import END, mysql_entries, postgres_entries
+from pytest_swarm.checks.skew.sql.recording import SqlRecording
+from pytest_swarm.checks.skew.sql.scripts import Script
+from pytest_swarm.stack.database.snapshot import Table
 
 STATEMENTS, TABLES = 500_000, 200
 COLUMNS = [f'"column_{each}"' for each in "abcdefghijklmnopqrstuvwxyz"]

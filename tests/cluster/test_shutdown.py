@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm import Cluster, Healthcheck, Load, LoadRun, Service, ShutdownAudit, ShutdownNotTested
+from pytest_swarm.checks.shutdown.after_loads import ShutdownAfterLoads, StopTarget
 from pytest_swarm.cluster.services.service_spec import with_container
-from pytest_swarm.shutdown.after_loads import ShutdownAfterLoads, StopTarget
 from tests.cluster.conftest import COMMAND, NEXT_IMAGE, QUICK
 
 pytestmark = pytest.mark.cluster

@@ -10,9 +10,9 @@ import pytest
 from pytest_swarm import Cluster, Service, ShutdownAudit
 from pytest_swarm.analysis.load_settings.routes import RouteSettings
 from pytest_swarm.analysis.load_settings.settings import parse_settings
-from pytest_swarm.shutdown.check import ShutdownCheck
-from pytest_swarm.shutdown.tasks import CheckedVersion
-from pytest_swarm.shutdown.traffic import traffic_of_load
+from pytest_swarm.checks.shutdown.tasks import CheckedVersion
+from pytest_swarm.checks.shutdown.traffic import traffic_of_load
+from pytest_swarm.checks.shutdown.trial import ShutdownTrial
 from tests.cluster.conftest import NEXT_IMAGE
 
 pytestmark = pytest.mark.cluster
@@ -122,7 +122,7 @@ def test_the_request_that_uses_the_database_is_chosen_and_held_for_the_longest_r
     settings = dataclasses.replace(parse_settings({"longest_request": "4s"}), routes=routes)
     traffic = traffic_of_load(settings, {}, "web", 1.0, is_measured=True)
 
-    audit = ShutdownCheck(swarm, CheckedVersion(web, web.inspect()["Spec"]), traffic).run()
+    audit = ShutdownTrial(swarm, CheckedVersion(web, web.inspect()["Spec"]), traffic).run()
 
     assert (audit.request, audit.abandoned, at_dependency(audit)) == ("GET /item", 0, ["finished"]), audit.explain()
     assert audit.stops[0].waited_seconds > 3.9

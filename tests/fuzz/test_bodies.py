@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from orchestrator.api.requests import DEPTH_MAX
-from tests.unit.api.client import Api, run
+from tests.unit.orchestrator.api.client import Api, run
 
 pytestmark = pytest.mark.integration
 

@@ -28,14 +28,14 @@ QUICK_ON_CLUSTERS = (
 
 CHECKS = {
     "load": ("tests/unit/workloads",),
-    "api": ("tests/fuzz", "tests/unit/api", "tests/unit/executor", "tests/unit/raft"),
+    "api": ("tests/fuzz", *(f"tests/unit/orchestrator/{name}" for name in ("api", "executor", "raft"))),
     "swarmd": ("tests/unit",),
     "commands": (f"{_PLUGIN}/cli",),
     "watch": (f"{_PLUGIN}/cli/test_watch",),
     "plugin": (_PLUGIN,),
-    "analysis": (f"{_PLUGIN}/analysis",),
-    "skew": (f"{_PLUGIN}/skew",),
-    "measure": (f"{_PLUGIN}/load", f"{_PLUGIN}/measure", f"{_PLUGIN}/shutdown", f"{_PLUGIN}/test_ruler"),
+    "analysis": (f"{_PLUGIN}/analysis", f"{_PLUGIN}/snapshots"),
+    "skew": (f"{_PLUGIN}/checks/skew",),
+    "measure": (f"{_PLUGIN}/load", f"{_PLUGIN}/measure", f"{_PLUGIN}/checks/shutdown", f"{_PLUGIN}/test_ruler"),
     "whole": ("tests",),
     "lint": ("tests/plugin/test_example_types",),
 }

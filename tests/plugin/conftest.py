@@ -12,16 +12,9 @@ import docker  # noqa: F401
 import pytest
 
 # Inner runs patch these modules. If only the first run imported them, later ones would patch a stale copy.
-import pytest_swarm.plugin.load
-import pytest_swarm.plugin.shutdown
-import pytest_swarm.session.clusters
 
 # isort: split
 # Each inner run would import these again, and compile the report's template, which takes most of its time.
-import pytest_swarm.report.page
-import pytest_swarm.session.outcome
-import pytest_swarm.session.reports
-import pytest_swarm.stack.verdict.explainers  # noqa: F401
 from tests.support import forked
 
 # Autoloaded in this environment but needed by few inner runs or none; loading them takes two thirds of a run.

@@ -17,7 +17,7 @@ FAKE_LOAD = """
     from pytest_swarm.analysis.phases import split_into_phases
     from pytest_swarm.cluster.logs.log_archive import LogArchive
     from pytest_swarm.measure import series
-    from pytest_swarm.shutdown import after_loads as shutdown
+    from pytest_swarm.checks.shutdown import after_loads as shutdown
     from pytest_swarm.measure.result import Observation
 
 

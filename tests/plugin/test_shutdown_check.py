@@ -47,7 +47,7 @@ FAKE_CHECK = """
         monkeypatch.setattr(shutdown, "listens", lambda *_: True)
         monkeypatch.setattr(shutdown, "clients_of", lambda *_: shutdown.Clients.ANY)
         check = lambda swarm, subject, traffic: SimpleNamespace(run=subject.service.audit)
-        monkeypatch.setattr(shutdown, "ShutdownCheck", check)
+        monkeypatch.setattr(shutdown, "ShutdownTrial", check)
 
 
     @pytest.fixture(scope="session")

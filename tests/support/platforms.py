@@ -12,9 +12,9 @@ _REASONS = {
     "swarmd runs only there": ("tests/unit/", "tests/simulation/", "tests/fuzz/", f"{_PLUGIN}compat/"),
     "they import the tests of swarmd": ("tests/plugin/test_by_hand",),
     "they run a node's programs": (
-        f"{_PLUGIN}shutdown/probe/",
-        f"{_PLUGIN}shutdown/test_task_stop",
-        f"{_PLUGIN}stack/jobs/test_stop_probe",
+        f"{_PLUGIN}checks/shutdown/probe/",
+        f"{_PLUGIN}checks/shutdown/test_task_stop",
+        f"{_PLUGIN}checks/jobs/test_stop_probe",
         "tests/unit/workloads/blocking/",
     ),
     "they use /proc or /dev/full": (

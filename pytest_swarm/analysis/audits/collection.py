@@ -25,7 +25,6 @@ from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.audits.stand_in import StandInAudit
 from pytest_swarm.analysis.audits.writes import WritesAudit
 from pytest_swarm.analysis.findings import Code, RunFinding
-from swarm_loadgen.ids import without_ids
 
 
 class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
@@ -51,16 +50,8 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
         return {name: audit for name, audit in structs.asdict(self).items() if audit is not None}
 
     def merged(self, other: Audits) -> Audits:
-        """Return the audits of both. The schema changes that a failed route's exception names come first."""
-        both = structs.replace(self, **other.present())
-        if both.sweeps and both.services:
-            both = structs.replace(both, sweeps=_without_quoted_errors(both.sweeps, both.services))
-        if both.schema is None or not (both.replay or both.sweeps):
-            return both
-        lines = [failure.exception for failure in (both.replay.failures if both.replay else ())]
-        lines += [error.line for problem in (both.skew.problems if both.skew else ()) for error in problem.errors]
-        lines += [error.line for problem in (both.sweeps.problems if both.sweeps else ()) for error in problem.errors]
-        return structs.replace(both, schema=both.schema.explaining(lines))
+        """Return the audits of both. Those of `other` win."""
+        return structs.replace(self, **other.present())
 
     def with_names(self, names: VersionNames) -> Audits:
         """Return the audits with the names that the user has for the versions of the release."""
@@ -111,18 +102,6 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
             for key, value in audit.metrics().items():
                 metrics[key] = metrics.get(key, 0) + value
         return metrics
-
-
-def _without_quoted_errors(sweeps: SweepAudit, services: ServicesAudit) -> SweepAudit:
-    """Drop the warnings of logged errors that the problem of a lost request or of a crash already quotes."""
-    lines = [exception.line for exception in services.exceptions] + [failure.line for failure in services.failures]
-    quoted = set(map(without_ids, lines))
-    others = []
-    for cell in sweeps.suspects:
-        is_quoted = cell.subject.aspect is Aspect.LOG and without_ids(cell.example.text) in quoted
-        if not is_quoted:
-            others.append(cell)
-    return structs.replace(sweeps, suspects=tuple(others))
 
 
 def _without_migration_waits(sweeps: SweepAudit) -> SweepAudit:

@@ -6,6 +6,12 @@ import contextlib
 import functools
 from collections.abc import Iterator
 
+from pytest_swarm.checks.shutdown.after_loads import ShutdownAfterLoads, StopTarget
+from pytest_swarm.checks.shutdown.check import add_audit
+from pytest_swarm.checks.skew.core.entry import prepare_check
+from pytest_swarm.checks.skew.core.stages import Stages
+from pytest_swarm.checks.skew.replay.recording import NothingRecorded
+from pytest_swarm.checks.skew.swarm.backend import SwarmBackend
 from pytest_swarm.cli.release.check_config import CheckConfig
 from pytest_swarm.cli.release.deployment import DeployedStack, Deploying
 from pytest_swarm.cli.reporting import FAILED, PASSED, Reporter, exit_status
@@ -14,11 +20,6 @@ from pytest_swarm.measure.override_file import save_override
 from pytest_swarm.measure.result import Result
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.errors import message_of
-from pytest_swarm.shutdown.after_loads import ShutdownAfterLoads, StopTarget
-from pytest_swarm.skew.core.entry import prepare_check
-from pytest_swarm.skew.core.stages import Stages
-from pytest_swarm.skew.replay.recording import NothingRecorded
-from pytest_swarm.skew.swarm.backend import SwarmBackend
 from pytest_swarm.stack.release import take_steps
 from pytest_swarm.stack.release_change import ReleaseChange
 
@@ -41,12 +42,12 @@ def _measure(deployment: DeployedStack, config: CheckConfig, reporter: Reporter)
         return reporter.unproven(message_of(error, dialect))
     except (InvalidRun, LoadFailed) as error:
         return reporter.invalid("\n".join([message_of(error, dialect), *getattr(error, "__notes__", ())]))
-    result = _with_shutdown(result, deployment, reporter)
+    result = _test_shutdown(result, deployment, reporter)
     reporter.console.notes(deployment.service.kept_connections(began), deployment.hint)
     return reporter.record(result, exit_status(result, if_invalid=FAILED))
 
 
-def _with_shutdown(result: Result, deployment: DeployedStack, reporter: Reporter) -> Result:
+def _test_shutdown(result: Result, deployment: DeployedStack, reporter: Reporter) -> Result:
     options = reporter.session.options
     audit = ShutdownAfterLoads(deployment.release.swarm, is_turned_off=options.no_shutdown_check).audit_of(
         result,
@@ -55,7 +56,7 @@ def _with_shutdown(result: Result, deployment: DeployedStack, reporter: Reporter
         target=StopTarget.TASK_OR_COPY if options.keep == "never" else StopTarget.COPY,
         obstacle="the release failed" if result.change.failure else "",
     )
-    return save_override(result.with_shutdown(audit))
+    return save_override(add_audit(result, audit))
 
 
 @contextlib.contextmanager

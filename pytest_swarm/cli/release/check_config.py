@@ -9,6 +9,9 @@ from typing import Literal
 
 from pytest_swarm.analysis.load_settings.settings import BadLoad, LoadSettings, parse_settings
 from pytest_swarm.analysis.load_settings.workers import NOT_ON_LOCAL_CLUSTER
+from pytest_swarm.checks.skew.compose.deployment import ComposeConfig
+from pytest_swarm.checks.skew.core.plan import Choices
+from pytest_swarm.checks.skew.replay.recording import Sources
 from pytest_swarm.cli.arguments import options_from
 from pytest_swarm.cli.release.replay_options import choices_from, sources_from
 from pytest_swarm.cli.request_options import request_keywords
@@ -18,9 +21,6 @@ from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.measure.series import require_locustfile
 from pytest_swarm.options import Options
 from pytest_swarm.runtime.host.entry_point import UsageError
-from pytest_swarm.skew.compose.deployment import ComposeConfig
-from pytest_swarm.skew.core.plan import Choices
-from pytest_swarm.skew.replay.recording import Sources
 from pytest_swarm.stack.release_plan import ReleaseRequest, parse_command
 from pytest_swarm.stack.selected import names_in
 

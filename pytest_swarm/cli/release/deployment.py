@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.checks.skew.replay.recording import Sources
 from pytest_swarm.cli.release.check_config import DeploymentConfig
 from pytest_swarm.cli.release.old_tests import with_old_tests
 from pytest_swarm.cli.reporting import Reporter
@@ -33,8 +34,6 @@ from pytest_swarm.session.clusters import session_cluster
 from pytest_swarm.session.comparison import match_baseline
 from pytest_swarm.session.outcome import noting_kept_clusters
 from pytest_swarm.session.session import Session
-from pytest_swarm.skew.replay.recording import Sources
-from pytest_swarm.stack.database.schemas import StackSchemas
 from pytest_swarm.stack.entrance import planned_entrance, route_of
 from pytest_swarm.stack.git_ref import releasable
 from pytest_swarm.stack.preflight import Preflight, capacity_of
@@ -42,7 +41,6 @@ from pytest_swarm.stack.preparation import with_new_images
 from pytest_swarm.stack.project import Notices, ProjectFiles, ProjectOptions, plan_project, read_project
 from pytest_swarm.stack.release import MIGRATION_SECONDS, Release
 from pytest_swarm.stack.stack import caveats_of, start_project, starting
-from pytest_swarm.stack.sweeps.load_sweeps import LoadSweeps
 
 if TYPE_CHECKING:
     import docker
@@ -106,7 +104,7 @@ def on_new_cluster(config: DeploymentConfig, reporter: Reporter) -> Iterator[Dep
         cluster = resources.enter_context(booting)
         cluster.given_images.update(images)
         configure = functools.partial(reporter.configure, f"{find_file(config.files[0]).name}::{main}")
-        series = Series(cluster, configure, notes, schemas=StackSchemas, sweeps=LoadSweeps)
+        series = Series(cluster, configure, reporter.checks_for, notes)
         resources.callback(series.close)
         if config.workload.locustfile is None:
             series.prepare()

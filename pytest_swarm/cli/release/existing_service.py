@@ -22,13 +22,11 @@ from pytest_swarm.measure.series import Series
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.signals import defer_interrupts
 from pytest_swarm.session.clusters import existing_swarm
-from pytest_swarm.stack.database.schemas import StackSchemas
 from pytest_swarm.stack.members import running_member
 from pytest_swarm.stack.port_discovery import discover_port
 from pytest_swarm.stack.preparation import prepare
 from pytest_swarm.stack.release import Release, update_timeout
 from pytest_swarm.stack.release_plan import repository_of
-from pytest_swarm.stack.sweeps.load_sweeps import LoadSweeps
 
 
 @contextlib.contextmanager
@@ -51,7 +49,7 @@ def on_existing_swarm(config: DeploymentConfig, reporter: Reporter) -> Iterator[
         console.notes(note)
         console.alert(f"{swarm.name}: {_announcement(release, config)}")
         configure = functools.partial(reporter.configure, f"{swarm.name}::{release.main}")
-        series = Series(swarm, configure, schemas=StackSchemas, sweeps=LoadSweeps)
+        series = Series(swarm, configure, reporter.checks_for)
         deployment = DeployedStack(series, release, service, through=through, workload=workload, sources=config.sources)
         try:
             with contextlib.closing(series):

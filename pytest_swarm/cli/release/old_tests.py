@@ -5,8 +5,8 @@ from __future__ import annotations
 import dataclasses
 from pathlib import Path
 
+from pytest_swarm.checks.skew.replay.recording import Sources
 from pytest_swarm.cluster.compose.translation import BadStack
-from pytest_swarm.skew.replay.recording import Sources
 from pytest_swarm.stack.git_ref import Checkout
 
 

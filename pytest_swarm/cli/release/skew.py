@@ -13,32 +13,33 @@ from pytest_swarm.analysis.audits.release.statements import SqlFinding
 from pytest_swarm.analysis.causes.stalls import migration_stalls
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
+from pytest_swarm.checks.skew.compose.backend import ComposeBackend
+from pytest_swarm.checks.skew.compose.chosen_stack import chosen_stack
+from pytest_swarm.checks.skew.compose.deployment import ComposeConfig, another_stack, deployed
+from pytest_swarm.checks.skew.compose.engine import ComposeEngine, connected
+from pytest_swarm.checks.skew.compose.first_run import SuiteSql, first_run
+from pytest_swarm.checks.skew.compose.migration_load import MigrationLoad, causes_of
+from pytest_swarm.checks.skew.compose.sql_check import SqlCheck, is_intact
+from pytest_swarm.checks.skew.core.control import Resources, Visit
+from pytest_swarm.checks.skew.core.entry import prepare_check
+from pytest_swarm.checks.skew.core.stages import Stages
+from pytest_swarm.checks.skew.core.steps import StartOver
+from pytest_swarm.checks.skew.explainers.known_problems import accept
+from pytest_swarm.checks.skew.replay.recording import NothingRecorded
 from pytest_swarm.cli.release.check_config import SkewConfig
 from pytest_swarm.cli.release.first_problem import FirstProblem
 from pytest_swarm.cli.release.old_tests import with_old_tests
 from pytest_swarm.cli.reporting import FAILED, Reporter, exit_status
 from pytest_swarm.cluster.services.conditions import OperationFailed
-from pytest_swarm.measure.result import ChangeOutcome, Observation, Result, evaluate
+from pytest_swarm.measure.measurement import result_of
+from pytest_swarm.measure.result import ChangeOutcome, Observation, Result
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.errors import ExpectedError, message_of
 from pytest_swarm.runtime.host.engine_client import engine_errors
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded
-from pytest_swarm.skew.compose.backend import ComposeBackend
-from pytest_swarm.skew.compose.chosen_stack import chosen_stack
-from pytest_swarm.skew.compose.deployment import ComposeConfig, another_stack, deployed
-from pytest_swarm.skew.compose.engine import ComposeEngine, connected
-from pytest_swarm.skew.compose.first_run import SuiteSql, first_run
-from pytest_swarm.skew.compose.migration_load import MigrationLoad, causes_of
-from pytest_swarm.skew.compose.sql_check import SqlCheck, is_intact
-from pytest_swarm.skew.core.check import StartOver
-from pytest_swarm.skew.core.control import Resources, Visit
-from pytest_swarm.skew.core.entry import prepare_check
-from pytest_swarm.skew.core.stages import Stages
-from pytest_swarm.skew.replay.recording import NothingRecorded
 from pytest_swarm.stack.client.versions import CopyFailed
 from pytest_swarm.stack.stack import NotStarted
-from pytest_swarm.stack.verdict.known_problems import accept
 
 
 def skew(config: SkewConfig, reporter: Reporter) -> int:
@@ -68,6 +69,7 @@ class _SkewRun:
         self._stacks = stacks
         self._progress = reporter.session.progress
         self._measure = reporter.configure(f"{config.stack.files[0].name}::skew")
+        self._checks = reporter.checks_for(config.stack.workload)
 
     def result(self) -> Result:
         known = Resources(fresh=self._fresh_stack)
@@ -136,7 +138,7 @@ class _SkewRun:
             address=backend.origin,
             audits=of_stack,
         )
-        return evaluate(observed, self._measure, ChangeOutcome(failure, audits=audits))
+        return result_of(observed, self._measure, ChangeOutcome(failure, audits=audits), self._checks)
 
     def _by_sql(self, backend: ComposeBackend, sql: SuiteSql) -> Result:
         config = self._config
@@ -155,7 +157,7 @@ class _SkewRun:
             address=backend.origin,
             audits=accept(audits, config.choices.accept),
         )
-        return evaluate(observed, self._measure, ChangeOutcome(failure))
+        return result_of(observed, self._measure, ChangeOutcome(failure), self._checks)
 
 
 def _failure_of(release: Callable[[], None]) -> str:

@@ -14,7 +14,6 @@ from pytest_swarm.cluster.services.conditions import ApiObject
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.service_spec import stack_of
 from pytest_swarm.cluster.swarm import Swarm
-from pytest_swarm.measure.observers.checked_starts import CheckedStarts
 from pytest_swarm.measure.observers.new_tasks import NewTasks
 from pytest_swarm.measure.observers.stopped_tasks import StoppedTasks
 from pytest_swarm.measure.observers.unobserved import Unobserved
@@ -32,7 +31,6 @@ class WatchedService:
         self.unobserved = Unobserved()
         self.tasks = StoppedTasks(swarm, self.unobserved)
         self.new = NewTasks(service.inspect, before)
-        self.checked = CheckedStarts(swarm)
         stack = stack_of(before["Spec"])
         self.name = service.name.removeprefix(f"{stack}_")
 
@@ -40,7 +38,6 @@ class WatchedService:
         """Follow the service's observer."""
         self.tasks.on_tasks(tasks)
         self.new.on_tasks(tasks)
-        self.checked.on_tasks(tasks)
 
     @functools.cached_property
     def after(self) -> ApiObject:

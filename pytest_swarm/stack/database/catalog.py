@@ -13,8 +13,8 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from pytest_swarm.stack.database.comparison import Column, Constraint, Snapshot, Table
 from pytest_swarm.stack.database.logins import POSTGRES, DatabaseLogin
+from pytest_swarm.stack.database.snapshot import Column, Constraint, Snapshot, Table
 from swarm_loadgen.masking import printable
 
 _END = '["end"]'

@@ -12,9 +12,9 @@ from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.services.listening_ports import listening_ports
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.stack.database import catalog
-from pytest_swarm.stack.database.comparison import Snapshot
 from pytest_swarm.stack.database.container_access import Container, Unreadable, read_errors
 from pytest_swarm.stack.database.logins import MYSQL, POSTGRES, DatabaseLogin, declared_ports, logins_for
+from pytest_swarm.stack.database.snapshot import Snapshot
 
 _DIALECTS = {"postgres": POSTGRES, "postmaster": POSTGRES, "mysqld": MYSQL, "mariadbd": MYSQL}
 _CLIENTS = {POSTGRES: ("psql",), MYSQL: ("mariadb", "mysql")}

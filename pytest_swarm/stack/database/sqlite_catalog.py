@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterator, Sequence
 
 from pytest_swarm.analysis.audits.release.schema import MAX_ROWS
 from pytest_swarm.stack.database.catalog import name_of
-from pytest_swarm.stack.database.comparison import CHECK, UNIQUE, Column, Constraint, Table
+from pytest_swarm.stack.database.snapshot import CHECK, UNIQUE, Column, Constraint, Table
 
 _TOKEN = re.compile(
     r"""--[^\n]*|/\*.*?\*/|('(?:[^']|'')*'|"(?:[^"]|"")*"|`[^`]*`|\[[^\]]*\]|\d+\.\d+|\w+|[<>!=|]+|\S)""", re.DOTALL

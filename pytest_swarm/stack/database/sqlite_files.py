@@ -12,8 +12,8 @@ from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path, PurePosixPath
 from typing import TypeVar
 
-from pytest_swarm.stack.database.comparison import Table
 from pytest_swarm.stack.database.container_access import Container, Unreadable
+from pytest_swarm.stack.database.snapshot import Table
 from pytest_swarm.stack.database.sqlite_catalog import tables_in
 
 MAX_FILES = 10

@@ -9,7 +9,7 @@ import time
 import pytest
 
 from pytest_swarm import Cluster, Load
-from pytest_swarm.shutdown.after_loads import ShutdownAfterLoads
+from pytest_swarm.checks.shutdown.after_loads import ShutdownAfterLoads
 from tests.cluster.conftest import NEXT_IMAGE
 
 pytestmark = [pytest.mark.cluster, pytest.mark.benchmark]

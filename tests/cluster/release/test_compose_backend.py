@@ -14,16 +14,16 @@ import docker
 import pytest
 
 from pytest_swarm.analysis.load_settings.settings import parse_settings
+from pytest_swarm.checks.skew.compose.backend import ComposeBackend
+from pytest_swarm.checks.skew.compose.deployment import ComposeConfig, deployed
+from pytest_swarm.checks.skew.compose.engine import connected
+from pytest_swarm.checks.skew.compose.relay_image import relay_image
 from pytest_swarm.cluster.compose.compose_program import compose_command
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.cluster.services.conditions import OperationFailed
 from pytest_swarm.plugin.stash import session_of
 from pytest_swarm.runtime.host.ownership import Owner
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
-from pytest_swarm.skew.compose.backend import ComposeBackend
-from pytest_swarm.skew.compose.deployment import ComposeConfig, deployed
-from pytest_swarm.skew.compose.engine import connected
-from pytest_swarm.skew.compose.relay_image import relay_image
 from pytest_swarm.stack.client.versions import Probe, Version
 from pytest_swarm.stack.release_plan import ReleaseRequest
 

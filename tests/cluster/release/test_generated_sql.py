@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from pytest_swarm.stack.database.comparison import breaking_changes
+from pytest_swarm.checks.schema.comparison import breaking_changes
+from pytest_swarm.checks.skew.sql import capture, replay
+from pytest_swarm.checks.skew.sql.recording import SqlRecording
 from pytest_swarm.stack.database.logins import POSTGRES
 from pytest_swarm.stack.database.servers import DatabaseServer, log_in, server_processes
-from pytest_swarm.stack.database.sql import capture, replay
-from pytest_swarm.stack.database.sql.recording import SqlRecording
 from tests.cluster.release.database_images import MARIADB
 from tests.cluster.release.local_postgres import PROGRAMS, local_postgres
 from tests.cluster.release.sql_generator import SETUP, VALUES, Case

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from pytest_swarm.analysis.audits.release.schema import MAX_ROWS, SchemaAudit, TableUse
+from pytest_swarm.checks.schema.watch import DatabaseWatch
 from pytest_swarm.runtime.host.ownership import Owner
 from pytest_swarm.stack.database.container_access import Container
 from pytest_swarm.stack.database.schemas import Schemas
@@ -67,8 +68,8 @@ def serve(start: Start, folder: Path, database: Database, **variables: str) -> t
     return container, run_sql
 
 
-def uses(schemas: Schemas) -> dict[str, TableUse | None]:
-    audit = schemas.compare()
+def uses(watch: DatabaseWatch) -> dict[str, TableUse | None]:
+    audit = watch.compare()
     assert audit is not None
     assert audit.not_compared == {}
     return {each.table: each.use for each in audit.changes}
@@ -78,15 +79,16 @@ def uses(schemas: Schemas) -> dict[str, TableUse | None]:
 def test_only_the_use_after_the_migration_counts(start: Start, tmp_path: Path, database: Database) -> None:
     container, run_sql = serve(start, tmp_path, database, MARIADB_ROOT_PASSWORD="admin")
     schemas = Schemas(lambda: [container], ())
+    watch = DatabaseWatch(schemas)
     schemas.read_before()
     run_sql(MIGRATION)
-    assert set(uses(schemas).values()) == {None}
+    assert set(uses(watch).values()) == {None}
 
-    with schemas.counting_table_use():
+    with watch.counting_table_use():
         run_sql("SELECT * FROM t_reads; SELECT * FROM t_empty; INSERT INTO t_writes VALUES (3)")
     run_sql("SELECT * FROM t_unused; ALTER TABLE t_unused ADD UNIQUE (id)")
 
-    audit = schemas.compare()
+    audit = watch.compare()
     assert audit is not None
     found = {(each.table, each.kind): each.use or TableUse() for each in audit.changes}
     assert found["t_reads", "column-dropped"] == TableUse(read=True, written=False)
@@ -100,16 +102,17 @@ def test_only_the_use_after_the_migration_counts(start: Start, tmp_path: Path, d
 def test_unflushed_statistics_of_an_idle_connection_do_not_count_as_unused(start: Start, tmp_path: Path) -> None:
     container, run_sql = serve(start, tmp_path, POSTGRES)
     schemas = Schemas(lambda: [container], ())
+    watch = DatabaseWatch(schemas)
     schemas.read_before()
     run_sql(MIGRATION)
 
-    with schemas.counting_table_use():
+    with watch.counting_table_use():
         pooled = [*POSTGRES.client, "SELECT 1", "-c", "SELECT * FROM t_reads", "-c", r"\! touch /tmp/idle; sleep 60"]
         container.api.exec_start(container.api.exec_create(container.id, pooled), detach=True)
         container.run(["timeout", "30", "sh", "-c", "until [ -e /tmp/idle ]; do sleep 0.1; done"])
     time.sleep(11)
 
-    found = uses(schemas)
+    found = uses(watch)
     assert found["t_reads"] is not None
     assert (found["t_reads"].read, found["t_reads"].written) == (None, False)
     assert found["t_unused"] == TableUse(read=False, written=False)
@@ -118,13 +121,14 @@ def test_unflushed_statistics_of_an_idle_connection_do_not_count_as_unused(start
 def test_an_account_without_privileges_leaves_the_use_unknown(start: Start, tmp_path: Path) -> None:
     container, run_sql = serve(start, tmp_path, MARIADB, DATABASE_URL=MARIADB.url)
     schemas = Schemas(lambda: [container], ())
+    watch = DatabaseWatch(schemas)
     schemas.read_before()
     run_sql(MIGRATION)
 
-    with schemas.counting_table_use():
+    with watch.counting_table_use():
         pass
 
-    assert "is unknown: its statistics could not be read: ERROR 1227" in str(uses(schemas)["t_unused"])
+    assert "is unknown: its statistics could not be read: ERROR 1227" in str(uses(watch)["t_unused"])
 
 
 @pytest.mark.parametrize("path", ["/usr/bin", "/nowhere"], ids=["with-tools", "without-tools"])
@@ -136,13 +140,14 @@ def test_a_shared_sqlite_file_is_compared_once_with_its_log(start: Start, tmp_pa
         for name, mount in (("web", f"{tmp_path}:/data"), ("worker", f"{tmp_path}/state:/srv"))
     ]
     schemas = Schemas(lambda: containers, ())
+    watch = DatabaseWatch(schemas)
     with contextlib.closing(sqlite3.connect(tmp_path / "state/my store")) as connection:
         connection.executescript("CREATE TABLE posts (id integer, body text); PRAGMA journal_mode = WAL")
         schemas.read_before()
         connection.executescript("ALTER TABLE posts DROP body")
-        with schemas.counting_table_use():
+        with watch.counting_table_use():
             pass
-        audit = schemas.compare()
+        audit = watch.compare()
 
     assert audit is not None
     assert audit == SchemaAudit(compared=("web",), changes=audit.changes)
@@ -163,14 +168,14 @@ def test_a_large_volume_is_not_downloaded(start: Start, tmp_path: Path) -> None:
     with_tools.read_before()
     without_tools.read_before()
 
-    assert with_tools.compare() is None
-    audit = without_tools.compare()
+    assert DatabaseWatch(with_tools).compare() is None
+    audit = DatabaseWatch(without_tools).compare()
     assert audit is not None
     assert audit.not_compared["store"].startswith("/data is too large to search")
 
 
-def watched(schemas: Schemas) -> SchemaAudit:
-    audit = schemas.compare()
+def watched(watch: DatabaseWatch) -> SchemaAudit:
+    audit = watch.compare()
     assert audit is not None
     assert audit.not_watched == {}
     return audit
@@ -182,12 +187,13 @@ def test_vanished_rows_are_counted_up_to_a_bound(start: Start, tmp_path: Path, d
     big, numbers = ('"a\'s B"', "generate_series(1, {})") if database is POSTGRES else ("`a's B`", "seq_1_to_{}")
     run_sql(f"CREATE TABLE {big} AS SELECT * FROM {numbers.format(MAX_ROWS + 5)}; CREATE VIEW v AS SELECT * FROM {big}")
     schemas = Schemas(lambda: [container], ())
+    watch = DatabaseWatch(schemas)
     schemas.read_before()
 
-    with schemas.watching_migration():
+    with watch.watching_migration():
         run_sql(f"TRUNCATE {big}; ALTER TABLE t_gone RENAME TO t_new; DELETE FROM t_reads")
 
-    found = [(each.table, each.before, each.after) for each in watched(schemas).vanished_rows]
+    found = [(each.table, each.before, each.after) for each in watched(watch).vanished_rows]
     assert found == [("a's B", MAX_ROWS, 0), ("t_reads", 1, 0)]
 
 
@@ -202,14 +208,15 @@ def test_only_locks_that_block_the_application_count(
     schemas = Schemas(lambda: [container], ())
 
     def locks_of(*statements: str) -> list[tuple[str, str, str]]:
-        schemas.read_before()  # the locks of one release's migrations add up
-        with schemas.watching_migration(), ThreadPoolExecutor() as threads:
+        schemas.read_before()
+        watch = DatabaseWatch(schemas)  # a new one, because the locks of one release's migrations add up
+        with watch.watching_migration(), ThreadPoolExecutor() as threads:
             runs = []
             for each in statements:
                 runs.append(threads.submit(run_sql, each))
                 time.sleep(1.5)
         assert not any(each.exception() for each in runs)
-        return [(each.table, each.statement, each.behind) for each in watched(schemas).locks or ()]
+        return [(each.table, each.statement, each.behind) for each in watched(watch).locks or ()]
 
     report, change = f"SELECT {sleep}(8) FROM t_reads", "ALTER TABLE t_reads ADD a char(9) DEFAULT 'private'"
     assert locks_of(report, change, "SELECT * FROM t_reads") == [
@@ -225,17 +232,18 @@ def test_only_locks_that_block_the_application_count(
 def test_the_lock_and_the_rows_of_a_sqlite_file(start: Start, tmp_path: Path, journal: str) -> None:
     container = start("web", POSTGRES, ["/bin/sleep", "300"], volumes=[f"{tmp_path}:/data"])
     schemas = Schemas(lambda: [container], ())
+    watch = DatabaseWatch(schemas)
     with contextlib.closing(sqlite3.connect(tmp_path / "db")) as connection:
         connection.executescript(f"PRAGMA journal_mode = {journal}; {TABLES} {ROWS}")
         schemas.read_before()
-        with schemas.watching_migration():
+        with watch.watching_migration():
             time.sleep(3)
-        assert watched(schemas).locks == ()
+        assert watched(watch).locks == ()
 
-        with schemas.watching_migration(), connection:
+        with watch.watching_migration(), connection:
             connection.execute("DELETE FROM t_reads")
             time.sleep(5)
-        audit = watched(schemas)
+        audit = watched(watch)
 
     assert [each.table for each in audit.locks or ()] == ["/data/db"]
     assert list(map(str, audit.vanished_rows)) == ["t_reads went from 1 row to 0"]

@@ -16,9 +16,9 @@ import docker
 import pytest
 import yaml
 
+from pytest_swarm.checks.skew.compose.engine import PROJECT_LABEL
 from pytest_swarm.cluster.compose.compose_program import compose_command
 from pytest_swarm.runtime.host.ownership import LABEL, Owner
-from pytest_swarm.skew.compose.engine import PROJECT_LABEL
 from tests.cluster.release.test_replay import TESTS, broken_combinations
 from tests.cluster.release.test_stacks import CHECK_SECONDS, STACKS, local_images  # noqa: F401 - a fixture
 from tests.manual.documents import CHECKOUT, examples

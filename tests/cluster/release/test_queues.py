@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from pytest_swarm.checks.jobs.brokers.rabbitmq_consumers import EarlierConsumers
+from pytest_swarm.checks.jobs.brokers.states import QueueName, Queues, QueueState, abandoned, unconsumed
+from pytest_swarm.checks.jobs.brokers.watch import Brokers
 from pytest_swarm.cluster.images.debian_base import stream_root_file_system
 from pytest_swarm.cluster.images.services import has_image, import_error
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from pytest_swarm.stack.database.schemas import stack_containers
-from pytest_swarm.stack.queues.rabbitmq_consumers import EarlierConsumers
-from pytest_swarm.stack.queues.states import QueueName, Queues, QueueState, abandoned, unconsumed
-from pytest_swarm.stack.queues.watch import Brokers
 from tests.cluster.release.small_stacks import deploy_services
 
 if TYPE_CHECKING:

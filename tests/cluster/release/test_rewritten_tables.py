@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from pytest_swarm.stack.database import migration_watch
-from pytest_swarm.stack.database.probes import ServerProbe
+from pytest_swarm.checks.schema import migration_watch
+from pytest_swarm.checks.schema.probes import ServerProbe
 from pytest_swarm.stack.database.servers import DatabaseServer
 from tests.cluster.release.local_postgres import PROGRAMS, local_postgres
 

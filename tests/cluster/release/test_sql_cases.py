@@ -7,12 +7,12 @@ from typing import NamedTuple
 
 import pytest
 
-from pytest_swarm.stack.database.comparison import breaking_changes
+from pytest_swarm.checks.schema.comparison import breaking_changes
+from pytest_swarm.checks.skew.sql import replay
+from pytest_swarm.checks.skew.sql.log_formats import LoggedQuery
+from pytest_swarm.checks.skew.sql.recording import SqlRecording
 from pytest_swarm.stack.database.logins import MYSQL, POSTGRES
 from pytest_swarm.stack.database.servers import DatabaseServer
-from pytest_swarm.stack.database.sql import replay
-from pytest_swarm.stack.database.sql.log_formats import LoggedQuery
-from pytest_swarm.stack.database.sql.recording import SqlRecording
 from tests.cluster.release.test_plain_databases import start as start
 from tests.cluster.release.test_sql_replay import server as server
 

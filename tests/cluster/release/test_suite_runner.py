@@ -7,10 +7,10 @@ import sys
 
 import pytest
 
+from pytest_swarm.checks.skew.compose.backend import ComposeBackend
+from pytest_swarm.checks.skew.replay.proxy import serving
+from pytest_swarm.checks.skew.replay.suite import Suite
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
-from pytest_swarm.skew.compose.backend import ComposeBackend
-from pytest_swarm.skew.replay.proxy import serving
-from pytest_swarm.skew.replay.suite import Suite
 from tests.cluster.release.test_compose_backend import Deploy, deploy, service, web
 
 __all__ = ["deploy"]

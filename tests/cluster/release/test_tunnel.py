@@ -10,9 +10,9 @@ import socket
 import docker
 import pytest
 
+from pytest_swarm.checks.skew.compose.relay_image import relay_image
+from pytest_swarm.checks.skew.compose.tunnel import Tunnel
 from pytest_swarm.runtime.host.short_lived import short_lived_container
-from pytest_swarm.skew.compose.relay_image import relay_image
-from pytest_swarm.skew.compose.tunnel import Tunnel
 
 pytestmark = pytest.mark.cluster
 

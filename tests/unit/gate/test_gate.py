@@ -93,5 +93,5 @@ def test_without_docker_nothing_runs_and_the_alternative_is_named(tmp_path):
 
 
 def test_the_tests_of_swarmd_need_linux_but_not_those_of_the_analysis():
-    assert why_linux("tests/unit/raft/test_node.py")
+    assert why_linux("tests/unit/orchestrator/raft/test_node.py")
     assert not why_linux("tests/unit/pytest_swarm/analysis/test_ledger.py")

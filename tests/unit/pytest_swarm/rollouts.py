@@ -8,24 +8,28 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
+from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.findings import Code, RunFinding
 from pytest_swarm.analysis.guards import Control
 from pytest_swarm.analysis.ledger import ClientRecord, Ledger, ServerEvent, balance
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.phases import Operation, Replacement, split_into_phases
+from pytest_swarm.checks.registry import checks_for
+from pytest_swarm.checks.shutdown.check import ShutdownCheck
 from pytest_swarm.cluster.lifecycle.boot import BootTimes
 from pytest_swarm.cluster.services.service_spec import update_policy
-from pytest_swarm.measure.result import MeasureConfig, Result, ServiceInfo
+from pytest_swarm.measure.measurement import result_of
+from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, ServiceInfo
 from pytest_swarm.plugin.options import resolve
 from pytest_swarm.report.model import FailedTest
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.session.session import Session
-from pytest_swarm.stack.verdict.explainers import RELEASE_EXPLAINERS
 from pytest_swarm.watch.verdict import DeployExplainer
 from tests.unit.pytest_swarm.books import record
 
-EXPLAINERS = (*RELEASE_EXPLAINERS, DeployExplainer())
+_ALL_CHECKS = checks_for(LoadSettings(locustfile=Path("locustfile.py")), ShutdownCheck())
+EXPLAINERS = (*(explainer for check in _ALL_CHECKS for explainer in check.explainers), DeployExplainer())
 STARTED = 1_700_000_000.0
 _TASK_ID = "k3id8cs7epkf7pm1wfsp41ea"
 
@@ -99,6 +103,12 @@ def load_run(
         findings=(*(Code.CUT_SHORT(reason=each) for each in violations), *findings),
         service=ServiceInfo("orchestrator", "shop:1", 3, policy, engine_title="swarmd"),
     )
+
+
+def revised(audits: Audits) -> Audits:
+    """The audits as the checks leave them for the verdict."""
+    observed = Observation(LoadSettings(), books(10)[0], (), None, audits=audits)
+    return result_of(observed, MeasureConfig("test", Path()), ChangeOutcome(), _ALL_CHECKS).audits
 
 
 def session_of(*runs: Result) -> Session:

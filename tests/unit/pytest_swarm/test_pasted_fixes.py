@@ -17,10 +17,10 @@ from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.analysis.causes.fixes import Fix, Form
 from pytest_swarm.analysis.causes.healthchecks import candidate_checks
 from pytest_swarm.analysis.causes.proxy_advice import _change_of_traefik
+from pytest_swarm.checks.shutdown.definition import ServiceDefinition
 from pytest_swarm.cluster.services.service_options import with_options
 from pytest_swarm.cluster.services.service_spec import service_spec
 from pytest_swarm.runtime.nested import lookup
-from pytest_swarm.shutdown.definition import ServiceDefinition
 from tests.support.pasting import keywords_in
 from tests.unit.pytest_swarm.analysis.losses import TWO
 

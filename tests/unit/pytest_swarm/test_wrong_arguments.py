@@ -19,6 +19,7 @@ import pytest
 import pytest_swarm
 from pytest_swarm import BadArgument, Cluster, Healthcheck, Load, Service, Stack, Watch
 from pytest_swarm.analysis.load_settings.keywords import LoadOptions, RequestOptions
+from pytest_swarm.checks.registry import checks_for
 from pytest_swarm.cluster.compose import service_keywords
 from pytest_swarm.cluster.engines import Orchestrator
 from pytest_swarm.cluster.node import Node
@@ -112,7 +113,7 @@ def subjects(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, objec
     for name in (
         "cluster.services.service.wait_until",
         "cluster.local.wait_until",
-        "shutdown.explicit._check_running_version",
+        "checks.shutdown.explicit._check_running_version",
     ):
         monkeypatch.setattr(f"pytest_swarm.{name}", accept)
     monkeypatch.setattr(service_keywords, "normalize", accept)
@@ -134,7 +135,7 @@ def subjects(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, objec
         "swarm": cluster,
         "service": service,
         "stack": Stack("shop", {"web": service}),
-        "load": Load(Series(cluster, accept)),
+        "load": Load(Series(cluster, accept, checks_for)),
         "watch": Watch(accept, SimpleNamespace(), contextlib.ExitStack()),
     }
 

@@ -75,6 +75,10 @@ class ServicesAudit(Audit, frozen=True, kw_only=True):
     problem: Annotated[str, Meta(description="Why the tasks could not be listed at the end.")] = ""
     restart: Restart | None = None
 
+    def quoted_lines(self) -> list[str]:
+        """Return the log lines that explain a lost request or a failed task."""
+        return [exception.line for exception in self.exceptions] + [failure.line for failure in self.failures]
+
     def metrics(self) -> Mapping[str, float]:
         failed = {failure.service for failure in self.failures}
         if self.restart and self.restart.failure:

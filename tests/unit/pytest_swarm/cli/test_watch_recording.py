@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm.analysis.load_settings.settings import parse_settings
+from pytest_swarm.checks.skew.core.steps import SkewRun
+from pytest_swarm.checks.skew.replay import as_load
 from pytest_swarm.cli.main import main
 from pytest_swarm.load.generator_config import build_config, builtin_workload
-from pytest_swarm.skew.core.check import Check
-from pytest_swarm.skew.replay import as_load
 from swarm_loadgen.config import Config
 from swarm_loadgen.routes import Routes
 from tests.unit.pytest_swarm.function_server import Received, Reply, function_server
@@ -51,11 +51,11 @@ def test_a_signal_ends_the_replay_and_the_verdict_is_still_reported(
     monkeypatch.setattr("pytest_swarm.watch.url_target._MEASURE_SECONDS", 0.1)
     continued: list[bool] = []
 
-    def replay(_: Check, **__: bool) -> None:
+    def replay(_: SkewRun, **__: bool) -> None:
         signal.raise_signal(signal.SIGTERM)
         continued.append(True)
 
-    monkeypatch.setattr(Check, "run_once", replay)
+    monkeypatch.setattr(SkewRun, "run_once", replay)
     with function_server(lambda _: (200, {}, "ok")) as port:
         status = main(["watch", f"http://127.0.0.1:{port}/", "--visit", "/a", "--after", "500ms", "--", "true"])
 

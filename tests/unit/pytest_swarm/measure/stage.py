@@ -20,11 +20,13 @@ from pytest_swarm import LoadRun
 from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.checks.registry import checks_for
 from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.cluster.faults.killed_nodes import KilledNodes
 from pytest_swarm.cluster.logs.log_archive import LogArchive
 from pytest_swarm.cluster.services.service_spec import Deployment
 from pytest_swarm.cluster.stack_facts import StackFacts
+from pytest_swarm.measure.check import Check
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.result import MeasureConfig
 from pytest_swarm.measure.service_target import ServiceTarget
@@ -121,6 +123,7 @@ class Stage:
         budget: Budget | None = None,
         settings: LoadSettings | None = None,
         expect_change: bool = False,
+        further_checks: Sequence[Check] = (),
     ) -> None:
         self.actions: list[str] = []
         self.node_events: list[dict[str, Any]] = []
@@ -164,7 +167,7 @@ class Stage:
                 "UpdatedAt": "2020-01-01T00:00:00Z",
             },
             transitions=(),
-            observer=SimpleNamespace(follow=contextlib.nullcontext),
+            observer=SimpleNamespace(follow=contextlib.nullcontext, listen=contextlib.nullcontext),
             deployment=Deployment("shop:1", "shop"),
         )
         mirror = SimpleNamespace(failure=None, fetch_all=lambda timeout: None, close=lambda: None)
@@ -178,8 +181,10 @@ class Stage:
         self.tasks = SimpleNamespace(replicas=1, wait_until_reachable=lambda **_: 0.0, explain_failure=lambda **_: None)
         monkeypatch.setattr(pytest_swarm.measure.service_load, "FirstStart", lambda *args: self.tasks)
         config = MeasureConfig("test", results, budget or Budget(), expect_change=expect_change)
-        self.target = ServiceTarget(cluster, service, "load1", None)
-        self.run = LoadRun(Measurement(self.target, settings or LoadSettings(requests=1), config))
+        workload = settings or LoadSettings(requests=1)
+        checks = [*checks_for(workload), *further_checks]
+        self.target = ServiceTarget(cluster, service, "load1", None, checks=checks)
+        self.run = LoadRun(Measurement(self.target, workload, config, checks))
 
     def end(self, fate: str, control: str = "answered", status: int | None = None) -> None:
         """End the load with one request of class `fate`, and one probe of the control target of class `control`."""

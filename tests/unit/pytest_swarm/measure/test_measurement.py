@@ -14,6 +14,7 @@ from pytest_swarm import BudgetBroken, InvalidRun, Load, LoadRun
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.load_settings.settings import BadLoad, parse_settings
 from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.checks.registry import checks_for
 from pytest_swarm.measure.result import MeasureConfig
 from pytest_swarm.measure.series import Series
 from tests.unit.pytest_swarm.measure.stage import Stage, behind_a_proxy
@@ -160,7 +161,7 @@ def test_a_test_that_fails_by_itself_keeps_its_own_failure(stage: Stage) -> None
 
 def test_a_missing_locust_file(tmp_path: Path) -> None:
     cluster: Any = MemorySwarm()
-    load = Load(Series(cluster, lambda name: MeasureConfig("test", tmp_path)))
+    load = Load(Series(cluster, lambda name: MeasureConfig("test", tmp_path), checks_for))
 
     with pytest.raises(BadLoad, match=r"there is no locustfile .*gone\.py"):
         load(cluster, locustfile=tmp_path / "gone.py", duration=3)
@@ -187,7 +188,7 @@ def test_a_load_that_ends_too_early_to_detect_stale_upstreams_has_a_caveat(
 
 
 def test_a_port_that_is_not_published_is_rejected_by_the_call(stage: Stage) -> None:
-    load = Load(Series(stage.run.cluster, lambda name: MeasureConfig("test", stage.results)))
+    load = Load(Series(stage.run.cluster, lambda name: MeasureConfig("test", stage.results), checks_for))
 
     with pytest.raises(BadLoad, match="port is 9: expected one that the service publishes, 8080"):
         load(stage.run.service, port=9)
@@ -195,7 +196,7 @@ def test_a_port_that_is_not_published_is_rejected_by_the_call(stage: Stage) -> N
 
 
 def test_a_load_expects_a_change_unless_its_call_says_otherwise(stage: Stage) -> None:
-    load = Load(Series(stage.run.cluster, lambda name: MeasureConfig("test", stage.results)))
+    load = Load(Series(stage.run.cluster, lambda name: MeasureConfig("test", stage.results), checks_for))
 
     runs = [load(stage.run.service), load(stage.run.service, expect_change=False)]
 

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from pytest_swarm.checks.registry import checks_for
 from pytest_swarm.cluster.logs import log_archive
 from pytest_swarm.cluster.logs.log_files import LogSource, RawLog
 from pytest_swarm.cluster.services.one_shot import run_once
@@ -81,7 +82,7 @@ def test_a_series_without_a_load_saves_a_local_cluster_but_nothing_of_an_earlier
     memory.network, notes = "local", []
     memory.log_archive.add([RawLog(SOURCE, [f"{TIME} earlier"])])
 
-    Series(memory, lambda name: MeasureConfig("test", tmp_path), notes.append).close()
+    Series(memory, lambda name: MeasureConfig("test", tmp_path), checks_for, notes.append).close()
 
     assert {name: len(lines) for name, lines in files_in(tmp_path).items()} == {"web.log": 1, "db.log": 1, "api.log": 1}
     assert notes == [f"the logs of the services are in {tmp_path / 'logs'}"]

@@ -19,7 +19,7 @@ from pytest_swarm.analysis.task_spans import TaskSpan
 from pytest_swarm.load.generator import cooldown_for
 from pytest_swarm.load.launcher import CONFIG_FILE
 from pytest_swarm.measure.service_load import ServiceLoad
-from pytest_swarm.measure.service_target import cooldown_after, cooldown_after_sweep
+from pytest_swarm.measure.service_target import cooldown_after, cooldown_after_checks
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 from swarm_loadgen.record import ClientRecord
 from tests.unit.pytest_swarm.measure.stage import Stage, behind_a_proxy
@@ -217,7 +217,7 @@ def test_slow_clients_send_something_after_the_change(begun: list[float], rest: 
 
 @pytest.mark.parametrize(("began", "ended", "rest"), [(97, 100, 2), (80, 100, 1), (100, 100, 5), (80, 90, 5)])
 def test_a_sweep_that_ends_the_change_counts_as_cooldown(began: float, ended: float, rest: float) -> None:
-    assert cooldown_after_sweep(began, ended, now=100.0) == rest
+    assert cooldown_after_checks(began, ended, now=100.0) == rest
 
 
 def test_server_errors_of_the_old_version_are_announced_before_the_change(stage: Stage) -> None:

@@ -15,6 +15,7 @@ from msgspec import structs
 from pytest_swarm import Result
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit, ShutdownFault, StopRequest, TaskStop
+from pytest_swarm.checks.shutdown.check import add_audit
 from pytest_swarm.report.model import FailureSummary, ShutdownSummary
 from pytest_swarm.report.page import write_page
 from pytest_swarm.report.stop_chart import StopChart, stop_chart
@@ -56,7 +57,7 @@ def chart_of(*stops: TaskStop, fault: ShutdownFault | None = FAULT) -> StopChart
 def run_of(audit: ShutdownAudit, budget: str = "abandoned=0", fates: dict[int, str] | None = None) -> Result:
     ledger, update = books(60, fates or {})
     run = load_run(ledger, [update], budget=budget, scenario=TEST)
-    return dataclasses.replace(run, verdicts=()).with_shutdown(audit)
+    return add_audit(dataclasses.replace(run, verdicts=()), audit)
 
 
 def page_of(

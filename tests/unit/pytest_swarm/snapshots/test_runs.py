@@ -18,17 +18,18 @@ from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.load_settings.settings import parse_settings
 from pytest_swarm.analysis.phases import Operation, operations_in
+from pytest_swarm.checks.shutdown.check import add_audit
 from pytest_swarm.measure.recording_file import read_recording
 from pytest_swarm.report.summary import summarize_run
 from pytest_swarm.runtime import clock
 from swarm_loadgen.user_file.reports import TASK_ERRORS_FILE, TaskError
 from swarm_loadgen.write_record import TRIAL_FILE, WRITES_FILE, Trial, WriteRecord
-from tests.unit.pytest_swarm.analysis.audits import test_accepted_downtime as downtime
 from tests.unit.pytest_swarm.books import record
+from tests.unit.pytest_swarm.checks.downtime import test_acceptance as downtime
+from tests.unit.pytest_swarm.checks.shutdown.test_after_loads import FAULT, STOP
+from tests.unit.pytest_swarm.checks.sweeps.scripted_stack import Site
 from tests.unit.pytest_swarm.measure.stage import Stage
 from tests.unit.pytest_swarm.rollouts import books, load_run
-from tests.unit.pytest_swarm.shutdown.test_after_loads import FAULT, STOP
-from tests.unit.pytest_swarm.stack.sweeps.scripted_stack import Site
 from tests.unit.pytest_swarm.verdict import releases
 
 RECORDINGS = sorted((Path(__file__).parents[1] / "analysis/causes/recordings").iterdir())
@@ -100,7 +101,7 @@ def test_faulty_shutdown(budget, snapshot):
     result = dataclasses.replace(load_run(ledger, [update], budget=budget), verdicts=())
     audit = ShutdownAudit(service="web", image="web:2", is_own_request=True, stops=(STOP,), fault=FAULT, abandoned=1)
 
-    assert shown(result.with_shutdown(audit)) == snapshot
+    assert shown(add_audit(result, audit)) == snapshot
 
 
 def write(number, copies):

@@ -29,14 +29,12 @@ class FakeLoad:
     def add_release(self, audit):
         self.releases[audit] = None
 
-    def sweep(self, release, state):
+    def on_state(self, release, state):
         self.swept.append((state, *(operation.name for operation in self.swarm.operations)))
+        return self.has_passed
 
     def accepts_downtime(self, service):
         return False
-
-    def has_cleared_migration(self):
-        return self.has_passed
 
     def codes(self):
         return [finding.code for finding in combined([audit() for audit in self.releases]).findings()]
@@ -47,11 +45,8 @@ class FakeLoad:
         yield
         self.seen.append((what, *(operation.name for operation in self.swarm.operations[earlier:])))
 
-    def watching_migration(self):
-        return self.observing("locks and rows")
-
-    def counting_table_use(self):
-        return self.observing("table use")
+    def during_state(self, state):
+        return self.observing("locks and rows" if state == "migration" else "table use")
 
 
 @pytest.fixture

@@ -20,7 +20,7 @@ from pytest_swarm.analysis.loss_groups import group_losses
 from pytest_swarm.analysis.phases import Operation, split_into_phases
 from pytest_swarm.measure.result import ChangeOutcome, Result
 from tests.unit.pytest_swarm.books import record
-from tests.unit.pytest_swarm.rollouts import STARTED, load_run
+from tests.unit.pytest_swarm.rollouts import STARTED, load_run, revised
 
 MISSING = "UndefinedColumn: column grants.legacy_code does not exist"
 DROPPED = SchemaChange(kind="column-dropped", service="db", database="app", table="grants", column="legacy_code")
@@ -52,7 +52,7 @@ def release(
         LossCause(cause, len(own), (), "Do this.", losses=[by_id[records[each].request_id] for each in own])
         for cause, own in losses
     ]
-    audits = Audits(release=RELEASE).merged(audits)
+    audits = revised(Audits(release=RELEASE).merged(audits))
     covered = audits.covered()
     return dataclasses.replace(
         load_run(ledger, operations, budget=budget),
@@ -75,7 +75,7 @@ def logged(run: Result, line: str, version: str = "shop:1") -> Result:
     exception = LoggedException(requests=group.what, count=group.count, version=version, task="web.1", line=line)
     failures = run.audits.services.failures if run.audits.services else ()
     services = ServicesAudit(watched=("web",), failures=failures, exceptions=(exception,))
-    return dataclasses.replace(run, audits=run.audits.merged(Audits(services=services)))
+    return dataclasses.replace(run, audits=revised(run.audits.merged(Audits(services=services))))
 
 
 def crash(service: str, version: str, when: str, line: str) -> ServicesAudit:

@@ -9,8 +9,8 @@ from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.release import VersionNames
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.verdict.problems import problems_of
+from tests.unit.pytest_swarm.checks.shutdown.test_same_stop import AUDIT, FAULT
 from tests.unit.pytest_swarm.verdict.releases import RELEASE, release
-from tests.unit.pytest_swarm.verdict.test_same_stop import AUDIT, FAULT
 from tests.unit.pytest_swarm.verdicts import conclusion_of, evidence
 
 FROM_MAIN = structs.replace(RELEASE, names=VersionNames("main", "the working tree"))

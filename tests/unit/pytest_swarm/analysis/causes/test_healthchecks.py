@@ -23,7 +23,7 @@ from pytest_swarm.analysis.causes.healthchecks import (
     requested_paths,
 )
 from tests.support.reserved_port import reserved_port
-from tests.unit.manager.port import self_signed
+from tests.unit.orchestrator.manager.port import self_signed
 
 
 def checks(port: int, path: str = "/") -> list[Sequence[str]]:

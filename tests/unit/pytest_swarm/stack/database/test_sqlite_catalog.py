@@ -7,7 +7,7 @@ import sqlite3
 
 import pytest
 
-from pytest_swarm.stack.database.comparison import breaking_changes
+from pytest_swarm.checks.schema.comparison import breaking_changes
 from pytest_swarm.stack.database.sqlite_catalog import tables_in
 
 BEFORE = """

@@ -5,10 +5,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_swarm.stack.database import catalog, statistics
+from pytest_swarm.checks.schema import statistics
+from pytest_swarm.checks.schema.probes import ServerProbe
+from pytest_swarm.stack.database import catalog
 from pytest_swarm.stack.database.container_access import read_errors
 from pytest_swarm.stack.database.logins import MYSQL, POSTGRES
-from pytest_swarm.stack.database.probes import ServerProbe
 
 SECRET = "Jane Roe"
 ODD_VALUES = (None, SECRET, 7, 0.5, True, [SECRET], {SECRET: 1})

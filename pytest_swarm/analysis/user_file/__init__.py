@@ -1,1 +1,0 @@
-"""Compares what a user's Locust file did before a change with what it did afterwards. Pure."""

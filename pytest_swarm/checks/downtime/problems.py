@@ -1,0 +1,112 @@
+"""States an accepted downtime in one line, and offers the budget that accepts any other. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from pytest_swarm.analysis.audits.downtime import DowntimeAudit, ServiceDowntime, longest_by_service
+from pytest_swarm.analysis.budget import is_broken_by_downtime
+from pytest_swarm.analysis.causes.advice import DOWN_CAUSES, VAGUE_CAUSES
+from pytest_swarm.analysis.causes.fixes import Fix
+from pytest_swarm.runtime.messages import Dialect, counted
+from pytest_swarm.verdict.downtime_budget import line_that_accepts
+from pytest_swarm.verdict.drafts import Draft
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Topic
+from pytest_swarm.verdict.outcome import Measured
+from pytest_swarm.verdict.problems import OVER_BUDGET
+
+OUTSIDE_DOWNTIME = "outside-downtime"
+_WITHOUT_A_TASK = {cause.code for cause in DOWN_CAUSES}
+_UNEXPLAINED = {cause.code for cause in VAGUE_CAUSES}
+_OUTSIDE_FIX = (
+    "Their route did not recover, or an exception was logged that is not about a connection. Read the saved logs: "
+    "the clients of {service} must reconnect, and the route must work in the new version."
+)
+
+
+class DowntimeExplainer(Explainer):
+    topic = Topic.CHANGE
+
+    def applies_to(self, run: Measured) -> bool:
+        return run.audits.downtime is not None
+
+    def diagnose(self, run: ExplainedRun, drafts: list[Draft]) -> list[Draft]:
+        """An accepted restart does not explain the losses that are left."""
+        for draft in drafts:
+            own = _restarts_behind(draft, run)
+            if own and draft.losses and all(restart.is_accepted for restart in own):
+                draft.code = OUTSIDE_DOWNTIME
+                draft.title = f"The accepted downtime of {own[0].service} does not explain these failures"
+                draft.fix = _OUTSIDE_FIX.format(service=own[0].service)
+                draft.fixes = ()
+                draft.evidence = [evidence for evidence in draft.evidence if evidence.label == "log"]
+        return drafts
+
+    def complete(self, run: ExplainedRun, drafts: list[Draft], dialect: Dialect) -> list[Draft]:
+        needed = _needing_a_limit(run)
+        explained = [(draft, own) for draft in drafts if (own := _restarts_behind(draft, run))]
+        if not explained and (draft := _other_effect(drafts, needed, run)):
+            explained = [(draft, needed)]
+        for draft, restarts in explained:
+            for restart in longest_by_service(restarts).values():
+                draft.add("down", f"{restart.service}, for {restart.seconds:.1f} s", _healthcheck_wait(restart))
+            if needed:
+                line = line_that_accepts({each.service: each.seconds for each in needed}, run, dialect)
+                draft.fix = draft.fix or "Shorten the downtime, or accept it:"
+                draft.fixes = [*draft.fixes, Fix(instruction=line, is_alternative=bool(draft.fixes))]
+        return drafts
+
+    def acceptance(self, run: ExplainedRun) -> Iterator[str]:
+        audit = _audit_of(run)
+        parts = []
+        for name, restart in longest_by_service(audit.accepted).items():
+            waited = restart.healthcheck_seconds
+            share = f" ({waited:.1f} s for its healthcheck's interval)" if waited else ""
+            parts.append(f"{name} {restart.seconds:.1f} s of {run.budget.downtimes[name]:g} s{share}")
+        if parts:
+            yield f"accepted downtime: {', '.join(parts)}; {counted(audit.accepted_lost, 'request')} lost"
+
+
+def _audit_of(run: Measured) -> DowntimeAudit:
+    assert run.audits.downtime is not None
+    return run.audits.downtime
+
+
+def _restarts_behind(draft: Draft, run: Measured) -> Sequence[ServiceDowntime]:
+    if draft.code not in _WITHOUT_A_TASK:
+        return ()
+    return [restart for restart in _audit_of(run).restarts if restart.full_name == draft.service]
+
+
+def _other_effect(drafts: Sequence[Draft], restarts: Sequence[ServiceDowntime], run: Measured) -> Draft | None:
+    """Return the problem of restarts whose gaps lost no request: a loss at their edges, or a long wait."""
+    losing = {restart.full_name for restart in restarts if restart.lost}
+    has_waited = any(is_broken_by_downtime(verdict.key) for verdict in run.broken)
+    for draft in drafts:
+        is_loss = draft.service in losing or (bool(losing) and draft.code in _UNEXPLAINED)
+        is_wait = has_waited and draft.code == OVER_BUDGET and not draft.keys
+        # A problem has room for two choices.
+        if (is_loss or is_wait) and not any(fix.is_alternative for fix in draft.fixes):
+            return draft
+    return None
+
+
+def _needing_a_limit(run: Measured) -> list[ServiceDowntime]:
+    """Return each service's longest restart, if that exceeds its limit, or may lose requests and has none."""
+    limits = run.budget.downtimes
+    needed = []
+    for name, restart in longest_by_service(_audit_of(run).restarts).items():
+        is_exceeded = name in limits and restart.seconds > limits[name]
+        if is_exceeded or (name not in limits and restart.is_on_path):
+            needed.append(restart)
+    return needed
+
+
+def _healthcheck_wait(restart: ServiceDowntime) -> str:
+    if not restart.healthcheck_seconds:
+        return ""
+    return (
+        f"{restart.healthcheck_seconds:.1f} s of that was the healthcheck's interval of "
+        f"{restart.healthcheck_interval:g} s: {restart.service} was already listening, and plain Compose would not "
+        "wait. A start_period with `start_interval: 1s` shortens it"
+    )

@@ -1,0 +1,197 @@
+"""Joins what the brokers, the workers' logs and the tasks' exits show into one fate for each job. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+import math
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Mapping, Sequence
+
+from pytest_swarm.analysis.audits.release.jobs import JobCounts, JobsAudit, WorkerStop
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.checks.jobs.brokers.probe.job import Fate, Job
+from pytest_swarm.checks.jobs.logged_jobs import Mention
+from pytest_swarm.runtime.messages import counted
+from pytest_swarm.verdict.drafts import OldOrNew
+from pytest_swarm.verdict.wording import listed
+
+_PHRASES = {
+    Fate.FINISHED: "finished",
+    Fate.LOST: "lost",
+    Fate.FAILED: "failed",
+    Fate.RETURNED: "returned to their queue",
+    Fate.UNKNOWN: "with an unknown outcome",
+    Fate.RUNNING: "still running",
+    Fate.WAITING: "still waiting",
+}
+"""A job with several deliveries has the first of these fates that any of them has."""
+
+
+@dataclasses.dataclass
+class StackTask:
+    """A task of one of the stack's services, or of its private copy."""
+
+    id: str
+    service: str
+    version: OldOrNew = ""
+    is_copy: bool = False
+    ended: float = math.inf
+
+
+@dataclasses.dataclass(frozen=True)
+class Delivery:
+    """One delivery of a job, with all that is known of it."""
+
+    job: Job
+    broker: str
+    state: State
+    worker: StackTask | None
+    fate: Fate
+    ended: float = 0.0
+    is_logged: bool = False
+    is_open: bool = False
+    """Whether its worker has not ended it, although that would show."""
+    ends_elsewhere: bool = False
+    """Whether it has ended in a key in which no job of the control did."""
+
+    @property
+    def service(self) -> str:
+        return self.worker.service if self.worker else ""
+
+    @property
+    def version(self) -> OldOrNew:
+        return self.worker.version if self.worker else ""
+
+    @property
+    def is_due(self) -> bool:
+        """Whether a worker should run it at once. It may keep a retry or a scheduled job for hours."""
+        return not self.job.is_delayed
+
+    def is_intended_in(self, state: State) -> bool:
+        """Whether it has not gone to a worker of the other version, such as a paused or a stopping one."""
+        has_either = state in (State.OLD_BACK_ENDS, State.NEW_BACK_ENDS)
+        return has_either or self.version != ("old" if state.versions.are_workers_new else "new")
+
+
+@dataclasses.dataclass(frozen=True)
+class Witnesses:
+    """What has seen the jobs, apart from their brokers."""
+
+    tasks: Mapping[str, StackTask]
+    clients: Mapping[str, StackTask | None]
+    mentions: Mapping[str, Sequence[Mention]]
+    """By the fingerprint of a job's id."""
+    state_at: Callable[[float], State]
+    """Returns AFTER_LOAD during an injected fault too."""
+
+
+def deliveries_of(jobs: Sequence[tuple[str, Job]], witnesses: Witnesses) -> list[Delivery]:
+    """Return a delivery for each job of each broker, in their order."""
+    next_enqueued: dict[str, float] = {}
+    seen = []
+    for broker, job in reversed(jobs):
+        seen.append(_with_log(broker, job, witnesses, next_enqueued.get(job.fingerprint, math.inf)))
+        next_enqueued[job.fingerprint] = job.enqueued
+    seen.reverse()
+    control = [each for each in seen if each.state is State.OLD and each.is_due]
+    endings = defaultdict(set)
+    for each in control:
+        if each.fate is Fate.FINISHED:
+            endings[each.job.queue].add(each.job.place)
+    # The lack of a line means something only where every job gets one at its end.
+    logs_ends = {(each.service, each.version) for each in seen if each.is_logged and each.fate is Fate.FINISHED}
+    silent = {each.service for each in control if _lacks_end(each)}
+    deliveries = []
+    for each in seen:
+        if _lacks_end(each) and (each.service, each.version) in logs_ends and each.service not in silent:
+            each = dataclasses.replace(each, fate=Fate.RUNNING)
+        usual = endings[each.job.queue]
+        if each.fate is Fate.FINISHED and usual and each.job.place not in usual:
+            each = dataclasses.replace(each, fate=Fate.UNKNOWN, ends_elsewhere=bool(each.job.place))
+        if each.fate is Fate.RETURNED and each.is_due and not _may_be_stopping(each, witnesses.state_at(each.ended)):
+            each = dataclasses.replace(each, fate=Fate.RETRIED)
+        deliveries.append(_after_exit(each, witnesses))
+    return deliveries
+
+
+def _with_log(broker: str, job: Job, witnesses: Witnesses, until: float) -> Delivery:
+    """`until` is when the next delivery of this job was enqueued."""
+    worker = witnesses.clients.get(job.consumer)
+    ended = 0.0 if job.fate is Fate.UNKNOWN else job.ended
+    delivery = Delivery(job, broker, witnesses.state_at(job.enqueued), worker, job.fate, ended)
+    mentions = [each for each in witnesses.mentions.get(job.fingerprint, ()) if job.enqueued <= each.time < until]
+    # A worker logs the end of a delivery just after it has enqueued the next, which then gets a line of its own.
+    if job.origin != job.number:
+        started = {each.task for each in mentions if not each.reports_end}
+        mentions = [each for each in mentions if each.task in started and each.fate is not Fate.RETRIED]
+    if not mentions or not job.taken or job.fate not in (Fate.UNKNOWN, Fate.RUNNING, Fate.FINISHED):
+        return delivery
+    last = max(mentions, key=lambda each: (each.reports_end, each.time))
+    if job.fate is not Fate.UNKNOWN:
+        has_failed = job.fate is Fate.FINISHED and last.fate.is_failure
+        return dataclasses.replace(delivery, fate=last.fate) if has_failed else delivery
+    delivery = dataclasses.replace(delivery, worker=witnesses.tasks[last.task], is_logged=True)
+    return dataclasses.replace(delivery, fate=last.fate, ended=last.time) if last.reports_end else delivery
+
+
+def _lacks_end(delivery: Delivery) -> bool:
+    return delivery.is_logged and not delivery.ended
+
+
+def _may_be_stopping(delivery: Delivery, state: State) -> bool:
+    return state.is_step or state in (State.AFTER_LOAD, State.WORKER_STOP) or not delivery.is_intended_in(state)
+
+
+def _after_exit(delivery: Delivery, witnesses: Witnesses) -> Delivery:
+    worker = delivery.worker
+    if delivery.fate is not Fate.RUNNING:
+        return delivery
+    delivery = dataclasses.replace(delivery, is_open=True)
+    if worker is None or worker.ended == math.inf:
+        return delivery
+    # The test itself kills copies, injects faults, and pauses workers, which may then fail their healthcheck.
+    state = witnesses.state_at(worker.ended)
+    is_by_test = worker.is_copy or state.is_mix or state in (State.AFTER_LOAD, State.WORKER_STOP)
+    return dataclasses.replace(delivery, fate=Fate.UNKNOWN if is_by_test else Fate.LOST)
+
+
+def with_doubts(deliveries: Sequence[Delivery], erring: Collection[tuple[State, str]]) -> list[Delivery]:
+    """Make a job's outcome unknown if its worker has logged new errors in that state, and its queue shows no failure.
+
+    Some libraries end a failed job like any other.
+    """
+    telling = {each.job.queue for each in deliveries if each.fate.is_failure}
+    judged = []
+    for each in deliveries:
+        has_witness = each.is_logged or each.job.place or each.job.queue in telling
+        is_in_doubt = each.fate is Fate.FINISHED and not has_witness and (each.state, each.service) in erring
+        judged.append(dataclasses.replace(each, fate=Fate.UNKNOWN) if is_in_doubt else each)
+    return judged
+
+
+def audit_of(deliveries: Sequence[Delivery], stops: Sequence[WorkerStop], accepted: Collection[int] = ()) -> JobsAudit:
+    """`accepted` has the numbers of the deliveries that failed in an accepted downtime."""
+    by_job = defaultdict(set)
+    groups: dict[tuple[str, State, str, OldOrNew], Counter[str]] = defaultdict(Counter)
+    for each in deliveries:
+        by_job[each.job.origin].add(Fate.FAILED if each.fate.is_failure else each.fate)
+        groups[each.job.queue, each.state, each.service, each.version].update(["enqueued", str(each.fate)])
+    totals = Counter(next(fate for fate in _PHRASES if fate in fates) for fates in by_job.values())
+    losers = listed(each.service for each in deliveries if each.fate is Fate.LOST)
+    phrases = _PHRASES | {Fate.LOST: f"lost at the stop of {losers}"}
+    parts = [f"{totals[fate]} {phrase}" for fate, phrase in phrases.items() if totals[fate]]
+    failures = [each for each in deliveries if each.fate.is_failure and each.state is not State.OLD]
+    failed = {each.job.origin for each in failures if each.job.number not in accepted}
+    only_accepted = len({each.job.origin for each in failures} - failed)
+    remark = f" ({only_accepted} failed in the accepted downtime)" if only_accepted else ""
+    return JobsAudit(
+        summary=f"{counted(len(by_job), 'job')}: {', '.join(parts)}{remark}",
+        failed=len(failed),
+        accepted=only_accepted,
+        lost=sum(each.fate is Fate.LOST for each in deliveries),
+        counts=tuple(
+            JobCounts(queue=queue, state=state, worker=worker, version=version, **counts)
+            for (queue, state, worker, version), counts in groups.items()
+        ),
+        stops=tuple(stops),
+    )

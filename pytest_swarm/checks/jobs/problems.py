@@ -1,0 +1,97 @@
+"""The line on a release's background jobs, and the problem of a worker whose stop loses some. Pure."""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+
+from pytest_swarm.analysis.audits.release.jobs import JobsAudit, StopCause, WorkerStop
+from pytest_swarm.analysis.audits.release.observations import LOST, Aspect, Cell
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.analysis.budget import JOBS_LOST_KEY
+from pytest_swarm.analysis.causes import fixes
+from pytest_swarm.analysis.causes.service_facts import SHELLS
+from pytest_swarm.runtime.messages import counted
+from pytest_swarm.verdict.drafts import Draft, Rank
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Topic
+from pytest_swarm.verdict.model import Step
+from pytest_swarm.verdict.outcome import Measured
+
+_TITLES = {
+    StopCause.SIGNAL_NOT_RECEIVED: "the signal never reaches the worker",
+    StopCause.GRACE_TOO_SHORT: "the grace period ends before the job does",
+    StopCause.OWN_TIMEOUT: "the worker's own shutdown timeout is shorter than a job",
+    StopCause.EXITS_AT_ONCE: "the worker exits at once",
+}
+_OF_A_PASS = {
+    "finished": "finished its job",
+    "waited": "waited for a short job",
+    "returned": "returned its job to the queue",
+}
+_MIN_GRACE_SECONDS = 30
+
+
+class JobExplainer(Explainer):
+    topic = Topic.TASKS
+
+    def applies_to(self, run: Measured) -> bool:
+        return run.audits.sweeps is not None and run.audits.sweeps.jobs is not None
+
+    def symptoms(self, run: ExplainedRun) -> Iterator[Draft]:
+        losses = defaultdict(list)
+        for cell in run.audits.sweeps.cells if run.audits.sweeps else ():
+            if cell.subject.aspect is Aspect.STOP and cell.symptom == LOST:
+                losses[cell.subject.name].append(cell)
+        for service, cells in losses.items():
+            yield _of_losses(service, cells, _jobs_of(run))
+
+    def facts(self, run: ExplainedRun) -> Iterator[str]:
+        jobs = _jobs_of(run)
+        passed = [stop for stop in jobs.stops if stop.outcome in _OF_A_PASS]
+        yield "; ".join([jobs.summary, *(f"the stop of {stop.service} {_OF_A_PASS[stop.outcome]}" for stop in passed)])
+
+
+def _jobs_of(run: Measured) -> JobsAudit:
+    assert run.audits.sweeps is not None
+    assert run.audits.sweeps.jobs is not None
+    return run.audits.sweeps.jobs
+
+
+def _of_losses(service: str, cells: Sequence[Cell], jobs: JobsAudit) -> Draft:
+    draft = Draft(Rank.DATA, "jobs-lost", f"The stop of {service} loses jobs", keys={JOBS_LOST_KEY})
+    draft.steps = {Step.ROLLBACK if cell.state is State.ROLLBACK else Step.ROLLOUT for cell in cells}
+    draft.add("lost", ", and ".join(f"{counted(cell.failures, 'job')} {cell.state.description}" for cell in cells))
+    draft.add("seen", cells[0].what)
+    accept = f"accept them with a budget such as {JOBS_LOST_KEY}={2 * jobs.lost}"  # the count varies between runs
+    stop = next((stop for stop in jobs.stops if stop.service == service), None)
+    if stop is not None and (stop.outcome == "lost" or stop.was_killed):
+        draft.code = stop.cause.value
+        draft.title += f": {_TITLES[stop.cause]}"
+        held = f"; the test kept a job waiting for its database for {stop.held_seconds:.1f} s of that"
+        draft.add("stop", f"{stop}{held if stop.held_seconds and stop.handles_signal else ''}")
+        text, settings = _advice(stop)
+        draft.fix = f"{text} If the library runs such jobs again later, {accept}."
+        draft.fixes = fixes.for_service(settings, service, fixes.Form.COMPOSE)
+    elif stop is not None and stop.outcome in _OF_A_PASS:
+        draft.add("stop", f"the new version {_OF_A_PASS[stop.outcome]}: {stop}")
+        draft.fix = f"If this release fixes the stop, {accept}, once. Otherwise, give longer jobs more time."
+    else:
+        draft.fix = f"Make the worker finish its jobs within its grace period, or put them back. Until then, {accept}."
+    return draft
+
+
+def _advice(stop: WorkerStop) -> fixes.Advice:
+    longest = f", which took {stop.longest_job_seconds:.1f} s" if stop.longest_job_seconds else ""
+    if stop.program in SHELLS:
+        return "Start the worker with `exec`, so that it replaces the shell and gets the signal.", []
+    if stop.signal != "SIGTERM" and stop.cause is not StopCause.GRACE_TOO_SHORT:
+        return f"Most workers finish their jobs on SIGTERM, and not on {stop.signal}.", [fixes.stop_signal("SIGTERM")]
+    match stop.cause:
+        case StopCause.GRACE_TOO_SHORT:
+            seconds = math.ceil(max(_MIN_GRACE_SECONDS, 2 * stop.grace_seconds, 2 * stop.longest_job_seconds))
+            return f"Make the grace period longer than the longest job{longest}.", [fixes.stop_grace_period(seconds)]
+        case StopCause.OWN_TIMEOUT:
+            limit = f"and shorter than the grace period, now {stop.grace_seconds:g} s"
+            return f"Make the worker's shutdown timeout longer than the longest job{longest}, {limit}.", []
+    return f"On {stop.signal}, make the worker stop taking jobs, and exit only when the running ones have ended.", []

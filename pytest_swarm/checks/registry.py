@@ -1,0 +1,41 @@
+"""Lists the optional checks of a measurement."""
+
+from __future__ import annotations
+
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.checks.downtime.check import DowntimeCheck
+from pytest_swarm.checks.jobs.check import JobsCheck
+from pytest_swarm.checks.locustfile.check import LocustfileCheck
+from pytest_swarm.checks.safety import ReleaseExplainer
+from pytest_swarm.checks.schema.check import SchemaCheck
+from pytest_swarm.checks.shutdown.check import ShutdownCheck
+from pytest_swarm.checks.skew.check import SkewCheck
+from pytest_swarm.checks.writes.check import WritesCheck
+from pytest_swarm.measure.check import Check
+from pytest_swarm.stack.changed_files import ChangedFilesExplainer
+
+
+class SafetyCheck(Check):
+    """States whether a release can be rolled out and rolled back, from the results of the other checks."""
+
+    explainers = (ReleaseExplainer(), ChangedFilesExplainer())
+
+
+def checks_for(workload: LoadSettings, shutdown: ShutdownCheck | None = None) -> list[Check]:
+    """Return new checks for one measurement. A front end that runs the shutdown check afterwards passes that.
+
+    The order matters in three places. The schema check judges the requests outside the accepted downtime. It reads the
+    databases before the sweeps start an old Locust file, which may write to them. The sweeps rebuild the ledger, which
+    the Locust file's check then marks.
+    """
+    schema = SchemaCheck()
+    checks = [DowntimeCheck(), SafetyCheck(), SkewCheck(), schema]
+    if workload.locustfile is not None:
+        from pytest_swarm.checks.sweeps.check import SweepsCheck  # it imports 90 further modules
+
+        checks += [SweepsCheck(schema, shutdown), LocustfileCheck()]
+    checks.append(WritesCheck())
+    if shutdown is not None:
+        checks.append(shutdown)
+    checks.append(JobsCheck())
+    return checks

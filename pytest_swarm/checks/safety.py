@@ -1,0 +1,152 @@
+"""Decides whether a release can be rolled out and rolled back. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from pytest_swarm.analysis.audits.release.combinations import Combination
+from pytest_swarm.analysis.audits.release.release import ReleaseCode
+from pytest_swarm.analysis.audits.release.skew import NOT_IN_RELEASE, SkewAudit
+from pytest_swarm.analysis.findings import Severity
+from pytest_swarm.analysis.phases import ROLLBACK, is_named
+from pytest_swarm.checks.skew.explainers.accepted import has_accepted
+from pytest_swarm.checks.skew.explainers.problems import step_of
+from pytest_swarm.checks.sweeps.problems import blocks_rollback, suspect_cells, untested_cells
+from pytest_swarm.checks.writes.problems import WRITES_DISTURBED, WRITES_LOST
+from pytest_swarm.options import ENGINE_TITLES
+from pytest_swarm.runtime.messages import Dialect
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Routine, Topic
+from pytest_swarm.verdict.model import Problem, Safety, Step
+from pytest_swarm.verdict.outcome import Measured, Status
+from pytest_swarm.verdict.problems import OVER_BUDGET
+from pytest_swarm.verdict.wording import Versions, listed
+
+_UNTIMED = (OVER_BUDGET, WRITES_LOST, WRITES_DISTURBED)
+"""These problems count against the rollout, but a rollback in the same run may have caused them."""
+_NO_SKEW_TEST = (
+    "version skew was not tested, because the load repeats one request: with load(stack, locustfile=...), each of "
+    "your tasks runs in each mix of the old and the new version"
+)
+
+
+class ReleaseExplainer(Explainer):
+    topic = Topic.CHANGE
+    warning_kinds = (ReleaseCode.OLD_IMAGE_KEPT,)
+
+    def applies_to(self, run: Measured) -> bool:
+        return run.audits.release is not None or run.audits.skew is not None
+
+    def subject(self, run: ExplainedRun) -> str:
+        changed = str(Versions.of(run)) or _changed_services(run)
+        # A result on one orchestrator does not apply to the other.
+        return f"{changed} on {ENGINE_TITLES[run.service.engine]}" if changed and run.service else changed
+
+    def safety(self, run: ExplainedRun, problems: Sequence[Problem]) -> Mapping[Step, Safety]:
+        return {step: _safety(step, run, problems) for step in Step}
+
+    def facts(self, run: ExplainedRun) -> Iterator[str]:
+        if run.audits.release is None or run.service is None:
+            return
+        durations: dict[str, float] = {}
+        for operation in run.operations:
+            durations[operation.name] = durations.get(operation.name, 0.0) + operation.seconds
+        steps = ", ".join(f"{name} {seconds:.1f} s" for name, seconds in durations.items())
+        yield f"on {run.service.engine_title}: {steps}".removesuffix(": ")
+        if services := _changed_services(run):
+            yield f"the release changes {services}"
+
+    def notes(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
+        if _lacks_skew_test(run) and not dialect.is_command:  # `SkewExplainer` names the commands' options
+            yield _NO_SKEW_TEST
+
+    def routine(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Routine]:
+        # The note stays whole, because it says how to test that.
+        yield Routine(_NO_SKEW_TEST, ("version skew",), short=_NO_SKEW_TEST)
+
+
+def _lacks_skew_test(run: Measured) -> bool:
+    """Whether only the built-in load has met a release's new version."""
+    audits = run.audits
+    has_new_version = audits.release is not None and not audits.release.is_restart
+    return has_new_version and run.settings.locustfile is None and not (audits.skew or audits.replay)
+
+
+def _changed_services(run: Measured) -> str:
+    services = run.audits.release.services if run.audits.release else ()
+    return listed(service.name for service in services)
+
+
+def _safety(step: Step, run: Measured, problems: Sequence[Problem]) -> Safety:
+    audits = run.audits
+    of_step = [problem for problem in problems if step in problem.affects]
+    if run.status in (Status.INVALID, Status.UNPROVEN):
+        return Safety.UNPROVEN
+    if not all(problem.is_allowed for problem in of_step):
+        return Safety.UNSAFE
+    if step is Step.ROLLBACK and audits.acceptance and audits.acceptance.covers_restart:
+        return Safety.ACCEPTED
+    if step is Step.ROLLBACK and blocks_rollback(run):
+        return Safety.UNSAFE
+    is_suspect = bool(suspect_cells(run, step))
+    if not _is_tested(step, run):
+        return Safety.SUSPECT if is_suspect else Safety.NOT_TESTED
+    if _is_in_doubt(run, problems):
+        return Safety.UNPROVEN
+    if is_suspect:
+        return Safety.SUSPECT
+    if untested_cells(run, step) or (audits.sweeps and audits.sweeps.not_swept) or _is_hidden_by_fault(step, run):
+        return Safety.PARTLY_TESTED
+    if step is Step.ROLLOUT and audits.release and audits.release.left_running:
+        return Safety.PARTLY_TESTED
+    if audits.statements:
+        return Safety.ACCEPTED if has_accepted(step, audits) else Safety.PARTLY_TESTED
+    if audits.skew and _has_gaps(step, audits.skew):
+        return Safety.PARTLY_TESTED
+    if has_accepted(step, audits):
+        return Safety.ACCEPTED
+    if of_step:
+        return Safety.WITHIN_BUDGET
+    return Safety.DOWNTIME_ACCEPTED if _has_accepted_downtime(step, run) else Safety.SAFE
+
+
+def _has_accepted_downtime(step: Step, run: Measured) -> bool:
+    rollbacks = [operation for operation in run.operations if is_named(operation, ROLLBACK)]
+    for restart in run.audits.downtime.accepted if run.audits.downtime else ():
+        is_of_rollback = any(rollback.started <= restart.started <= rollback.finished for rollback in rollbacks)
+        if is_of_rollback == (step is Step.ROLLBACK):
+            return True
+    return False
+
+
+def _is_hidden_by_fault(step: Step, run: Measured) -> bool:
+    """Whether a fault was active during the step, whose own losses would then look like those of the fault."""
+    is_rollback = step is Step.ROLLBACK
+    faults = [operation for operation in run.operations if operation.is_fault]
+    own = [each for each in run.operations if not each.is_fault and is_named(each, ROLLBACK) == is_rollback]
+    return any(fault.started <= each.finished and each.started <= fault.finished for fault in faults for each in own)
+
+
+def _is_in_doubt(run: Measured, problems: Sequence[Problem]) -> bool:
+    """A failed change hides the run's doubts in its status."""
+    has_doubts = any(finding.severity in (Severity.INVALID, Severity.UNPROVEN) for finding in run.findings)
+    is_suspect = any(problem.code in _UNTIMED and problem.affects and not problem.is_allowed for problem in problems)
+    return has_doubts or is_suspect or bool(run.audits.missing_evidence())
+
+
+def _has_gaps(step: Step, skew: SkewAudit) -> bool:
+    if any(step_of(combination) is step and reason != NOT_IN_RELEASE for combination, reason in skew.untested.items()):
+        return True
+    return step is Step.ROLLBACK and not skew.has_old_accepted_new()
+
+
+def _is_tested(step: Step, run: Measured) -> bool:
+    """The load has only some of the routes, so it cannot replace the tests after a rollback."""
+    skew = run.audits.skew
+    if run.audits.statements:
+        restart = run.audits.services.restart if run.audits.services else None
+        return run.audits.statements.is_replayed if step is Step.ROLLOUT else bool(restart and not restart.untested)
+    if step is Step.ROLLOUT:
+        return run.measures_update or (skew is not None and step in map(step_of, skew.combinations))
+    if skew is not None:
+        return Combination.ROLLED_BACK in skew.combinations
+    return any(is_named(operation, ROLLBACK) for operation in run.operations)

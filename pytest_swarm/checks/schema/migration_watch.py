@@ -1,0 +1,121 @@
+"""Watches the databases of one service during a migration: vanished rows, rewritten tables, and waits for locks."""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+import time
+from collections.abc import Callable, Iterator
+from concurrent import futures
+
+from msgspec import structs
+
+from pytest_swarm.analysis.audits.release.schema import LockWait, RewrittenTable, VanishedRows
+from pytest_swarm.analysis.budget import LOCK_SECONDS
+from pytest_swarm.checks.schema.locks import MIN_WAIT_SECONDS, BlockedQuery
+from pytest_swarm.checks.schema.probes import DatabaseProbe
+from pytest_swarm.checks.schema.row_counts import Counts, rewritten_tables, vanished_rows
+from pytest_swarm.runtime import clock
+from pytest_swarm.runtime.background import in_background, raise_if_failed
+from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.runtime.waiting import waiting_for
+from pytest_swarm.stack.database.container_access import is_gone, read_errors
+
+QUERY_SECONDS = 45.0
+"""How long a migration is delayed at most, so that it meets the beginning of a long query."""
+_LONG_QUERY_SECONDS = 5.0
+_POLL_SECONDS = 1.0
+_RECOUNT_SECONDS = 0.5
+
+
+class MigrationWatch:
+    """The methods are in the order of their use. Those that read raise what `read_errors` lists."""
+
+    def __init__(self, service: str, probe: DatabaseProbe) -> None:
+        self._service = service
+        self._probe = probe
+        self._before: list[Counts] = []
+        self.locks: list[LockWait] = []
+        self.rewritten: list[RewrittenTable] = []
+        self.gaps: list[str] = []
+        """What could not be checked, and why."""
+
+    def await_long_query(self) -> None:
+        """If the stack is in a long query, wait for its next run, so that a lock queue does not show only by luck.
+
+        A query of the check's own would fail every ALTER TABLE without a lock timeout, even where nothing is slow.
+        """
+        deadline = time.monotonic() + QUERY_SECONDS
+        long = next((query for query in self._probe.queries() if query.seconds < QUERY_SECONDS), None)
+        if long is None or long.seconds < _LONG_QUERY_SECONDS:
+            return
+        ages = [longest := long.seconds]
+        with waiting_for(f"a long query in {self._service} to run again, up to {QUERY_SECONDS:.0f} s"):
+            while time.monotonic() < deadline:
+                time.sleep(_POLL_SECONDS)
+                ages = [query.seconds for query in self._probe.queries() if query.statement == long.statement]
+                longest = max([longest, *ages])
+                is_harmless = not ages and longest < LOCK_SECONDS
+                if is_harmless or any(age < _LONG_QUERY_SECONDS for age in ages):
+                    return
+        if not ages:
+            self.gaps.append(f"it may queue behind a query of {longest:.0f} s that did not run again: {long.statement}")
+
+    def count_before(self) -> None:
+        """Count twice, to see which tables shrink by themselves."""
+        first = self._probe.counts()
+        time.sleep(_RECOUNT_SECONDS)
+        self._before = [first, self._probe.counts()]
+
+    @contextlib.contextmanager
+    def sampling_locks(self, find_probe: Callable[[], DatabaseProbe | None]) -> Iterator[None]:
+        """`find_probe` returns the probe of the service's current container, or None while it has none."""
+        has_ended = threading.Event()
+        polling = in_background(lambda: self._poll(has_ended, find_probe), "locks")
+        try:
+            yield
+        finally:
+            has_ended.set()
+            futures.wait([polling], _POLL_SECONDS)
+        raise_if_failed(polling)
+
+    def count_after(self, probe: DatabaseProbe) -> list[VanishedRows]:
+        """Takes a new probe, because an update may have replaced the container."""
+        after = [probe.counts()]
+        self.rewritten = list(rewritten_tables(self._service, self._before, after[0]))
+        counts = [*self._before[-1].items(), *after[0].items()]
+        if unread := sorted({table for (_, table), count in counts if count.rows is None}):
+            others = f" and {len(unread) - 1} more" if unread[1:] else ""
+            self.gaps.append(f"the rows of {unread[0]}{others} were not counted: locked, or hidden from the account")
+        if any(vanished_rows(self._service, self._before, after)):
+            time.sleep(_POLL_SECONDS)
+            after.append(probe.counts())
+        return list(vanished_rows(self._service, self._before, after))
+
+    def _poll(self, has_ended: threading.Event, find_probe: Callable[[], DatabaseProbe | None]) -> None:
+        began = previous = clock.now()
+        while not has_ended.wait(_POLL_SECONDS):
+            try:
+                waits = self._probe.waits(clock.now() - began + _POLL_SECONDS)
+            except read_errors() as error:
+                if is_gone(error):
+                    # The release replaces this container, and a database that is down has no locks.
+                    self._probe = find_probe() or self._probe
+                    previous = clock.now()
+                # A shorter gap cannot hide a lock that matters.
+                if clock.now() - previous > LOCK_SECONDS:
+                    self.gaps.append(f"its locks were not read: {one_line(error)}")
+                    return
+                continue
+            now = clock.now()
+            if longest := max(waits, default=None):
+                # A statement may have worked for long before it began to wait.
+                self._add(longest, max(now - longest.seconds, previous - MIN_WAIT_SECONDS), now)
+            previous = now
+
+    def _add(self, wait: BlockedQuery, started: float, finished: float) -> None:
+        """An unbroken period keeps its first statement, which is the most likely to have taken the lock."""
+        if self.locks and started <= self.locks[-1].finished:
+            self.locks[-1] = structs.replace(self.locks[-1], finished=finished)
+        else:
+            self.locks.append(LockWait(self._service, started, finished, wait.table, wait.statement, wait.behind))

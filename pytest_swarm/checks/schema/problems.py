@@ -1,0 +1,127 @@
+"""Names the schema change behind a problem of the old version, and its fix. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from pytest_swarm.analysis.audits.release.schema import UPSERT_ERROR, Kind, SchemaChange
+from pytest_swarm.analysis.causes.advice import Cause
+from pytest_swarm.checks.schema.migration_problems import explain_by_rows, rule_out_the_schema, with_lock
+from pytest_swarm.runtime.messages import Dialect, counted
+from pytest_swarm.verdict.drafts import Draft
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Topic
+from pytest_swarm.verdict.outcome import Measured
+from pytest_swarm.verdict.problems import merged_symptoms
+
+_CHANGES_SHOWN = 5
+_OF_A_MIGRATION = ("migration", Cause.OLD_VERSION_MIGRATED.code)
+
+
+class _Text(NamedTuple):
+    what: str
+    fix: str
+
+
+_USED = "which the old version still uses"
+_DEFAULT = "Give the column a default in the database, or keep it nullable until the next release."
+_TEXTS: Mapping[Kind, _Text] = {
+    "table-dropped": _Text(
+        f"drops the table {{table}}, {_USED}", "Stop using the table in this release, and drop it in the next."
+    ),
+    "table-renamed": _Text(
+        f"renames the table {{table}}, {_USED}", "Keep the old name for one release, for example as a view."
+    ),
+    "column-dropped": _Text(
+        f"drops {{table}}.{{column}}, {_USED}", "Stop using the column in this release, and drop it in the next."
+    ),
+    "column-renamed": _Text(
+        f"renames {{table}}.{{column}}, {_USED}",
+        "Add the new column beside the old one, write to both, and drop the old one in the next release.",
+    ),
+    "required-column-added": _Text(
+        "adds the required column {table}.{column}, which the old version does not set", _DEFAULT
+    ),
+    "column-made-required": _Text("makes {table}.{column} required, which the old version does not set", _DEFAULT),
+    "type-narrowed": _Text(
+        "narrows {table}.{column}, so values of the old version no longer fit",
+        "Write only values that fit in this release, and narrow the column in the next.",
+    ),
+    "type-changed": _Text(
+        f"changes the type of {{table}}.{{column}}, {_USED}",
+        "Add a column of the new type, write to both, and drop the old one in the next release.",
+    ),
+    "constraint-added": _Text(
+        "adds the constraint {constraint}, which the old version's writes violate",
+        "Make the writes satisfy the constraint in this release, and add it in the next.",
+    ),
+    "unique-dropped": _Text(
+        f"drops the unique index {{constraint}}, {_USED}", "Keep the old index until no upsert needs it."
+    ),
+}
+
+
+class SchemaExplainer(Explainer):
+    topic = Topic.DATABASES
+
+    """The changes of the schema, and the locks and vanished rows of the migration."""
+
+    def applies_to(self, run: Measured) -> bool:
+        return run.audits.schema is not None
+
+    def diagnose(self, run: ExplainedRun, drafts: list[Draft]) -> list[Draft]:
+        has_migration = bool(run.audits.release and run.audits.release.migrations)
+        drafts = with_lock(run, drafts)
+        for draft in drafts:
+            explain_by_schema(draft, _changes_of(run), has_migration=has_migration)
+            explain_by_rows(draft, run)
+            rule_out_the_schema(draft, run)
+        return drafts
+
+    def warnings(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
+        changes = unexplained_changes(run)
+        is_ambiguous = len({(change.service, change.database) for change in changes}) > 1
+        for change in changes[:_CHANGES_SHOWN]:
+            where = f" in {change.service}/{change.database.lstrip('/')}" if is_ambiguous else ""
+            yield f"a schema change{where} can break the old version: {change.with_use()}"
+        if len(changes) > _CHANGES_SHOWN:
+            yield f"{counted(len(changes) - _CHANGES_SHOWN, 'more schema change')} can break the old version"
+
+
+def _changes_of(run: Measured) -> list[SchemaChange]:
+    """Return the risky schema changes. A database that started on an empty volume has not dropped its tables."""
+    emptied = [found.full_name for found in run.causes if found.cause is Cause.EMPTY_VOLUME]
+    changes = run.audits.schema_changes()
+    return [change for change in changes if not any(name.endswith(f"_{change.service}") for name in emptied)]
+
+
+def unexplained_changes(run: ExplainedRun) -> list[SchemaChange]:
+    """Return the risky schema changes that no problem states."""
+    changes = _changes_of(run)
+    if not changes:
+        return []
+    stated: set[SchemaChange] = set()
+    for draft in merged_symptoms(run):
+        stated.update(explain_by_schema(draft, changes, has_migration=True))
+    return [change for change in changes if change not in stated]
+
+
+def explain_by_schema(draft: Draft, changes: Sequence[SchemaChange], *, has_migration: bool) -> list[SchemaChange]:
+    """Rewrite the draft if its exceptions name schema changes. Return the changes that it now states."""
+    named = draft.schema_changes(changes)
+    if not named:
+        suspects = list(changes) if draft.code in _OF_A_MIGRATION else []
+        if any(UPSERT_ERROR in logged.line for logged in draft.logged):
+            suspects = [change for change in suspects if change.kind == "unique-dropped"] or suspects
+        draft.add("suspect", *(change.with_use() for change in suspects))
+        return suspects
+    first, *others = named
+    if draft.age != "old":
+        draft.add("schema", *map(str, named))
+        return named
+    what, draft.fix = _TEXTS[first.kind]
+    what = what.format(table=first.table, column=first.column, constraint=first.constraint)
+    draft.title = f"{'The migration' if has_migration else 'The new version'} {what}"
+    if others:
+        draft.add("schema", f"{counted(len(others), 'more change')}: {'; '.join(map(str, others))}")
+    return named

@@ -1,0 +1,180 @@
+"""Observes what a release does to the schemas, rows and locks of a stack's databases."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import functools
+from collections import Counter
+from collections.abc import Collection, Iterator
+
+from msgspec import structs
+
+from pytest_swarm.analysis.audits.release.schema import (
+    MAX_ROWS,
+    LockWait,
+    RewrittenTable,
+    SchemaAudit,
+    SchemaChange,
+    TableUse,
+    VanishedRows,
+)
+from pytest_swarm.checks.schema.comparison import breaking_changes
+from pytest_swarm.checks.schema.migration_watch import QUERY_SECONDS, MigrationWatch
+from pytest_swarm.checks.schema.probes import DatabaseProbe, ServerProbe, SqliteProbe
+from pytest_swarm.checks.schema.table_use import UseCounter
+from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.stack.database.container_access import read_errors
+from pytest_swarm.stack.database.schemas import QUICK_SECONDS, Schemas, gather
+from pytest_swarm.stack.database.snapshot import Snapshot
+
+
+class DatabaseWatch:
+    """Compares the databases with what `Schemas.read_before` has found. Its methods are in the order of their use."""
+
+    def __init__(self, schemas: Schemas) -> None:
+        self._schemas = schemas
+        self._period: _Period | None = None
+        self._watches: dict[str, MigrationWatch] = {}
+        self._earlier_locks: tuple[LockWait, ...] = ()
+        self._vanished: list[VanishedRows] = []
+        self._rewritten: list[RewrittenTable] = []
+        self._unwatched: dict[str, str] = {}
+
+    @contextlib.contextmanager
+    def watching_migration(self) -> Iterator[None]:
+        """Count the rows around the block, and sample the locks during it. A later use adds to the result."""
+        self._earlier_locks = self._locks()
+        probes, problems = self._probes(self._schemas.before)
+        watches = self._watches = {name: MigrationWatch(name, probe) for name, probe in probes.items()}
+        gather({name: watch.await_long_query for name, watch in watches.items()}, QUERY_SECONDS + QUICK_SECONDS)
+        counted, uncounted = gather({name: watch.count_before for name, watch in watches.items()})
+        self._unwatched = problems | uncounted
+        try:
+            with contextlib.ExitStack() as sampling:
+                for name, watch in watches.items():
+                    sampling.enter_context(watch.sampling_locks(functools.partial(self._probe_now, name)))
+                yield
+        except Exception:  # a failed migration may have deleted rows too, but an interruption must not wait
+            self._count_after(counted)
+            raise
+        self._count_after(counted)
+
+    @contextlib.contextmanager
+    def counting_table_use(self) -> Iterator[None]:
+        """Wrap the time after the migration in which only the old version runs. A later use replaces the result."""
+        migrated, problems = self._schemas.read_again(self._schemas.servers(), is_quick=True)
+        period = self._period = _Period(problems)
+        for name, (server, now) in migrated.items():
+            changes = {
+                change: _uncounted(change, now) for change in breaking_changes(name, self._schemas.before[name], now)
+            }
+            period.changes |= changes
+            counted = [change for change, reason in changes.items() if not reason]
+            for database in {change.database for change in counted}:
+                assert server is not None
+                tables = {change.table for change in counted if change.database == database}
+                period.counters[name, database] = UseCounter(server, database, tables, set(self._schemas.confidential))
+        gather({key: counter.start for key, counter in period.counters.items()}, QUICK_SECONDS)
+        try:
+            yield
+        finally:
+            gather({key: counter.stop for key, counter in period.counters.items()}, QUICK_SECONDS)
+
+    def may_break_old_version(self) -> bool:
+        """False only if `counting_table_use` has read every migrated schema, and has found no breaking change."""
+        return self._period is None or bool(self._period.changes or self._period.problems)
+
+    def row_counts(self) -> dict[str, int]:
+        """Return the size of each table by its name, except for those that are unreadable or too large to count."""
+        probes, _ = self._probes(self._schemas.before)
+        counted, _ = gather({name: probe.counts for name, probe in probes.items()}, QUICK_SECONDS)
+        rows = Counter[str]()
+        for counts in counted.values():
+            rows.update({table: count.rows for (_, table), count in counts.items() if count.rows is not None})
+        return {table: count for table, count in rows.items() if count < MAX_ROWS}
+
+    def compare(self) -> SchemaAudit | None:
+        """Read the schemas again, and return what has changed since `read_before`; None without a database."""
+        if not self._schemas.before and not self._schemas.unread():
+            return None
+        after, problems = self._schemas.read_again(self._schemas.before)
+        changes: list[SchemaChange] = []
+        for name, (_, schema) in sorted(after.items()):
+            changes += breaking_changes(name, self._schemas.before[name], schema)
+        if period := self._period:
+            gather({key: counter.settle for key, counter in period.counters.items()}, QUICK_SECONDS)
+            changes = [structs.replace(change, use=self._use_of(change, period)) for change in changes]
+        gaps = {name: list(watch.gaps) for name, watch in self._watches.items() if watch.gaps}
+        for name, why in self._unwatched.items():
+            gaps.setdefault(name, []).append(f"its rows were not counted: {why}")
+        return SchemaAudit(
+            compared=tuple(sorted(after)),
+            changes=tuple(changes),
+            unchanged=tuple(
+                name for name, (_, schema) in sorted(after.items()) if schema == self._schemas.before[name]
+            ),
+            not_compared=self._schemas.unread() | problems,
+            vanished_rows=tuple(self._vanished),
+            rewritten_tables=tuple(dict.fromkeys(self._rewritten)),
+            locks=self._locks() if self._watches else None,
+            not_watched={name: "; ".join(reasons) for name, reasons in gaps.items() if name in after},
+        )
+
+    def _locks(self) -> tuple[LockWait, ...]:
+        return (*self._earlier_locks, *(lock for watch in self._watches.values() for lock in watch.locks))
+
+    def _probes(self, services: Collection[str]) -> tuple[dict[str, DatabaseProbe], dict[str, str]]:
+        try:
+            containers = self._schemas.containers() if services else {}
+        except read_errors() as error:
+            return {}, dict.fromkeys(services, one_line(error))
+
+        def probe(name: str) -> DatabaseProbe:
+            if name not in self._schemas.servers():
+                return SqliteProbe(containers[name], self._schemas.before[name])
+            server = dataclasses.replace(self._schemas.servers()[name].server, container=containers[name])
+            return ServerProbe(server, self._schemas.before[name], set(self._schemas.confidential))
+
+        probes = {name: probe(name) for name in sorted(services) if name in containers}
+        return probes, {name: "it was not running" for name in services if name not in probes}
+
+    def _probe_now(self, service: str) -> DatabaseProbe | None:
+        probes, _ = self._probes([service])
+        return probes.get(service)
+
+    def _count_after(self, services: Collection[str]) -> None:
+        probes, problems = self._probes(services)
+        jobs = {name: functools.partial(self._watches[name].count_after, probe) for name, probe in probes.items()}
+        found, uncounted = gather(jobs)
+        self._vanished += [rows for name in sorted(found) for rows in found[name]]
+        self._rewritten += [table for name in sorted(found) for table in self._watches[name].rewritten]
+        self._unwatched |= problems | uncounted
+
+    def _use_of(self, change: SchemaChange, period: _Period) -> TableUse:
+        if change.service not in self._schemas.servers():
+            return TableUse(reason="SQLite keeps no statistics")
+        late = period.problems.get(change.service, "the change was made after the old version had run alone")
+        if reason := period.changes.get(change, late):
+            return TableUse(reason=reason)
+        return period.counters[change.service, change.database].use_of(change.table)
+
+
+@dataclasses.dataclass
+class _Period:
+    """The time in which only the old version runs."""
+
+    problems: dict[str, str]
+    """Why a service's schema was not read at its start."""
+    changes: dict[SchemaChange, str] = dataclasses.field(default_factory=dict)
+    """The changes at its start, each with the reason why no statistic covers it, or ""."""
+    counters: dict[tuple[str, str], UseCounter] = dataclasses.field(default_factory=dict)
+    """By service and database."""
+
+
+def _uncounted(change: SchemaChange, migrated: Snapshot) -> str:
+    """Return why no statistic covers the changed table, or ""."""
+    table = migrated.get(change.database, {}).get(change.table)
+    if table is None:
+        return "a table that is gone has no statistics"
+    return "a view has no statistics" if table.is_view else ""

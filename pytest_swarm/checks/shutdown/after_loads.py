@@ -1,0 +1,291 @@
+"""Tests the shutdown of each service that has changed during a load, after the load has ended."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import enum
+from collections.abc import Collection, Sequence
+
+from msgspec import structs
+
+from pytest_swarm.analysis.audits.shutdown import DOWNTIME_IS_ACCEPTED, ShutdownAudit
+from pytest_swarm.analysis.budget import ABANDONED_KEY
+from pytest_swarm.analysis.single_instances import STORE_PORTS
+from pytest_swarm.analysis.task_lifetimes import lifetimes_of
+from pytest_swarm.analysis.tool_services import is_dashboard, short_name
+from pytest_swarm.checks.shutdown.check import TURNED_OFF
+from pytest_swarm.checks.shutdown.reach import Clients, clients_of
+from pytest_swarm.checks.shutdown.tasks import CheckedVersion
+from pytest_swarm.checks.shutdown.traffic import CandidateRequests, traffic_of_load
+from pytest_swarm.checks.shutdown.trial import ShutdownTrial, check_errors
+from pytest_swarm.cluster.services.callers import RecentConnections
+from pytest_swarm.cluster.services.conditions import is_running
+from pytest_swarm.cluster.services.listening_ports import listening_ports
+from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.cluster.services.service_spec import Spec
+from pytest_swarm.cluster.services.submission import api_errors
+from pytest_swarm.cluster.services.task_ports import listens, socket_tables
+from pytest_swarm.cluster.swarm import ON_EXISTING_SWARM, Swarm
+from pytest_swarm.load.launcher import has_local_network
+from pytest_swarm.measure.observers.task_spans import name_in_stack
+from pytest_swarm.measure.result import Result
+from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
+
+_START_SECONDS = 2.0
+"""The tasks have already served the load."""
+_REPLACEMENT_SECONDS = 30.0
+_WORKER = "it accepts no connections"
+_STORE = "it is a database or a broker"
+_DASHBOARD = "it is a dashboard or a tool, and not the load's target"
+_UNUSED = "it got none of the load's requests"
+_NO_SERVER = (_WORKER, _STORE, _DASHBOARD, _UNUSED, DOWNTIME_IS_ACCEPTED)
+_REMOVED = "the service was removed before the end of the test"
+
+
+class StopTarget(enum.Enum):
+    """What the check stops. If the budget has the key `abandoned`, it is always TASK_OR_COPY."""
+
+    TASK = enum.auto()
+    """A running task. A version that no longer runs is not tested, because a copy takes seconds to start."""
+    TASK_OR_COPY = enum.auto()
+    COPY = enum.auto()
+    """Only a private copy, because the service's tasks may still be inspected."""
+
+
+@dataclasses.dataclass
+class ShutdownAfterLoads:
+    """Tests each version once, after all loads of a test or a command have ended."""
+
+    swarm: Swarm
+    is_turned_off: bool = False
+    lasting: Collection[Service] = ()
+    """The services that are still used afterwards, whose tasks must keep running."""
+    _audits: list[tuple[Spec, CandidateRequests, ShutdownAudit]] = dataclasses.field(default_factory=list)
+    _clients: dict[Service, Clients] = dataclasses.field(default_factory=dict)
+
+    def audit_of(
+        self,
+        result: Result,
+        measured: Service,
+        entrance: Service,
+        *,
+        target: StopTarget = StopTarget.TASK,
+        obstacle: str = "",
+    ) -> ShutdownAudit | None:
+        """Return the audit for a load's result, or None if the load needs no check.
+
+        `obstacle` is the reason why nothing may be stopped, if there is one.
+        """
+        is_required = ABANDONED_KEY in result.config.budget.limits
+        changed = [service for service in dict.fromkeys([measured, *self.swarm.services]) if _changed(service, result)]
+        if not is_required and (self.is_turned_off or not changed):
+            return None
+        if is_required:
+            target = StopTarget.TASK_OR_COPY
+        if self._obstacle_for(measured, is_required=is_required) == _REMOVED:
+            successor = self._successor_of(measured, entrance, result)
+            entrance = successor if entrance is measured else entrance
+            measured = successor
+            changed = list(dict.fromkeys([successor, *changed]))
+        obstacles = {
+            service: _acceptance(service, result) or self._obstacle_for(service, is_required=is_required) or obstacle
+            for service in (measured, *changed)
+        }
+        self._observe_clients([service for service in obstacles if not obstacles[service]], entrance)
+        for service in changed:
+            if service is not measured and not obstacles[service]:
+                obstacles[service] = self._why_no_server(service, entrance, result)
+        if is_required and measured not in changed and all(obstacles[service] in _NO_SERVER for service in changed):
+            changed.append(measured)  # the budget needs evidence
+        audits = []
+        stopped: list[Service] = []
+        # The entrance comes first, while the services behind it still run.
+        for service in sorted(changed, key=lambda service: service is not entrance):
+            if obstacles[service]:
+                audits.append(ShutdownAudit(service=service.name, not_tested=obstacles[service]))
+                continue
+            self._wait_for_replacements(stopped)
+            audits.append(self._audit(result, service, measured, entrance, target))
+            if audits[-1].stops and service is not entrance:
+                stopped.append(service)
+        return _as_one(audits, measured)
+
+    def _successor_of(self, removed: Service, entrance: Service, result: Result) -> Service:
+        """Return the server that took over in a blue-green switch, or `removed` if there is none.
+
+        It runs the same repository, or was created during the load. Of several, it is the newest.
+        """
+        began, _ = _span(result)
+
+        def rank(service: Service) -> tuple[bool, float]:
+            has_same_image = short_name(service.deployment.image) == short_name(removed.deployment.image)
+            return has_same_image, min((transition.time for transition in service.transitions), default=0.0)
+
+        for service in sorted(self.swarm.services, key=rank, reverse=True):
+            has_same_image, created = rank(service)
+            if service is entrance or service.is_declared_one_shot or not (has_same_image or created >= began):
+                continue
+            if not (_is_dashboard(service) or self._why_no_http(service)):
+                return service
+        return removed
+
+    def _observe_clients(self, services: Sequence[Service], entrance: Service) -> None:
+        """The first observation lasts, because the check of an earlier load has replaced tasks."""
+        connections = RecentConnections(self.swarm)
+        for service in services:
+            if service not in self._clients or service is entrance:
+                self._clients[service] = clients_of(self.swarm, connections, service, entrance)
+
+    def _why_no_server(self, service: Service, entrance: Service, result: Result) -> str:
+        if service is entrance or any(read.port in service.published_ports for read in result.reads):
+            return self._why_no_http(service)
+        if _is_dashboard(service):
+            return _DASHBOARD
+        return self._why_no_http(service) or (_UNUSED if self._clients[service] is Clients.NONE else "")
+
+    def _why_no_http(self, service: Service) -> str:
+        with contextlib.suppress(*api_errors()):  # the check reports that
+            tables = [socket_tables(self.swarm, task) for task in service.tasks() if is_running(task)]
+            ports = listening_ports("\n".join(tables))
+            if ports & STORE_PORTS:
+                return _STORE
+            if any(tables) and not ports:
+                return _WORKER
+        return ""
+
+    def _wait_for_replacements(self, stopped: Collection[Service]) -> None:
+        """The next service's route may need those whose tasks an earlier check has stopped."""
+
+        def all_listen() -> Done[None] | NotYet:
+            down = [service.name for service in stopped if not listens(self.swarm, service)]
+            return NotYet(f"{down[0]} does not listen") if down else Done(None)
+
+        with contextlib.suppress(*api_errors(DeadlineExceeded)):  # the check reports a route that fails
+            wait_until(all_listen, what="the stopped tasks to be replaced", timeout=_REPLACEMENT_SECONDS, interval=0.3)
+
+    def _audit(
+        self, result: Result, service: Service, measured: Service, entrance: Service, target: StopTarget
+    ) -> ShutdownAudit:
+        try:
+            old, spec = _versions(service, result)
+        except check_errors() as error:
+            return ShutdownAudit(service=service.name, not_tested=one_line(error))
+        port = result.settings.port or next(iter(entrance.published_ports), 80)
+        direct = [read for read in result.reads if read.port in service.published_ports]
+        # The entrance may forward its requests to this service.
+        reads = direct or [read for read in result.reads if read.port in entrance.published_ports]
+        traffic = traffic_of_load(
+            result.settings,
+            service.deployment.publish if direct or service is entrance else None,
+            f"{self.swarm.nodes[0].address}:{port}",
+            result.ledger.percentile(100) or 0.0,
+            is_measured=service in (measured, entrance) or bool(direct or (reads and entrance is not measured)),
+            reads=reads,
+        )
+        if self._clients[service] is Clients.WITHOUT_KEEP_ALIVE:
+            traffic = dataclasses.replace(traffic, lacks_keep_alive=True)
+        subject = CheckedVersion(
+            service,
+            spec,
+            may_stop_tasks=service not in self.lasting and target is not StopTarget.COPY,
+            may_begin_with_copy=target is not StopTarget.TASK,
+            start_seconds=_START_SECONDS,
+            old_spec=old,
+        )
+        audit = self._check(subject, traffic)
+        has_lost_at_stops = any(cause.stopped_images for cause in result.causes)
+        if old is not None and result.broken and has_lost_at_stops and audit.is_own_request and audit.fault is None:
+            # A correct server can lose a request at its stop too, so the losses alone do not show a faulty old version.
+            old_subject = dataclasses.replace(subject, spec=old, old_spec=None, may_begin_with_copy=True)
+            return structs.replace(audit, fault_of_old=self._check(old_subject, traffic).fault)
+        return audit
+
+    def _check(self, subject: CheckedVersion, traffic: CandidateRequests) -> ShutdownAudit:
+        for earlier_spec, earlier_traffic, audit in self._audits:
+            is_same_traffic = dataclasses.replace(earlier_traffic, timeout=traffic.timeout) == traffic
+            if earlier_spec == subject.spec and is_same_traffic:
+                return audit
+        audit = ShutdownTrial(self.swarm, subject, traffic).run()
+        self._audits.append((subject.spec, traffic, audit))
+        return audit
+
+    def _obstacle_for(self, service: Service, *, is_required: bool) -> str:
+        if self.is_turned_off:
+            return TURNED_OFF
+        if not has_local_network(self.swarm):
+            return ON_EXISTING_SWARM
+        if service not in self.swarm.services:
+            return _REMOVED
+        if service in self.lasting and not is_required:
+            return "the service outlives the test; with the budget key abandoned, a copy of it is tested"
+        return ""
+
+
+def _as_one(audits: Sequence[ShutdownAudit], measured: Service) -> ShutdownAudit:
+    """The first result decides: a fault, else the measured service's, else one of a service that was tested.
+
+    The services that need no check come last.
+    """
+
+    def rank(audit: ShutdownAudit) -> tuple[bool, ...]:
+        needs_no_check = audit.not_tested in _NO_SERVER
+        return audit.fault is None, needs_no_check, audit.service != measured.name, bool(audit.not_tested)
+
+    first, *others = sorted(audits, key=rank)
+    untested = tuple(audit.service for audit in others if audit.not_tested)
+    # The remedies name settings of the load, which apply to its own service.
+    return structs.replace(
+        first, others=tuple(structs.replace(audit, remedy="") for audit in others), other_services=untested
+    )
+
+
+def _acceptance(service: Service, result: Result) -> str:
+    """An accepted downtime includes the in-flight requests. It does not cover an update that left no gap."""
+    if name_in_stack(service) not in result.budget.downtimes or result.audits.downtime is None:
+        return ""
+    has_restarted = any(restart.full_name == service.name for restart in result.audits.downtime.restarts)
+    return DOWNTIME_IS_ACCEPTED if has_restarted or not _changed(service, result) else ""
+
+
+def _is_dashboard(service: Service) -> bool:
+    deployment = service.deployment
+    name = service.name.removeprefix(f"{deployment.stack}_")
+    command = []
+    with contextlib.suppress(*api_errors()):  # the check reports that
+        container = service.inspect()["Spec"]["TaskTemplate"]["ContainerSpec"]
+        command = [*(container.get("Command") or ()), *(container.get("Args") or ())]
+    return is_dashboard(name, deployment.image, command)
+
+
+def _changed(service: Service, result: Result) -> bool:
+    """Whether tasks started or stopped during the load, other than because of a fault."""
+    if service.is_declared_one_shot or (result.operations and all(step.is_fault for step in result.operations)):
+        return False
+    began, ended = _span(result)
+    tasks = lifetimes_of(service.transitions)
+    return any(began <= moment <= ended for task in tasks for moment in (task.started, task.finished))
+
+
+def _span(result: Result) -> tuple[float, float]:
+    """Return the time from the end of the warm-up until the end of the load or of its last operation."""
+    ledger = result.ledger
+    ends = [phase.finished for phase in ledger.phases]
+    ends += [step.finished for step in result.operations if not step.is_fault]
+    return max(ledger.began, ledger.untouched_until), max(ends, default=ledger.began)
+
+
+def _versions(service: Service, result: Result) -> tuple[Spec | None, Spec]:
+    """Return the old version, if it differs, and the last one that the load introduced, even after a rollback."""
+    spec = service.inspect()["Spec"]
+    templates = {task["ID"]: task["Spec"] for task in service.tasks()}
+    began, ended = _span(result)
+    ran = [task for task in lifetimes_of(service.transitions) if task.task in templates and task.finished > began]
+    old = [templates[task.task] for task in ran if task.started < began]
+    started = [templates[task.task] for task in ran if began <= task.started <= ended]
+    old_containers = [template["ContainerSpec"] for template in old]
+    new = [template for template in started if template["ContainerSpec"] not in old_containers]
+    candidates = new or started or old or [spec["TaskTemplate"]]
+    old_spec = {**spec, "TaskTemplate": old[-1]} if old and new else None
+    return old_spec, {**spec, "TaskTemplate": candidates[-1]}

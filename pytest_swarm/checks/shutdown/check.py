@@ -1,0 +1,35 @@
+"""Adds the shutdown check to a measurement. A front end runs it later, when stopping a task disturbs nothing."""
+
+from __future__ import annotations
+
+import dataclasses
+
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.shutdown import DOWNTIME_IS_ACCEPTED, ShutdownAudit
+from pytest_swarm.analysis.budget import ABANDONED_KEY, Verdict
+from pytest_swarm.checks.shutdown.problems import ShutdownExplainer
+from pytest_swarm.measure.check import Check
+from pytest_swarm.measure.result import MeasureConfig, Observation, Result
+
+TURNED_OFF = "the shutdown check is turned off"
+
+
+class ShutdownCheck(Check):
+    explainers = (ShutdownExplainer(),)
+
+    def __init__(self, *, is_turned_off: bool = False) -> None:
+        self.is_turned_off = is_turned_off
+
+    def before_verdict(self, observed: Observation, config: MeasureConfig) -> Observation:
+        return dataclasses.replace(observed, deferred_keys=(*observed.deferred_keys, ABANDONED_KEY))
+
+
+def add_audit(result: Result, audit: ShutdownAudit | None) -> Result:
+    """Return the result with the check's audit, and with the deferred verdict on the budget key `abandoned`."""
+    if audit is None:
+        return result
+    verdicts = result.verdicts
+    limit = result.budget.limits.get(ABANDONED_KEY)
+    if limit is not None and audit.not_tested != DOWNTIME_IS_ACCEPTED:
+        verdicts += (Verdict(ABANDONED_KEY, limit, audit.metrics().get(ABANDONED_KEY), audit.not_tested),)
+    return dataclasses.replace(result, verdicts=verdicts, audits=result.audits.merged(Audits(shutdown=audit)))

@@ -1,0 +1,341 @@
+"""What the probe saw during one stop, and which of its requests count as abandoned. Pure."""
+
+from __future__ import annotations
+
+import http
+from collections.abc import Mapping, Sequence
+
+from msgspec import Struct, field, structs
+
+from pytest_swarm.checks.shutdown.processes import ProcessTree
+
+HOLD_SECONDS = 1.5
+"""How long requests are held after the signal, unless the test names its longest request."""
+SLOW_SECONDS = 0.1
+"""A route of this latency keeps its own requests in flight, and overrules the holds."""
+WAITED_SECONDS = 0.9
+"""A server that cuts its requests later than this has waited for them."""
+INSTANT_SECONDS = 0.01
+_LATE_CLIENT = "late client"
+"""The probe's client that connects before the signal, and sends its request after it."""
+_DEPENDENCY = "dependency"
+_LAST_SECONDS = 1.0
+_CONNECT_SECONDS = 1.0
+"""How long after the signal the probe opens connections."""
+_SEPARATE_SECONDS = 0.5
+_HOLD_ERRORS = {"head": (500, 502, 504), "body": (502, 504)}
+"""The route may not take an upload, and return 500 for it at any time."""
+
+
+class FailedRequest(Struct, frozen=True):
+    """A request without a complete response, or with a status of 500 or more. Times are seconds since the signal."""
+
+    sent: float
+    read: float | None
+    """Since when the kernel showed that the server had read it; None if the server never held it."""
+    ended: float
+    status: int
+    is_complete: bool
+    previous: float | None = None
+    """When the previous request on its connection was sent."""
+    client: str = ""
+
+    @property
+    def is_first_follow_up(self) -> bool:
+        """Whether it was its connection's first request after the signal, and no response had begun.
+
+        A correct server may have promised keep-alive before the signal, and then not wait for one more request.
+        """
+        return self.previous is not None and self.previous <= 0 < self.sent and not self.status
+
+
+class RequestRun(Struct, frozen=True):
+    """Successive requests of one busy client that all succeeded, or were all rejected."""
+
+    client: str
+    sent: float
+    ended: float
+    is_rejected: bool
+    count: int
+
+
+class HeldRequest(Struct, frozen=True):
+    """A request that the kernel showed in flight at the signal."""
+
+    kind: str
+    sent: float
+    ended: float
+    was_released: bool
+    """Whether it was still in flight when the probe let it end. Otherwise the server ended it earlier."""
+    status: int
+    """0 without a complete response."""
+
+
+class ObservedStop(ProcessTree, frozen=True, kw_only=True):
+    """One stop of one task. Times are seconds since the signal."""
+
+    request: int
+    """Which of the planned requests the task served."""
+    port: int
+    status: int
+    latency: float
+    signal: str
+    exit_seconds: float
+    was_killed: bool
+    is_close_delimited: bool = False
+    """Whether a cut body of the route would look complete."""
+    server_header: str = ""
+    shell: tuple[str, ...] = ()
+    """The command of a shell in the image."""
+    holds: tuple[HeldRequest, ...] = ()
+    hold_obstacle: str = ""
+    """Why the kernel let the probe hold no response."""
+    dependency_obstacle: str = ""
+    """The same for a dependency."""
+    has_failed_control: bool = False
+    """Whether a hold at the dependency failed requests without any signal, so that only clients were held."""
+    holds_past_pause: tuple[HeldRequest, ...] = ()
+    """Begun during a pause, and held until the server reacted. They never count as abandoned."""
+    failures: tuple[FailedRequest, ...] = ()
+    runs: tuple[RequestRun, ...] = ()
+    completed: int = 0
+    """The busy clients' requests that the server had read before the signal, and finished after it."""
+    rejected: int = 0
+    """The requests that were sent after the signal, and got an error response. A server may refuse new work."""
+    trapped: Mapping[str, int] = field(default_factory=dict)
+    """The status for each keep-alive client whose connection stayed open although it only returned errors."""
+    rejects_only_route: bool = False
+    """Whether the route returned 503 after the signal, while another path did not."""
+    last_completed: float = 0.0
+    last_listening: float = 0.0
+    """When the listening sockets were last all open."""
+    first_closed: float = 0.0
+    """When one was first seen closed. On overloaded cores, the two samples can be far apart."""
+    last_new: float = 0.0
+    """When the last request was sent that the server read from a new connection."""
+    last_reused: float = 0.0
+    """The same for keep-alive connections."""
+    exit_code: int | None = None
+    was_signalled_again: bool = False
+    """Whether the orchestrator also stopped the task, because its healthcheck failed during the stop."""
+    longest_request: float = 0.0
+    """The longest request that must survive, if the test names one."""
+    path_reuses_connections: bool = False
+    """Whether the tested clients keep connections to the task open, and so would go on using them during a pause."""
+    path_lacks_keep_alive: bool = False
+    """Whether it is known that no keep-alive client reaches the task."""
+
+    @property
+    def abandoned(self) -> int:
+        return len(self.dropped) + len(self.errors) + len(self.trapped_clients) + len(self.lost_holds)
+
+    @property
+    def server_has_handler(self) -> bool:
+        """Node catches every SIGTERM. Without a handler of the program, it then stops catching it, and raises it."""
+        if self.exit_code == 0 and self.launcher is None:
+            return True  # an interpreter drops its handlers during an orderly exit, too
+        later = [process for process in self.later_processes if process.pid == self.server.pid]
+        return all(process.handles_signal for process in (self.server, *later))
+
+    @property
+    def has_evidence(self) -> bool:
+        """Whether the server was seen to wait for a request that must survive."""
+        return bool(self.finished_holds) or (self.route_shows_waiting and self.latency >= self.longest_request)
+
+    @property
+    def dependency_hold(self) -> HeldRequest | None:
+        """The request whose handler was waiting for another service at the signal."""
+        return _at_dependency(self.holds)
+
+    @property
+    def finished_holds(self) -> list[HeldRequest]:
+        return list(filter(self._is_finished, _deciding(self.holds)))
+
+    @property
+    def failed_holds(self) -> list[HeldRequest]:
+        """The holds that got an error because what they need was gone, such as a pool or a proxy's backend."""
+        return list(filter(self.has_error, self.holds))
+
+    def has_error(self, hold: HeldRequest) -> bool:
+        """A 503 to a slow client is none: the server has waited, and may reject a request that is complete only now."""
+        if hold.kind != _DEPENDENCY:
+            return hold.status in _HOLD_ERRORS.get(hold.kind, ())
+        if hold.was_released and self._may_be_health_signal(hold.status):
+            return False
+        return hold.status >= http.HTTPStatus.BAD_REQUEST and hold.status != self.status
+
+    def _is_finished(self, hold: HeldRequest) -> bool:
+        return hold.was_released and hold.status > 0 and not self.has_error(hold)
+
+    @property
+    def gave_up_seconds(self) -> float:
+        """When the server ended a hold for which it had waited, even if it finished another; 0 if it did not."""
+        early = [hold.ended for hold in self.holds if not hold.was_released and hold.ended >= WAITED_SECONDS]
+        return min(early, default=0.0)
+
+    def is_repaired_by(self, other: ObservedStop) -> bool:
+        """Whether the other stop is correct, and ends no request that this one leaves alone until SIGKILL."""
+        shortens = self.was_killed and 0 < other.gave_up_seconds < self.first_loss
+        return other.has_evidence and not (other.abandoned or shortens)
+
+    @property
+    def hidden_cut_seconds(self) -> float:
+        """When the server cut its in-flight requests after a pause; 0 if it was not seen to."""
+        holds = _deciding(self.holds_past_pause)
+        if any(map(self._is_finished, holds)):
+            return 0.0
+        if self.latency >= SLOW_SECONDS and not _at_dependency(holds):
+            return min((failure.ended for failure in self.cut_after_pause), default=0.0)
+        return max((hold.ended for hold in holds if not hold.status or self.has_error(hold)), default=0.0)
+
+    @property
+    def is_hidden_cut_certain(self) -> bool:
+        """Otherwise the server may have cut only slow clients, and wait for its handlers."""
+        had_handlers_in_flight = self.latency >= SLOW_SECONDS or _at_dependency(self.holds_past_pause) is not None
+        return had_handlers_in_flight or not self.server.handles_signal
+
+    @property
+    def route_shows_waiting(self) -> bool:
+        """Whether the route's own requests prove that the server waits for its handlers, if not for its buffers.
+
+        Those of a fast route may end by luck before the exit, unless the server is already rejecting new ones.
+        """
+        is_slow = self.latency >= (INSTANT_SECONDS if self.rejected else SLOW_SECONDS)
+        has_cut_holds_later = any(hold.ended > self.latency + WAITED_SECONDS for hold in self.cut_holds)
+        return is_slow and self.completed > 0 and not (self.is_close_delimited or self.dropped or has_cut_holds_later)
+
+    @property
+    def cut_holds(self) -> list[HeldRequest]:
+        return [hold for hold in _deciding(self.holds) if not hold.status]
+
+    @property
+    def lost_holds(self) -> list[HeldRequest]:
+        """Cut holds count only if the server finished none, and correct servers would have finished one."""
+        if self.dependency_hold is not None:
+            return [*self.failed_holds, *self.cut_holds]
+        is_excused = self.finished_holds or self.route_shows_waiting or self.hold_obstacle
+        return [*self.failed_holds, *([] if is_excused else self.cut_holds)]
+
+    @property
+    def dropped(self) -> list[FailedRequest]:
+        """The busy clients' cut requests that count."""
+        return [failure for failure in self._cut if self._could_be_sent(failure) and self._has_real_client(failure)]
+
+    @property
+    def lost_by_keep_alive(self) -> int:
+        """The losses that would count if keep-alive clients reached the task."""
+        return structs.replace(self, path_lacks_keep_alive=False).abandoned - self.abandoned
+
+    @property
+    def cut_after_pause(self) -> list[FailedRequest]:
+        """The cut requests that would count if the tested path had sent them."""
+        return [failure for failure in self._cut if not self._could_be_sent(failure)]
+
+    @property
+    def errors(self) -> list[FailedRequest]:
+        """The error responses to requests that the server had read before the signal."""
+        return [
+            failure
+            for failure in self.failures
+            if failure.is_complete and failure.read is not None and failure.read < 0 < failure.ended
+            if not self._may_be_health_signal(failure.status)
+        ]
+
+    @property
+    def trapped_clients(self) -> dict[str, int]:
+        if self.path_lacks_keep_alive:
+            return {}
+        return {
+            client: status
+            for client, status in self.trapped.items()
+            if not (self.rejects_only_route and self._may_be_health_signal(status))
+        }
+
+    @property
+    def first_loss(self) -> float:
+        """When the first request was lost. The holds are lost only with the last of them."""
+        moments = [failure.ended for failure in (*self.dropped, *self.errors)]
+        if self.lost_holds:
+            moments.append(max(hold.ended for hold in self.lost_holds))
+        return min(moments, default=0.0)
+
+    @property
+    def waited_seconds(self) -> float:
+        """How long a request from before the signal was seen to stay in flight."""
+        cut = [failure.ended for failure in self.dropped if failure.sent <= 0]
+        return max([self.last_completed, *cut, *(hold.ended for hold in _deciding(self.holds))])
+
+    @property
+    def accepting_seconds(self) -> float:
+        """A server may leave its listener open, and no longer accept."""
+        observable = min(self.last_listening, _CONNECT_SECONDS)
+        is_listener_in_use = self.last_new > max(0.0, observable - self.latency - _SEPARATE_SECONDS)
+        return self.last_listening if is_listener_in_use else self.last_new
+
+    @property
+    def has_paused(self) -> bool:
+        """Whether the task went on serving for a while, and then began to stop."""
+        has_ignored_signal = self.was_killed and self.is_near_exit(self.accepting_seconds)
+        return self.accepting_seconds >= WAITED_SECONDS and not has_ignored_signal
+
+    @property
+    def has_stopped_listening(self) -> bool:
+        """Whether the server closed its listening socket as a separate step, before its exit."""
+        return self.last_listening < self.exit_seconds - _SEPARATE_SECONDS
+
+    def is_near_exit(self, moment: float) -> bool:
+        """Whether a request that was sent at this moment after the signal was among the last before the exit."""
+        return moment > max(0.0, self.exit_seconds - self.latency - _LAST_SECONDS)
+
+    @property
+    def _cut(self) -> list[FailedRequest]:
+        incomplete = [failure for failure in self.failures if failure.ended > 0 and not failure.is_complete]
+        return [failure for failure in incomplete if self._was_taken_on(failure) and not failure.is_first_follow_up]
+
+    def _was_taken_on(self, failure: FailedRequest) -> bool:
+        """Whether the server owed the request a response.
+
+        A server that has closed its listener may also close its idle connections, and discard what has just arrived
+        on them. HTTP allows that, and clients retry. It does not apply to a connection that the server still serves.
+        """
+        if failure.read is None and not failure.status:
+            last_alike = self.last_new if failure.previous is None else self.last_reused
+            # Its workers may all be in use during the last second.
+            never_stopped = last_alike >= HOLD_SECONDS and not self.has_stopped_listening
+            was_serving = never_stopped or self.is_near_exit(last_alike)
+            return self.was_killed and was_serving and failure.ended >= self.exit_seconds
+        read = failure.sent if failure.read is None else failure.read
+        is_still_served = failure.previous is not None and failure.previous > self.first_closed + _SEPARATE_SECONDS
+        if read <= 0 or is_still_served:
+            return True
+        if self.was_killed:
+            # A connection that opens just as the listener closes may hang by chance, and no orchestrator sends one.
+            was_connected = failure.previous is not None or failure.client == _LATE_CLIENT
+            return was_connected or self.is_near_exit(self.last_new)
+        if self.latency < SLOW_SECONDS and self.holds and not self.has_paused:
+            return False  # the holds show the same without a race
+        return failure.status > 0 or read < self.last_listening
+
+    def _could_be_sent(self, failure: FailedRequest) -> bool:
+        """A pause outlasts the orchestrator's or a proxy's routes to the task, but not a client's connection."""
+        return failure.sent <= 0 or not self.has_paused or self.path_reuses_connections
+
+    def _has_real_client(self, failure: FailedRequest) -> bool:
+        """Return whether the service's real clients could have had this failure."""
+        # Until the listener closes, the same request could have come on a new connection.
+        needs_keep_alive = failure.previous is not None and failure.sent > max(0.0, self.first_closed)
+        return not (needs_keep_alive and self.path_lacks_keep_alive)
+
+    def _may_be_health_signal(self, status: int) -> bool:
+        """A health route should return 503 during a shutdown. Once the listener is closed, no other path can tell."""
+        return self.latency < INSTANT_SECONDS and status == http.HTTPStatus.SERVICE_UNAVAILABLE
+
+
+def _at_dependency(holds: Sequence[HeldRequest]) -> HeldRequest | None:
+    return next((hold for hold in holds if hold.kind == _DEPENDENCY), None)
+
+
+def _deciding(holds: Sequence[HeldRequest]) -> Sequence[HeldRequest]:
+    """A handler in flight overrules the slow clients."""
+    handler = _at_dependency(holds)
+    return holds if handler is None else [handler]

@@ -1,0 +1,279 @@
+"""Requests that stay in flight for as long as the probe likes, on a route of any speed.
+
+Correct servers cut some kinds: Go cuts a late head, and Node a stuck response. One that finishes any kind waits.
+Only a request that waits for a dependency is inside its handler, so no correct server cuts that.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import math
+import os
+import select
+import socket
+import sys
+import termios
+import threading
+import time
+from collections.abc import Callable
+
+from pytest_swarm.checks.shutdown.probe.dependencies import Dependencies
+from pytest_swarm.checks.shutdown.probe.exchange import ProbeExchange, ProbeRoute, split_first_line
+from pytest_swarm.checks.shutdown.probe.processes import copy_socket, processes_of
+from pytest_swarm.checks.shutdown.probe.sockets import SocketLookup
+
+_FILLER_BYTES = 256 * 1024
+_BUFFER_BYTES = 16 * 1024
+"""Of both ends. Together they hold far less than the filler, and still carry a large response quickly."""
+_PIPELINED_REQUESTS = 1000
+_EXPIRY_SECONDS = 60.0
+"""How much longer than planned a dependency stays held if the probe is killed."""
+_POLL_SECONDS = 0.002
+_DRIP_SECONDS = 0.25
+"""Well below the shortest idle timeout of a stopping server, Jetty's 1 s."""
+_BLOCKED_SECONDS = 0.1
+"""A request that takes this much longer than usual waits for what is held."""
+
+ConnectionUser = Callable[[socket.socket, float], None]
+"""Gets an open connection, and the time at which its last request was sent."""
+
+
+class NotHeld(Exception):
+    """The server has not read the request, or has already ended it."""
+
+
+class Hold:
+    """One connection with an unfinished request. Raises NotHeld or OSError if the server does not read its start."""
+
+    def __init__(self, kind: str, route: ProbeRoute, sockets: SocketLookup, start: bytes, timeout: float) -> None:
+        self.kind = kind
+        self._route = route
+        self._sockets = sockets
+        self._timeout = timeout
+        self._connection = route.connect(_BUFFER_BYTES, timeout)
+        self._filler = 0
+        self._rest = b""
+        self._drips = 0
+        self._last_drip = time.monotonic()
+        self._reader = threading.Thread(target=self._read, daemon=True)
+        self.exchange = ProbeExchange(self._connection.getsockname(), None, time.monotonic())
+        self.was_released = False
+        """Whether the request was still in flight when the probe let it end."""
+        self.held_until = math.inf
+        self.dependencies: Dependencies | None = None
+        """What the request's handler waits for."""
+        self.next_user: ConnectionUser | None = None
+        """Gets the connection if the server keeps it open after the response."""
+        try:
+            if route.scheme == "https":
+                # The server sends its session tickets between these two reads, so that they precede any filler.
+                self._wait_until_read()
+            self._connection.sendall(start)
+            self._wait_until_read()
+            self._discard_tickets()
+        except (NotHeld, OSError):
+            self.close()
+            raise
+
+    def withhold(self, rest: bytes, drips: int = 0) -> None:
+        """Send the rest only at the release. Its first `drips` bytes go one by one, against idle timeouts."""
+        self._rest = rest
+        self._drips = drips
+
+    def block_response(self, pid: int) -> None:
+        """Fill the server's send buffer, so that it cannot send a response until the client has discarded that."""
+        end = self._sockets.server_end(self._route.address, self.exchange.client)
+        # A server may fork a process for each connection.
+        if end is None or (server := copy_socket(processes_of(pid), end.inode)) is None:
+            raise NotHeld
+        with server:
+            server.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _FILLER_BYTES)
+            # Without MSG_EOR, the kernel would append the response to the filler's last segment.
+            self._filler = server.send(bytes(_FILLER_BYTES), socket.MSG_DONTWAIT | socket.MSG_EOR)
+            server.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _BUFFER_BYTES)
+
+    def block_handler(self, dependencies: Dependencies, rest: bytes, latency: float) -> None:
+        """Complete the request, and hold the connections on which the task then sends to other services."""
+        self.dependencies = dependencies
+        dependencies.hold_all()
+        self.send(rest)
+        self._wait_until(lambda: not self.is_held or bool(dependencies.waiting()))
+        select.select([self._connection], [], [], _BLOCKED_SECONDS + latency)
+        if not (self.is_held and (waiting := dependencies.waiting())):
+            raise NotHeld
+        dependencies.hold_only(waiting)
+
+    def send(self, data: bytes) -> None:
+        self._connection.sendall(data)
+
+    @property
+    def is_held(self) -> bool:
+        """Whether the kernel shows that the server has the connection open, and has not begun a response."""
+        end = self._sockets.server_end(self._route.address, self.exchange.client)
+        if end is None or not end.inode:
+            return False
+        # Bytes that have arrived count on both ends until they are acknowledged, so each end is judged alone here.
+        return max(end.unsent, self._received()) <= self._filler
+
+    @property
+    def is_read(self) -> bool:
+        return self._sockets.has_read_all(self._route.address, self.exchange.client)
+
+    def sample(self) -> None:
+        """Notice if the server has ended the request, and otherwise keep its connection from being idle."""
+        if self.held_until < math.inf:
+            return
+        if not self.is_held:
+            self._end()
+        else:
+            self.drip()
+
+    def drip(self) -> None:
+        if self._drips and time.monotonic() > self._last_drip + _DRIP_SECONDS:
+            with contextlib.suppress(OSError):
+                self.send(self._rest[:1])
+            self._rest = self._rest[1:]
+            self._drips -= 1
+            self._last_drip = time.monotonic()
+
+    def release(self) -> None:
+        """Let the request end, unless the server has ended it."""
+        if self.held_until < math.inf:
+            return
+        end = self._sockets.server_end(self._route.address, self.exchange.client)
+        self.was_released = self.is_held and end is not None and end.unsent + self._received() <= self._filler
+        self._end()
+
+    def finish(self, seconds: float) -> None:
+        """Wait this long for the outcome, and close the connection."""
+        self.release()
+        self._reader.join(seconds)
+        self.exchange.ended = min(self.exchange.ended, time.monotonic())
+        self.close()
+
+    def close(self) -> None:
+        self._connection.close()
+        self._release_dependencies()
+
+    def _release_dependencies(self) -> None:
+        dependencies, self.dependencies = self.dependencies, None
+        if dependencies is not None:
+            dependencies.release()
+
+    def _end(self) -> None:
+        self.held_until = time.monotonic()
+        self._reader.start()
+
+    def _read(self) -> None:
+        with contextlib.suppress(OSError):
+            self._release_dependencies()
+            self._connection.settimeout(self._route.timeout)
+            self._discard_filler()
+            if self.was_released and self._rest:
+                self.send(self._rest)
+        self.exchange.read_response(self._connection, self._route)
+        if self.kind == "head" and self.next_user is not None and not self.exchange.closes:
+            self.next_user(self._connection, self.exchange.sent)
+        self.close()  # nginx waits for that before it exits
+
+    def _discard_filler(self) -> None:
+        """The filler is outside TLS, so it is read from the descriptor."""
+        left = self._filler
+        while left and select.select([self._connection], [], [], self._route.timeout)[0]:
+            if not (data := os.read(self._connection.fileno(), left)):
+                return
+            left -= len(data)
+
+    def _received(self) -> int:
+        return int.from_bytes(fcntl.ioctl(self._connection, termios.FIONREAD, bytes(4)), sys.byteorder)
+
+    def _has_received_all(self) -> bool:
+        end = self._sockets.server_end(self._route.address, self.exchange.client)
+        return end is None or not end.unsent
+
+    def _wait_until_read(self) -> None:
+        """Bytes on their way are not yet unread. With TLS, the tickets that follow them would look like a response."""
+        if self._route.scheme == "https":
+            self._wait_until(lambda: fcntl.ioctl(self._connection, termios.TIOCOUTQ, bytes(4)) == bytes(4))
+        self._wait_until(lambda: self.is_read)
+
+    def _wait_until(self, condition: Callable[[], bool]) -> None:
+        deadline = time.monotonic() + self._timeout
+        while not condition():
+            if time.monotonic() > deadline:
+                raise NotHeld
+            time.sleep(_POLL_SECONDS)
+
+    def _discard_tickets(self) -> None:
+        if self._route.scheme == "http":
+            return
+        import ssl
+
+        # Nagle's algorithm may delay the second ticket, which would then look like the start of a response.
+        self._wait_until(self._has_received_all)
+        self._connection.setblocking(False)
+        with contextlib.suppress(ssl.SSLWantReadError):
+            self._connection.recv(1)
+            raise NotHeld
+        self._connection.settimeout(self._timeout)
+
+
+class HoldMaker:
+    """Opens each kind of hold on one route. The methods raise NotHeld or OSError."""
+
+    def __init__(self, route: ProbeRoute, sockets: SocketLookup, pid: int, seconds: float) -> None:
+        self._route = route
+        self._sockets = sockets
+        self._pid = pid
+        self._seconds = seconds
+        self._drips = int(seconds / _DRIP_SECONDS)
+
+    def dependency(self, timeout: float, latency: float) -> Hold:
+        """A slow query: the request's handler waits for another service."""
+        first_line, rest = split_first_line(self._route.whole("close"))
+        hold = Hold("dependency", self._route, self._sockets, first_line, timeout + latency)
+        try:
+            hold.block_handler(Dependencies(self._pid, self._seconds + _EXPIRY_SECONDS), rest, latency)
+        except (NotHeld, OSError):
+            hold.close()
+            raise
+        return hold
+
+    def response(self, timeout: float) -> Hold:
+        """A slow download: the server handles the request, and cannot send the response."""
+        return self._blocked("response", self._route, self._route.whole("close"), timeout)
+
+    def pipeline(self, timeout: float) -> Hold:
+        """The same with so many responses that they also fill the server's own buffer, and a handler has to wait."""
+        route = self._route.to_unknown_path
+        return self._blocked("pipeline", route, route.whole("keep-alive") * _PIPELINED_REQUESTS, timeout)
+
+    def head(self, timeout: float) -> Hold:
+        """A request whose last header is late."""
+        body = self._route.body
+        start = self._route.head("keep-alive", None if body is None else len(body)) + b"X-Held: 0"
+        hold = Hold("head", self._route, self._sockets, start, timeout)
+        hold.withhold(b"0" * self._drips + b"\r\n\r\n" + (body or b""), self._drips)
+        return hold
+
+    def body(self, timeout: float) -> Hold:
+        """A slow upload. Most servers respond to a GET without reading its body, and then nothing is held."""
+        body = self._route.body or b" " * (self._drips + 2)
+        drips = min(self._drips, len(body) - 1)
+        sent = len(body) - drips - 1
+        start = self._route.head("close", len(body)) + b"\r\n" + body[:sent]
+        hold = Hold("body", self._route, self._sockets, start, timeout)
+        hold.withhold(body[sent:], drips)
+        return hold
+
+    def _blocked(self, kind: str, route: ProbeRoute, requests: bytes, timeout: float) -> Hold:
+        first_line, rest = split_first_line(requests)
+        hold = Hold(kind, route, self._sockets, first_line, timeout)
+        try:
+            hold.block_response(self._pid)
+            hold.send(rest)
+        except (NotHeld, OSError):
+            hold.close()
+            raise
+        return hold

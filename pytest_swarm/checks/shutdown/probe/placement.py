@@ -1,0 +1,185 @@
+"""Chooses the holds that a server can carry while it still handles its signal."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import threading
+import time
+from collections.abc import Callable, Iterable
+
+from pytest_swarm.checks.shutdown.probe.exchange import Client, ProbeRoute
+from pytest_swarm.checks.shutdown.probe.holds import ConnectionUser, Hold, HoldMaker, NotHeld
+from pytest_swarm.checks.shutdown.probe.processes import TaskProcess, cpu_seconds, is_any_runnable
+
+_FIRST_SECONDS = 3.0
+"""How long an idle server may take to read a request."""
+_BLOCKED_SECONDS = 0.3
+"""A server that takes this much longer than usual has no free worker."""
+_SETTLE_SECONDS = 0.02
+_IDLE_SECONDS = 0.15
+_MAX_BUSY_SECONDS = 5.0
+
+
+class Placement:
+    """Opens the holds of one stop."""
+
+    def __init__(self, maker: HoldMaker, route: ProbeRoute, latency: float, processes: list[TaskProcess]) -> None:
+        self._maker = maker
+        self._route = route
+        self._latency = latency
+        self._timeout = _BLOCKED_SECONDS + 2 * latency
+        self._processes = processes
+        self.holds: list[Hold] = []
+        self.obstacle = ""
+        """Why no response could be held, if the kernel refused that."""
+        self.dependency_obstacle = ""
+        """The same for a dependency."""
+
+    def place(self, *, is_second_opinion: bool, at_dependency: bool) -> None:
+        """A second opinion tries harder, after a stop that cut every hold."""
+        if not (at_dependency and self._hold_handler()):
+            self._hold_clients(is_second_opinion)
+
+    def _hold_handler(self) -> bool:
+        handler = self.hold_dependency()
+        if handler is None:
+            return False
+        # The late head's handler starts during the stop, and so finds a pool that has closed too early.
+        if self._open(self._maker.head, self._timeout) or self._serves_others(self._route.to_unknown_path):
+            return True
+        self.withdraw(handler)
+        if self._has_one_worker():
+            return self.hold_dependency() is not None
+        self.dependency_obstacle = "the query blocks the server's event loop, which would see its signal too late"
+        return False
+
+    def _has_one_worker(self) -> bool:
+        """Unlike an event loop, it serves no other client beside a slow client."""
+        head = self._open(self._maker.head, _FIRST_SECONDS)
+        if head is None:
+            return False
+        is_blocked = not self._serves_others()
+        self.withdraw(head)
+        return is_blocked
+
+    def repeat(self, kinds: Iterable[str], deadline: float) -> None:
+        """Open kinds that the server has carried before. None may keep its only worker beyond the deadline."""
+        makers = {
+            "response": self._maker.response,
+            "head": self._maker.head,
+            "body": self._maker.body,
+            "pipeline": self._maker.pipeline,
+        }
+        for kind in kinds:
+            timeout = min(_FIRST_SECONDS, deadline - time.monotonic())
+            if timeout <= 0:
+                return
+            if kind != "dependency":
+                self._open(makers[kind], timeout)
+            elif self.hold_dependency(timeout) is None:
+                return  # the late head alone would prove nothing
+
+    def hold_dependency(self, timeout: float = _FIRST_SECONDS) -> Hold | None:
+        """Return None if the route does not wait for another service."""
+        try:
+            self.holds.append(self._maker.dependency(timeout, self._latency))
+        except NotHeld:
+            return None
+        except OSError as error:
+            self.dependency_obstacle = error.strerror or str(error)
+            return None
+        return self.holds[-1]
+
+    @property
+    def is_at_dependency(self) -> bool:
+        return any(hold.kind == "dependency" for hold in self.holds)
+
+    def move_to_clients(self) -> None:
+        for hold in tuple(self.holds):
+            self.withdraw(hold)
+        self._hold_clients(is_second_opinion=False)
+
+    def close(self) -> None:
+        for hold in self.holds:
+            hold.close()
+
+    def _hold_clients(self, is_second_opinion: bool) -> None:
+        response = self._open(self._maker.response, _FIRST_SECONDS)
+        if response is not None and not self._serves_others():
+            # An event loop that is stuck in the write would see its signal only after the release.
+            self.withdraw(response)
+            head = self._open(self._maker.head, _FIRST_SECONDS)
+            if head is None or self._serves_others():
+                self._open(self._maker.body, self._timeout)
+            elif is_second_opinion:
+                # The server has one worker, which finishes its request in either case.
+                self.withdraw(head)
+                self._open(self._maker.response, _FIRST_SECONDS)
+            return
+        if is_second_opinion:
+            self._add_pipeline()
+        # The server has just served another request, so it has a worker for this one.
+        self._open(self._maker.head, _FIRST_SECONDS)
+        self._open(self._maker.body, self._timeout)
+
+    def confirmed(self, next_user: ConnectionUser) -> list[Hold]:
+        """Return the holds that the kernel shows in flight now, and close the others."""
+        for hold in tuple(self.holds):
+            if hold.is_held and (hold.is_read or hold.kind == "pipeline"):
+                hold.next_user = next_user
+                hold.drip()
+            else:
+                self.holds.remove(hold)
+                hold.close()
+        return self.holds
+
+    def _open(self, open_hold: Callable[[float], Hold], timeout: float) -> Hold | None:
+        try:
+            self.holds.append(open_hold(timeout))
+        except (NotHeld, OSError) as error:
+            if "pidfd_getfd" in str(error):
+                self.obstacle = error.args[1]
+            return None
+        return self.holds[-1]
+
+    def withdraw(self, hold: Hold) -> None:
+        self.holds.remove(hold)
+        hold.finish(self._route.timeout)
+
+    def _serves_others(self, route: ProbeRoute | None = None) -> bool:
+        """Only time in which nothing runs counts against the server: on overloaded cores, it may merely be late."""
+        time.sleep(_SETTLE_SECONDS)
+        request = threading.Thread(target=self._send_request, args=(route or self._route,), daemon=True)
+        request.start()
+        pids = [os.getpid(), *(process.node_pid for process in self._processes)]
+        idle_since = time.monotonic()
+        deadline = idle_since + _MAX_BUSY_SECONDS
+        while time.monotonic() < min(deadline, idle_since + self._timeout):
+            request.join(_SETTLE_SECONDS)
+            if not request.is_alive():
+                return True
+            if is_any_runnable(pids):
+                idle_since = time.monotonic()
+        return False
+
+    def _send_request(self, route: ProbeRoute) -> None:
+        with contextlib.suppress(OSError):
+            Client(route).send()
+
+    def _add_pipeline(self) -> None:
+        """A server that is still working through the requests would only seem to wait."""
+        pipeline = self._open(self._maker.pipeline, _FIRST_SECONDS)
+        if pipeline is not None and not (self._becomes_idle() and self._serves_others()):
+            self.holds.remove(pipeline)
+            pipeline.close()
+            self._becomes_idle()
+
+    def _becomes_idle(self) -> bool:
+        deadline = time.monotonic() + _MAX_BUSY_SECONDS
+        while time.monotonic() < deadline:
+            used = cpu_seconds(self._processes)
+            time.sleep(_IDLE_SECONDS)
+            if cpu_seconds(self._processes) == used:
+                return True
+        return False

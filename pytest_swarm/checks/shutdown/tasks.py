@@ -1,0 +1,149 @@
+"""Finds or starts the tasks of one version of a service, and stops them one by one."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import secrets
+from collections.abc import Iterator
+from typing import Any, cast
+
+from msgspec import structs
+
+from pytest_swarm.analysis.causes.fixes import Form
+from pytest_swarm.checks.shutdown.confirmation import Attempt
+from pytest_swarm.checks.shutdown.definition import ServiceDefinition
+from pytest_swarm.checks.shutdown.observation import ObservedStop
+from pytest_swarm.checks.shutdown.task_stop import RunningTask, stop
+from pytest_swarm.checks.shutdown.traffic import CandidateRequests
+from pytest_swarm.cluster.node import Node
+from pytest_swarm.cluster.services.conditions import AT_REST, is_running
+from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.cluster.services.service_copy import copy_spec, has_writable_volume
+from pytest_swarm.cluster.services.service_spec import Spec, stack_of, stop_grace_seconds
+from pytest_swarm.cluster.swarm import ShutdownNotTested, Swarm
+from pytest_swarm.runtime.host.engine_client import engine_errors
+from pytest_swarm.runtime.host.ownership import SERVICE_LABEL
+
+START_SECONDS = 60.0
+"""How long a new task may take to serve requests."""
+_UNNOTICED_SECONDS = 3.0
+"""A longer hold before the signal may fail a task's healthcheck. A copy has none."""
+
+
+@dataclasses.dataclass(frozen=True)
+class CheckedVersion:
+    """A version of a service, and which tasks the check may stop."""
+
+    service: Service
+    spec: Spec
+    """The service's specification with that version."""
+    may_stop_tasks: bool = True
+    """Whether the service's own tasks may be stopped. Otherwise only private copies are."""
+    may_begin_with_copy: bool = True
+    """A copy takes seconds to start. One that confirms a finding is always allowed."""
+    start_seconds: float = START_SECONDS
+    """How long the service's own tasks may still need until they serve requests."""
+    old_spec: Spec | None = None
+    """The version before it, which helps to explain a fault."""
+
+
+class TaskStopper:
+    """Prefers the service's own tasks, and starts private copies when none is left."""
+
+    def __init__(self, swarm: Swarm, subject: CheckedVersion, traffic: CandidateRequests) -> None:
+        self._swarm = swarm
+        self._subject = subject
+        self._uses_own_tasks = subject.may_stop_tasks
+        self._node_id = ""
+        self.traffic = traffic
+        """After the first stop, it has the port that served the request."""
+        self.container_config: dict[str, Any] = {}
+        self.stopped_tasks: list[str] = []
+        """The IDs of the service's own tasks that were stopped."""
+
+    def stop(self, attempt: Attempt) -> ObservedStop:
+        """Stop one task. Raises the errors of `check_errors`."""
+        if attempt.control_seconds > _UNNOTICED_SECONDS:
+            self._uses_own_tasks = False
+        if (own := self._own_task()) is not None:
+            task_id, task = own
+            observation = self._stop_task(task, attempt)
+            self.stopped_tasks.append(task_id)
+            if observation.was_killed or not (observation.was_signalled_again and observation.abandoned):
+                return observation
+            # Many servers exit at once on a second signal. A copy has no healthcheck, so it gets only one.
+            self._uses_own_tasks = False
+        elif not (self._node_id or self._subject.may_begin_with_copy):
+            raise ShutdownNotTested(
+                "no task runs this version at the end; with the budget key abandoned, one is started"
+            )
+        with self._copy() as copy:
+            return self._stop_task(copy, attempt)
+
+    def _stop_task(self, task: RunningTask, attempt: Attempt) -> ObservedStop:
+        self.container_config = task.container["Config"]
+        observation = stop(task, self.traffic, attempt)
+        self.traffic = dataclasses.replace(self.traffic, port=observation.port)
+        return structs.replace(observation, path_lacks_keep_alive=self.traffic.lacks_keep_alive)
+
+    def _own_task(self) -> tuple[str, RunningTask] | None:
+        """Return a running task of this version, with its ID."""
+        wanted = self._subject.spec["TaskTemplate"]["ContainerSpec"]
+        for task in self._reachable_tasks() if self._uses_own_tasks else ():
+            if task["Spec"]["ContainerSpec"] != wanted:
+                continue
+            # The managers may not know yet that an earlier stop has ended it.
+            with contextlib.suppress(*engine_errors()):
+                running = RunningTask.of(task, self._node_of(task), self._subject.start_seconds)
+                if running.container["State"]["Running"]:
+                    self._node_id = task["NodeID"]
+                    return task["ID"], running
+        return None
+
+    def _reachable_tasks(self) -> Iterator[dict[str, Any]]:
+        return (task for task in self._subject.service.tasks() if is_running(task) and not self._node_of(task).is_down)
+
+    def _node_of(self, task: dict[str, Any]) -> Node:
+        return cast(Node, self._swarm.node_of(task))
+
+    @contextlib.contextmanager
+    def _copy(self) -> Iterator[RunningTask]:
+        """Start a task of this version that receives no other requests."""
+        spec = self._subject.spec
+        if not self._subject.may_stop_tasks and has_writable_volume(spec):
+            reason = "its tasks must keep running, and a copy would write to their volume"
+            raise ShutdownNotTested(reason, remedy="Deploy the service in the test itself.")
+        self._node_id = self._node_id or self._usable_node()
+        private = copy_spec(spec, f"stop-{secrets.token_hex(3)}", self._node_id, {SERVICE_LABEL: "shutdown"}, {})
+        copy = self._swarm.service(self._swarm.create_service(private))
+        try:
+            copy.wait_converged(ends=AT_REST)
+            task = next(filter(is_running, copy.tasks()), None)
+            if task is None:
+                raise ShutdownNotTested("a new task of this version exits at once")
+            running = RunningTask.of(task, self._node_of(task), START_SECONDS)
+            yield dataclasses.replace(running, grace=stop_grace_seconds(spec))
+        finally:
+            copy.remove()
+
+    def _usable_node(self) -> str:
+        """Return a node that runs the service, or did so: an earlier check may have stopped its only task."""
+        tasks = [task for task in self._subject.service.tasks() if task.get("NodeID")]
+        for task in sorted(tasks, key=is_running, reverse=True):
+            if not self._node_of(task).is_down:
+                return str(task["NodeID"])
+        raise ShutdownNotTested("the service has no task")
+
+    @property
+    def definition(self) -> ServiceDefinition:
+        spec = self._subject.spec
+        stack = stack_of(spec)
+        return ServiceDefinition(
+            container_spec=spec["TaskTemplate"]["ContainerSpec"],
+            container_config=self.container_config,
+            grace=stop_grace_seconds(spec),
+            form=Form.COMPOSE if stack else Form.DEPLOY,
+            name=spec["Name"].removeprefix(f"{stack}_") if stack else "",
+            engine=self._swarm.engine.name,
+        )

@@ -1,0 +1,336 @@
+"""Everything before the release: records a visit, chooses the methods, and runs their controls on the old version."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import time
+from collections.abc import Iterator, Sequence
+
+from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
+from pytest_swarm.analysis.audits.release.replay import Notice, ReplayCode
+from pytest_swarm.analysis.audits.release.skew import Method
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.checks.skew.core.evidence import VersionAge
+from pytest_swarm.checks.skew.core.intent import Intent
+from pytest_swarm.checks.skew.core.leftovers import Leftovers
+from pytest_swarm.checks.skew.core.logged_errors import logged_errors
+from pytest_swarm.checks.skew.core.method_choice import why_also_replay, why_not_rerun
+from pytest_swarm.checks.skew.core.plan import Choices, plan
+from pytest_swarm.checks.skew.core.reference import FreshStack, Reference
+from pytest_swarm.checks.skew.core.replays import Replays
+from pytest_swarm.checks.skew.core.reruns import Reruns
+from pytest_swarm.checks.skew.core.stages import Pair, Stages
+from pytest_swarm.checks.skew.core.stored_data import StoredData
+from pytest_swarm.checks.skew.core.tally import Tally
+from pytest_swarm.checks.skew.core.traffic import ServedExchange
+from pytest_swarm.checks.skew.core.trials import Effort, Trial, Trials
+from pytest_swarm.checks.skew.replay import as_load, asset_check
+from pytest_swarm.checks.skew.replay.comparison import Judgement
+from pytest_swarm.checks.skew.replay.control import MAX_STEP_SECONDS, around_writes
+from pytest_swarm.checks.skew.replay.destructive import deleted_path, is_destructive
+from pytest_swarm.checks.skew.replay.json_fields import fields_in
+from pytest_swarm.checks.skew.replay.matrix import notice
+from pytest_swarm.checks.skew.replay.proxy import serving
+from pytest_swarm.checks.skew.replay.recording import NothingRecorded, Recorder, Sources, visit
+from pytest_swarm.checks.skew.replay.replayer import Attempt, Replayer, Routing, Send
+from pytest_swarm.checks.skew.replay.steps import MAX_ROUTES, ReplayStep, is_logged_in, secrets_of, steps_of
+from pytest_swarm.checks.skew.replay.suite import Suite, SuiteRun
+from pytest_swarm.runtime import clock
+from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.stack.client import asset_paths
+from pytest_swarm.stack.client.messages import Request
+from pytest_swarm.stack.client.versions import CopyFailed, Probe
+from swarm_loadgen.masking import Mask
+
+
+@dataclasses.dataclass(frozen=True)
+class Visit:
+    """What the old version was sent. `tests` is the run of the sources' command."""
+
+    recorder: Recorder
+    seconds: float
+    sources: Sources = dataclasses.field(default_factory=Sources)
+    tests: SuiteRun | None = None
+
+
+@dataclasses.dataclass(frozen=True)
+class Resources:
+    """What a check knows and can do beyond its own stack."""
+
+    fresh: FreshStack | None = None
+    not_repeating: frozenset[str] = frozenset()
+    """The tests that an earlier attempt has found to pass only once."""
+    effort: Effort = dataclasses.field(default_factory=Effort)
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class SkewControl:
+    """What the old version does alone, and the methods that compare each combination with that."""
+
+    visit: Visit
+    workload: LoadSettings
+    """The recording as a load."""
+    send_load: Send
+    """Sends one of its requests to the old version."""
+    combinations: Sequence[Combination]
+    tally: Tally
+    reference: Reference | None
+    """None without tests, and outside a disposable stack."""
+    intent: Intent | None
+    """None unless the new version has its own tests."""
+    reruns: Reruns | None
+    replays: Replays | None
+    replay_reason: str
+    has_tried_replay: bool
+    stored: StoredData | None
+    """None outside a disposable stack, where other clients change the data."""
+    assets: Sequence[Request]
+    notices: Sequence[Notice]
+    mask: Mask
+    seconds: float
+
+    @property
+    def methods(self) -> list[Reruns | Replays]:
+        return [method for method in (self.reruns, self.replays) if method is not None]
+
+    @property
+    def is_logged_in(self) -> bool:
+        return is_logged_in(self.visit.recorder.exchanges)
+
+
+@contextlib.contextmanager
+def recording(stages: Stages, workload: LoadSettings, recorder: Recorder) -> Iterator[str]:
+    """Yield the base URL of a proxy that records the requests to the old version."""
+    old = stages.live()
+    headers = tuple(workload.headers.items())
+    stages.start_early(Combination.SECOND_TASK)
+    with serving(lambda _: old.upstream, stages.backend.origin, headers, recorder, recorder.screen) as base_url:
+        yield base_url
+
+
+def record(stages: Stages, sources: Sources, workload: LoadSettings, progress: Progress) -> Visit:
+    """Record what the sources send. Raises NothingRecorded."""
+    recorder = Recorder(sources.scope)
+    started = time.monotonic()
+
+    def run_tests(suite: Suite, base_url: str) -> SuiteRun:
+        """The requests of the other sources belong to no test."""
+        begin = clock.now()
+        run = stages.backend.run_tests(suite, base_url)
+        end = clock.now()
+        cases = [
+            dataclasses.replace(case, started=max(case.started, begin), finished=min(case.finished, end))
+            for case in run.cases
+        ]
+        return dataclasses.replace(run, cases=cases)
+
+    progress("recording a visit to the old version")
+    with progress.durations.of("recording"), recording(stages, workload, recorder) as base_url:
+        tests = visit(sources, base_url, recorder, progress, run_tests)
+    return Visit(recorder, time.monotonic() - started, sources, tests)
+
+
+def establish(
+    stages: Stages,
+    visited: Visit,
+    workload: LoadSettings,
+    rate: float | None,
+    choices: Choices,
+    progress: Progress,
+    resources: Resources | None = None,
+) -> SkewControl:
+    """Run the controls. `rate` is that of the load, if the user has chosen it. Raises NothingRecorded."""
+    backend = stages.backend
+    old = stages.live()
+    tally = Tally(has_accepted=bool(choices.accept))
+    started = clock.now()
+    replayer, notices = _replayer(visited.recorder, stages)
+    replayer.status_only = workload.status_only
+    steps = list(replayer.expected)
+    if probe := _probe_among(steps):
+        stages.probe = probe
+    combinations = plan(backend.layout, choices, has_writes=any(step.is_write for step in steps))
+    reference = _reference(stages, visited, workload, tally, replayer.mask, resources or Resources())
+    intent = Intent(reference, tally) if reference and visited.sources.old_folder else None
+
+    reruns = None
+    reason = "tests are repeated only in a disposable stack" if visited.tests and not reference else ""
+    if reference and choices.method is not Method.REPLAY:
+        reason = why_not_rerun(reference, old, choices, combinations, progress)
+        if not reason:
+            reason = why_also_replay(reference, old, choices)
+            reruns = Reruns(reference, intent, tally, replayer.mask) if reference.counted else None
+    replays = None
+    must_replay = bool(reruns is None or visited.sources.explore_seconds or visited.sources.has_visits)
+    tries_replay = must_replay or bool(reason)
+    if tries_replay:
+        progress("replaying the recording on the old version")
+        try:
+            replays = Replays(replayer, stages, tally, can_log_in=visited.recorder.scope.allow_writes)
+        except NothingRecorded as error:
+            if must_replay:
+                raise
+            notices.append(notice(ReplayCode.RECORDING_LIMITED, limit=f"nothing was replayed: {error}"))
+
+    attempts, send = _load_requests(steps, reruns, replays, old.send)
+    captured = as_load.capture(replayer, attempts, old.send)
+    assets = _served_assets(list(visited.recorder.assets.values()), old.send, replayer.mask, notices)
+    stored = None
+    if backend.layout.is_disposable:
+        stored = StoredData(backend, tally, status_only=workload.status_only)
+        assets = _compare_tasks(stages, stored, reruns, replays, tally, assets)
+        # The second task still has its log.
+        tally.excused |= logged_errors(backend.logs(started - visited.seconds)).keys()
+    if not stages.alone and not stages.remove_twin():
+        stages.alone = "no request reached a copy of a service that the release changes"
+    if stages.alone and replays:
+        _log_in_again(replayer, replays, old.send)
+    # Verified after other logins, which may end the session of the load.
+    routes = as_load.verified(replayer, captured, send)
+    return SkewControl(
+        visit=visited,
+        workload=as_load.with_routes(workload, routes, rate, replayer.mask.values),
+        send_load=send,
+        combinations=combinations,
+        tally=tally,
+        reference=reference,
+        intent=intent,
+        reruns=reruns,
+        replays=replays,
+        replay_reason=reason if replays else "",
+        has_tried_replay=tries_replay,
+        stored=stored,
+        assets=assets,
+        notices=notices,
+        mask=replayer.mask,
+        seconds=clock.now() - started,
+    )
+
+
+def _probe_among(steps: Sequence[ReplayStep]) -> Probe | None:
+    for step in steps:
+        is_harmless = not step.is_write and not is_destructive(step.request)
+        if is_harmless and 0 < step.response.status < 400:
+            return Probe(step.request, step.response.status)
+    return None
+
+
+def _log_in_again(replayer: Replayer, replays: Replays, old: Send) -> None:
+    if any(step.is_login for step in replayer.expected):
+        replayer.replay(around_writes(replays.control.steps), Routing(old, old))
+
+
+def _served_assets(recorded: Sequence[Request], old: Send, mask: Mask, notices: list[Notice]) -> list[Request]:
+    """Return the assets that the old version serves again, and add a notice of the others."""
+    served = asset_check.served(recorded, old)
+    if failing := [asset for asset in recorded if asset not in served]:
+        example = asset_paths.shown(failing[0].path, mask)
+        notices.append(notice(ReplayCode.ASSETS_FAIL_ON_OLD, count=len(failing), total=len(recorded), example=example))
+    return served
+
+
+def _replayer(recorder: Recorder, stages: Stages) -> tuple[Replayer, list[Notice]]:
+    """Return a replayer of the recording's steps, and notes on what they leave out."""
+    recorded = recorder.exchanges
+    limits = list(recorder.limits)
+    may_write = recorder.scope.allow_writes
+    exchanges = [(request, response) for request, response in recorded if may_write or not request.is_write]
+    if not recorded:
+        raise NothingRecorded("no request was recorded: send requests to the recording's base URL")
+    secrets = secrets_of(*(request for request, _ in recorded))
+    stages.backend.confidential.update(secrets)
+    steps, beyond = steps_of(exchanges)
+    if beyond:
+        limits.append(f"{beyond} routes beyond the first {MAX_ROUTES} were not replayed")
+    writes = len(recorded) - len(exchanges)
+    notices = [notice(ReplayCode.WRITES_NOT_REPLAYED, count=writes)] if writes else []
+    notices += [notice(ReplayCode.RECORDING_LIMITED, limit=limit) for limit in limits]
+    return Replayer(steps, Mask.of(secrets), stages.backend.origin, recorder.scope), notices
+
+
+def _reference(
+    stages: Stages, visited: Visit, workload: LoadSettings, tally: Tally, mask: Mask, resources: Resources
+) -> Reference | None:
+    if (run := visited.tests) is None or not stages.backend.layout.is_disposable:
+        return None
+    sources = visited.sources
+    exchanges = visited.recorder.exchanges
+    suite = Suite(sources.command, sources.old_folder, is_quiet=True)
+    headers = tuple(workload.headers.items())
+    served = [
+        ServedExchange(VersionAge.OLD, request, response, fields_in(response.document))
+        for request, response in exchanges
+    ]
+    trials = Trials(suite, stages.backend, headers, sources.scope, resources.effort, Leftovers(served), run)
+    trials.effort.add(run)
+    reference = Reference(trials, Trial({case.name: case for case in run.cases}, served), tally, mask, resources.fresh)
+    reference.note_not_repeating(resources.not_repeating)
+    return reference
+
+
+def _load_requests(
+    steps: Sequence[ReplayStep], reruns: Reruns | None, replays: Replays | None, old: Send
+) -> tuple[Sequence[Attempt], Send]:
+    """Return the requests that the load may repeat, and how to send one to the old version."""
+    if replays:
+        return replays.control.attempts, old
+    assert reruns is not None
+    reference = reruns.reference
+    attempts = _as_recorded(steps, reference)
+    if not reference.fresh:
+        return attempts, old
+    # No run of the tests follows before the release, so the load must leave nothing behind.
+    untidy = set(_untidy_writes(reference))
+    return [attempt for attempt in attempts if attempt.request not in untidy], reference.trials.leftovers.undoing(old)
+
+
+def _as_recorded(steps: Sequence[ReplayStep], reference: Reference) -> list[Attempt]:
+    """Return the recorded requests that a load may send beside the tests: not those to what the tests delete."""
+    served = reference.on_own_stack[-1].served
+    deleted = {deleted_path(exchange.request) for exchange in served if is_destructive(exchange.request)}
+    return [
+        Attempt(step, step.request, step.response, Judgement(Outcome.PASSED))
+        for step in steps
+        if step.response.status and step.response.finished - step.response.started <= MAX_STEP_SECONDS
+        if not is_destructive(step.request) and step.request.path.rstrip("/") not in deleted - {""}
+    ]
+
+
+def _untidy_writes(reference: Reference) -> Iterator[Request]:
+    """Yield the writes that their test may undo in a way that a load cannot."""
+    for own in reference.recorded.requests.values():
+        last_deletion = 0
+        for index, served in enumerate(own):
+            if is_destructive(served.request) and deleted_path(served.request):
+                last_deletion = index
+        for served in own[:last_deletion]:
+            if served.request.is_write and not reference.trials.leftovers.deletion_of(served):
+                yield served.request
+
+
+def _compare_tasks(
+    stages: Stages,
+    stored: StoredData,
+    reruns: Reruns | None,
+    replays: Replays | None,
+    tally: Tally,
+    assets: list[Request],
+) -> list[Request]:
+    """Run the methods across two tasks of the old version, if it can have two. Return the assets that all serve."""
+    if stages.alone:
+        return assets
+    try:
+        reads = [read for method in (reruns, replays) if method for read in method.reads()]
+        pair = Pair(stages.live(), stages.twin())
+        # This comes first, because further runs may end the sessions of the control.
+        stored.compare_tasks(reads, pair.old, pair.new)
+        # A proxy may have served the stable reads itself, and then only the tests show whether a copy gets requests.
+        if reruns and not (reruns.reference.fresh and stages.was_reached(Combination.SECOND_TASK)):
+            reruns.reference.compare_tasks(pair)
+        if replays:
+            tally.add_second_task(replays.compare_tasks(pair), has_overlap=stages.backend.layout.has_overlap)
+        return asset_check.served(assets, pair.new.send)
+    except CopyFailed as error:
+        stages.alone = f"a second task of the old version did not start: {error}"
+        return assets

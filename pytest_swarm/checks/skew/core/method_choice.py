@@ -1,0 +1,61 @@
+"""Decides whether the team's tests are rerun, which of them, and whether their requests are replayed."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
+from pytest_swarm.analysis.audits.release.skew import Method
+from pytest_swarm.checks.skew.core import selection
+from pytest_swarm.checks.skew.core.plan import Choices
+from pytest_swarm.checks.skew.core.reference import Reference
+from pytest_swarm.checks.skew.core.stages import Pair
+from pytest_swarm.checks.skew.replay.recording import NothingRecorded
+from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.stack.client.versions import Version
+
+_RUNS_IN_ADVANCE = 4
+"""Without a fresh stack: a second run, two across a second task, and one under load."""
+_MOSTLY_COVERED = (Combination.OLD_RESTARTED, Combination.ROLLED_BACK)
+
+
+def why_not_rerun(
+    reference: Reference, old: Version, choices: Choices, combinations: Sequence[Combination], progress: Progress
+) -> str:
+    """Return "" if the tests are to be rerun. A slow suite is first reduced to a subset that covers its routes."""
+    trials = reference.trials
+    recorded = reference.recorded
+    assert trials.first is not None
+    chosen = (combination for combination in combinations if combination in choices.combinations)
+    runs = max(1, sum(combination not in _MOSTLY_COVERED for combination in chosen))
+    runs += 0 if reference.fresh else _RUNS_IN_ADVANCE
+    seconds = runs * trials.first.seconds
+    if choices.method is not None or seconds <= choices.rerun_seconds:
+        progress(f"the tests took {trials.first.seconds:.0f} s: the other runs will take about {seconds:.0f} s")
+        return ""
+    reason = f"{runs} more runs would take {seconds:.0f} s, and --rerun-time allows {choices.rerun_seconds:g} s"
+    subset = selection.for_routes({test: recorded.requests[test] for test in reference.counted}, reference.baseline)
+    durations = (recorded.cases[test].finished - recorded.cases[test].started for test in subset)
+    if not (trials.can_select and subset and reference.is_complete) or runs * sum(durations) > choices.rerun_seconds:
+        return reason
+    progress(f"{reason}: trying {len(subset)} of the {len(recorded.cases)} tests, which cover their routes")
+    if not subset <= trials.run(Combination.OLD, Pair(old, old), subset).having(Outcome.PASSED):
+        return f"{reason}, and a subset of the tests failed without the others"
+    trials.subset = subset
+    return ""
+
+
+def why_also_replay(reference: Reference, old: Version, choices: Choices) -> str:
+    """Raises NothingRecorded if no test counts, and the user has ruled out a replay."""
+    if not reference.fresh and reference.counted:
+        reference.repeat(old)
+        if reference.not_repeating:  # a flaky test may pass again, and then needs no replay
+            reference.repeat(old)
+    if not reference.counted:
+        reason = f"no test passes{' twice' if reference.not_repeating else ''} on the old version"
+        if choices.method is Method.RERUN:
+            raise NothingRecorded(f"{reason}: make them pass repeatedly, or remove --skew-method")
+        return reason
+    count = 0 if choices.method is Method.RERUN else len(reference.not_repeating)
+    verb = "passes" if count == 1 else "pass"
+    return f"{count} of the tests {verb} only once" if count else ""

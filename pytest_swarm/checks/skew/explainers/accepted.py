@@ -1,0 +1,53 @@
+"""Offers the lines that accept a problem, and states those that the settings accept. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.release.replay import MAX_ASSETS
+from pytest_swarm.checks.skew.explainers.problems import step_of
+from pytest_swarm.runtime.messages import Dialect
+from pytest_swarm.verdict.drafts import Draft
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Topic
+from pytest_swarm.verdict.model import Step
+from pytest_swarm.verdict.wording import listed
+
+_ACCEPTABLE = {"routes_failed", "tests_failed", "errors_logged", "assets_missing", "statements_failed"}
+"""The budget keys of the symptoms that the settings can accept."""
+_ALLOW_MISSING_ASSETS = f"allow this with the loss budget lost=0,assets_missing={MAX_ASSETS}"
+
+
+class AcceptanceExplainer(Explainer):
+    topic = Topic.CHANGE
+
+    def complete(self, run: ExplainedRun, drafts: list[Draft], dialect: Dialect) -> list[Draft]:
+        for draft in drafts:
+            if dialect.is_command and _can_be_accepted(draft, run):
+                draft.accept_lines = tuple(f'{key} = ""' for key in dict.fromkeys(draft.accept))
+            if "assets_missing" in draft.keys:
+                how = "accept this" if draft.accept_lines else _ALLOW_MISSING_ASSETS
+                draft.fix += f" If a CDN keeps them, {how}."
+        return drafts
+
+    def acceptance(self, run: ExplainedRun) -> Iterator[str]:
+        if (audit := run.audits.acceptance) is None:
+            return
+        for accepted in audit.accepted:
+            others = listed(name for name in accepted.covers if name != accepted.entry.name)
+            yield f"accepted: {accepted.entry}: {accepted.entry.reason}" + (f" (covers {others})" if others else "")
+        if audit.unused:
+            yield f"note: accepted in the settings, but not found in this run: {', '.join(map(str, audit.unused))}"
+
+
+def _can_be_accepted(draft: Draft, run: ExplainedRun) -> bool:
+    """Offer no line that would leave the problem failing, by a crash or by the losses of a measured update."""
+    has_crash = draft.keys - _ACCEPTABLE and draft.code != "restart"
+    return not (draft.has_failed_step or has_crash or (draft.losses and run.measures_update))
+
+
+def has_accepted(step: Step, audits: Audits) -> bool:
+    return any(
+        step in map(step_of, entry.combinations) or (step is Step.ROLLBACK and entry.outlasts_rollback)
+        for entry in (audits.acceptance.accepted if audits.acceptance else ())
+    )

@@ -1,0 +1,146 @@
+"""States what the skew check has tested and what it has not, and which routes changed. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from pytest_swarm.analysis.audits.release.proof import untested_services
+from pytest_swarm.analysis.audits.release.replay import ReplayAudit, ReplayCode
+from pytest_swarm.analysis.audits.release.skew import Method, SkewAudit
+from pytest_swarm.analysis.findings import Severity
+from pytest_swarm.checks.skew.explainers.problems import skew_drafts
+from pytest_swarm.runtime.messages import Dialect, counted
+from pytest_swarm.verdict import scope
+from pytest_swarm.verdict.drafts import Draft
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Topic
+from pytest_swarm.verdict.outcome import Measured, Status
+from pytest_swarm.verdict.wording import Versions, listed
+from swarm_loadgen.config import SAFE_METHODS
+
+NO_UPDATE = "requests lost in the rolling update itself were not measured: `check` and `watch` do that"
+ONE_PAGE = "only one page was tested: add tests (--run), pages (--explore --login) or writes (--read-back)"
+
+
+class SkewExplainer(Explainer):
+    """The tests and the replay in the combinations of two versions."""
+
+    topic = Topic.VERSIONS
+    warning_kinds = (ReplayCode.NEW_TESTS_FAILED,)
+
+    def symptoms(self, run: ExplainedRun) -> Iterable[Draft]:
+        return skew_drafts(run.audits, Versions.of(run))
+
+    def summary(self, run: ExplainedRun, titles: Sequence[str], dialect: Dialect) -> str:
+        return "" if run.measures_update else summary_without_update(run, titles, dialect, "no version skew found")
+
+    def coverage(self, run: ExplainedRun) -> str:
+        replay = run.audits.replay
+        skew = run.audits.skew
+        if replay is None or not replay.combinations:
+            return ""
+        writes = sum(route.method not in SAFE_METHODS and not route.is_query for route in replay.routes)
+        coverage = scope.format_coverage(len(replay.routes), writes, replay.is_logged_in)
+        where = counted(len(replay.combinations), "combination" if run.measures_update else "version combination")
+        if skew is None or Method.RERUN not in skew.methods:
+            return f"Replayed in {where}: {coverage}."
+        tests = counted(len(skew.tests), "test")
+        if skew.is_subset:
+            tests = f"{len(skew.tests)} of {skew.exercised.tests} tests"
+        text = f"Reran {tests} in {where}: {coverage}."
+        if outdated := listed(test.name for test in skew.tests if test.is_outdated):
+            text += f" Outdated: {outdated}."
+        return text
+
+    def facts(self, run: ExplainedRun) -> Iterator[str]:
+        if run.ledger.sent and not run.measures_update:
+            yield f"requests during the migration: {run.ledger.lost} of {run.ledger.sent} lost"
+
+    def warnings(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
+        if run.status is Status.OVER_BUDGET:
+            yield from (finding.message.render(dialect) for finding in run.audits.missing_evidence())
+        if run.status is Status.PASSED and run.audits.skew and run.audits.release:
+            yield from untested_services(run.audits.release)
+
+    def notes(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
+        audits = run.audits
+        if not run.measures_update and not audits.statements:
+            yield NO_UPDATE
+        if audits.skew and audits.skew.combinations:
+            yield from untested_by_tests(audits.skew)
+        if audits.replay:
+            yield from untested_routes(audits.replay)
+        has_passed = run.status is Status.PASSED and not run.ledger.lost
+        has_only_load = audits.release and not (audits.statements or audits.replay)
+        if has_passed and has_only_load and dialect.is_command and scope.reads_one_page(run):
+            yield ONE_PAGE
+
+
+class ChangedRoutesExplainer(Explainer):
+    topic = Topic.RESPONSES
+
+    def warnings(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
+        routes = run.audits.replay.routes if run.audits.replay else ()
+        if changed := [route for route in routes if route.change]:
+            first = changed[0]
+            yield f"changed for clients: {first.method} {first.route} {first.change}{_more(len(changed))}"
+
+
+def summary_without_update(run: Measured, titles: Sequence[str], dialect: Dialect, if_passed: str) -> str:
+    """Return the verdict of `skew` in one line."""
+
+    def messages(severity: Severity) -> list[str]:
+        return [finding.message.render(dialect) for finding in run.findings if finding.severity is severity]
+
+    clauses = [f"unproven: {message}" for message in messages(Severity.UNPROVEN)]
+    clauses += titles
+    if run.audits.acceptance:
+        clauses += [f"accepted: {accepted.entry}" for accepted in run.audits.acceptance.accepted]
+    if run.ledger.lost:
+        clauses.append(f"{run.ledger.lost} of {run.ledger.sent} lost during the migration")
+    return "; ".join([*(clauses or [if_passed]), *messages(Severity.CAVEAT)])
+
+
+def untested_by_tests(skew: SkewAudit) -> Iterator[str]:
+    if skew.is_subset:
+        yield "to fit --rerun-time, only a subset of the tests that covers their routes was rerun"
+    if flaky := [test.name for test in skew.tests if test.is_flaky]:
+        yield f"flaky, so a failure that did not recur was ignored: {listed(flaky)}"
+    unjudged = {test.name: test.not_judged for test in skew.tests if test.not_judged and not test.is_flaky}
+    for reason, names in _by_reason(unjudged).items():
+        yield f"not judged, because it {reason}: {listed(names)}"
+    if skew.replay_reason:
+        yield f"the tests' requests were replayed, because {skew.replay_reason}"
+    untested = {str(combination): reason for combination, reason in skew.untested.items()}
+    for reason, names in _by_reason(untested).items():
+        yield f"not tested, because {reason}: {', '.join(names)}"
+    if skew.other_errors and not skew.problems:
+        errors = f"{skew.other_errors[0]}{_more(len(skew.other_errors))}"
+        yield f"not counted, because it did not recur or was logged with only the new version: {errors}"
+    if (reads := skew.old_reads) is None:
+        return
+    if not reads.count:
+        yield "data from before the release was not read: no read of the old version could be repeated"
+    if reads.expired:
+        yield f"not judged on data from before the release, which may have expired: {listed(reads.expired)}"
+    if reads.local:
+        yield f"only the first task of old read data from before the release in: {listed(reads.local)}"
+
+
+def untested_routes(replay: ReplayAudit) -> Iterator[str]:
+    if skipped := [route for route in replay.routes if route.skipped and not route.has_failed]:
+        first = skipped[0]
+        yield f"not judged: {first.method} {first.route} {first.skipped}{_more(len(skipped))}"
+    if replay.excluded:
+        excluded = replay.excluded[0]
+        yield f"excluded: on old, {excluded.method} {excluded.route} {excluded.reason}{_more(len(replay.excluded))}"
+
+
+def _more(count: int) -> str:
+    return f" (and {count - 1} more)" if count > 1 else ""
+
+
+def _by_reason(reasons: Mapping[str, str]) -> dict[str, list[str]]:
+    names: dict[str, list[str]] = {}
+    for name, reason in reasons.items():
+        names.setdefault(reason, []).append(name)
+    return names

@@ -1,0 +1,59 @@
+"""Decides what the explorer must not do: log out, delete something, or lock itself out. Pure."""
+
+from __future__ import annotations
+
+import re
+from urllib.parse import urlsplit
+
+from pytest_swarm.checks.skew.replay.destructive import DESTRUCTIVE, is_destructive, operation_of, phrases, words
+from pytest_swarm.checks.skew.replay.explorer.model import PageControl, PageLink
+from pytest_swarm.checks.skew.replay.explorer.routes import target_of
+from pytest_swarm.stack.client.messages import Request
+
+_ACCESS = phrases(
+    r"password|passwd|2 ?fa|mfa|t?otp|two factor|webauthn|passkeys?|sudo|permissions?|roles?|transfer|regenerate|rotate"
+    r"|(?:change|update|set|primary) (?:e ?mail|user ?name)|(?:accounts?|user|profile|settings|me) e ?mails?"
+    r"|sign ?up|register|lock|block|unpublish|archive|clear|reset|lang|language|locale|english"
+)
+"""Pages about these can be read, but nothing is changed. In another language, labels would no longer warn."""
+_WARNING_STYLE = phrases("danger|destructive")
+_SETS_LANGUAGE = re.compile(r"[/?&](?:set_?|_)?(?:lang|language|locale|hl)[/=][a-z]{2,3}(?![a-z])", re.IGNORECASE)
+
+
+def is_dangerous_text(*texts: str) -> bool:
+    text = words(*texts)
+    return bool(DESTRUCTIVE.search(text) or _ACCESS.search(text))
+
+
+def is_dangerous_request(request: Request) -> bool:
+    return is_destructive(request) or (request.is_write and bool(_ACCESS.search(operation_of(request))))
+
+
+def is_dangerous_link(link: PageLink) -> bool:
+    has_warning = DESTRUCTIVE.search(words(link.label, link.hints)) or _WARNING_STYLE.search(words(link.hints))
+    return bool(has_warning or _SETS_LANGUAGE.search(link.url)) or is_destructive(Request("GET", target_of(link.url)))
+
+
+def is_dangerous_control(control: PageControl, page_url: str) -> bool:
+    if is_dangerous_text(control.label, control.hints, control.heading) or _WARNING_STYLE.search(words(control.hints)):
+        return True
+    if control.target and is_dangerous_request(Request(control.method or "POST", target_of(control.target))):
+        return True
+    page = route_words(page_url)
+    if control.fields and control.method != "GET" and not control.target and is_dangerous_text(page):
+        return True
+    return _asks_for_own_password(control, page)
+
+
+def route_words(url: str) -> str:
+    parts = urlsplit(url)
+    return words(parts.path, parts.fragment.partition("?")[0])
+
+
+def _asks_for_own_password(control: PageControl, page: str) -> bool:
+    """A form with a password is safe only if it creates something, such as another user."""
+    passwords = [words(field.name, field.hints) for field in control.fields if field.type == "password"]
+    if not passwords:
+        return False
+    creates = phrases("add|new|create").search(f"{page} {route_words(control.target)} {words(control.label)}")
+    return not creates or any(phrases("current|old").search(password) for password in passwords)

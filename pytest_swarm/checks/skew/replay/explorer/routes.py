@@ -1,0 +1,69 @@
+"""Decides which addresses are pages of the application, and which of them share a route. Pure."""
+
+from __future__ import annotations
+
+import re
+from urllib.parse import parse_qsl, unquote, urlsplit
+
+from pytest_swarm.checks.skew.replay.bindings import MARKER
+from pytest_swarm.checks.skew.replay.selectors import route_query
+from swarm_loadgen.ids import is_id, is_token
+
+_ASSET = re.compile(
+    r"\.(png|jpe?g|gif|webp|avif|ico|svg|css|m?js|map|woff2?|ttf|otf|eot|mp[34]|webm|ogg|wav|mov"
+    r"|pdf|zip|t?gz|tar|bz2|xz|zst|7z|bundle|git|iso|img|dmg|exe|deb|rpm|whl|apk)$",
+    re.IGNORECASE,
+)
+_PLACEHOLDER = re.compile(r"[<>{}$*]|%3[ce]|%7[bd]|/:\w|__\w+__", re.IGNORECASE)
+MAX_URL_LENGTH = 1000
+
+
+def is_same_origin(url: str, base_url: str) -> bool:
+    origin = base_url.rstrip("/")
+    return url == origin or url.startswith((f"{origin}/", f"{origin}?", f"{origin}#"))
+
+
+def page_address(url: str, base_url: str) -> str | None:
+    """Return the address to open for a link; None for another origin, an asset, an archive or a URL template."""
+    if not is_same_origin(url, base_url) or len(url) > MAX_URL_LENGTH:
+        return None
+    parts = urlsplit(url)
+    if _ASSET.search(parts.path) or _PLACEHOLDER.search(parts.path):
+        return None
+    return url if _is_route(parts.fragment) else url.partition("#")[0]
+
+
+def route_of(url: str) -> str:
+    """Return the path with its ids collapsed, with the route in its fragment or its query."""
+    parts = urlsplit(url)
+    fragment = f"#{parts.fragment.partition('?')[0]}" if _is_route(parts.fragment) else ""
+    segments = ((parts.path or "/") + fragment).split("/")
+    path = "/".join("{id}" if is_id(segment) or MARKER.search(segment) else segment for segment in segments)
+    return f"{path}?{selector}" if (selector := route_query(f"{parts.path}?{parts.query}")) else path
+
+
+def target_of(url: str) -> str:
+    """Return what follows the origin."""
+    return "/" + url.partition("://")[2].partition("/")[2]
+
+
+def is_plain(target: str) -> bool:
+    """Whether an address has no query, no parameter and nothing that may be a token."""
+    return not re.search(r"[?;=&]", text := unquote(target)) and not any(map(is_token, re.split(r"[/.:,]", text)))
+
+
+def query_names(url: str) -> tuple[str, ...]:
+    return tuple(sorted({name for name, _ in parse_qsl(url.partition("?")[2], keep_blank_values=True)}))
+
+
+def parent_of(route: str) -> str:
+    return route.rstrip("/").rpartition("/")[0]
+
+
+def without_ids(text: str) -> str:
+    """Collapse what differs between the rows of a list."""
+    return re.sub(rf"{MARKER.pattern}|[0-9a-f-]{{8,}}|\d+", "#", text.lower())
+
+
+def _is_route(fragment: str) -> bool:
+    return fragment.startswith(("/", "!/"))

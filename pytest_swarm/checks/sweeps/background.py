@@ -1,0 +1,235 @@
+"""Waits for the jobs of each sweep, and says in which states the intended workers have taken none."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Sequence
+
+from pytest_swarm.analysis.audits.release.jobs import JobsAudit, WorkerStop
+from pytest_swarm.analysis.audits.release.observations import Aspect, Cell, Row, Subject, gap
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.checks.jobs import rows
+from pytest_swarm.checks.jobs.brokers.probe.job import Fate
+from pytest_swarm.checks.jobs.brokers.states import QueueName, Queues
+from pytest_swarm.checks.jobs.brokers.watch import Brokers
+from pytest_swarm.checks.jobs.containers import is_any_busy
+from pytest_swarm.checks.jobs.job_watch import JobWatch
+from pytest_swarm.checks.jobs.ledger import Delivery, audit_of, with_doubts
+from pytest_swarm.checks.sweeps.service_roles import Roles
+from pytest_swarm.checks.sweeps.stalled_queues import GrowingQueues
+from pytest_swarm.cluster.local import Cluster
+from pytest_swarm.runtime import clock
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
+from pytest_swarm.stack.client.versions import JOB_SECONDS, LOG_DELAY_SECONDS
+from pytest_swarm.stack.release import Release
+from pytest_swarm.verdict.wording import listed
+
+SWEEPS_FOR_A_JOB = 3
+"""A task may enqueue a job only sometimes."""
+SWEEPS_BESIDE_PAUSED = 15
+"""A paused worker still gets one job for each connection that blocks without a timeout."""
+_BACKLOG_SECONDS = 10.0
+_CONSUMER_SECONDS = 30.0
+"""How long a queue may lack its consumer, unless a worker is still busy with its start."""
+_START_SECONDS = 120.0
+_POLL_SECONDS = 0.15
+
+
+class BackgroundWork:
+    """`state_at` returns the state of the stack itself at a time, or None if it has none."""
+
+    def __init__(
+        self, cluster: Cluster, release: Release, brokers: Brokers, state_at: Callable[[float], State | None]
+    ) -> None:
+        self._release = release
+        self._brokers = brokers
+        self._state_of_stack = state_at
+        self._periods: dict[State, tuple[float, float]] = {}
+        self._backlogs: dict[tuple[str, State], None] = {}
+        self._counted: set[int] = set()
+        """The jobs that need no further row."""
+        self._accepted: set[int] = set()
+        """The jobs that failed in an accepted downtime."""
+        self.jobs = JobWatch(release, brokers, self._state_at)
+        self.roles = Roles(cluster, release, self.jobs)
+        self.queues = GrowingQueues()
+        self.stops: dict[str, WorkerStop | str] = {}
+        """The stop of each worker, or why it was not tested."""
+
+    @contextlib.contextmanager
+    def watching(self, state: State) -> Iterator[None]:
+        """Wrap the sweeps of one state."""
+        began = clock.now()
+        self._periods[state] = began, math.inf
+        self._brokers.begin_period()
+        try:
+            yield
+        finally:
+            self._periods[state] = began, clock.now()
+
+    def discard(self, state: State) -> None:
+        """Forget the sweeps of this state. Their jobs get no rows."""
+        self._counted.update(each.job.number for each in self.jobs.deliveries if each.state is state)
+        self._periods.pop(state, None)
+        self._backlogs = {key: None for key in self._backlogs if key[1] is not state}
+        self.queues.discard(state)
+
+    def begin_stops(self) -> None:
+        self._periods[State.WORKER_STOP] = clock.now(), math.inf
+
+    def settle(self, state: State, since: float) -> list[Row]:
+        """Wait until the jobs of a sweep that began at `since` have ended, and return their rows."""
+        ended = clock.now()
+        self.jobs.refresh()
+        self.roles.update()
+        queues = self._wait_for_jobs(state, since, ended)
+        # Only the final sample may show that a queue grows, and its consumer gets its time too.
+        if self.queues.lacking(queues) and clock.now() - ended < _CONSUMER_SECONDS:
+            queues = self._wait_for_jobs(state, since, ended)
+        self.queues.add(state, queues)
+        self.roles.update()
+        own = self._of_sweep(state, since, math.inf)
+        # A job may postpone itself, as behind a rate limit. If it then finishes, its retry only warns.
+        finished = {each.job.origin for each in own if each.fate is Fate.FINISHED}
+        own = [each for each in own if not (each.fate.is_failure and each.job.origin in finished)]
+        self._counted.update(each.job.number for each in own if each.fate.is_failure)
+        flaky = {each.job.queue for each in self.jobs.deliveries if each.state is State.OLD and each.fate.is_failure}
+        return list(rows.of_sweep(state, own, flaky))
+
+    def needs_more_jobs(self, state: State, since: float, sweeps: int) -> bool:
+        """Whether a paused worker has got a job of the latest sweep, or another has had none in this state yet."""
+        latest = [each for each in self.jobs.deliveries if each.job.enqueued >= since]
+        if not all(each.is_intended_in(state) for each in latest):
+            return True
+        is_hopeless = bool(self.queues.stalled) or any(state is other for _, other in self._backlogs)
+        return sweeps < SWEEPS_FOR_A_JOB and bool(self._idle_in(state)) and not is_hopeless
+
+    def last_jobs(self) -> dict[str, float]:
+        """Return when each task took its last job, by its id."""
+        in_order = sorted(self.jobs.deliveries, key=lambda each: each.job.taken)
+        return {each.worker.id: each.job.taken for each in in_order if each.worker}
+
+    def active_workers(self) -> list[str]:
+        """Return the services that have taken a job."""
+        return sorted({each.service for each in self.jobs.deliveries} - {""})
+
+    def accept_failures(self, is_accepted: Callable[[str, float, float], bool]) -> None:
+        """Set apart the failed jobs for whose worker and times `is_accepted` holds. A lost job is never accepted."""
+        for each in self.jobs.deliveries:
+            is_judged = each.job.number in self._counted
+            if each.fate.is_failure and not is_judged and is_accepted(each.service, *_span(each)):
+                self._accepted.add(each.job.number)
+        self._counted |= self._accepted
+
+    def rows(self, is_disturbed: Callable[[float, float], object]) -> Iterator[Row]:
+        """Yield the rows that `settle` has not returned, except for jobs in a time for which `is_disturbed` holds."""
+        yield from self.queues.rows()
+        others = [each for each in self.jobs.deliveries if each.job.number not in self._counted]
+        yield from rows.of_others(each for each in others if not is_disturbed(*_span(each)))
+        for name, stop in self.stops.items():
+            yield from rows.of_stop(stop) if isinstance(stop, WorkerStop) else [rows.untested_stop(name, stop)]
+        for name, state in self._backlogs:
+            reason = f"the queue {name} had a backlog, so jobs of the sweeps may not have run"
+            yield gap(state, Subject(Aspect.QUEUE, name), reason)
+        for name, states, reason in self._untested_jobs():
+            yield from (gap(state, Subject(Aspect.JOB, name), reason) for state in states)
+
+    def audit(self, cells: Sequence[Cell]) -> JobsAudit | None:
+        """`cells` are those that have not passed."""
+        erring = {
+            (cell.state, cell.subject.name) for cell in cells if cell.subject.aspect is Aspect.LOG and cell.failures
+        }
+        stops = [stop for stop in self.stops.values() if isinstance(stop, WorkerStop)]
+        if not self.jobs.deliveries:
+            return None
+        return audit_of(with_doubts(self.jobs.deliveries, erring), stops, self._accepted)
+
+    def close(self) -> None:
+        self._brokers.close()
+
+    def _untested_jobs(self) -> Iterator[tuple[str, Sequence[State], str]]:
+        """Yield the services whose jobs were not tested, with the states and the reason."""
+        swept = [state for state in self._periods if state is not State.WORKER_STOP]
+        for name, problem in self._brokers.problems.items():
+            yield name, swept, f"the queues of {name} were not read: {problem}"
+        changed = {*self._release.changes, *self._release.added}
+        producers = {self.jobs.producer_of(each) for each in self.jobs.deliveries}
+        if names := listed(sorted(self.roles.unobserved & changed - producers)):
+            reason = f"{names} took no job from Redis or RabbitMQ: jobs in a database or another broker are not counted"
+            yield names, swept, reason
+        if names := listed(sorted(self.jobs.workers.difference(self.active_workers(), self.roles.both))):
+            yield names, swept, f"the Locust file caused no job for {names}: add a task that does"
+        idle = defaultdict(list)
+        for state in swept[1:] if not self.queues.stalled else ():
+            for name in self._idle_in(state):
+                idle[name].append(state)
+        for name, states in idle.items():
+            yield name, states, f"{name} took no job {', nor '.join(state.description for state in states)}"
+
+    def _idle_in(self, state: State) -> set[str]:
+        """Return the workers that had jobs in the control, and none in this state in its intended version."""
+        deliveries = self.jobs.deliveries
+        # The old web service has no jobs for a worker that only the new one uses.
+        models = (State.OLD,) if state.has_old_server else (State.OLD, State.NEW)
+        expected = {each.service for each in deliveries if each.state in models} & self.roles.workers
+        return expected - {each.service for each in deliveries if each.state is state and each.is_intended_in(state)}
+
+    def _wait_for_jobs(self, state: State, since: float, ended: float) -> Queues:
+        def look() -> Done[None] | NotYet:
+            return self._have_ended(state, since, ended)
+
+        with contextlib.suppress(DeadlineExceeded):
+            wait_until(look, what="the workers", timeout=_START_SECONDS, interval=_POLL_SECONDS)
+        time.sleep(LOG_DELAY_SECONDS)
+        self.jobs.refresh()
+        return self._brokers.queues(is_final=True)
+
+    def _have_ended(self, state: State, since: float, ended: float) -> Done[None] | NotYet:
+        waited = clock.now() - ended
+        queues = self._brokers.queues()
+        lacking = self.queues.lacking(queues)
+        if lacking and (waited < _CONSUMER_SECONDS or is_any_busy(self.roles.containers())):
+            return NotYet(f"nothing consumes the queue {lacking[0].name}")
+        self.jobs.refresh()
+        own = [each for each in self._of_sweep(state, since, ended) if each.is_due]
+        waiting = {QueueName(each.broker, each.job.queue) for each in own if each.fate is Fate.WAITING}
+        # RabbitMQ shows a single job only when it delivers it.
+        waiting |= {name for name, queue in queues.items() if queue.waiting and name.service in self._brokers.pushing}
+        backlogs = [name.name for name in waiting if name in queues and queues[name].is_consumed]
+        if waited < _BACKLOG_SECONDS and (backlogs or any(map(_may_be_running, own))):
+            return NotYet("jobs are waiting or running")
+        if waited < JOB_SECONDS and self.roles.unobserved:
+            return NotYet("jobs that no broker shows may be running")
+        self._backlogs |= dict.fromkeys((name, state) for name in backlogs)
+        return Done(None)
+
+    def _of_sweep(self, state: State, since: float, ended: float) -> list[Delivery]:
+        """Return the jobs from the time of a sweep, and those that the workers have enqueued soon after it."""
+        own = []
+        for each in self.jobs.deliveries:
+            follows_job = self.jobs.producer_of(each) in self.roles.workers
+            if since <= each.job.enqueued <= ended + (JOB_SECONDS if follows_job else 0) and each.is_intended_in(state):
+                own.append(each)
+        return own
+
+    def _state_at(self, moment: float) -> State:
+        for state, (began, ended) in self._periods.items():
+            if began <= moment <= ended:
+                return state
+        return self._state_of_stack(moment) or State.AFTER_LOAD
+
+
+def _span(delivery: Delivery) -> tuple[float, float]:
+    """Return when a job began to run, and when it or else its worker ended, as far as that is known."""
+    began = delivery.job.taken or delivery.job.enqueued
+    worker_ended = delivery.worker.ended if delivery.worker else math.inf
+    return began, delivery.ended or worker_ended
+
+
+def _may_be_running(delivery: Delivery) -> bool:
+    if delivery.fate is Fate.UNKNOWN and not delivery.ended:
+        return clock.now() < delivery.job.taken + JOB_SECONDS
+    return delivery.fate is Fate.RUNNING

@@ -1,0 +1,172 @@
+"""Connects a load to the sweeps of its first release, or says why it has none."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+from collections.abc import Iterator
+from typing import cast
+
+from msgspec import structs
+
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.release.observations import Aspect
+from pytest_swarm.analysis.audits.release.services import ServicesAudit
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.analysis.audits.release.sweeps import NO_BUDGET, SweepAudit
+from pytest_swarm.checks.schema.check import SchemaCheck
+from pytest_swarm.checks.shutdown.check import TURNED_OFF, ShutdownCheck
+from pytest_swarm.checks.sweeps.early_failures import without_early_failures
+from pytest_swarm.checks.sweeps.fault_guard import Disturbed
+from pytest_swarm.checks.sweeps.files import LocustFiles
+from pytest_swarm.checks.sweeps.old_file import OldFile, old_project
+from pytest_swarm.checks.sweeps.problems import SweepExplainer
+from pytest_swarm.checks.sweeps.sweeps import ReleaseSweeps, sweep_errors
+from pytest_swarm.checks.sweeps.tables import TableGrowth
+from pytest_swarm.load.launcher import has_local_network
+from pytest_swarm.load.user_file import UserFileGenerator
+from pytest_swarm.measure.check import Check, EndedLoad
+from pytest_swarm.measure.result import MeasureConfig, Observation
+from pytest_swarm.measure.service_load import ServiceLoad
+from pytest_swarm.measure.service_observers import ServiceObservers
+from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.stack.release import Release
+from swarm_loadgen.ids import without_ids
+
+
+class SweepsCheck(Check):
+    """The sweeps of one load with a Locust file. They count rows through the schema check."""
+
+    explainers = (SweepExplainer(),)
+
+    _load: ServiceLoad  # set by `during_load`
+
+    def __init__(self, schema: SchemaCheck, shutdown: ShutdownCheck | None) -> None:
+        self._schema = schema
+        self._stop_obstacle = TURNED_OFF if shutdown is not None and shutdown.is_turned_off else ""
+        self._old_file: OldFile | None = None
+        self._limits: list[str] = []
+        self._release: Release | None = None
+        self._sweeps: ReleaseSweeps | None = None
+        self._not_swept = ""
+        self._interruption = ""
+
+    @contextlib.contextmanager
+    def during_load(self, load: ServiceLoad, observers: ServiceObservers) -> Iterator[None]:
+        self._load = load
+        try:
+            self._start_old_file()
+            yield
+        finally:
+            self._close()
+
+    def on_state(self, release: Release, state: State) -> bool:
+        if not self._is_wanted:
+            self._not_swept = NO_BUDGET if self._load.workload.sweep else ""
+            return False
+        if self._release is None:
+            self._release = release
+            self._begin(release)
+        if release is not self._release:
+            self._limits.append("only the first release of the load was swept")
+            return False
+        if self._sweeps is None or state is State.OLD:
+            return False
+        with self._generator.outside_duration():
+            self._sweeps.sweep(state)
+        # A limit means that a Locust file was not swept.
+        return not self._limits and not self._schema.may_break_old_version() and self._sweeps.has_passed(state)
+
+    def after_users(self) -> None:
+        if self._sweeps is not None:
+            self._sweeps.sweep_mixes()
+            self._sweeps.stop_workers(self._stop_obstacle)
+        self._close()
+
+    def before_diagnosis(self, ended: EndedLoad) -> EndedLoad:
+        audit = self._audit()
+        if audit is None:
+            return ended
+        if audit.early_failures:
+            output = without_early_failures(ended.output, audit.early_failures, ended.operations)
+            ended = dataclasses.replace(ended, output=output, ledger=ended.ledger_of(output))
+        rows = self._sweeps.rows if self._sweeps else ()
+        return dataclasses.replace(ended.with_audits(Audits(sweeps=audit)), swept=audit.causes(), rows=rows)
+
+    def before_verdict(self, observed: Observation, config: MeasureConfig) -> Observation:
+        audits = observed.audits
+        if audits.sweeps is None or audits.services is None:
+            return observed
+        return observed.with_audits(Audits(sweeps=_without_quoted_errors(audits.sweeps, audits.services)))
+
+    def _start_old_file(self) -> None:
+        """Start the old version's Locust file before the load, because its listeners may reset the application."""
+        load = self._load
+        old_tree = load.swarm.stack_facts[load.service.deployment.stack].old_tree
+        if not (self._is_wanted and old_tree and has_local_network(load.swarm)):
+            return
+        if (project := old_project(load.workload, old_tree)) is None:
+            return
+        proxied = load.service.published_ports if load.is_proxied else []
+        self._old_file = OldFile(load.swarm, f"{load.config.name}-old", project, load.workload, load.entrance, proxied)
+        try:
+            self._old_file.start()
+        except sweep_errors() as error:
+            self._limits.append(f"the old version's Locust file did not run, so old clients were not tested: {error}")
+            self._close()
+
+    def _audit(self) -> SweepAudit | None:
+        """Return the sweeps' audit, or None if none was due."""
+        if self._sweeps is not None:
+            return self._sweeps.audit(list(dict.fromkeys(self._limits)))
+        if self._not_swept:
+            return SweepAudit(not_swept=self._not_swept, interruption=self._interruption)
+        if self._load.workload.assets:
+            return SweepAudit(not_swept="their assets are tested only in the release of a stack, under a loss budget")
+        return None
+
+    def _close(self) -> None:
+        if self._sweeps is not None:
+            self._sweeps.close()
+        old_file = self._old_file
+        self._old_file = None
+        if old_file is not None:
+            old_file.stop()
+
+    @property
+    def _is_wanted(self) -> bool:
+        return self._load.workload.sweep and bool(self._load.config.budget.limits)
+
+    @property
+    def _generator(self) -> UserFileGenerator:
+        return cast(UserFileGenerator, self._load.generator)
+
+    def _begin(self, release: Release) -> None:
+        swarm = self._load.swarm
+        if not has_local_network(swarm):
+            self._not_swept = "that is done only on a disposable cluster"
+            return
+        old = self._old_file.channel if self._old_file else None
+        files = LocustFiles(self._generator.sweeps, old, swarm.confidential)
+        try:
+            with self._generator.outside_duration(), contextlib.ExitStack() as on_failure:
+                sweeps = ReleaseSweeps(swarm, release, self._load, files, TableGrowth(self._schema.row_counts))
+                on_failure.callback(sweeps.close)
+                sweeps.control()
+                on_failure.pop_all()
+        except sweep_errors() as error:
+            self._not_swept = one_line(error)
+            self._interruption = "" if isinstance(error, Disturbed) else self._not_swept
+            return
+        self._sweeps = sweeps
+
+
+def _without_quoted_errors(sweeps: SweepAudit, services: ServicesAudit) -> SweepAudit:
+    """Drop the warnings of logged errors that the problem of a lost request or of a crash already quotes."""
+    quoted = set(map(without_ids, services.quoted_lines()))
+    others = []
+    for cell in sweeps.suspects:
+        is_quoted = cell.subject.aspect is Aspect.LOG and without_ids(cell.example.text) in quoted
+        if not is_quoted:
+            others.append(cell)
+    return structs.replace(sweeps, suspects=tuple(others))

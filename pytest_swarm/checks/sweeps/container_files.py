@@ -1,0 +1,58 @@
+"""Observes the files that the old containers write outside their volumes, which an update deletes."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterable, Mapping, Sequence
+from pathlib import PurePosixPath
+
+from pytest_swarm.checks.jobs.containers import WorkerContainer
+from pytest_swarm.cluster.services.submission import api_errors
+from swarm_loadgen.ids import is_id
+
+_ADDED = 1  # a kind of change in the Engine API
+_MAX_FILES = 10_000
+
+
+class ContainerFiles:
+    """Finds the files that a sweep writes inside the containers.
+
+    Call `begin` and `end` around a sweep of the old version, so that the files of its start do not count.
+    """
+
+    def __init__(self, containers: Mapping[str, Sequence[WorkerContainer]]) -> None:
+        self._containers = containers
+        self._written: dict[str, str] = {}
+        """The service of each path."""
+
+    def begin(self) -> None:
+        self._written = self._added()
+
+    def end(self) -> None:
+        new = [(path, service) for path, service in self._added().items() if path not in self._written]
+        self._written = dict(new[:_MAX_FILES])
+
+    @property
+    def folders(self) -> list[str]:
+        return sorted({str(PurePosixPath(path).parent) for path in self._written})
+
+    def folder_of(self, url_path: str, logged: Iterable[str]) -> tuple[str, str] | None:
+        """Return the service and the folder of a file that this URL's name or id, or a logged error, refers to."""
+        url = PurePosixPath(url_path)
+        names = {url.stem, *filter(is_id, url.parts)}
+        words = {word.strip("'\"`:,()") for line in logged for word in line.split()}
+        for path, service in self._written.items():
+            file = PurePosixPath(path)
+            if file.stem in names or path in words:
+                return service, str(file.parent)
+        return None
+
+    def _added(self) -> dict[str, str]:
+        added: dict[str, str] = {}
+        for service, containers in self._containers.items():
+            for container in containers:
+                # Without the list, a vanished URL is still reported, only without this cause.
+                with contextlib.suppress(*api_errors()):
+                    changes = container.node.client.api.diff(container.id) or ()
+                    added |= {change["Path"]: service for change in changes if change["Kind"] == _ADDED}
+        return added

@@ -1,0 +1,144 @@
+"""Sets up the mixes of old and new services after the load, with private copies beside the stack's own tasks."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+from collections.abc import Collection, Iterator, Mapping
+
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.checks.sweeps.plan import Mix, Tiers
+from pytest_swarm.checks.sweeps.service_roles import listens
+from pytest_swarm.cluster.local import Cluster
+from pytest_swarm.cluster.services.conditions import is_running
+from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.cluster.services.service_copy import code_of, has_overlap
+from pytest_swarm.cluster.services.service_spec import Spec
+from pytest_swarm.load.node_targets import published_port
+from pytest_swarm.stack.client.versions import START_SECONDS, CopyFailed, Probe, public_origin
+from pytest_swarm.stack.copies import RequestPath, SwarmCopy, request_path
+from pytest_swarm.stack.release import Release
+
+
+class Mixes:
+    """Call `find_tiers` first. The methods raise CopyFailed, and the engine's errors. The caller closes it."""
+
+    def __init__(
+        self, cluster: Cluster, release: Release, measured: Service, entrance: Service, workload: LoadSettings
+    ) -> None:
+        self._cluster = cluster
+        self._release = release
+        self._measured = measured
+        self._entrance = entrance
+        self._workload = workload
+        self._path: RequestPath | None = None
+        self._specs: dict[str, Spec] = {}
+        """By service, the version that the stack does not run."""
+        self._servers: dict[Mix, SwarmCopy] = {}
+        self._spare: SwarmCopy | None = None
+        self.left_out: list[str] = []
+        """The changed services that are neither HTTP servers nor workers."""
+
+    def find_tiers(self, known_workers: Collection[str], *, is_rolled_back: bool, is_held: bool) -> Tiers:
+        release = self._release
+        self._specs = {}
+        for name, change in release.changes.items():
+            own, other = (change.old_spec, change.new_spec) if is_rolled_back else (change.new_spec, change.old_spec)
+            if name not in release.services or code_of(change.service.inspect()["Spec"]) != code_of(own):
+                raise CopyFailed(f"the test has changed {name} again after the release")
+            if code_of(own) != code_of(other):
+                self._specs[name] = other
+        others = [name for name in self._specs if name not in known_workers]
+        servers = [name for name in others if listens(self._cluster, release.services[name])]
+        workers = [name for name in self._specs if name not in servers and self._is_running(name)]
+        on_path = self._on_path(servers, known_workers)
+        self.left_out = [name for name in servers if name not in on_path]
+        web = [name for name in on_path if release.services[name] in (self._entrance, self._measured)] or on_path
+        # A proxy stores nothing, so its overlap does not matter.
+        storing = [name for name in on_path if release.services[name] is not self._entrance] or on_path
+        return Tiers(
+            web=tuple(web),
+            back_ends=tuple(name for name in on_path if name not in web),
+            workers=tuple(workers),
+            overlapping=[name for name in storing if is_held or has_overlap(release.changes[name].new_spec)],
+        )
+
+    def start_spare(self, known_workers: Collection[str]) -> None:
+        """Start the old servers before an update that may migrate, after which they may refuse to start."""
+        tiers = self.find_tiers(
+            known_workers, is_rolled_back=True, is_held=False
+        )  # the stack still runs the old version
+        # Without an overlap, the application may not tolerate a second task.
+        if self._path is not None and tiers.overlapping:
+            self._spare = SwarmCopy(self._path, f"a copy of {tiers.web[0]}", is_new=False)
+            self._spare.start()
+            self._await(self._spare)
+
+    def use_spare(self, mix: Mix) -> bool:
+        """Let the copy from before the update serve this mix. Return whether it can."""
+        if self._spare is None or mix.state is not State.OLD_WEB:
+            return False
+        self._servers[mix] = self._spare
+        self._spare = None
+        return True
+
+    def check(self, mix: Mix) -> None:
+        """Raise CopyFailed if a copied server of the running mix has ended."""
+        if mix in self._servers:
+            self._servers[mix].check()
+
+    def start_servers(self, mix: Mix) -> None:
+        """Create those copies of a mix that may start early, without waiting. A worker would take jobs at once."""
+        if mix.servers and mix not in self._servers:
+            assert self._path is not None
+            path = dataclasses.replace(self._path, new_specs=self._by_full_name(mix.servers))
+            self._servers[mix] = SwarmCopy(path, f"a copy of {mix.servers[0]}", is_new=True)
+            self._servers[mix].start()
+
+    def worker_specs(self, mix: Mix) -> dict[str, Spec]:
+        return {name: self._specs[name] for name in mix.workers}
+
+    @contextlib.contextmanager
+    def running(self, mix: Mix) -> Iterator[str]:
+        """Yield the address of the copied entrance, or "" for the stack's own."""
+        with contextlib.ExitStack() as state:
+            state.callback(self._remove, mix)
+            self.start_servers(mix)
+            copy = self._servers.get(mix)
+            if copy is None:
+                yield ""
+                return
+            self._await(copy)
+            yield copy.address
+            if not copy.was_reached():
+                raise CopyFailed(f"{self._entrance.name} sent no request to the copy of {mix.servers[0]}")
+
+    def close(self) -> None:
+        if self._spare is not None:
+            self._spare.close()
+            self._spare = None
+        while self._servers:
+            self._servers.popitem()[1].close()
+
+    def _await(self, copy: SwarmCopy) -> None:
+        origin = public_origin(self._workload, published_port(self._entrance, self._workload.port))
+        copy.ready(Probe.of_origin(origin), START_SECONDS)
+
+    def _is_running(self, name: str) -> bool:
+        return any(map(is_running, self._release.services[name].tasks()))
+
+    def _on_path(self, servers: list[str], workers: Collection[str]) -> list[str]:
+        stack = [service for name, service in self._release.services.items() if name not in workers]
+        changed = self._by_full_name(tuple(servers))
+        if not changed:
+            return []
+        self._path = request_path(self._cluster, stack, self._entrance, self._measured, changed, self._workload)
+        return [name for name in servers if self._release.services[name] in self._path.services]
+
+    def _by_full_name(self, names: tuple[str, ...]) -> Mapping[str, Spec]:
+        return {self._release.services[name].name: self._specs[name] for name in names}
+
+    def _remove(self, mix: Mix) -> None:
+        if copy := self._servers.pop(mix, None):
+            copy.close()

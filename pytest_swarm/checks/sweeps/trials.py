@@ -1,0 +1,210 @@
+"""Sweeps one state of a release at a time into the table, and repeats it while the judge needs more attempts."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from pytest_swarm.analysis.audits.release.observations import (
+    UNSERVED,
+    Aspect,
+    Cell,
+    Judgment,
+    Row,
+    Subject,
+    Weight,
+    gap,
+)
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.checks.sweeps.background import SWEEPS_BESIDE_PAUSED, BackgroundWork
+from pytest_swarm.checks.sweeps.files import LocustFiles
+from pytest_swarm.checks.sweeps.judge import judge
+from pytest_swarm.checks.sweeps.stack_logs import Attempt, StackLogs
+from pytest_swarm.load.sweep_channel import SweepFailed
+from pytest_swarm.runtime import clock
+from pytest_swarm.stack.client.versions import LOG_DELAY_SECONDS
+from swarm_loadgen.record import ClientRecord
+
+MAX_SECONDS = 600.0
+"""No further sweep of a release begins after they have taken this long."""
+_MAX_REPETITIONS = 20
+_REPEAT_SECONDS = 45.0
+_ASSURED_REPETITIONS = 4
+"""These confirm a constant failure, so they run however long they take."""
+_PAUSE_SECONDS = 0.3
+"""Between repetitions, so that one hiccup does not fail them all."""
+_ROUTE_SECONDS = 1.0
+_OF_A_SWEEP = (Aspect.STATUS, Aspect.TASK, Aspect.LOG, Aspect.JOB)
+_OF_A_REVISIT = (Aspect.URL, Aspect.ASSET)
+
+
+class Setting(NamedTuple):
+    """How a mix differs from a state of the stack itself."""
+
+    target: str = ""
+    """The address of the copy that receives the requests."""
+    has_overlap: bool = True
+    release_locks: Callable[[], None] = lambda: None
+    check_copies: Callable[[], None] = lambda: None
+
+
+_LIVE = Setting()
+
+
+class Trials:
+    """Sweeps each state until its cells are decided, and collects the rows. The methods raise SweepFailed."""
+
+    def __init__(self, files: LocustFiles, logs: StackLogs, background: BackgroundWork) -> None:
+        self.rows: list[Row] = []
+        self.seconds = 0.0
+        self.refusals: dict[int, Row] = {}
+        """URLs from before the release that now get a client error. A task may have deleted what they name."""
+        self._files = files
+        self._logs = logs
+        self._background = background
+        self._began = 0.0
+
+    @contextlib.contextmanager
+    def timed(self) -> Iterator[None]:
+        self._began = time.monotonic()
+        try:
+            yield
+        finally:
+            self.seconds += time.monotonic() - self._began
+
+    def cells(self, state: State) -> list[Cell]:
+        return [cell for cell in judge(self.rows) if cell.state is state]
+
+    def successful_tasks(self, state: State) -> set[str]:
+        cells = self.cells(state)
+        return {cell.subject.task for cell in cells if cell.subject.aspect is Aspect.STATUS and not cell.symptom} - {""}
+
+    def control(self, of_load: Sequence[ClientRecord], between: Callable[[], None], *, status_only: bool) -> None:
+        """Learn what is normal from two sweeps of the old version, and from the load so far."""
+        with self._background.watching(State.OLD):
+            first = self._files.warm_up()
+            between()
+            self.rows += self._files.learn(first, of_load, status_only=status_only)
+            self.rows += self._background.settle(State.OLD, 0.0)
+        self.rows += self._logs.observe(Attempt(State.OLD, 0.0))
+
+    def control_again(self, state: State) -> None:
+        """Sweep the stack once more: the `on_stop` of the load's users may have ended sessions, or deleted data."""
+        since = clock.now()
+        rows = self._files.sweep(state)
+        # A server error or a failed job is no consequence of that, so it excuses nothing in the mixes.
+        rejected = {row for row in rows if row.failures and row.example.status < 500 and row.symptom != UNSERVED}
+        logged = self._logs.observe(Attempt(state, since))
+        if rejected:
+            rejected.update(row for row in logged if row.failures and not row.subject.is_worker)
+        for row in (*rows, *logged):
+            self.rows.append(replace(row, state=State.AFTER_LOAD, weight=Weight.HINT) if row in rejected else row)
+
+    def sweep(self, state: State, since: float, setting: Setting = _LIVE) -> None:
+        """Sweep a state that began at `since`. Whole users repeat, because a task may depend on earlier ones."""
+        with self._background.watching(state):
+            for count in range(1, SWEEPS_BESIDE_PAUSED + 1):
+                began = clock.now()
+                self._attempt(state, since, setting, awaits_jobs=True)
+                if not self._background.needs_more_jobs(state, began, count):
+                    break
+                since = clock.now()
+            for open_cells in self._repetitions(state, _OF_A_SWEEP):
+                if any(cell.subject.task and cell.failures == cell.attempts for cell in open_cells):
+                    setting.release_locks()
+                # The last attempt may have left jobs, but the first one has shown how those end.
+                awaits_jobs = any(cell.subject.is_worker for cell in open_cells)
+                self._attempt(state, clock.now(), setting, awaits_jobs=awaits_jobs)
+        self._append(self._gaps(state), setting)
+
+    def revisit(self, state: State) -> None:
+        """Request the control's URLs and assets again."""
+        refused = self._revisit(state)
+        if refused:  # one refusal may be a hiccup
+            time.sleep(_PAUSE_SECONDS)
+            again = self._revisit(state)
+            self.refusals = {number: refused[number] for number in refused if number in again} | self.refusals
+            self.rows += [refusal for number, refusal in (refused | again).items() if number not in self.refusals]
+        for _ in self._repetitions(state, _OF_A_REVISIT):
+            self._revisit(state)
+
+    def try_refusals_on_old(self, state: State, target: str = "") -> None:
+        """Request the URLs that the new version refused from the old version."""
+        served = self._files.revisit(state, target).served if self.refusals else ()
+        for number, refusal in list(self.refusals.items()):
+            # If the old version still serves the URL, the data is there, and the new version is at fault.
+            if refusal.state is State.NEW and number in served:
+                self.confirm_refusal(number)
+
+    def confirm_refusal(self, number: int) -> None:
+        self.rows.append(replace(self.refusals.pop(number), weight=Weight.PROOF))
+
+    def discard(self, state: State, since: int) -> None:
+        """Forget the sweep of this state, whose first row has the index `since`."""
+        self.rows[since:] = [row for row in self.rows[since:] if row.state.is_step]
+        self.refusals = {number: row for number, row in self.refusals.items() if row.state is not state}
+        self._files.responses.discard(state)
+        self._background.discard(state)
+
+    def _repetitions(self, state: State, aspects: Collection[Aspect]) -> Iterator[list[Cell]]:
+        """Yield the undecided cells before each further attempt."""
+        deadline = time.monotonic() + _REPEAT_SECONDS
+        for count in range(_MAX_REPETITIONS):
+            open_cells = [cell for cell in self.cells(state) if cell.is_open and cell.subject.aspect in aspects]
+            if not open_cells or (count >= _ASSURED_REPETITIONS and time.monotonic() > deadline):
+                return
+            time.sleep(_ROUTE_SECONDS if any(cell.symptom == UNSERVED for cell in open_cells) else _PAUSE_SECONDS)
+            yield open_cells
+
+    def _attempt(self, state: State, since: float, setting: Setting, *, awaits_jobs: bool) -> None:
+        if self.seconds + time.monotonic() - self._began > MAX_SECONDS:
+            raise SweepFailed(f"the sweeps had taken {MAX_SECONDS:g} s")
+        began = clock.now()
+        rows = self._files.sweep(state, setting.target)
+        # Unserved requests that come and go belong to a start or a stop, which the load counts.
+        if any(cell.symptom == UNSERVED and cell.failures < cell.attempts for cell in self.cells(state)):
+            rows = [replace(row, weight=Weight.HINT) if row.symptom == UNSERVED else row for row in rows]
+        self._append(rows, setting)
+        if awaits_jobs:
+            self.rows += self._background.settle(state, began)
+        else:
+            time.sleep(LOG_DELAY_SECONDS)
+        self._append(self._logs.observe(Attempt(state, since, any(row.failures for row in rows))), setting)
+        setting.check_copies()
+
+    def _revisit(self, state: State) -> dict[int, Row]:
+        since = clock.now()
+        found = self._files.revisit(state)
+        self.rows += found.rows
+        failed = {row.subject.aspect for row in found.rows if row.failures}
+        if found.has_errors:
+            time.sleep(LOG_DELAY_SECONDS)
+            has_crashes = Aspect.URL in failed
+            self.rows += self._logs.observe(Attempt(state, since, has_crashes, expects_errors=not has_crashes))
+        return found.refusals
+
+    def _append(self, rows: Iterable[Row], setting: Setting) -> None:
+        for row in rows:
+            # Jobs wait in their queue, so they meet the other version even if the servers never overlap.
+            if not setting.has_overlap and row.state.is_mix and not row.subject.is_worker:
+                row = replace(row, subject=replace(row.subject, lacks_overlap=True))
+            self.rows.append(row)
+
+    def _gaps(self, state: State) -> Iterator[Row]:
+        """Yield a row for each planned task that has neither succeeded nor failed."""
+        files = self._files
+        successful = self.successful_tasks(state)
+        failed = [cell for cell in self.cells(state) if cell.judgment is Judgment.FAILED and cell.subject.task]
+        if failed and not successful and all(cell.symptom == UNSERVED for cell in failed):
+            # The load's losses have the cause.
+            yield gap(state, Subject(Aspect.STATE), f"no request reached the application: {failed[0].what}")
+            return
+        judged = successful.union(cell.subject.task for cell in failed)
+        for task in files.tasks:
+            if files.applies(task, state) and task not in judged:
+                reason = files.why_not_judged(task) or f"none of its requests succeeded {state.description}"
+                yield gap(state, Subject(Aspect.TASK, task, task), reason)

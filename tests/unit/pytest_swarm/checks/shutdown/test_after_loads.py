@@ -1,0 +1,274 @@
+"""Which version of which service is tested after a load, and what the verdict then says."""
+
+from __future__ import annotations
+
+import dataclasses
+import re
+from types import SimpleNamespace
+
+import pytest
+
+from pytest_swarm import Result, ShutdownAudit
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.downtime import DowntimeAudit, ServiceDowntime
+from pytest_swarm.analysis.audits.shutdown import ShutdownFault, TaskStop
+from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.analysis.causes.causes import Cause, LossCause
+from pytest_swarm.analysis.task_lifetimes import Transition
+from pytest_swarm.checks.shutdown import after_loads as shutdown
+from pytest_swarm.checks.shutdown.check import add_audit
+from pytest_swarm.checks.shutdown.reach import Clients
+from pytest_swarm.cluster.services.service_spec import Deployment
+from tests.unit.pytest_swarm.rollouts import STARTED, books, load_run
+
+FAULT = ShutdownFault(code="exits-at-once", title="the server exits", seen="", cost="", fix="Wait.")
+STOP = TaskStop(signal="SIGTERM", exit_seconds=0.1, exit_code=0, was_killed=False, abandoned=0, completed=9, rejected=0)
+BEFORE, DURING, LATER = STARTED - 10, STARTED + 3, STARTED + 60
+CLIENTS = {"metered": Clients.NONE, "proxied": Clients.WITHOUT_KEEP_ALIVE}
+SOCKETS = {"web": "0: 00000000:0050 00000000:0000 0A", "db": "0: 00000000:1538 00000000:0000 0A", "worker": "sl"}
+
+
+class FakeService:
+    """Runs one task after another: each is an image, and when it started."""
+
+    is_declared_one_shot = False
+    published_ports = (80,)
+
+    def __init__(self, name: str, *history: tuple[str, float]) -> None:
+        self.name = name
+        self.deployment = Deployment(history[0][0], name, publish={80: 80})
+        self.transitions = []
+        self._tasks = []
+        for number, (image, started) in enumerate(history):
+            self._tasks.append({"ID": str(number), "ServiceID": name, "Spec": {"ContainerSpec": {"Image": image}}})
+            if number:
+                self.transitions.append(Transition(started, str(number - 1), 1, "n1", "shutdown", "shutdown"))
+            self.transitions.append(Transition(started, str(number), 1, "n1", "running", "running"))
+
+    def tasks(self) -> list[dict]:
+        return self._tasks
+
+    def inspect(self) -> dict:
+        return {"Spec": {"TaskTemplate": self._tasks[-1]["Spec"]}}
+
+
+@pytest.fixture
+def faulty(monkeypatch: pytest.MonkeyPatch) -> set[str]:
+    """The images whose fabricated check fails."""
+    images: set[str] = set()
+
+    def check(swarm: object, subject, traffic: object) -> SimpleNamespace:
+        image = subject.spec["TaskTemplate"]["ContainerSpec"]["Image"]
+        found = {"fault": FAULT, "abandoned": 1} if image in images else {}
+        audit = ShutdownAudit(service=subject.service.name, image=image, is_own_request=True, stops=(STOP,), **found)
+        return SimpleNamespace(run=lambda: audit)
+
+    monkeypatch.setattr(shutdown, "ShutdownTrial", check)
+    monkeypatch.setattr(shutdown, "clients_of", lambda _, __, service, ___: CLIENTS.get(service.name, Clients.ANY))
+    monkeypatch.setattr(shutdown, "listens", lambda *_: True)
+    monkeypatch.setattr(shutdown, "is_running", lambda _: True)
+    monkeypatch.setattr(shutdown, "socket_tables", lambda _, task: SOCKETS.get(task["ServiceID"], SOCKETS["web"]))
+    return images
+
+
+def update(fates: dict[int, str] | None = None) -> Result:
+    ledger, operation = books(60, fates)
+    return load_run(ledger, [operation])
+
+
+def checked(result: Result, measured: FakeService, *others: FakeService, **keywords: object) -> Result:
+    swarm = SimpleNamespace(services=[*others, measured], network="network", nodes=[SimpleNamespace(address="n1")])
+    return add_audit(result, shutdown.ShutdownAfterLoads(swarm).audit_of(result, measured, measured, **keywords))
+
+
+@pytest.mark.parametrize(
+    ("history", "tested"),
+    [
+        ([("web:2", DURING)], "web:2"),
+        ([("web:2", DURING), ("web:1", DURING + 1)], "web:2"),
+        ([("web:2", DURING), ("web:3", LATER)], "web:2"),
+        ([("web:1", DURING)], "web:1"),
+    ],
+    ids=["update", "rolled back", "updated again later", "forced update"],
+)
+def test_the_version_that_the_load_introduced_is_tested(faulty: set[str], history: list, tested: str) -> None:
+    web = FakeService("web", ("web:1", BEFORE), *history)
+
+    assert checked(update(), web).audits.shutdown.image == tested
+
+
+@pytest.mark.parametrize(
+    ("target", "budget", "may_stop_tasks", "may_begin_with_copy"),
+    [
+        (shutdown.StopTarget.TASK, {}, True, False),
+        (shutdown.StopTarget.TASK_OR_COPY, {}, True, True),
+        (shutdown.StopTarget.COPY, {}, False, True),
+        (shutdown.StopTarget.TASK, {"abandoned": 0}, True, True),
+        (shutdown.StopTarget.COPY, {"abandoned": 0}, True, True),
+    ],
+)
+def test_the_target_decides_what_is_stopped_unless_the_budget_needs_the_check(
+    monkeypatch: pytest.MonkeyPatch,
+    target: shutdown.StopTarget,
+    budget: dict[str, int],
+    may_stop_tasks: bool,
+    may_begin_with_copy: bool,
+) -> None:
+    permissions = []
+
+    def check(swarm: object, subject, traffic: object) -> SimpleNamespace:
+        permissions.append((subject.may_stop_tasks, subject.may_begin_with_copy))
+        return SimpleNamespace(run=lambda: ShutdownAudit(service="web"))
+
+    monkeypatch.setattr(shutdown, "ShutdownTrial", check)
+    result = update()
+    result = dataclasses.replace(result, config=dataclasses.replace(result.config, budget=Budget.of(budget)))
+
+    checked(result, FakeService("web", ("web:1", BEFORE), ("web:2", DURING)), target=target)
+
+    assert permissions == [(may_stop_tasks, may_begin_with_copy)]
+
+
+def test_an_obstacle_is_reported_instead_of_a_check(faulty: set[str]) -> None:
+    web = FakeService("web", ("web:1", BEFORE), ("web:2", DURING))
+
+    assert checked(update(), web, obstacle="it failed").audits.shutdown == ShutdownAudit(
+        service="web", not_tested="it failed"
+    )
+
+
+def test_nothing_is_tested_without_a_change_or_after_a_mere_fault(faulty: set[str]) -> None:
+    killed = dataclasses.replace(update().operations[0], is_fault=True)
+    restarted = FakeService("web", ("web:1", BEFORE), ("web:1", DURING))
+
+    assert checked(update(), FakeService("web", ("web:1", BEFORE))).audits.shutdown is None
+    assert checked(dataclasses.replace(update(), operations=(killed,)), restarted).audits.shutdown is None
+
+
+def updated(name: str) -> FakeService:
+    return FakeService(name, (f"{name}:1", BEFORE), (f"{name}:2", DURING))
+
+
+def under_budget() -> Result:
+    result = update()
+    return dataclasses.replace(result, config=dataclasses.replace(result.config, budget=Budget.of({"abandoned": 0})))
+
+
+def test_only_the_changed_services_are_tested(faulty: set[str]) -> None:
+    audit = checked(update(), FakeService("web", ("web:1", BEFORE)), updated("api")).audits.shutdown
+
+    assert (audit.image, audit.others) == ("api:2", ())
+
+
+@pytest.mark.parametrize("names", [[], ["api"], ["web", "api"]])
+def test_each_changed_server_is_tested_and_a_worker_is_named(faulty: set[str], names: list[str]) -> None:
+    faulty |= {f"{name}:2" for name in names}
+
+    result = checked(under_budget(), updated("web"), updated("worker"), updated("api"))
+
+    assert result.audits.metrics()["abandoned"] == len(names)
+    assert result.audits.shutdown.other_services == ("worker",)
+    assert sorted(re.findall(r"\d\. The shutdown of (\w+) abandons", result.explain())) == sorted(names)
+    if not names:
+        assert "shutdown of worker was not tested: it accepts no connections" in " ".join(result.explain().split())
+
+
+@pytest.mark.parametrize("name", ["worker", "db", "flower", "metered"])
+def test_if_no_server_changes_the_measured_service_meets_the_budget(faulty: set[str], name: str) -> None:
+    result = checked(under_budget(), FakeService("web", ("web:1", BEFORE)), updated(name))
+
+    assert (result.audits.shutdown.image, result.broken) == ("web:1", [])
+
+
+@pytest.mark.parametrize(("images", "is_the_fix"), [({"web:1"}, True), ({"web:1", "web:2"}, False), (set(), False)])
+def test_a_release_is_the_fix_if_only_the_old_version_fails(faulty: set[str], images: set, is_the_fix: bool) -> None:
+    faulty |= images
+    result = update({30: "closed-early"})
+    cause = LossCause(
+        Cause.STOPPED_BUSY, 1, (), "Stop gracefully.", losses=result.ledger.losses, stopped_images=("web:1",)
+    )
+    web = FakeService("web", ("web:1", BEFORE), ("web:2", DURING))
+
+    result = checked(dataclasses.replace(result, causes=(cause,)), web)
+
+    assert ("This release is the fix" in result.explain()) is is_the_fix
+    assert ("Stop gracefully." in result.explain()) is not is_the_fix
+    assert result.status == "over-budget"
+
+
+def test_an_untested_shutdown_under_the_budget_key_says_what_to_change() -> None:
+    result = update()
+    result = dataclasses.replace(result, config=dataclasses.replace(result.config, budget=Budget.of({"abandoned": 0})))
+
+    result = add_audit(result, ShutdownAudit(service="db", not_tested="it is not HTTP", remedy="Set the port."))
+
+    assert result.status == "over-budget"
+    assert re.search(r"was not tested: it is not HTTP\n +fix +Set the port.", result.explain())
+
+
+@pytest.mark.parametrize("name", ["flower", "grafana"])
+def test_a_dashboard_decides_only_if_it_is_measured(faulty: set[str], name: str) -> None:
+    faulty.add(f"{name}:2")
+
+    result = checked(under_budget(), updated("web"), updated(name))
+
+    assert (result.broken, result.audits.shutdown.other_services) == ([], (name,))
+    assert checked(under_budget(), updated(name), updated("web")).broken
+
+
+@pytest.mark.parametrize(
+    ("green", "abandoned"),
+    [(("web:2", BEFORE), 0), (("site:1", DURING), 0), (("web:3", BEFORE), 1), (("site:1", BEFORE), None)],
+    ids=["waiting", "new", "faulty", "unrelated"],
+)
+def test_after_a_blue_green_switch_the_successor_decides(faulty: set[str], green: tuple, abandoned: int | None) -> None:
+    faulty.add("web:3")
+    blue = FakeService("blue", ("web:1", BEFORE))
+    proxy = updated("proxy")
+    services = [proxy, FakeService("worker", ("web:2", DURING)), FakeService("green", green)]
+    swarm = SimpleNamespace(services=services, network="network", nodes=[SimpleNamespace(address="n1")])
+
+    audit = shutdown.ShutdownAfterLoads(swarm).audit_of(under_budget(), blue, proxy)
+
+    assert audit.metrics().get("abandoned") == abandoned
+
+
+def test_a_service_without_clients_decides_only_if_it_is_measured(faulty: set[str]) -> None:
+    faulty.add("metered:2")
+
+    result = checked(under_budget(), updated("web"), updated("metered"))
+
+    assert (result.broken, result.audits.shutdown.others[0].not_tested) == ([], "it got none of the load's requests")
+    assert checked(under_budget(), updated("metered"), updated("web")).broken
+
+
+def test_the_check_knows_which_service_has_no_keep_alive_clients(faulty: set[str], monkeypatch) -> None:
+    lacks_keep_alive = {}
+    fabricated = shutdown.ShutdownTrial
+
+    def check(swarm: object, subject, traffic) -> SimpleNamespace:
+        lacks_keep_alive[subject.service.name] = traffic.lacks_keep_alive
+        return fabricated(swarm, subject, traffic)
+
+    monkeypatch.setattr(shutdown, "ShutdownTrial", check)
+    checked(update(), updated("web"), updated("proxied"))
+
+    assert lacks_keep_alive == {"web": False, "proxied": True}
+
+
+@pytest.mark.parametrize(
+    ("has_gap", "others", "status"),
+    [(True, (), "passed"), (True, ("api",), "over-budget"), (False, (), "over-budget")],
+    ids=["accepted", "another service", "no gap"],
+)
+def test_an_accepted_downtime_covers_only_its_own_shutdown(
+    faulty: set[str], has_gap: bool, others: tuple[str, ...], status: str
+) -> None:
+    services = [FakeService(name, ("shop:1", BEFORE), ("shop:2", DURING)) for name in ("web", *others)]
+    faulty.add("shop:2")
+    restart = ServiceDowntime(service="web", full_name="web", started=DURING, seconds=1.0, is_accepted=True)
+    audits = Audits(downtime=DowntimeAudit(restarts=(restart,) if has_gap else (), limited=("web",)))
+    ledger, operation = books(60)
+    run = load_run(ledger, [operation], budget="abandoned=0,downtime.web=10s")
+
+    assert checked(dataclasses.replace(run, audits=audits, verdicts=()), *services).status == status

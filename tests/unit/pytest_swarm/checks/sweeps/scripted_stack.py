@@ -1,0 +1,312 @@
+"""Runs the real sweeps, log archive, judge, budget and verdict on a scripted web service and worker.
+
+The cluster, the broker, the copies, Locust and the clock are fakes.
+"""
+
+import contextlib
+import dataclasses
+import datetime
+import functools
+import itertools
+import time
+from pathlib import Path
+from types import SimpleNamespace as Fake
+
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.release.jobs import WorkerStop
+from pytest_swarm.analysis.audits.release.release import ReleaseAudit, ReleasedService
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.analysis.guards import Control, LoadOutput
+from pytest_swarm.analysis.ledger import balance
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.analysis.phases import Operation, split_into_phases
+from pytest_swarm.checks.jobs import job_watch
+from pytest_swarm.checks.jobs.brokers.probe.job import Fate, Job
+from pytest_swarm.checks.jobs.ledger import StackTask
+from pytest_swarm.checks.registry import checks_for
+from pytest_swarm.checks.sweeps import background, check, mixes, service_roles, stack_logs, sweeps, worker_copies
+from pytest_swarm.checks.sweeps.container_files import ContainerFiles
+from pytest_swarm.cluster.logs.log_archive import LogArchive, bounded_log
+from pytest_swarm.cluster.logs.log_files import LogSource
+from pytest_swarm.measure.check import EndedLoad
+from pytest_swarm.measure.measurement import result_of
+from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation
+from pytest_swarm.runtime import clock
+from pytest_swarm.runtime.messages import KEYWORDS
+from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.stack import copies
+from pytest_swarm.stack.client.versions import CopyFailed
+from pytest_swarm.verdict.conclusion import verdict_of
+from pytest_swarm.verdict.model import Step as ReleaseStep
+from swarm_loadgen.json_shape import json_shape
+from swarm_loadgen.masking import Mask
+from swarm_loadgen.record import ClientRecord, Shape
+from swarm_loadgen.sweep.messages import Result, Revisit, Step
+
+TASKS = ("list", "export")
+
+
+def nothing(*_, **__):
+    pass
+
+
+def record(path, response=200, at=0.0, seconds=0.01):
+    """`response` is a status, or the JSON body of a success."""
+    status = response if isinstance(response, int) else 200
+    shape, values = (Shape(), "") if isinstance(response, int) else json_shape(response, Mask())
+    fields = {
+        "status": status,
+        "shape": shape,
+        "values": values,
+        "finished": at + seconds,
+        "finished_monotonic": seconds,
+    }
+    return ClientRecord(
+        str(at), "", at, 0.0, path=path, request_class="answered" if status < 400 else "http-error", **fields
+    )
+
+
+class Locust:
+    def __init__(self, site, tasks):
+        self.site = site
+        self.tasks = [f"Agent.{task}" for task in tasks]
+        self.started = {}
+
+    def send(self, order):
+        self.order = order
+
+    def receive(self):
+        site = self.site
+        state = State.OLD_WEB if self.order.target else State.OLD_WORKERS if site.has_worker_copy else site.live
+        steps = []
+        for cohort, task in itertools.product(self.order.cohorts, self.tasks):
+            if task not in self.order.skipped:
+                path = site.path(task.partition(".")[2])
+                steps.append(
+                    Step(
+                        cohort, task, [record(path, site.respond(state, path, self.started.setdefault(cohort, state)))]
+                    )
+                )
+        if steps:
+            site.write_logs(state)
+            site.enqueue(state, site.jobs(state))
+        revisits = []
+        for number, path in enumerate(["/tickets/7", "/app.js"] if self.order.revisits else []):
+            revisits.append(
+                Revisit(
+                    number, "Agent.list", path if number else "", record(path, site.respond(state, path, None)), path
+                )
+            )
+        return Result(1, self.tasks, steps=steps, revisits=revisits)
+
+
+@dataclasses.dataclass
+class Site:
+    patch: object
+    respond: object = lambda *_: 200
+    """Gets the state, the path, and the state in which the user has started."""
+    log: object = lambda _: ()
+    """Returns the services and the lines that they log in one sweep of a state, or during the update."""
+    path: object = lambda task: f"/{task}"
+    tasks: tuple = TASKS
+    old_tasks: tuple = ()
+    mode: dict = dataclasses.field(default_factory=lambda: {"Replicated": {"Replicas": 2}})
+    table: object = lambda _: 50
+    written: str = ""
+    """A file that the old web service writes in its container."""
+    has_migration: bool = True
+    old_starts_again: bool = True
+    worker_copy_state: str = "running"
+    slowest_in_update: float = 0.01
+    jobs: object = lambda _: ["finished"]
+    """Returns the fates of the jobs of one sweep of a state."""
+    queues: object = lambda _: {}
+    unread: dict = dataclasses.field(default_factory=dict)
+    listening: tuple = ("web",)
+    paused_worker_takes: int = 0
+    cut_by_update: int = 0
+    load_average: float = 1.0
+    schema: object = None
+    stop: dict = dataclasses.field(default_factory=dict)
+
+    def __post_init__(self):
+        self.enqueued = []
+        self.workers = {version: StackTask(version, "worker", version) for version in ("old", "new")}
+        self.time = 1.8e9
+        self.live = State.OLD
+        self.has_worker_copy = False
+        self.lines = {}
+        self.services = {name: self._service(name) for name in ("web", "worker")}
+        self.cluster = Fake(
+            progress=Progress(None),
+            nodes=[Fake(is_down=False, read_command=lambda _: f"2 {self.load_average} 1.0 1.0")],
+            operations=[],
+            operations_in_progress=[],
+            confidential=set(),
+            log_archive=LogArchive(),
+            create_service=lambda _: setattr(self, "has_worker_copy", True),
+            api=Fake(
+                tasks=lambda filters: [_task(self.worker_copy_state)],
+                remove_service=lambda _: setattr(self, "has_worker_copy", False),
+            ),
+        )
+
+    def release(self, budget="lost=0", after_users=nothing, in_update=nothing):
+        self._replace_the_cluster()
+        limits = Budget.parse(budget) if budget else Budget()
+        config = MeasureConfig("test_release", Path(), limits)
+        settings = LoadSettings(locustfile=Path("locustfile.py"))
+        records = [record("/", at=self.advance(0.1)) for _ in range(5)]
+        generator = Fake(
+            sweeps=Locust(self, self.tasks), outside_duration=contextlib.nullcontext, reader=Fake(records=records.copy)
+        )
+        web = self.services["web"]
+        load = Fake(
+            swarm=self.cluster, service=web, entrance=web, workload=settings, config=config, generator=generator
+        )
+        changes = {
+            name: Fake(service=service, old_spec=self._spec(name, "old"), new_spec=self._spec(name, "new"))
+            for name, service in self.services.items()
+        }
+        release = Fake(
+            swarm=self.cluster,
+            services=self.services,
+            main="web",
+            changes=changes,
+            added={},
+            is_held=False,
+            migrations=self.has_migration,
+        )
+        tables = Fake(row_counts=lambda: {"tickets": self.table(self.live)}, may_break_old_version=lambda: False)
+        self.sweeps = check.SweepsCheck(tables, None)
+        self.sweeps._load = load
+        if self.old_tasks:
+            self.sweeps._old_file = Fake(channel=Locust(self, self.old_tasks))
+        operations = self.cluster.operations
+
+        self.sweeps.on_state(release, State.OLD)
+        if self.has_migration:
+            operations.append(Operation("migration", self.advance(1), self.advance(1)))
+            self.live = State.MIGRATED
+            self.needs_no_pause = self.sweeps.on_state(release, self.live)
+        began = self.advance(1)
+        records.append(record("/", at=self.advance(), seconds=self.slowest_in_update))
+        self.write_logs(State.UPDATE)
+        self.enqueue(State.UPDATE, ["running"] * self.cut_by_update)
+        self.workers["old"].ended = self.advance()
+        in_update()
+        operations.append(Operation("update", began, self.advance(5)))
+        self.live = State.NEW
+        self.sweeps.on_state(release, self.live)
+        after_users()
+        self.sweeps.after_users()
+
+        ledger = balance(records, [], split_into_phases(1.8e9, self.time + 60, operations), len(records))
+        ended = self.sweeps.before_diagnosis(
+            EndedLoad(
+                output=LoadOutput(records, len(records), 0, Control(1, 0, 0.0)),
+                ledger=ledger,
+                ledger_of=lambda _: ledger,
+                operations=operations,
+                audits=Audits(),
+            )
+        )
+        self.audit = ended.audits.sweeps
+        self.rows = ended.rows
+        released = ReleaseAudit(services=tuple(ReleasedService(name, "shop:old", "shop:new") for name in changes))
+        audits = Audits(release=released, sweeps=self.audit, schema=self.schema)
+        observed = Observation(settings, ledger, operations, None, audits=audits)
+        result = result_of(observed, config, ChangeOutcome(), checks_for(settings))
+        self.result = dataclasses.replace(result, measures_update=True)
+        self.conclusion, self.problems = verdict_of(self.result, KEYWORDS)
+        self.rollout, self.rollback = (self.conclusion.safety[step] for step in ReleaseStep)
+        self.messages = [problem.message for problem in self.audit.problems]
+        return self
+
+    def grid(self):
+        return {row.name: (" ".join(row.cells.values()), row.not_judged) for row in self.audit.tasks}
+
+    def advance(self, seconds=0.001):
+        self.time += seconds
+        return self.time
+
+    def enqueue(self, state, fates):
+        for fate in fates:
+            is_diverted = state is State.OLD_WORKERS and self.paused_worker_takes > 0
+            self.paused_worker_takes -= is_diverted
+            worker = "new" if state.versions.are_workers_new or is_diverted else "old"
+            number, now = len(self.enqueued) + 1, self.advance()
+            self.enqueued.append(("redis", Job(number, number, "mail", Fate(fate), now, now, now, consumer=worker)))
+
+    def _stop_workers(self, *arguments):
+        seen = {"signal": "SIGTERM", "grace_seconds": 10, "exit_seconds": 2, "handles_signal": True}
+        seen |= {"program": "celery", "was_killed": False, "outcome": "finished"}
+        arguments[-1].stops["worker"] = WorkerStop(service="worker", **(seen | self.stop))
+
+    def write_logs(self, state):
+        for service, line in self.log(state):
+            is_new = state.versions.is_web_new if service == "web" else state.versions.are_workers_new
+            source = service, "new" if is_new else "old", "copy" if state.is_mix and not is_new else ""
+            stamp = datetime.datetime.fromtimestamp(self.advance(), datetime.UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+            self.lines.setdefault(source, []).append(f"{stamp} {line}")
+
+    def _replace_the_cluster(self):
+        replace = self.patch.setattr
+        brokers = Fake(problems=self.unread, pushing={}, begin_period=nothing, withhold_jobs=nothing, close=nothing)
+        brokers.queues = lambda **_: self.queues(self.live)
+        brokers.jobs = self.enqueued.copy
+        brokers.consumers = lambda: {"old": 0.0}
+        tasks = Fake(
+            tasks=self.workers, clients=self.workers, mentions={}, copies={}, refresh=nothing, identify=nothing
+        )
+        written = iter([{}, {self.written: "web"} if self.written else {}])
+        replace(time, "sleep", self.advance)
+        replace(background, "wait_until", functools.partial(background.wait_until, sleep=self.advance))
+        replace(clock, "now", self.advance)
+        for module in (service_roles, mixes):
+            replace(module, "listens", lambda _, service: service.name in self.listening)
+        for module in (service_roles, sweeps, worker_copies):
+            replace(module, "containers_of", lambda *_: [])
+        replace(service_roles, "gets_requests", lambda _, service: service.name == "web")
+        replace(job_watch, "StackTasks", lambda _: tasks)
+        replace(sweeps, "stop_workers", self._stop_workers)
+        replace(check, "has_local_network", lambda _: True)
+        replace(sweeps, "Brokers", lambda *_: brokers)
+        replace(mixes, "SwarmCopy", self._copy)
+        replace(mixes, "request_path", lambda *_: mixes.RequestPath(self.cluster, [self.services["web"]], {}, {}, None))
+        replace(mixes, "published_port", lambda *_: 80)
+        replace(worker_copies, "keep_log", self._read_logs)
+        replace(stack_logs, "read_logs", self._read_logs)
+        replace(copies, "read_lines", lambda *_: [])
+        replace(ContainerFiles, "_added", lambda _: next(written))
+
+    def _copy(self, *_, **__):
+        def refuse(*_):
+            raise CopyFailed("Can't locate revision", has_exited=True, crashed="web")
+
+        ready = nothing if self.old_starts_again or self.live is State.OLD else refuse
+        return Fake(
+            start=nothing, ready=ready, check=nothing, close=nothing, was_reached=lambda: True, address="copy:80"
+        )
+
+    def _spec(self, name, version):
+        return {"Name": name, "Mode": self.mode, "TaskTemplate": {"ContainerSpec": {"Image": f"shop:{version}"}}}
+
+    def _service(self, name):
+        def inspect():
+            return {"Spec": self._spec(name, "new" if self.live is State.NEW else "old")}
+
+        service = Fake(name=name, id=name, transitions=[], deployment=Fake(stack=""), inspect=inspect)
+        service.tasks = lambda: [_task()]
+        service.wait_converged = nothing
+        return service
+
+    def _read_logs(self, *_):
+        for (name, version, role), lines in self.lines.items():
+            source = LogSource(name, name, f"tasks/{name}{version}{role}", self._spec(name, version), role)
+            self.cluster.log_archive.add([bounded_log(source, lines)])
+
+
+def _task(state="running"):
+    return {"NodeID": "n1", "DesiredState": "running" if state == "running" else "shutdown", "Status": {"State": state}}

@@ -1,0 +1,55 @@
+"""A queue fails a release only if it was consumed before, and its consumer stays away."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.checks.jobs.brokers.states import QueueName, QueueState
+from pytest_swarm.checks.sweeps.tables import TableGrowth
+
+MAIL = QueueName("redis", "mail")
+EMPTY = QueueState(0, has_grown=False, is_consumed=True)
+GROWING = QueueState(3, has_grown=True, is_consumed=False)
+BEHIND = QueueState(9, has_grown=True, is_consumed=True)
+
+
+def queues(before, *samples):
+    """The last sample stays."""
+    pending = list(samples)
+    return lambda state: before if state is not State.NEW else {MAIL: pending.pop(0) if pending[1:] else pending[0]}
+
+
+def test_a_queue_without_its_consumer_has_stalled(stack):
+    audit = stack(queues=queues({MAIL: EMPTY}, GROWING)).release().audit
+
+    assert list(map(str, audit.stalled_queues)) == ["mail in redis, where 3 messages waited"]
+
+
+@pytest.mark.parametrize("first", [GROWING, EMPTY])
+def test_a_worker_may_start_late(stack, first):
+    assert stack(queues=queues({MAIL: EMPTY}, first, GROWING, GROWING, EMPTY)).release().rollout == "safe"
+
+
+def test_a_new_queue_is_only_a_warning(stack):
+    run = stack(queues=queues({}, GROWING)).release()
+
+    assert (run.rollout, [queue.name for queue in run.audit.new_queues]) == ("suspect", ["mail"])
+
+
+def test_a_backlog_is_named(stack):
+    run = stack(queues=queues({MAIL: EMPTY}, BEHIND), jobs=lambda _: ["waiting"]).release()
+
+    assert run.audit.limits == ("the queue mail had a backlog, so jobs of the sweeps may not have run",)
+
+
+def test_only_a_table_that_grew_before_can_stop_growing():
+    sizes = iter([(1, 1, 1, 1), (2, 2, 1, 2), (5, 5, 5, 5), (6, 5, 5, 4)])
+    names = ("tickets", "mails", "users", "jobs")
+    tables = TableGrowth(SimpleNamespace(row_counts=lambda: dict(zip(names, next(sizes), strict=True))))
+
+    for state in (State.OLD, State.NEW):
+        tables.begin()
+        rows = tables.end(state)
+
+    assert [row.subject.name for row in rows if row.failures] == ["mails"]

@@ -1,0 +1,193 @@
+"""Sweeps of a scripted application, from the orders to the problems and the grid."""
+
+import pytest
+
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.analysis.causes.skew_causes import SkewCause
+from pytest_swarm.checks.sweeps import trials
+from tests.unit.pytest_swarm.checks.sweeps.scripted_stack import TASKS
+
+STATES = (State.MIGRATED, State.NEW, State.OLD_WORKERS, State.OLD_WEB)
+
+
+def failing(status, condition):
+    return lambda state, path, started: status if condition(state, path, started) else 200
+
+
+def on_new(state):
+    return not state.has_old_server
+
+
+def has_started_on(is_new):
+    return lambda started: started is not None and on_new(started) == is_new
+
+
+@pytest.mark.parametrize(
+    ("status", "condition", "cause"),
+    [
+        (500, lambda state, path, _: path == "/export" and on_new(state), SkewCause.NEW_VERSION),
+        (400, lambda state, path, _: path == "/export" and on_new(state), SkewCause.CHANGED_REQUEST),
+        (404, lambda state, path, _: path != "/app.js" and on_new(state), SkewCause.CHANGED_REQUEST),
+        (500, lambda state, path, _: path == "/list" and state in STATES[::3], SkewCause.MIGRATION),
+        (500, lambda state, path, _: path == "/list" and state in STATES, SkewCause.MIGRATION_OF_BOTH),
+        (500, lambda state, path, _: path == "/list" and state is State.OLD_WEB, SkewCause.NEW_DATA),
+        (500, lambda state, path, _: path == "/list" and state is State.OLD_WEB and _ is State.NEW, SkewCause.NEW_DATA),
+        (403, lambda state, _, started: on_new(state) and started is State.OLD, SkewCause.OLD_SESSIONS),
+        (403, lambda state, _, started: state is State.OLD_WEB and started is State.NEW, SkewCause.NEW_SESSIONS),
+        (403, lambda state, _, started: has_started_on(not on_new(state))(started), SkewCause.OLD_SESSIONS),
+        (401, lambda state, _, started: on_new(state) and has_started_on(True)(started), SkewCause.NEW_LOGIN),
+        (401, lambda state, _, started: has_started_on(True)(started), SkewCause.NEW_LOGIN),
+        (404, lambda state, path, _: path == "/tickets/7" and on_new(state), SkewCause.OLD_DATA),
+    ],
+)
+def test_the_states_and_the_users_that_fail_name_one_cause(stack, status, condition, cause):
+    assert stack(failing(status, condition)).release().messages == [cause.message]
+
+
+def test_a_correct_release_passes_every_task_in_every_state(stack):
+    site = stack().release()
+
+    assert site.messages == []
+    assert site.grid() == {f"Agent.{task}": (" ".join(["passed"] * 5), "") for task in TASKS}
+
+
+def test_what_fails_on_the_old_version_is_named_and_does_not_count(stack):
+    site = stack(failing(500, lambda _, path, __: path == "/export")).release()
+
+    assert site.messages == []
+    assert site.grid()["Agent.export"][1] == "on the old version, GET /export returns 500"
+
+
+@pytest.mark.parametrize("status", [500, 502])
+def test_a_failure_that_does_not_recur_only_warns(stack, status):
+    failures = iter([True] * 5)
+
+    site = stack(
+        failing(status, lambda state, path, _: state is State.NEW and path == "/list" and next(failures, False))
+    )
+
+    assert (site.release().messages, site.rollout) == ([], "suspect")
+
+
+def test_a_state_that_no_request_reaches_is_left_to_the_load(stack):
+    site = stack(failing(502, lambda state, *_: state is State.NEW)).release()
+
+    assert site.audit.untested[State.NEW] == "no request reached the application: GET /list returns 502"
+    assert (site.messages, site.rollout) == ([], "partly tested")
+
+
+def test_a_url_that_neither_version_serves_any_more_may_have_been_deleted(stack):
+    site = stack(failing(404, lambda state, path, _: path == "/tickets/7" and state in STATES[1:])).release()
+
+    assert site.messages == []
+    assert "a task may have deleted them" in site.conclusion.notes[0]
+
+
+def test_a_missing_script_is_no_failed_route(stack):
+    site = stack(failing(404, lambda state, path, _: path == "/app.js" and on_new(state))).release()
+
+    assert site.messages == []
+    assert list(map(str, site.audit.missing_assets)) == ["GET /app.js, 404"]
+
+
+def test_what_the_end_of_the_load_has_broken_does_not_count(stack):
+    site = stack()
+
+    def log_out_all():
+        site.respond = failing(401, lambda *_: True)
+
+    assert site.release(after_users=log_out_all).messages == []
+    assert site.grid()["Agent.list"] == (
+        "passed passed passed skipped skipped",
+        "none of its requests succeeded on the new web service with the old workers",
+    )
+
+
+def test_without_an_overlap_only_the_workers_fail_the_release(stack):
+    site = stack(
+        failing(500, lambda state, path, _: state is State.OLD_WEB and path == "/list"),
+        lambda state: [("worker", "TypeError: a"), ("web", "KeyError: b")] if state is State.OLD_WEB else [],
+        mode={"Replicated": {"Replicas": 1}},
+    ).release()
+
+    assert site.messages == [SkewCause.SERVICES.message]
+    (warned,) = site.audit.without_overlap
+    assert (warned.message, [error.service for error in warned.errors]) == (SkewCause.NEW_DATA.message, ["web"])
+
+
+@pytest.mark.parametrize(
+    ("service", "states", "causes"),
+    [
+        ("worker", [State.OLD_WEB], [SkewCause.SERVICES]),
+        ("worker", [State.OLD_WORKERS], [SkewCause.SERVICES]),
+        ("worker", [State.NEW, State.OLD_WEB], [SkewCause.NEW_VERSION]),
+        ("web", [State.NEW], [SkewCause.NEW_VERSION]),
+        ("web", [State.MIGRATED], [SkewCause.MIGRATION]),
+        ("web", list(State), []),
+    ],
+)
+def test_a_new_exception_fails_although_every_request_succeeds(stack, service, states, causes):
+    site = stack(log=lambda state: [(service, "TypeError: job 17 lacks an argument")] if state in states else [])
+
+    assert site.release().messages == [cause.message for cause in causes]
+
+
+def test_the_noise_of_a_start_does_not_recur(stack):
+    lines = iter([[("worker", "ConnectionError: the broker is not ready")]])
+
+    assert stack(log=lambda state: next(lines, []) if state is State.NEW else []).release().messages == []
+
+
+def test_a_route_may_arrive_or_leave_with_its_task(stack):
+    def is_absent(state, path, _):
+        return path == ("/export" if on_new(state) else "/statistics")
+
+    site = stack(failing(404, is_absent), tasks=("list", "statistics"), old_tasks=TASKS).release()
+
+    assert site.messages == []
+    assert [(early.route, early.status) for early in site.audit.early_failures] == [("GET /statistics", 404)]
+    assert site.grid()["Agent.statistics"] == ("passed passed", "")
+    assert site.grid()["Agent.export"] == ("passed passed passed", "")
+
+
+def test_a_new_route_must_work_on_the_new_version(stack):
+    respond = failing(404, lambda _, path, __: path == "/statistics")
+
+    assert stack(respond, tasks=(*TASKS, "statistics"), old_tasks=TASKS).release().messages
+
+
+def test_the_sweeps_end_at_their_time_limit(stack, monkeypatch):
+    monkeypatch.setattr(trials, "MAX_SECONDS", 0.0)
+
+    assert stack().release().audit.interruption == "the sweeps had taken 0 s"
+
+
+@pytest.mark.parametrize(
+    ("site", "has_passed"),
+    [
+        ({}, True),
+        ({"respond": failing(500, lambda state, path, _: path == "/export" and state is State.MIGRATED)}, False),
+        ({"respond": failing(500, lambda _, path, __: path == "/export")}, False),
+        ({"log": lambda state: [] if state is State.OLD else [("worker", "KeyError: 'due'")]}, False),
+    ],
+    ids=["harmless", "a task fails", "a task cannot be judged", "a job fails"],
+)
+def test_a_state_has_passed_only_with_evidence_for_every_task(stack, site, has_passed):
+    swept = stack(**site).release()
+
+    assert swept.needs_no_pause is has_passed
+
+
+@pytest.mark.parametrize(
+    ("of_route", "of_job", "cause"),
+    [(State.MIGRATED, State.OLD_WORKERS, "migration"), (State.NEW, State.OLD_WEB, "new-version")],
+)
+def test_a_worker_that_misses_a_column_is_no_second_problem(stack, of_route, of_job, cause):
+    site = stack(
+        failing(500, lambda state, path, _: path == "/list" and state is of_route),
+        lambda state: [("worker", "OperationalError: no such column: due")] if state is of_job else [],
+    )
+
+    (only,) = site.release().audit.problems
+
+    assert (only.cause, len(only.errors)) == (cause, 1)
