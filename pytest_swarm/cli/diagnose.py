@@ -13,7 +13,7 @@ from pytest_swarm.runtime.host.entry_point import UsageError
 from pytest_swarm.runtime.progress import Progress
 
 if TYPE_CHECKING:
-    from pytest_swarm.analysis.causes.recording import Recording
+    from pytest_swarm.analysis.causes.recording import RunRecording
 
 _DESCRIPTION = (
     "Name the causes of the lost requests in a run's recording, and judge its sweeps, as this version does. "
@@ -49,7 +49,7 @@ def _run(args: argparse.Namespace, progress: Progress) -> int:
     return 0
 
 
-def _lines(recording: Recording) -> Iterator[str]:
+def _lines(recording: RunRecording) -> Iterator[str]:
     ledger = recording.ledger
     yield f"{ledger.lost} of {ledger.sent} lost"
     if len(ledger.entries) < ledger.requested:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.access import SwarmAccess, SwarmNode
-from pytest_swarm.cluster.endpoints import Endpoint, NoSwarm, endpoint_of_context, endpoint_of_host, open_client
+from pytest_swarm.cluster.endpoints import EngineEndpoint, NoSwarm, endpoint_of_context, endpoint_of_host, open_client
 from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.cluster.faults.methods import FaultMethods
 from pytest_swarm.cluster.local import Cluster
@@ -130,7 +130,7 @@ class ExistingSwarm(Swarm):
     def __init__(
         self,
         client: docker.DockerClient,
-        endpoint: Endpoint,
+        endpoint: EngineEndpoint,
         target: str,
         progress: Progress,
         *,
@@ -258,7 +258,7 @@ class ExistingSwarm(Swarm):
             raise RuntimeError(f"{name} could not be restored ({one_line(error)}): run {command}") from None
         del self._original_availability[name]
 
-    def _ready_nodes(self, target: str, endpoint: Endpoint) -> tuple[RemoteNode, ...]:
+    def _ready_nodes(self, target: str, endpoint: EngineEndpoint) -> tuple[RemoteNode, ...]:
         from docker.errors import APIError
 
         try:

@@ -22,7 +22,7 @@ from pytest_swarm.load.generator_config import END_FILE, STOP_FILE, build_config
 from pytest_swarm.load.launcher import CONFIG_FILE, Launcher, output_mask
 from pytest_swarm.load.locust_output import exit_reason
 from pytest_swarm.load.node_targets import NodeTargets, stale_targets_reason
-from pytest_swarm.load.overload import DECISION_SECONDS, Capacity, Overload, assess
+from pytest_swarm.load.overload import DECISION_SECONDS, LoadCapacity, Overload, assess
 from pytest_swarm.load.record_reader import RecordReader
 from pytest_swarm.runtime.errors import ExpectedError, SwarmError
 from pytest_swarm.runtime.messages import Message
@@ -151,7 +151,7 @@ class LoadGenerator:
         def decided() -> Done[Overload | None] | NotYet:
             is_over = time.monotonic() >= deadline or self.has_output
             found = assess(self.reader.records(), self._settings, self._launcher.now(), must_decide=is_over)
-            if found is not Capacity.UNKNOWN:
+            if found is not LoadCapacity.UNKNOWN:
                 return Done(found if isinstance(found, Overload) else None)
             if failure := self._early_exit():
                 raise failure

@@ -54,7 +54,7 @@ class Overload:
         return Message(template + advice, rate=self.rate, symptom=self.symptom, lower=f"{self.sustainable:g}")
 
 
-class Capacity(enum.Enum):
+class LoadCapacity(enum.Enum):
     SUFFICIENT = enum.auto()
     UNKNOWN = enum.auto()
 
@@ -68,13 +68,13 @@ class _TimedRequest(NamedTuple):
 
 def assess(
     records: Sequence[ClientRecord], settings: LoadSettings, now: float, *, must_decide: bool = False
-) -> Overload | Capacity:
+) -> Overload | LoadCapacity:
     """Judge the requests that have ended by `now`. With `must_decide`, the result is never UNKNOWN."""
-    undecided = Capacity.SUFFICIENT if must_decide else Capacity.UNKNOWN
+    undecided = LoadCapacity.SUFFICIENT if must_decide else LoadCapacity.UNKNOWN
     rate = settings.rate
     samples = _samples(records, settings)
     if rate is None or not samples:
-        return Capacity.SUFFICIENT
+        return LoadCapacity.SUFFICIENT
     usual = median(sample.alone for sample in samples)
     length = max(_PERIOD_SECONDS, _PERIOD_REQUESTS / rate, 1.5 * usual)
     periods = [[sample for sample in samples if age <= (now - sample.finished) / length < age + 1] for age in (2, 1, 0)]
@@ -82,14 +82,14 @@ def assess(
     if _delay(latest, _JITTER) <= _NOISE_SECONDS and not _fails(periods[-1]):
         # Only a request that was sent after the first response has met as many others as later ones will.
         has_peaked = samples[-1].finished - samples[-1].seconds >= samples[0].finished
-        return Capacity.SUFFICIENT if has_peaked or usual <= _NOISE_SECONDS else undecided
+        return LoadCapacity.SUFFICIENT if has_peaked or usual <= _NOISE_SECONDS else undecided
     if all(periods) and now - samples[0].finished >= 2.5 * length:
         delays = [_delay(period) for period in periods]
         is_slow = min(delays) > _OVERLOAD_SECONDS and _delay(latest) >= _RECOVERY * max(delays)
         if is_slow or all(map(_fails, periods)):
             return _overload(rate, [sample for period in periods for sample in period], now)
         if not _fails(periods[-1]) and delays[-1] <= min(delays[0] + _NOISE_SECONDS, _OVERLOAD_SECONDS):
-            return Capacity.SUFFICIENT
+            return LoadCapacity.SUFFICIENT
     if must_decide and _delay(latest) > _OVERLOAD_SECONDS:
         return _overload(rate, samples, now)
     return undecided

@@ -12,7 +12,7 @@ from pytest_swarm.analysis.causes.causes import LossCause, ServiceFacts, with_un
 from pytest_swarm.analysis.causes.healthchecks import paths_to_check
 from pytest_swarm.analysis.causes.paths import callers_from
 from pytest_swarm.analysis.causes.proxy_config import Routing, may_concern, routing_of
-from pytest_swarm.analysis.causes.recording import Recording
+from pytest_swarm.analysis.causes.recording import RunRecording
 from pytest_swarm.analysis.causes.upstream_errors import UpstreamError
 from pytest_swarm.analysis.causes.version_skew import has_session
 from pytest_swarm.analysis.entry import Entry
@@ -69,7 +69,7 @@ class LossInspection:
 
     def recording(
         self, replayed: Replayed, swept: Replayed, *, has_stale_upstreams: bool, has_new_schema: bool = False
-    ) -> Recording:
+    ) -> RunRecording:
         facts = dataclasses.replace(
             self._facts(self._measured),
             has_session=has_session(self._ledger, self._load.workload.headers),
@@ -78,9 +78,9 @@ class LossInspection:
         )
         on_paths = [self._by_name[name] for name in self._callers if name != self._measured.name]
         others = [(service.lifetimes, self._facts(service)) for service in on_paths]
-        return Recording(self._ledger, [(self._measured.lifetimes, facts), *others], replayed, swept)
+        return RunRecording(self._ledger, [(self._measured.lifetimes, facts), *others], replayed, swept)
 
-    def causes(self, recording: Recording) -> tuple[LossCause, ...]:
+    def causes(self, recording: RunRecording) -> tuple[LossCause, ...]:
         """This tries the fixes in running tasks."""
         causes = recording.causes(self._try)
         existing = [self._by_name[facts.name] for _, facts in recording.services if not facts.is_removed]

@@ -11,7 +11,7 @@ from pathlib import Path
 import msgspec
 
 from pytest_swarm.analysis.audits.release.observations import Row
-from pytest_swarm.analysis.causes.recording import FORMAT, BadRecording, Recording, from_json, to_json
+from pytest_swarm.analysis.causes.recording import FORMAT, BadRecording, RunRecording, from_json, to_json
 from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
 from pytest_swarm.runtime.one_line import one_line
 
@@ -27,7 +27,7 @@ class RecordingFinding(FindingKind):
     RECORDING_NOT_SAVED = Severity.NOTE, "the input of the diagnosis was not saved: {reason}"
 
 
-def save_recording(recording: Recording | None, file: Path, rows: Sequence[Row] = ()) -> list[RunFinding]:
+def save_recording(recording: RunRecording | None, file: Path, rows: Sequence[Row] = ()) -> list[RunFinding]:
     """Save the losses and the sweeps' rows, and return any failure. Infinity is written as Python's `json` does."""
     document = to_json(recording) if recording else {"format": FORMAT}
     document[_ROWS] = msgspec.to_builtins(rows)
@@ -38,7 +38,7 @@ def save_recording(recording: Recording | None, file: Path, rows: Sequence[Row] 
     return []
 
 
-def read_recording(file: Path) -> tuple[Recording | None, list[Row]]:
+def read_recording(file: Path) -> tuple[RunRecording | None, list[Row]]:
     """Return the losses, if there were any, and the sweeps' rows. Raises BadRecording and OSError."""
     limit = _MAX_MEGABYTES * 1_000_000
     with file.open("rb") as raw:

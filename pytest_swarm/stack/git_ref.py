@@ -161,7 +161,7 @@ def checked_out(ref: str, folder: Path) -> Iterator[tuple[Checkout, Checkout]]:
 
 
 @dataclasses.dataclass(frozen=True)
-class Versions:
+class GitVersions:
     """The ref's checkout and its Compose files, and the release of the working tree."""
 
     checkouts: tuple[Checkout, Checkout]
@@ -174,7 +174,7 @@ class Versions:
 
 @contextlib.contextmanager
 def releasable(
-    building: contextlib.AbstractContextManager[Versions],
+    building: contextlib.AbstractContextManager[GitVersions],
 ) -> Iterator[tuple[Checkout, list[Path], ReleaseRequest]]:
     """Enter `built_versions` for a command: this raises NothingToRelease, and tests can run in the ref's checkout."""
     with building as versions:
@@ -205,7 +205,7 @@ def built_versions(
     are_default: bool = False,
     before_builds: Callable[[Merged, Merged], None] = lambda *_: None,
     on_commits: Callable[[Commits], None] = lambda _: None,
-) -> Iterator[Versions]:
+) -> Iterator[GitVersions]:
     """Export and build both versions. Raises BadStack. `vet` sees the ref's files, and `before_builds` both versions.
 
     If the `paths` `are_default`, the user has named none, so each version has those that Compose finds in it.
@@ -260,7 +260,7 @@ def built_versions(
         names = _names(old.base, commits, before, after, request)
         release = dataclasses.replace(request, to=tuple(new_files), names=names, old_tree=old.counterpart)
         explain = functools.partial(_nothing_to_release, names, new, before, after, changed)
-        yield Versions((old, new), old_files, release, bool(changed), explain)
+        yield GitVersions((old, new), old_files, release, bool(changed), explain)
 
 
 def _build_in(checkout: Checkout, build: Callable[[], dict[str, str]], hint: str) -> dict[str, str]:

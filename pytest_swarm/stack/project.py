@@ -20,7 +20,7 @@ from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.stack.changes import BuiltVersion, changed_files
 from pytest_swarm.stack.discovery import unread_override
 from pytest_swarm.stack.file_kinds import may_be_released
-from pytest_swarm.stack.git_ref import Versions, built_versions
+from pytest_swarm.stack.git_ref import GitVersions, built_versions
 from pytest_swarm.stack.initial_data import InitialCommands
 from pytest_swarm.stack.members import planned_members
 from pytest_swarm.stack.migrations import is_setup
@@ -65,7 +65,7 @@ class ProjectFiles:
     request: ReleaseRequest
     """The release of the options, with the files and the names of the versions."""
     selection_files: Sequence[Path] = ()
-    versions: Versions | None = None
+    versions: GitVersions | None = None
     """The exports, if the old version is a git ref."""
 
 

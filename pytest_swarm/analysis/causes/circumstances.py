@@ -9,7 +9,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Mapping, Sequence
 
 from pytest_swarm.analysis.causes.advice import Cause
-from pytest_swarm.analysis.causes.loss_outages import Outage
+from pytest_swarm.analysis.causes.loss_outages import LossOutage
 from pytest_swarm.analysis.causes.proxies import NGINX
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts, TaskFacts
 from pytest_swarm.analysis.causes.traffic import Traffic, sent_at
@@ -263,7 +263,7 @@ class Loss:
         return self.account.upstream if self.account else ""
 
     @property
-    def outage(self) -> Outage:
+    def outage(self) -> LossOutage:
         return self.run.traffic.outages[self.record.request_id]
 
     @property

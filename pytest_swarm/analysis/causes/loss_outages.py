@@ -13,7 +13,7 @@ _RECOVERY_SECONDS = 2.0  # other replicas go on serving, so one success ends no 
 
 
 @dataclasses.dataclass(eq=False)
-class Outage:
+class LossOutage:
     """Its first request was sent at `since`, and its last one at `until`."""
 
     since: float
@@ -25,9 +25,9 @@ class Outage:
     """Whether one of its routes has succeeded since its last loss."""
 
 
-def outages_of(entries: Iterable[Entry]) -> Mapping[str, Outage]:
+def outages_of(entries: Iterable[Entry]) -> Mapping[str, LossOutage]:
     """Return the outage of each lost request, by its id."""
-    latest: dict[str, Outage] = {}
+    latest: dict[str, LossOutage] = {}
     found = {}
     for entry in sorted(entries, key=lambda entry: entry.record.scheduled):
         sent = entry.record.scheduled
@@ -35,9 +35,9 @@ def outages_of(entries: Iterable[Entry]) -> Mapping[str, Outage]:
             for outage in latest.values():
                 outage.is_interrupted = outage.is_interrupted or endpoint_of(entry.record) in outage.routes
             continue
-        outage = latest.setdefault(entry.kind, Outage(sent, sent))
+        outage = latest.setdefault(entry.kind, LossOutage(sent, sent))
         if outage.is_interrupted and sent > outage.until + _RECOVERY_SECONDS:
-            outage = latest[entry.kind] = Outage(sent, sent)
+            outage = latest[entry.kind] = LossOutage(sent, sent)
         outage.until = sent
         outage.first_failure = min(outage.first_failure, entry.record.finished)
         outage.last_failure = max(outage.last_failure, entry.record.finished)

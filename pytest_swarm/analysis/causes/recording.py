@@ -46,7 +46,7 @@ class BadRecording(ValueError):
 
 
 @dataclasses.dataclass(frozen=True)
-class Recording:
+class RunRecording:
     """The input of `find_causes`. The first of `services` is the measured one."""
 
     ledger: Ledger
@@ -96,7 +96,7 @@ class _Document(msgspec.Struct):
     requests: list[_Request]
 
 
-def to_json(recording: Recording) -> dict[str, object]:
+def to_json(recording: RunRecording) -> dict[str, object]:
     ledger = recording.ledger
     _, measured = recording.services[0]
     redact = functools.cache(measured.redact)
@@ -114,7 +114,7 @@ def to_json(recording: Recording) -> dict[str, object]:
     return dict(msgspec.to_builtins(document))
 
 
-def from_json(values: object) -> Recording:
+def from_json(values: object) -> RunRecording:
     """Raises BadRecording."""
     if isinstance(values, dict) and isinstance(values.get("format"), int) and values["format"] > FORMAT:
         raise BadRecording(f"its format {values['format']} needs a newer version of the plugin")
@@ -137,7 +137,7 @@ def from_json(values: object) -> Recording:
     )
     replayed = {known.route: known.cause for known in document.replayed}
     swept = {known.route: known.cause for known in document.swept}
-    return Recording(ledger, services, replayed, swept)
+    return RunRecording(ledger, services, replayed, swept)
 
 
 def _sample(ledger: Ledger) -> list[Entry]:

@@ -9,7 +9,7 @@ from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
-from pytest_swarm.analysis.causes.loss_outages import Outage, outages_of
+from pytest_swarm.analysis.causes.loss_outages import LossOutage, outages_of
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.responses.changes import Endpoint, endpoint_of
@@ -66,7 +66,7 @@ class Traffic:
         return by_route
 
     @functools.cached_property
-    def outages(self) -> Mapping[str, Outage]:
+    def outages(self) -> Mapping[str, LossOutage]:
         return outages_of(self.ledger.entries)
 
     @functools.cached_property

@@ -13,7 +13,7 @@ from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.downtime import Period
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
-from pytest_swarm.checks.downtime.restarts import Restart
+from pytest_swarm.checks.downtime.restarts import ServiceRestart
 
 _MIN_WAIT_SECONDS = 2.0  # a shorter one is the delay of the observations
 _EXAMPLES = 3
@@ -46,7 +46,7 @@ class Acceptance(NamedTuple):
 def accept_downtime(
     ledger: Ledger,
     causes: Sequence[LossCause],
-    restarts: Sequence[Restart],
+    restarts: Sequence[ServiceRestart],
     limits: Mapping[str, float],
     *,
     starts: Mapping[str, CheckedStart],
@@ -65,12 +65,12 @@ def accept_downtime(
     return Acceptance(audit, rest, tuple(_remaining(causes, requests, names)))
 
 
-def _seconds(restart: Restart) -> float:
+def _seconds(restart: ServiceRestart) -> float:
     return math.ceil(round(10 * (restart.finished - restart.started), 3)) / 10
 
 
 def _downtime(
-    restart: Restart, is_accepted: bool, starts: Mapping[str, CheckedStart], off_path: Collection[str]
+    restart: ServiceRestart, is_accepted: bool, starts: Mapping[str, CheckedStart], off_path: Collection[str]
 ) -> ServiceDowntime:
     start = starts.get(restart.new_task.task)
     waited, interval = start.wait_of(restart.new_task) if start else (0.0, 0.0)
@@ -87,7 +87,7 @@ def _downtime(
     )
 
 
-def _period(restart: Restart) -> Period:
+def _period(restart: ServiceRestart) -> Period:
     """A poll sees the old task's exit late, and a lost request may wait for its timeout beyond the restart."""
     ends = [entry.record.finished for entry in restart.losses]
     return Period(restart.started - restart.new_task.near, max([restart.finished, *ends]))

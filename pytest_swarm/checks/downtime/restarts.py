@@ -29,7 +29,7 @@ _Log = Sequence[tuple[float, str]]
 
 
 @dataclasses.dataclass(frozen=True)
-class Restart:
+class ServiceRestart:
     """Times are seconds since the epoch."""
 
     facts: ServiceFacts
@@ -41,7 +41,9 @@ class Restart:
     """The full names of other services that had no task for some of these requests either."""
 
 
-def find_restarts(ledger: Ledger, services: Sequence[ObservedService], causes: Sequence[LossCause]) -> list[Restart]:
+def find_restarts(
+    ledger: Ledger, services: Sequence[ObservedService], causes: Sequence[LossCause]
+) -> list[ServiceRestart]:
     """Return the restarts of these services in the order of their starts."""
     traffic = Traffic(ledger)
     operations = operations_in(ledger.phases)
@@ -111,14 +113,14 @@ def _without_other_errors(losses: list[Loss], run: Circumstances, gap: Gap, log:
 
 def _restart(
     run: Circumstances, gap: Gap, losses: Sequence[Loss], findings: Sequence[LossCause], others: Sequence[Gap]
-) -> Restart:
+) -> ServiceRestart:
     """`others` are the gaps of the other services."""
     entries = [loss.entry for loss in losses]
     # A withdrawn task still serves its open connections, so the downtime begins only with its exit or with a loss.
     first = min(gap.last.finished, gap.until, *map(sent_at, entries))
     # While another service is down, a loss does not show that this one still is.
     own = [sent for sent in map(sent_at, entries) if not any(other.covers(sent) for other in others)]
-    return Restart(
+    return ServiceRestart(
         facts=run.facts,
         new_task=next(task for task in run.tasks if task.started == gap.until),
         started=max(first, gap.last.left_service),

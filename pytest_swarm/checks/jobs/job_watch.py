@@ -11,7 +11,7 @@ from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.jobs.brokers.probe.job import Fate
 from pytest_swarm.checks.jobs.brokers.watch import Brokers
 from pytest_swarm.checks.jobs.ledger import Delivery, StackTask, Witnesses, deliveries_of
-from pytest_swarm.checks.jobs.stack_tasks import StackTasks
+from pytest_swarm.checks.jobs.stack_tasks import ReleaseTasks
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.runtime import clock
 from pytest_swarm.stack.release import Release
@@ -22,7 +22,7 @@ class JobWatch:
 
     def __init__(self, release: Release, brokers: Brokers, state_at: Callable[[float], State]) -> None:
         self.brokers = brokers
-        self._tasks = tasks = StackTasks(release)
+        self._tasks = tasks = ReleaseTasks(release)
         self._witnesses = Witnesses(tasks.tasks, tasks.clients, tasks.mentions, state_at)
         self.deliveries: list[Delivery] = []
         self.consumers: dict[str, StackTask] = {}

@@ -23,7 +23,7 @@ _MAX_LINES = 20_000
 _MAX_MENTIONS = 200_000
 
 
-class StackTasks:
+class ReleaseTasks:
     """The tasks that a stack has had during a release."""
 
     def __init__(self, release: Release) -> None:

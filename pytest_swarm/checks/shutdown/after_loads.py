@@ -15,7 +15,7 @@ from pytest_swarm.analysis.single_instances import STORE_PORTS
 from pytest_swarm.analysis.task_lifetimes import lifetimes_of
 from pytest_swarm.analysis.tool_services import is_dashboard, short_name
 from pytest_swarm.checks.shutdown.check import TURNED_OFF
-from pytest_swarm.checks.shutdown.reach import Clients, clients_of
+from pytest_swarm.checks.shutdown.reach import ClientKind, clients_of
 from pytest_swarm.checks.shutdown.tasks import CheckedVersion
 from pytest_swarm.checks.shutdown.traffic import CandidateRequests, traffic_of_load
 from pytest_swarm.checks.shutdown.trial import ShutdownTrial, check_errors
@@ -63,7 +63,7 @@ class ShutdownAfterLoads:
     lasting: Collection[Service] = ()
     """The services that are still used afterwards, whose tasks must keep running."""
     _audits: list[tuple[Spec, CandidateRequests, ShutdownAudit]] = dataclasses.field(default_factory=list)
-    _clients: dict[Service, Clients] = dataclasses.field(default_factory=dict)
+    _clients: dict[Service, ClientKind] = dataclasses.field(default_factory=dict)
 
     def audit_of(
         self,
@@ -143,7 +143,7 @@ class ShutdownAfterLoads:
             return self._why_no_http(service)
         if _is_dashboard(service):
             return _DASHBOARD
-        return self._why_no_http(service) or (_UNUSED if self._clients[service] is Clients.NONE else "")
+        return self._why_no_http(service) or (_UNUSED if self._clients[service] is ClientKind.NONE else "")
 
     def _why_no_http(self, service: Service) -> str:
         with contextlib.suppress(*api_errors()):  # the check reports that
@@ -184,7 +184,7 @@ class ShutdownAfterLoads:
             is_measured=service in (measured, entrance) or bool(direct or (reads and entrance is not measured)),
             reads=reads,
         )
-        if self._clients[service] is Clients.WITHOUT_KEEP_ALIVE:
+        if self._clients[service] is ClientKind.WITHOUT_KEEP_ALIVE:
             traffic = dataclasses.replace(traffic, lacks_keep_alive=True)
         subject = CheckedVersion(
             service,

@@ -13,7 +13,7 @@ _CONTROL_MARGIN_SECONDS = 0.3
 
 
 @dataclasses.dataclass(frozen=True)
-class Attempt:
+class StopVariation:
     """How a stop differs from the first."""
 
     server_signal: str = ""
@@ -33,7 +33,7 @@ class Attempt:
     holds_only_head: bool = False
 
 
-FIRST_ATTEMPT = Attempt()
+FIRST_ATTEMPT = StopVariation()
 
 
 @dataclasses.dataclass(frozen=True)
@@ -42,12 +42,12 @@ class Untested:
     remedy: str
 
 
-def stop_until_confirmed(stop_task: Callable[[Attempt], ObservedStop]) -> list[ObservedStop]:
+def stop_until_confirmed(stop_task: Callable[[StopVariation], ObservedStop]) -> list[ObservedStop]:
     """Return the stops that count. One that abandons requests is repeated, until a second does or two do not."""
     stops = [stop_task(FIRST_ATTEMPT)]
     if stops[0].dependency_hold and not (stops[0].abandoned or stops[0].has_evidence):
         # The handler gave up on its dependency, as on a cache, and responded without it.
-        stops = [stop_task(Attempt(at_dependency=False))]
+        stops = [stop_task(StopVariation(at_dependency=False))]
     attempt = _repetition_of(stops[0])
     while stops[0].abandoned and not is_confirmed(stops) and len(stops) < _MAX_STOPS:
         later = stop_task(attempt)
@@ -60,12 +60,14 @@ def stop_until_confirmed(stop_task: Callable[[Attempt], ObservedStop]) -> list[O
     return stops
 
 
-def stop_with_signal(stop_task: Callable[[Attempt], ObservedStop], first: ObservedStop, signal: str) -> ObservedStop:
+def stop_with_signal(
+    stop_task: Callable[[StopVariation], ObservedStop], first: ObservedStop, signal: str
+) -> ObservedStop:
     """Return a stop in which the server itself got the signal. Another signal than the task's must work twice.
 
     Where requests survive until SIGKILL today, they have to survive about as long with it.
     """
-    attempt = Attempt(
+    attempt = StopVariation(
         server_signal=signal,
         is_second_opinion=True,
         at_dependency=first.dependency_hold is not None,
@@ -121,11 +123,11 @@ def _has_only_cut_holds(stop: ObservedStop) -> bool:
     return stop.abandoned == len(stop.lost_holds) and not stop.failed_holds and stop.dependency_hold is None
 
 
-def _repetition_of(first: ObservedStop) -> Attempt:
+def _repetition_of(first: ObservedStop) -> StopVariation:
     # After its release, a request no longer has a slow client.
     was_cut_while_held = _has_only_cut_holds(first) and not any(hold.was_released for hold in first.lost_holds)
     may_be_other_timeout = was_cut_while_held and not first.was_killed and first.first_loss > _LEAD_SECONDS
-    return Attempt(
+    return StopVariation(
         is_second_opinion=True,
         lead_seconds=_LEAD_SECONDS if may_be_other_timeout else 0.0,
         asks_for_rejection=_has_only_cut_holds(first) and first.latency >= INSTANT_SECONDS,

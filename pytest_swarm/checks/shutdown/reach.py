@@ -21,27 +21,27 @@ _MAY_REUSE = re.compile(r"\bkeepalive\s+[1-9]|\bstream\s*\{|_by_lua|\bjs_import\
 _UPSTREAM = re.compile(r"\bupstream\s+[^\s{]+\s*\{")
 
 
-class Clients(enum.Enum):
+class ClientKind(enum.Enum):
     NONE = enum.auto()
     WITHOUT_KEEP_ALIVE = enum.auto()
     ANY = enum.auto()
 
 
-def clients_of(swarm: Swarm, connections: RecentConnections, service: Service, entrance: Service) -> Clients:
+def clients_of(swarm: Swarm, connections: RecentConnections, service: Service, entrance: Service) -> ClientKind:
     """Return which kind of clients the service has.
 
     Call this before any task is stopped: its connections are forgotten with it.
     """
     if service is entrance or not has_local_network(swarm):
-        return Clients.ANY
+        return ClientKind.ANY
     if not connections.reach(service):
         # If even the entrance shows none, the load's connections have expired.
-        return Clients.NONE if connections.reach(entrance) else Clients.ANY
+        return ClientKind.NONE if connections.reach(entrance) else ClientKind.ANY
     with contextlib.suppress(*inspection_errors()):
         callers = [] if service.published_ports else list(connections.callers_of(service))
         if callers and all(never_reuses_connections(read_proxy(swarm, task)) for task in callers):
-            return Clients.WITHOUT_KEEP_ALIVE
-    return Clients.ANY
+            return ClientKind.WITHOUT_KEEP_ALIVE
+    return ClientKind.ANY
 
 
 def never_reuses_connections(proxy: ProxyProcess) -> bool:

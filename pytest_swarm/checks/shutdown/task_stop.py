@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 
 from pytest_swarm.analysis.load_settings.settings import MAX_STOP_SECONDS
-from pytest_swarm.checks.shutdown.confirmation import FIRST_ATTEMPT, Attempt
+from pytest_swarm.checks.shutdown.confirmation import FIRST_ATTEMPT, StopVariation
 from pytest_swarm.checks.shutdown.observation import HOLD_SECONDS, ObservedStop
 from pytest_swarm.checks.shutdown.traffic import CandidateRequests
 from pytest_swarm.cluster.node import Node
@@ -72,7 +72,7 @@ class RunningTask:
         return str(self.container["Config"].get("StopSignal") or "SIGTERM")
 
 
-def stop(task: RunningTask, traffic: CandidateRequests, attempt: Attempt = FIRST_ATTEMPT) -> ObservedStop:
+def stop(task: RunningTask, traffic: CandidateRequests, attempt: StopVariation = FIRST_ATTEMPT) -> ObservedStop:
     """Stop the task, and return what that did to its requests. Raises ShutdownNotTested."""
     filters = {"container": task.container["Id"], "event": ["kill", "die"]}
     events = task.node.client.api.events(filters=filters, decode=True)
@@ -104,7 +104,7 @@ def _read_exit(events: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
     return seen
 
 
-def _plan(task: RunningTask, traffic: CandidateRequests, attempt: Attempt) -> dict[str, Any]:
+def _plan(task: RunningTask, traffic: CandidateRequests, attempt: StopVariation) -> dict[str, Any]:
     grace = min(task.grace, MAX_STOP_SECONDS)
     requests = [
         {

@@ -11,7 +11,7 @@ from typing import Any, cast
 from msgspec import structs
 
 from pytest_swarm.analysis.causes.fixes import Form
-from pytest_swarm.checks.shutdown.confirmation import Attempt
+from pytest_swarm.checks.shutdown.confirmation import StopVariation
 from pytest_swarm.checks.shutdown.definition import ServiceDefinition
 from pytest_swarm.checks.shutdown.observation import ObservedStop
 from pytest_swarm.checks.shutdown.task_stop import RunningTask, stop
@@ -62,7 +62,7 @@ class TaskStopper:
         self.stopped_tasks: list[str] = []
         """The IDs of the service's own tasks that were stopped."""
 
-    def stop(self, attempt: Attempt) -> ObservedStop:
+    def stop(self, attempt: StopVariation) -> ObservedStop:
         """Stop one task. Raises the errors of `check_errors`."""
         if attempt.control_seconds > _UNNOTICED_SECONDS:
             self._uses_own_tasks = False
@@ -81,7 +81,7 @@ class TaskStopper:
         with self._copy() as copy:
             return self._stop_task(copy, attempt)
 
-    def _stop_task(self, task: RunningTask, attempt: Attempt) -> ObservedStop:
+    def _stop_task(self, task: RunningTask, attempt: StopVariation) -> ObservedStop:
         self.container_config = task.container["Config"]
         observation = stop(task, self.traffic, attempt)
         self.traffic = dataclasses.replace(self.traffic, port=observation.port)

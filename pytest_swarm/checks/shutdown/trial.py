@@ -11,7 +11,7 @@ from msgspec import structs
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit, ShutdownFault
 from pytest_swarm.checks.shutdown.advice import FaultEvidence, fault_of
 from pytest_swarm.checks.shutdown.confirmation import (
-    Attempt,
+    StopVariation,
     is_confirmed,
     stop_until_confirmed,
     stop_with_signal,
@@ -117,7 +117,7 @@ class ShutdownTrial:
         subject = CheckedVersion(self._subject.service, self._subject.old_spec, may_stop_tasks=False)
         stopper = TaskStopper(self._swarm, subject, self.stopper.traffic)
         with contextlib.suppress(*check_errors()):
-            stop = stopper.stop(Attempt(is_second_opinion=True, at_dependency=first.dependency_hold is not None))
+            stop = stopper.stop(StopVariation(is_second_opinion=True, at_dependency=first.dependency_hold is not None))
             return _OldStop(stop, stopper.definition)
         return None
 

@@ -18,7 +18,7 @@ from pytest_swarm.checks.jobs.brokers.watch import Brokers
 from pytest_swarm.checks.jobs.containers import is_any_busy
 from pytest_swarm.checks.jobs.job_watch import JobWatch
 from pytest_swarm.checks.jobs.ledger import Delivery, audit_of, with_doubts
-from pytest_swarm.checks.sweeps.service_roles import Roles
+from pytest_swarm.checks.sweeps.service_roles import ServiceRoles
 from pytest_swarm.checks.sweeps.stalled_queues import GrowingQueues
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.runtime import clock
@@ -54,7 +54,7 @@ class BackgroundWork:
         self._accepted: set[int] = set()
         """The jobs that failed in an accepted downtime."""
         self.jobs = JobWatch(release, brokers, self._state_at)
-        self.roles = Roles(cluster, release, self.jobs)
+        self.roles = ServiceRoles(cluster, release, self.jobs)
         self.queues = GrowingQueues()
         self.stops: dict[str, WorkerStop | str] = {}
         """The stop of each worker, or why it was not tested."""

@@ -34,7 +34,7 @@ _DENIALS = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, 419)
 _NO_END = "no-end"
 
 
-class Fault(NamedTuple):
+class StepFault(NamedTuple):
     what: str
     detail: str
     is_denied: bool = False
@@ -43,7 +43,7 @@ class Fault(NamedTuple):
         return Example(self.detail, route_of(record), record.status or 0, is_denied=self.is_denied)
 
 
-class Control:
+class ControlSweep:
     """The `steps` of a file on the old version. `of_load` are the load's requests until then."""
 
     def __init__(self, steps: Sequence[Step], of_load: Sequence[ClientRecord], *, status_only: bool) -> None:
@@ -62,13 +62,13 @@ class Control:
         self.endless = {step.task for step in steps if step.is_cut and not step.is_start}
         """The tasks that later sweeps leave out."""
 
-    def fault_of(self, record: ClientRecord) -> Fault | None:
+    def fault_of(self, record: ClientRecord) -> StepFault | None:
         """Return how a request has failed, by the load's rules."""
         baseline = self._baselines.get(endpoint_of(record))
         if not is_success(record) or baseline is None or record.shape is None:
             return _loss(record)
         new = difference(record, baseline)
-        return Fault(new.error, str(new), new.error == SIGNED_OUT) if new and new.error else None
+        return StepFault(new.error, str(new), new.error == SIGNED_OUT) if new and new.error else None
 
     def lacks(self, row: Row) -> bool:
         """Whether the old version never had this failure."""
@@ -77,7 +77,7 @@ class Control:
     def _is_normal(self, task: str, route: str, what: str) -> bool:
         return (route, what) in self._of_routes or ((task, what) in self._of_tasks and route not in self._succeeding)
 
-    def failures_beyond(self, old: Control) -> list[EarlyFailure]:
+    def failures_beyond(self, old: ControlSweep) -> list[EarlyFailure]:
         """Return what fails here, but not with the `old` file, on the same version."""
         found = []
         for step in self._steps:
@@ -111,7 +111,7 @@ class Control:
 
 
 def observe_steps(
-    state: State, steps: Sequence[Step], visitors: Mapping[str, Visitor], control: Control, *, is_of_old_file: bool
+    state: State, steps: Sequence[Step], visitors: Mapping[str, Visitor], control: ControlSweep, *, is_of_old_file: bool
 ) -> Iterator[Row]:
     """Yield an attempt for each task and each of its routes, and their failures. `visitors` is by cohort."""
     stopped: set[tuple[str, str]] = set()
@@ -134,7 +134,7 @@ def observe_steps(
             stopped.add(user)
 
 
-def _of_step(state: State, step: Step, task: Subject, control: Control) -> Iterator[Row]:
+def _of_step(state: State, step: Step, task: Subject, control: ControlSweep) -> Iterator[Row]:
     yield Row(state, task, attempts=1)
     has_failed = False
     for record in step.records:
@@ -185,16 +185,16 @@ def is_success(record: ClientRecord) -> bool:
     return record.request_class == ANSWERED and record.error != ACCEPTED
 
 
-def _loss(record: ClientRecord) -> Fault | None:
+def _loss(record: ClientRecord) -> StepFault | None:
     if record.request_class == ANSWERED:
         return None
     if record.status in GATEWAY_STATUSES:
-        return Fault(UNSERVED, f"returns {record.status}")
+        return StepFault(UNSERVED, f"returns {record.status}")
     if record.request_class != HTTP_ERROR:
-        return Fault(UNSERVED, f"fails: {describe_kind(kind_of(record, was_finished=False))}")
+        return StepFault(UNSERVED, f"fails: {describe_kind(kind_of(record, was_finished=False))}")
     if has_error_status(record):
-        return Fault(str(record.status), f"returns {record.status}", record.status in _DENIALS)
-    return Fault("rejected", f"fails the task's own check: {record.detail}")
+        return StepFault(str(record.status), f"returns {record.status}", record.status in _DENIALS)
+    return StepFault("rejected", f"fails the task's own check: {record.detail}")
 
 
 def _first_failure(steps: Sequence[Step]) -> str:

@@ -20,7 +20,7 @@ from pytest_swarm.analysis.audits.release.observations import (
 )
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import EarlyFailure
-from pytest_swarm.checks.sweeps.control import Control, lacks_account, observe_load, observe_steps
+from pytest_swarm.checks.sweeps.control import ControlSweep, lacks_account, observe_load, observe_steps
 from pytest_swarm.checks.sweeps.responses import Responses
 from pytest_swarm.load.sweep_channel import SweepChannel
 from pytest_swarm.stack.client.asset_paths import shown
@@ -41,7 +41,7 @@ class Revisited:
 
 
 class _File:
-    control: Control
+    control: ControlSweep
 
     def __init__(self, channel: SweepChannel, *, is_old: bool) -> None:
         self.channel = channel
@@ -108,7 +108,7 @@ class LocustFiles:
             file.own_loops = result.own_loops
             steps = [*earlier.steps, *result.steps]
             self.responses.add(State.OLD, (record for step in steps for record in step.records))
-            file.control = Control(steps, of_load if file is self._new else (), status_only=status_only)
+            file.control = ControlSweep(steps, of_load if file is self._new else (), status_only=status_only)
             rows += self._observe(State.OLD, file, earlier, dict.fromkeys(self._returning, Visitor.NEW))
             rows += self._observe(State.OLD, file, result, {**self._returning, fresh: Visitor.NEW})
         # A task may move to another class.

@@ -22,7 +22,7 @@ _VARYING = re.compile(r"[\d@]|^(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun)$")
 
 
 @dataclasses.dataclass
-class Template:
+class LogTemplate:
     number: int
     words: list[str]
 
@@ -51,10 +51,10 @@ def words_in(line: str) -> list[str]:
 
 class Templates:
     def __init__(self) -> None:
-        self._groups: dict[tuple[int, str], list[Template]] = defaultdict(list)
+        self._groups: dict[tuple[int, str], list[LogTemplate]] = defaultdict(list)
         self._count = 0
 
-    def closest(self, words: list[str]) -> Template | None:
+    def closest(self, words: list[str]) -> LogTemplate | None:
         """Return the template that a line would join."""
         best = max(self._groups.get(_group(words), ()), key=lambda template: template.similarity(words), default=None)
         return best if best and best.similarity(words) >= _MIN_SIMILARITY else None
@@ -67,7 +67,7 @@ class Templates:
         if self._count == MAX_TEMPLATES:
             return 0
         self._count += 1
-        self._groups[_group(words)].append(Template(self._count, words))
+        self._groups[_group(words)].append(LogTemplate(self._count, words))
         return self._count
 
 

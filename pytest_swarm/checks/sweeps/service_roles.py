@@ -18,7 +18,7 @@ def listens(cluster: Cluster, service: Service) -> bool:
     return task is not None and bool(listening_ports(socket_tables(cluster, task)))
 
 
-class Roles:
+class ServiceRoles:
     """A worker takes jobs from a broker, whatever ports it has. A service without a port may take them elsewhere."""
 
     def __init__(self, cluster: Cluster, release: Release, jobs: JobWatch) -> None:

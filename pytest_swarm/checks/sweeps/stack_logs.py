@@ -34,7 +34,7 @@ _READ_SECONDS = 20.0
 """Longer than for a log that is only saved, because an unread log leaves its state untested."""
 
 
-class Attempt(NamedTuple):
+class SweepAttempt(NamedTuple):
     """One sweep of a state, from `since` until the logs are read."""
 
     state: State
@@ -64,7 +64,7 @@ class StackLogs:
         self._new: dict[str, Templates] = defaultdict(Templates)
         self._read_until: dict[str, float] = {}
 
-    def observe(self, attempt: Attempt) -> list[Row]:
+    def observe(self, attempt: SweepAttempt) -> list[Row]:
         """Read the logs, and return the rows of this attempt and of the time before it."""
         release = self._release
         earlier = len(release.swarm.log_archive.problems())
@@ -74,7 +74,7 @@ class StackLogs:
         attempts = [Row(attempt.state, self._subject(name), attempts=1) for name in release.services]
         return [*attempts, *self.archived(attempt)]
 
-    def archived(self, attempt: Attempt) -> list[Row]:
+    def archived(self, attempt: SweepAttempt) -> list[Row]:
         """Return the rows for the new lines of the archive. A kind counts once, however many tasks have logged it."""
         services = self._release.services
         names = {service.name: name for name, service in services.items()}
@@ -102,7 +102,7 @@ class StackLogs:
             lines = self._release.swarm.log_archive.lines_of(change.service.name)
             yield from (logged.text for logged in failures_in([line.text for line in lines if line.time >= moment]))
 
-    def _of_task(self, name: str, log: RawLog, attempt: Attempt, stopped: float) -> Iterator[Row]:
+    def _of_task(self, name: str, log: RawLog, attempt: SweepAttempt, stopped: float) -> Iterator[Row]:
         read_until = self._read_until.get(log.source.path, 0.0)
         whole = parse_lines(log.lines)
         lines = [line for line in whole if line.time > read_until]
@@ -138,7 +138,7 @@ class StackLogs:
             yield failure(State.OLD, self._subject(name), f"usual {number}", Example())
 
     def _failures(
-        self, name: str, log: RawLog, lines: Sequence[LogLine], state: State, attempt: Attempt | None
+        self, name: str, log: RawLog, lines: Sequence[LogLine], state: State, attempt: SweepAttempt | None
     ) -> Iterator[Row]:
         """Yield a row for each kind of error in these lines. Without an `attempt`, nothing can repeat them."""
         version = version_of(self._release, name, dict(log.source.spec))
@@ -173,7 +173,7 @@ class StackLogs:
         return OutputFilter(log.source.spec, self._release.swarm.confidential)
 
 
-def _weight(logged: LoggedFailure, attempt: Attempt) -> Weight:
+def _weight(logged: LoggedFailure, attempt: SweepAttempt) -> Weight:
     if shows_wrong_schema(logged.text):
         return Weight.PROOF
     if may_be_handled(logged.text) and not attempt.has_failed_requests:

@@ -37,7 +37,7 @@ from pytest_swarm.checks.sweeps.files import LocustFiles
 from pytest_swarm.checks.sweeps.judge import judge
 from pytest_swarm.checks.sweeps.mixes import Mixes
 from pytest_swarm.checks.sweeps.plan import Mix, plan_mixes
-from pytest_swarm.checks.sweeps.stack_logs import Attempt, StackLogs
+from pytest_swarm.checks.sweeps.stack_logs import StackLogs, SweepAttempt
 from pytest_swarm.checks.sweeps.tables import TableGrowth
 from pytest_swarm.checks.sweeps.timeline import state_at
 from pytest_swarm.checks.sweeps.trials import Setting, Trials
@@ -184,7 +184,7 @@ class ReleaseSweeps:
         """Complete the table, and judge it. `limits` say what else was planned, but not swept."""
         files = self._files
         last = self._reached[-1] if self._reached else State.UPDATE
-        self.rows += self._logs.archived(Attempt(last, math.inf))
+        self.rows += self._logs.archived(SweepAttempt(last, math.inf))
         self.rows += self._observe_load()
         self.rows += files.responses.rows(status_only=self._load.workload.status_only)
         self._background.accept_failures(self._restarts.explains_job)

@@ -23,7 +23,7 @@ from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.sweeps.background import SWEEPS_BESIDE_PAUSED, BackgroundWork
 from pytest_swarm.checks.sweeps.files import LocustFiles
 from pytest_swarm.checks.sweeps.judge import judge
-from pytest_swarm.checks.sweeps.stack_logs import Attempt, StackLogs
+from pytest_swarm.checks.sweeps.stack_logs import StackLogs, SweepAttempt
 from pytest_swarm.load.sweep_channel import SweepFailed
 from pytest_swarm.runtime import clock
 from pytest_swarm.stack.client.versions import LOG_DELAY_SECONDS
@@ -90,7 +90,7 @@ class Trials:
             between()
             self.rows += self._files.learn(first, of_load, status_only=status_only)
             self.rows += self._background.settle(State.OLD, 0.0)
-        self.rows += self._logs.observe(Attempt(State.OLD, 0.0))
+        self.rows += self._logs.observe(SweepAttempt(State.OLD, 0.0))
 
     def control_again(self, state: State) -> None:
         """Sweep the stack once more: the `on_stop` of the load's users may have ended sessions, or deleted data."""
@@ -98,7 +98,7 @@ class Trials:
         rows = self._files.sweep(state)
         # A server error or a failed job is no consequence of that, so it excuses nothing in the mixes.
         rejected = {row for row in rows if row.failures and row.example.status < 500 and row.symptom != UNSERVED}
-        logged = self._logs.observe(Attempt(state, since))
+        logged = self._logs.observe(SweepAttempt(state, since))
         if rejected:
             rejected.update(row for row in logged if row.failures and not row.subject.is_worker)
         for row in (*rows, *logged):
@@ -173,7 +173,7 @@ class Trials:
             self.rows += self._background.settle(state, began)
         else:
             time.sleep(LOG_DELAY_SECONDS)
-        self._append(self._logs.observe(Attempt(state, since, any(row.failures for row in rows))), setting)
+        self._append(self._logs.observe(SweepAttempt(state, since, any(row.failures for row in rows))), setting)
         setting.check_copies()
 
     def _revisit(self, state: State) -> dict[int, Row]:
@@ -184,7 +184,7 @@ class Trials:
         if found.has_errors:
             time.sleep(LOG_DELAY_SECONDS)
             has_crashes = Aspect.URL in failed
-            self.rows += self._logs.observe(Attempt(state, since, has_crashes, expects_errors=not has_crashes))
+            self.rows += self._logs.observe(SweepAttempt(state, since, has_crashes, expects_errors=not has_crashes))
         return found.refusals
 
     def _append(self, rows: Iterable[Row], setting: Setting) -> None:

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, get_args
 
-from pytest_swarm.analysis.audits.release.acceptance import FAILED_RESTART, KnownProblem, Subject
+from pytest_swarm.analysis.audits.release.acceptance import FAILED_RESTART, AcceptedSubject, KnownProblem
 from pytest_swarm.analysis.audits.release.skew import CauseCode
 from pytest_swarm.cli.release.settings_file import read_settings
 from pytest_swarm.runtime.host.entry_point import UsageError
@@ -100,15 +100,15 @@ def _known_problems(table: object) -> Iterator[KnownProblem]:
     for code, subjects in _entries(table):
         _require_one_of(_ACCEPT, code, get_args(CauseCode))
         for subject, names in _entries(subjects):
-            _require_one_of(f"{_ACCEPT}.{code}", subject, [subject.value for subject in Subject])
+            _require_one_of(f"{_ACCEPT}.{code}", subject, [subject.value for subject in AcceptedSubject])
             for name, reason in _entries(names):
                 words = reason.split() if isinstance(reason, str) else []
-                entry = KnownProblem(code, Subject(subject), name, " ".join(words))
+                entry = KnownProblem(code, AcceptedSubject(subject), name, " ".join(words))
                 if not entry.reason:
                     raise UsageError(f"{entry.key} needs a reason: say between the quotes why this is safe")
-                if entry.subject is Subject.ROUTE and not _ROUTE.fullmatch(name):
+                if entry.subject is AcceptedSubject.ROUTE and not _ROUTE.fullmatch(name):
                     raise UsageError(f"{entry.key} needs a method, a route and a status, as in {_EXAMPLE}")
-                if entry.subject is Subject.VERSION and entry.key != FAILED_RESTART.key:
+                if entry.subject is AcceptedSubject.VERSION and entry.key != FAILED_RESTART.key:
                     raise UsageError(f"{entry.key} accepts nothing: only {FAILED_RESTART.key} names a version")
                 yield entry
 

@@ -14,7 +14,7 @@ _DEVELOPMENT_EXTRA = re.compile(r"all|full|(dev|test|doc|lint|typ|mypy|check|cov
 
 
 @dataclasses.dataclass(frozen=True)
-class Distribution:
+class InstalledPackage:
     name: str
     version: str
     site: str
@@ -38,7 +38,7 @@ class Distribution:
         return any(tag.endswith("-any") or tag in tags for tag in self.tags)
 
 
-def named_requirements(names: Collection[str], installed: Mapping[str, Distribution]) -> list[Requirement]:
+def named_requirements(names: Collection[str], installed: Mapping[str, InstalledPackage]) -> list[Requirement]:
     """Return the distributions that have one of these names or modules.
 
     Nothing records which extras were installed, so all count, except those for the distribution's own developers.
@@ -54,7 +54,7 @@ def named_requirements(names: Collection[str], installed: Mapping[str, Distribut
 
 
 def with_dependencies(
-    requirements: Iterable[Requirement], installed: Mapping[str, Distribution], markers: Mapping[str, str]
+    requirements: Iterable[Requirement], installed: Mapping[str, InstalledPackage], markers: Mapping[str, str]
 ) -> dict[str, Requirement]:
     """Return the requirements and their dependencies by name, on the platform that `markers` describes.
 

@@ -13,13 +13,13 @@ from pathlib import Path
 from packaging.requirements import InvalidRequirement, Requirement
 from packaging.utils import canonicalize_name
 
-from pytest_swarm.load.project.dependencies import Distribution
+from pytest_swarm.load.project.dependencies import InstalledPackage
 from pytest_swarm.load.project.selection import whole
 
 
-def installed_in(sites: Iterable[Path]) -> dict[str, Distribution]:
+def installed_in(sites: Iterable[Path]) -> dict[str, InstalledPackage]:
     """Return the distributions by their canonical names. As with imports, the first of a name wins."""
-    installed: dict[str, Distribution] = {}
+    installed: dict[str, InstalledPackage] = {}
     for site in sites:
         for info in (*site.glob("*.dist-info"), *site.glob("*.egg-info")):
             if distribution := _read(info):
@@ -27,7 +27,7 @@ def installed_in(sites: Iterable[Path]) -> dict[str, Distribution]:
     return installed
 
 
-def _read(info: Path) -> Distribution | None:
+def _read(info: Path) -> InstalledPackage | None:
     source = importlib.metadata.Distribution.at(info)
     if not any(map(source.read_text, ("METADATA", "PKG-INFO"))):  # left by an interrupted installation
         return None
@@ -35,7 +35,7 @@ def _read(info: Path) -> Distribution | None:
     origin = json.loads(source.read_text("direct_url.json") or "{}")
     # An editable install's source is scanned as part of the project, so only its metadata is needed.
     is_editable = origin.get("dir_info", {}).get("editable", False)
-    return Distribution(
+    return InstalledPackage(
         name=canonicalize_name(metadata["Name"]),
         version=metadata["Version"],
         site=str(info.parent),

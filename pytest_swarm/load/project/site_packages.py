@@ -13,7 +13,7 @@ from packaging.requirements import Requirement
 
 from pytest_swarm.cluster.images.locust import LOAD_PACKAGES
 from pytest_swarm.cluster.images.packages import NODE_PYTHON, DownloadError, cached_wheel, node_markers, node_tags
-from pytest_swarm.load.project.dependencies import Distribution, named_requirements, with_dependencies
+from pytest_swarm.load.project.dependencies import InstalledPackage, named_requirements, with_dependencies
 from pytest_swarm.load.project.distributions import installed_in
 from pytest_swarm.load.project.selection import MAX_MEGABYTES
 
@@ -34,7 +34,7 @@ class SitePackages:
 
 
 def collect_packages(
-    names: Collection[str], installed: Mapping[str, Distribution], machine: str, progress: Callable[[str], None]
+    names: Collection[str], installed: Mapping[str, InstalledPackage], machine: str, progress: Callable[[str], None]
 ) -> SitePackages:
     """Collect what `names` refer to, except what the image has. A problem is no error: the load may not import it."""
     markers = node_markers(machine)
@@ -56,7 +56,7 @@ def collect_packages(
 
 
 def _provide(
-    distribution: Distribution, machine: str, download: Callable[[str], tuple[dict[str, Path], str]]
+    distribution: InstalledPackage, machine: str, download: Callable[[str], tuple[dict[str, Path], str]]
 ) -> tuple[dict[str, Path], str]:
     """Return the files and any problem. Without a wheel, the installed files serve: many C extensions are optional."""
     name = distribution.name
@@ -91,6 +91,6 @@ def _needs_wheel(requirement: str, machine: str) -> str:
     return f"{requirement} needs a wheel for the load's container (Python {NODE_PYTHON}, Linux, {machine})"
 
 
-def _files_of(distribution: Distribution) -> dict[str, Path]:
+def _files_of(distribution: InstalledPackage) -> dict[str, Path]:
     paths = {name: Path(distribution.site, name) for name in distribution.files}
     return {name: path for name, path in paths.items() if os.path.isfile(path)}

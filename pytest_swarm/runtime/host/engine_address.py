@@ -52,7 +52,7 @@ class EngineAddress:
 
 
 @dataclasses.dataclass(frozen=True)
-class Endpoint:
+class EngineEndpoint:
     """An engine's API. `name` is the user's context name or URL. Without `tls` the connection is plain text."""
 
     name: str
@@ -110,21 +110,21 @@ def engine_environment() -> dict[str, str]:
     return {**others, "DOCKER_HOST": address.url}
 
 
-def endpoint_of_host(url: str, environment: Mapping[str, str] = os.environ) -> Endpoint:
+def endpoint_of_host(url: str, environment: Mapping[str, str] = os.environ) -> EngineEndpoint:
     """Return the endpoint for a unix, tcp or ssh URL."""
     verify = bool(environment.get("DOCKER_TLS_VERIFY"))
     if not url.startswith("tcp://") or not (verify or environment.get("DOCKER_TLS")):
-        return Endpoint(url, url)
+        return EngineEndpoint(url, url)
     folder = environment.get("DOCKER_CERT_PATH") or configuration_folder(environment)
-    return Endpoint(url, url, _tls_config(Path(folder), verify=verify))
+    return EngineEndpoint(url, url, _tls_config(Path(folder), verify=verify))
 
 
-def endpoint_of_named_context(name: str, environment: Mapping[str, str] = os.environ) -> Endpoint:
+def endpoint_of_named_context(name: str, environment: Mapping[str, str] = os.environ) -> EngineEndpoint:
     """Return the endpoint of a context other than `default`. Raises NoSuchContext."""
     context = read_context(name, environment)
     if not context.url.startswith("tcp://") or (context.is_verified and not context.certificates.is_dir()):
-        return Endpoint(name, context.url)
-    return Endpoint(name, context.url, _tls_config(context.certificates, verify=context.is_verified))
+        return EngineEndpoint(name, context.url)
+    return EngineEndpoint(name, context.url, _tls_config(context.certificates, verify=context.is_verified))
 
 
 def configuration_folder(environment: Mapping[str, str]) -> Path:

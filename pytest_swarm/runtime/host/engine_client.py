@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Any
 from pytest_swarm.runtime.engine_variables import pinned_environment
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.host.engine_address import (
-    Endpoint,
     EngineAddress,
+    EngineEndpoint,
     NoSuchContext,
     endpoint_of_host,
     endpoint_of_named_context,
@@ -72,7 +72,7 @@ def connect_host() -> docker.DockerClient:
     return client
 
 
-def connect_endpoint(endpoint: Endpoint) -> tuple[docker.DockerClient, dict[str, Any]]:
+def connect_endpoint(endpoint: EngineEndpoint) -> tuple[docker.DockerClient, dict[str, Any]]:
     """Return a client, and the engine's version. Raises DockerUnavailable, with the original error as its cause."""
     import docker
     from docker.errors import DockerException

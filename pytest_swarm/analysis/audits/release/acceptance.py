@@ -22,7 +22,7 @@ class AcceptanceCode(FindingKind):
     )
 
 
-class Subject(enum.StrEnum):
+class AcceptedSubject(enum.StrEnum):
     """What an accepted problem names."""
 
     ROUTE = "route"
@@ -37,7 +37,7 @@ class KnownProblem(Struct, frozen=True, forbid_unknown_fields=True):
     """One entry of `accept` in the settings."""
 
     code: str
-    subject: Subject
+    subject: AcceptedSubject
     name: Annotated[str, Meta(description="A route with its status, a test, a logged error or a pattern of assets.")]
     reason: str = ""
 
@@ -48,17 +48,17 @@ class KnownProblem(Struct, frozen=True, forbid_unknown_fields=True):
         name = json.dumps(self.name, ensure_ascii=False).replace("\x7f", r"\u007f")
         return f"accept.{self.code}.{self.subject}.{name}"
 
-    def names(self, code: str, subject: Subject, name: str) -> bool:
+    def names(self, code: str, subject: AcceptedSubject, name: str) -> bool:
         """Only assets have patterns: the `*` of `/notes/*` must not accept `/notes/new`."""
         if (code, subject) != (self.code, self.subject):
             return False
-        return fits(self.name, name) if subject is Subject.ASSETS else self.name == name
+        return fits(self.name, name) if subject is AcceptedSubject.ASSETS else self.name == name
 
     def __str__(self) -> str:
         return f"{self.subject} {self.name} ({self.code})"
 
 
-FAILED_RESTART = KnownProblem("restart", Subject.VERSION, "old")
+FAILED_RESTART = KnownProblem("restart", AcceptedSubject.VERSION, "old")
 """It names no error, because that of a migration tool differs with every release."""
 
 

@@ -8,7 +8,7 @@ from typing import Annotated
 from msgspec import Meta, Struct, field
 
 from pytest_swarm.analysis.audits.base import Audit
-from pytest_swarm.analysis.audits.release.acceptance import KnownProblem, Subject
+from pytest_swarm.analysis.audits.release.acceptance import AcceptedSubject, KnownProblem
 from pytest_swarm.analysis.audits.release.schema import SchemaChange
 from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
 
@@ -63,7 +63,7 @@ class FailedStatement(Struct, frozen=True, kw_only=True, omit_defaults=True, for
     @property
     def entry(self) -> KnownProblem:
         """The setting that accepts it, and the other statements with its cause."""
-        return KnownProblem("migration", Subject.SQL, str(self.change or self.error))
+        return KnownProblem("migration", AcceptedSubject.SQL, str(self.change or self.error))
 
 
 class StatementsAudit(Audit, frozen=True, kw_only=True):

@@ -28,7 +28,7 @@ _MAX_RUNS = 12
 
 
 @dataclasses.dataclass
-class RequestRun:
+class ClientStreak:
     """Successive requests of one client that all succeeded, or were all rejected."""
 
     sent: float
@@ -43,7 +43,7 @@ class BusyClient(Client):
     def __init__(self, route: ProbeRoute, name: str, *, keeps_alive: bool) -> None:
         super().__init__(route, keeps_alive=keeps_alive)
         self.name = f"keep-alive {name}" if keeps_alive else name
-        self.runs: list[RequestRun] = []
+        self.runs: list[ClientStreak] = []
         self.rejected_since = math.inf
         """Since when every request on the current connection has got an error response."""
 
@@ -60,7 +60,7 @@ class BusyClient(Client):
             last.ended = exchange.ended
             last.count += 1
         elif len(self.runs) < _MAX_RUNS:
-            self.runs.append(RequestRun(exchange.sent, exchange.ended, is_rejected))
+            self.runs.append(ClientStreak(exchange.sent, exchange.ended, is_rejected))
 
 
 class BusyClients:

@@ -43,7 +43,7 @@ class NotHeld(Exception):
     """The server has not read the request, or has already ended it."""
 
 
-class Hold:
+class RequestHold:
     """One connection with an unfinished request. Raises NotHeld or OSError if the server does not read its start."""
 
     def __init__(self, kind: str, route: ProbeRoute, sockets: SocketLookup, start: bytes, timeout: float) -> None:
@@ -229,10 +229,10 @@ class HoldMaker:
         self._seconds = seconds
         self._drips = int(seconds / _DRIP_SECONDS)
 
-    def dependency(self, timeout: float, latency: float) -> Hold:
+    def dependency(self, timeout: float, latency: float) -> RequestHold:
         """A slow query: the request's handler waits for another service."""
         first_line, rest = split_first_line(self._route.whole("close"))
-        hold = Hold("dependency", self._route, self._sockets, first_line, timeout + latency)
+        hold = RequestHold("dependency", self._route, self._sockets, first_line, timeout + latency)
         try:
             hold.block_handler(Dependencies(self._pid, self._seconds + _EXPIRY_SECONDS), rest, latency)
         except (NotHeld, OSError):
@@ -240,36 +240,36 @@ class HoldMaker:
             raise
         return hold
 
-    def response(self, timeout: float) -> Hold:
+    def response(self, timeout: float) -> RequestHold:
         """A slow download: the server handles the request, and cannot send the response."""
         return self._blocked("response", self._route, self._route.whole("close"), timeout)
 
-    def pipeline(self, timeout: float) -> Hold:
+    def pipeline(self, timeout: float) -> RequestHold:
         """The same with so many responses that they also fill the server's own buffer, and a handler has to wait."""
         route = self._route.to_unknown_path
         return self._blocked("pipeline", route, route.whole("keep-alive") * _PIPELINED_REQUESTS, timeout)
 
-    def head(self, timeout: float) -> Hold:
+    def head(self, timeout: float) -> RequestHold:
         """A request whose last header is late."""
         body = self._route.body
         start = self._route.head("keep-alive", None if body is None else len(body)) + b"X-Held: 0"
-        hold = Hold("head", self._route, self._sockets, start, timeout)
+        hold = RequestHold("head", self._route, self._sockets, start, timeout)
         hold.withhold(b"0" * self._drips + b"\r\n\r\n" + (body or b""), self._drips)
         return hold
 
-    def body(self, timeout: float) -> Hold:
+    def body(self, timeout: float) -> RequestHold:
         """A slow upload. Most servers respond to a GET without reading its body, and then nothing is held."""
         body = self._route.body or b" " * (self._drips + 2)
         drips = min(self._drips, len(body) - 1)
         sent = len(body) - drips - 1
         start = self._route.head("close", len(body)) + b"\r\n" + body[:sent]
-        hold = Hold("body", self._route, self._sockets, start, timeout)
+        hold = RequestHold("body", self._route, self._sockets, start, timeout)
         hold.withhold(body[sent:], drips)
         return hold
 
-    def _blocked(self, kind: str, route: ProbeRoute, requests: bytes, timeout: float) -> Hold:
+    def _blocked(self, kind: str, route: ProbeRoute, requests: bytes, timeout: float) -> RequestHold:
         first_line, rest = split_first_line(requests)
-        hold = Hold(kind, route, self._sockets, first_line, timeout)
+        hold = RequestHold(kind, route, self._sockets, first_line, timeout)
         try:
             hold.block_response(self._pid)
             hold.send(rest)

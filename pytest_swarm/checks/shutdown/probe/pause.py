@@ -13,8 +13,8 @@ from collections.abc import Callable
 
 from pytest_swarm.checks.shutdown.probe.clients import BusyClients
 from pytest_swarm.checks.shutdown.probe.exchange import Client, ProbeRoute
-from pytest_swarm.checks.shutdown.probe.holds import Hold
-from pytest_swarm.checks.shutdown.probe.placement import Placement
+from pytest_swarm.checks.shutdown.probe.holds import RequestHold
+from pytest_swarm.checks.shutdown.probe.placement import HoldPlacement
 
 _GAP_SECONDS = 0.25
 """A server that has only waited for the first holds stops within this time."""
@@ -27,7 +27,7 @@ class PauseWatch:
     """Runs beside the samples of a stop, so `placement` needs a `SocketLookup` of its own."""
 
     def __init__(
-        self, placement: Placement, route: ProbeRoute, clients: BusyClients, has_sleep_ended: Callable[[], bool]
+        self, placement: HoldPlacement, route: ProbeRoute, clients: BusyClients, has_sleep_ended: Callable[[], bool]
     ) -> None:
         self._placement = placement
         self._route = route
@@ -35,15 +35,15 @@ class PauseWatch:
         self._has_sleep_ended = has_sleep_ended
         self._has_exited = threading.Event()
         self._thread: threading.Thread | None = None
-        self._holds: list[Hold] = []
+        self._holds: list[RequestHold] = []
         self._reacted = math.inf
 
-    def start(self, first_holds: list[Hold], deadline: float) -> None:
+    def start(self, first_holds: list[RequestHold], deadline: float) -> None:
         """Nothing is held beyond the deadline."""
         self._thread = threading.Thread(target=self._run, args=(first_holds, deadline), daemon=True)
         self._thread.start()
 
-    def finish(self, seconds: float) -> list[Hold]:
+    def finish(self, seconds: float) -> list[RequestHold]:
         """After the task's exit, return the holds that lasted until its server reacted."""
         self._has_exited.set()
         if self._thread is None or not self._holds:
@@ -53,7 +53,7 @@ class PauseWatch:
             hold.finish(seconds)
         return [hold for hold in self._holds if hold.held_until > self._reacted - _PAST_SECONDS]
 
-    def _run(self, first_holds: list[Hold], deadline: float) -> None:
+    def _run(self, first_holds: list[RequestHold], deadline: float) -> None:
         while any(hold.exchange.ended == math.inf for hold in first_holds):
             if self._has_exited.wait(_SAMPLE_SECONDS):
                 return

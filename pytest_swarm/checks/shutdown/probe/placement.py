@@ -9,8 +9,8 @@ import time
 from collections.abc import Callable, Iterable
 
 from pytest_swarm.checks.shutdown.probe.exchange import Client, ProbeRoute
-from pytest_swarm.checks.shutdown.probe.holds import ConnectionUser, Hold, HoldMaker, NotHeld
-from pytest_swarm.checks.shutdown.probe.processes import TaskProcess, cpu_seconds, is_any_runnable
+from pytest_swarm.checks.shutdown.probe.holds import ConnectionUser, HoldMaker, NotHeld, RequestHold
+from pytest_swarm.checks.shutdown.probe.processes import NodeProcess, cpu_seconds, is_any_runnable
 
 _FIRST_SECONDS = 3.0
 """How long an idle server may take to read a request."""
@@ -21,16 +21,16 @@ _IDLE_SECONDS = 0.15
 _MAX_BUSY_SECONDS = 5.0
 
 
-class Placement:
+class HoldPlacement:
     """Opens the holds of one stop."""
 
-    def __init__(self, maker: HoldMaker, route: ProbeRoute, latency: float, processes: list[TaskProcess]) -> None:
+    def __init__(self, maker: HoldMaker, route: ProbeRoute, latency: float, processes: list[NodeProcess]) -> None:
         self._maker = maker
         self._route = route
         self._latency = latency
         self._timeout = _BLOCKED_SECONDS + 2 * latency
         self._processes = processes
-        self.holds: list[Hold] = []
+        self.holds: list[RequestHold] = []
         self.obstacle = ""
         """Why no response could be held, if the kernel refused that."""
         self.dependency_obstacle = ""
@@ -80,7 +80,7 @@ class Placement:
             elif self.hold_dependency(timeout) is None:
                 return  # the late head alone would prove nothing
 
-    def hold_dependency(self, timeout: float = _FIRST_SECONDS) -> Hold | None:
+    def hold_dependency(self, timeout: float = _FIRST_SECONDS) -> RequestHold | None:
         """Return None if the route does not wait for another service."""
         try:
             self.holds.append(self._maker.dependency(timeout, self._latency))
@@ -123,7 +123,7 @@ class Placement:
         self._open(self._maker.head, _FIRST_SECONDS)
         self._open(self._maker.body, self._timeout)
 
-    def confirmed(self, next_user: ConnectionUser) -> list[Hold]:
+    def confirmed(self, next_user: ConnectionUser) -> list[RequestHold]:
         """Return the holds that the kernel shows in flight now, and close the others."""
         for hold in tuple(self.holds):
             if hold.is_held and (hold.is_read or hold.kind == "pipeline"):
@@ -134,7 +134,7 @@ class Placement:
                 hold.close()
         return self.holds
 
-    def _open(self, open_hold: Callable[[float], Hold], timeout: float) -> Hold | None:
+    def _open(self, open_hold: Callable[[float], RequestHold], timeout: float) -> RequestHold | None:
         try:
             self.holds.append(open_hold(timeout))
         except (NotHeld, OSError) as error:
@@ -143,7 +143,7 @@ class Placement:
             return None
         return self.holds[-1]
 
-    def withdraw(self, hold: Hold) -> None:
+    def withdraw(self, hold: RequestHold) -> None:
         self.holds.remove(hold)
         hold.finish(self._route.timeout)
 

@@ -24,7 +24,7 @@ _CPU_FIELDS = slice(11, 15)
 
 
 @dataclasses.dataclass(frozen=True)
-class TaskProcess:
+class NodeProcess:
     """A process of a task. `pid` and `parent` are as the task sees them, and `node_pid` as the node does."""
 
     pid: int
@@ -37,11 +37,11 @@ class TaskProcess:
     handles_sigint: bool
 
 
-def processes_of(root: int, stop_signal: int = signal.SIGTERM, listeners: Iterable[Listener] = ()) -> list[TaskProcess]:
+def processes_of(root: int, stop_signal: int = signal.SIGTERM, listeners: Iterable[Listener] = ()) -> list[NodeProcess]:
     """Return a process and its descendants, parents first. A healthcheck's processes are not among them."""
     sockets = {f"socket:[{listener.inode}]" for listener in listeners}
     statuses = dict(_statuses())
-    processes: list[TaskProcess] = []
+    processes: list[NodeProcess] = []
     pending = collections.deque([(root, 0)] if root in statuses else [])
     while pending and len(processes) < _MAX_PROCESSES:
         node_pid, parent = pending.popleft()
@@ -53,7 +53,7 @@ def processes_of(root: int, stop_signal: int = signal.SIGTERM, listeners: Iterab
     return _with_masters(processes)
 
 
-def _with_masters(processes: list[TaskProcess]) -> list[TaskProcess]:
+def _with_masters(processes: list[NodeProcess]) -> list[NodeProcess]:
     by_pid = {process.pid: process for process in processes}
     for pid in reversed(by_pid):
         worker = by_pid[pid]
@@ -72,11 +72,11 @@ def _statuses() -> Iterator[tuple[int, dict[str, str]]]:
                 yield int(name), status
 
 
-def _describe(node_pid: int, parent: int, status: dict[str, str], sockets: set[str], stop_signal: int) -> TaskProcess:
+def _describe(node_pid: int, parent: int, status: dict[str, str], sockets: set[str], stop_signal: int) -> NodeProcess:
     command = Path(f"/proc/{node_pid}/cmdline").read_text("utf-8", "replace")
     # A process that reads the signal with sigwait or signalfd blocks it instead of catching it.
     handled = int(status["SigCgt"], 16) | int(status["SigBlk"], 16)
-    return TaskProcess(
+    return NodeProcess(
         pid=int(status["NSpid"].split()[-1]),
         parent=parent,
         node_pid=node_pid,
@@ -93,7 +93,7 @@ def _open_files(pid: int) -> Iterator[tuple[int, str]]:
             yield int(descriptor), os.readlink(f"/proc/{pid}/fd/{descriptor}")
 
 
-def cpu_seconds(processes: Iterable[TaskProcess]) -> float:
+def cpu_seconds(processes: Iterable[NodeProcess]) -> float:
     """Return the CPU time that the processes have used so far."""
     ticks = 0
     for process in processes:
@@ -140,7 +140,7 @@ def opened_process(pid: int) -> Iterator[int]:
         os.close(descriptor)
 
 
-def copy_socket(processes: Iterable[TaskProcess], inode: int) -> socket.socket | None:
+def copy_socket(processes: Iterable[NodeProcess], inode: int) -> socket.socket | None:
     """Return a copy of the socket, if one of the processes has it. Raises OSError if the kernel refuses that."""
     for process in processes:
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):

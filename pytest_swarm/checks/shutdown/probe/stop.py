@@ -18,11 +18,11 @@ from pytest_swarm.checks.shutdown.probe.choice import Choice, Plan, lowest_laten
 from pytest_swarm.checks.shutdown.probe.clients import BusyClients
 from pytest_swarm.checks.shutdown.probe.dependencies import has_own_network
 from pytest_swarm.checks.shutdown.probe.exchange import NotTested, ProbeExchange
-from pytest_swarm.checks.shutdown.probe.holds import Hold, HoldMaker
+from pytest_swarm.checks.shutdown.probe.holds import HoldMaker, RequestHold
 from pytest_swarm.checks.shutdown.probe.pause import PauseWatch
-from pytest_swarm.checks.shutdown.probe.placement import Placement
+from pytest_swarm.checks.shutdown.probe.placement import HoldPlacement
 from pytest_swarm.checks.shutdown.probe.processes import (
-    TaskProcess,
+    NodeProcess,
     opened_process,
     processes_of,
     shell_of,
@@ -48,7 +48,7 @@ _EXIT_SECONDS = 5.0
 _MAX_PAUSE_SECONDS = 60.0
 
 
-class Stop:
+class ProbedStop:
     """One stop of one task, from the first hold until the exit."""
 
     def __init__(self, plan: Plan, choice: Choice, sockets: SocketLookup) -> None:
@@ -66,7 +66,7 @@ class Stop:
         self._grace: float = plan["grace"]
         self._route = dataclasses.replace(self._choice.route, timeout=plan["timeout"] + self._grace)
         self._processes = processes_of(plan["pid"], self._signal, listeners_of(plan["pid"], self._route.address[1]))
-        self._later_processes: list[TaskProcess] = []
+        self._later_processes: list[NodeProcess] = []
         self._placement = self._new_placement(sockets, max(self._hold_seconds, plan["control_seconds"]))
 
     def run(self) -> dict[str, Any]:
@@ -123,11 +123,11 @@ class Stop:
     def _observe_reaction(self) -> None:
         self._later_processes = processes_of(self._plan["pid"], self._signal)
 
-    def _new_placement(self, sockets: SocketLookup, seconds: float) -> Placement:
+    def _new_placement(self, sockets: SocketLookup, seconds: float) -> HoldPlacement:
         maker = HoldMaker(self._route, sockets, self._plan["pid"], seconds)
-        return Placement(maker, self._route, self._latency, self._processes)
+        return HoldPlacement(maker, self._route, self._latency, self._processes)
 
-    def _watch_pause(self, clients: BusyClients, holds: list[Hold], sockets: SocketLookup) -> PauseWatch:
+    def _watch_pause(self, clients: BusyClients, holds: list[RequestHold], sockets: SocketLookup) -> PauseWatch:
         """Without holds, the route is so slow that the busy clients show what follows a pause.
 
         Without a handler in PID 1, nothing can follow.
@@ -238,7 +238,7 @@ class Stop:
                 raise NotTested(f"requests without a pause fail even before the signal ({outcome})", "limit")
             size = max(_MIN_CLIENTS, size // 2)
 
-    def _wait_for_exit(self, process: int, clients: BusyClients, holds: list[Hold]) -> bool:
+    def _wait_for_exit(self, process: int, clients: BusyClients, holds: list[RequestHold]) -> bool:
         """Sample the requests until the process exits or its grace period ends, and return whether it has exited."""
         while (elapsed := time.monotonic() - clients.signalled) < self._grace:
             # A server whose workers are all in use has yet to show whether it still accepts.
@@ -253,7 +253,7 @@ class Stop:
                     hold.release()
         return False
 
-    def _release_of(self, hold: Hold) -> float:
+    def _release_of(self, hold: RequestHold) -> float:
         seconds = self._hold_seconds
         if hold.kind == "head" and self._placement.is_at_dependency:
             return seconds / 2  # once the last handler has ended, a correct server closes its pool
@@ -262,13 +262,13 @@ class Stop:
         return seconds
 
 
-def _servers(processes: list[TaskProcess]) -> list[int]:
+def _servers(processes: list[NodeProcess]) -> list[int]:
     """Return the listening processes that are not the workers of another."""
     listening = {process.pid for process in processes if process.listens}
     return [process.node_pid for process in processes if process.listens and process.parent not in listening]
 
 
-def _held(hold: Hold, signalled: float) -> dict[str, Any]:
+def _held(hold: RequestHold, signalled: float) -> dict[str, Any]:
     exchange = hold.exchange
     return {
         "kind": hold.kind,
@@ -321,7 +321,7 @@ def main() -> None:
     output: dict[str, Any]
     try:
         with contextlib.closing(SocketLookup()) as sockets:
-            output = {"observation": Stop(plan, wait_until_serving(plan), sockets).run()}
+            output = {"observation": ProbedStop(plan, wait_until_serving(plan), sockets).run()}
     except NotTested as error:
         output = {"reason": error.args[0], "remedy": error.args[1]}
     except OSError as error:

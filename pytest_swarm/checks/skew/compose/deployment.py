@@ -12,7 +12,7 @@ from pytest_swarm.checks.skew.compose.backend import ComposeBackend
 from pytest_swarm.checks.skew.compose.containers import POLL_SECONDS
 from pytest_swarm.checks.skew.compose.engine import ComposeEngine, owning
 from pytest_swarm.checks.skew.compose.entrance import Entrance, entrances_of, main_of, reachable_ports
-from pytest_swarm.checks.skew.compose.first_start import FirstStart, NotForOldVersion
+from pytest_swarm.checks.skew.compose.first_start import ComposeStart, NotForOldVersion
 from pytest_swarm.checks.skew.compose.project import ComposeProject, create_project
 from pytest_swarm.checks.skew.compose.release import command_service, prepare_release
 from pytest_swarm.checks.skew.compose.stack import ComposeStack
@@ -110,7 +110,7 @@ def _deployed(
         stack.dispensable = _helpers(project) - front.services
         if config.may_not_serve:
             stack.dispensable |= {*front.services, config.run_in}
-        first = FirstStart(stack, command_service(project, request, main, config.run_in), front.services, progress)
+        first = ComposeStart(stack, command_service(project, request, main, config.run_in), front.services, progress)
         progress("starting the old version")
         try:
             with progress.durations.of("starting the old version"), starting():

@@ -30,7 +30,7 @@ class NotForOldVersion(Exception):
     """The migration command did not create the old schema. It may have left traces, so the stack must start afresh."""
 
 
-class FirstStart:
+class ComposeStart:
     """The `OldVersion` of `skew`. The commands run in `service`. `front` has the main service and the entrance."""
 
     def __init__(

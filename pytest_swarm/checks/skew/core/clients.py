@@ -13,11 +13,11 @@ from pytest_swarm.checks.skew.core.stages import Pair
 from pytest_swarm.checks.skew.core.tally import TOGETHER_TIMES, Tally
 from pytest_swarm.checks.skew.core.trials import Trial
 from pytest_swarm.checks.skew.replay.control import establish_control
-from pytest_swarm.checks.skew.replay.replayer import Replayer, Routing
+from pytest_swarm.checks.skew.replay.replayer import Replayer, ReplayRouting
 from pytest_swarm.checks.skew.replay.steps import steps_of
 
 
-class Clients:
+class OtherClients:
     """These requests may fail halfway and leave data behind, so they follow the old tests."""
 
     def __init__(self, intent: Intent, reference: Reference, tally: Tally, pair: Pair) -> None:
@@ -53,7 +53,7 @@ class Clients:
         replayer.status_only = True
         control = establish_control(replayer, steps, old.send, can_log_in=True)
         self.unjudged |= {baseline.name_of(unsent[step.request]) for step in control.excluded if step.request in unsent}
-        for attempt in replayer.replay(control.steps, Routing(new.send, new.send, {new.send: old.send})):
+        for attempt in replayer.replay(control.steps, ReplayRouting(new.send, new.send, {new.send: old.send})):
             if attempt.judgement.outcome is Outcome.FAILED and (served := unsent.get(attempt.step.request)):
                 evidence = Occurrence(
                     message=mask(attempt.judgement.detail),

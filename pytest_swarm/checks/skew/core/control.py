@@ -24,16 +24,16 @@ from pytest_swarm.checks.skew.core.stages import Pair, Stages
 from pytest_swarm.checks.skew.core.stored_data import StoredData
 from pytest_swarm.checks.skew.core.tally import Tally
 from pytest_swarm.checks.skew.core.traffic import ServedExchange
-from pytest_swarm.checks.skew.core.trials import Effort, Trial, Trials
+from pytest_swarm.checks.skew.core.trials import Effort, SuiteTrials, Trial
 from pytest_swarm.checks.skew.replay import as_load, asset_check
-from pytest_swarm.checks.skew.replay.comparison import Judgement
+from pytest_swarm.checks.skew.replay.comparison import ReplayResult
 from pytest_swarm.checks.skew.replay.control import MAX_STEP_SECONDS, around_writes
 from pytest_swarm.checks.skew.replay.destructive import deleted_path, is_destructive
 from pytest_swarm.checks.skew.replay.json_fields import fields_in
 from pytest_swarm.checks.skew.replay.matrix import notice
 from pytest_swarm.checks.skew.replay.proxy import serving
 from pytest_swarm.checks.skew.replay.recording import NothingRecorded, Recorder, Sources, visit
-from pytest_swarm.checks.skew.replay.replayer import Attempt, Replayer, Routing, Send
+from pytest_swarm.checks.skew.replay.replayer import Attempt, Replayer, ReplayRouting, Send
 from pytest_swarm.checks.skew.replay.steps import MAX_ROUTES, ReplayStep, is_logged_in, secrets_of, steps_of
 from pytest_swarm.checks.skew.replay.suite import Suite, SuiteRun
 from pytest_swarm.runtime import clock
@@ -218,7 +218,7 @@ def _probe_among(steps: Sequence[ReplayStep]) -> Probe | None:
 
 def _log_in_again(replayer: Replayer, replays: Replays, old: Send) -> None:
     if any(step.is_login for step in replayer.expected):
-        replayer.replay(around_writes(replays.control.steps), Routing(old, old))
+        replayer.replay(around_writes(replays.control.steps), ReplayRouting(old, old))
 
 
 def _served_assets(recorded: Sequence[Request], old: Send, mask: Mask, notices: list[Notice]) -> list[Request]:
@@ -262,7 +262,7 @@ def _reference(
         ServedExchange(VersionAge.OLD, request, response, fields_in(response.document))
         for request, response in exchanges
     ]
-    trials = Trials(suite, stages.backend, headers, sources.scope, resources.effort, Leftovers(served), run)
+    trials = SuiteTrials(suite, stages.backend, headers, sources.scope, resources.effort, Leftovers(served), run)
     trials.effort.add(run)
     reference = Reference(trials, Trial({case.name: case for case in run.cases}, served), tally, mask, resources.fresh)
     reference.note_not_repeating(resources.not_repeating)
@@ -290,7 +290,7 @@ def _as_recorded(steps: Sequence[ReplayStep], reference: Reference) -> list[Atte
     served = reference.on_own_stack[-1].served
     deleted = {deleted_path(exchange.request) for exchange in served if is_destructive(exchange.request)}
     return [
-        Attempt(step, step.request, step.response, Judgement(Outcome.PASSED))
+        Attempt(step, step.request, step.response, ReplayResult(Outcome.PASSED))
         for step in steps
         if step.response.status and step.response.finished - step.response.started <= MAX_STEP_SECONDS
         if not is_destructive(step.request) and step.request.path.rstrip("/") not in deleted - {""}

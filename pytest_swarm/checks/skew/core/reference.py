@@ -13,7 +13,7 @@ from pytest_swarm.checks.skew.core.stages import Pair, Stages
 from pytest_swarm.checks.skew.core.symptoms import Examination
 from pytest_swarm.checks.skew.core.tally import ALONE_TIMES, TOGETHER_TIMES, Tally
 from pytest_swarm.checks.skew.core.traffic import RouteBaseline
-from pytest_swarm.checks.skew.core.trials import Selection, Trial, Trials
+from pytest_swarm.checks.skew.core.trials import Selection, SuiteTrials, Trial
 from pytest_swarm.checks.skew.replay.recording import MAX_EXCHANGES
 from pytest_swarm.stack.client.versions import CopyFailed, Version
 from swarm_loadgen.masking import Mask
@@ -25,7 +25,9 @@ FreshStack = Callable[[], Stages]
 class Reference:
     """The recorded run is the control. Others confirm a failure on a `fresh` stack or, without one, come first."""
 
-    def __init__(self, trials: Trials, recorded: Trial, tally: Tally, mask: Mask, fresh: FreshStack | None) -> None:
+    def __init__(
+        self, trials: SuiteTrials, recorded: Trial, tally: Tally, mask: Mask, fresh: FreshStack | None
+    ) -> None:
         self.trials = trials
         self.recorded = recorded
         self.baseline = RouteBaseline(recorded.served, mask)
@@ -104,7 +106,7 @@ class Reference:
         split = self.between_tasks if combination.is_split else set()
         return split | (self.on_second_task if needs_copy(combination) else set())
 
-    def _in_context(self, trials: Trials, pair: Pair, only: Selection) -> Trial:
+    def _in_context(self, trials: SuiteTrials, pair: Pair, only: Selection) -> Trial:
         trial = trials.run_in_context(
             Combination.OLD, pair, only, lambda run: self._symptoms(run).keys() - self._tally.excused
         )
@@ -136,7 +138,7 @@ class Reference:
         repeated = trial.having(Outcome.PASSED).intersection(self.recorded.cases)
         self._tally.excused |= {SkewSymptom.test(test) for test in {*self._selected(trial), *trial.cases} - repeated}
 
-    def _compare_tasks(self, trials: Trials, pair: Pair, routings: Iterable[Combination], only: Selection) -> None:
+    def _compare_tasks(self, trials: SuiteTrials, pair: Pair, routings: Iterable[Combination], only: Selection) -> None:
         tally = Tally(self._tally.excused)
 
         def recurring(routing: Combination, known: set[SkewSymptom], limit: int) -> Symptoms:

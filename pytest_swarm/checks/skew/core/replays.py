@@ -19,7 +19,7 @@ from pytest_swarm.checks.skew.core.tally import Tally
 from pytest_swarm.checks.skew.replay.control import around_writes, establish_control
 from pytest_swarm.checks.skew.replay.matrix import Matrix, control_problem, notice
 from pytest_swarm.checks.skew.replay.recording import NothingRecorded
-from pytest_swarm.checks.skew.replay.replayer import Attempt, Replayer, Routing, Send, in_time
+from pytest_swarm.checks.skew.replay.replayer import Attempt, Replayer, ReplayRouting, Send, in_time
 from pytest_swarm.checks.skew.replay.statuses import UNKNOWN_ADDRESS
 from pytest_swarm.checks.skew.replay.steps import ReplayStep
 from pytest_swarm.runtime import clock
@@ -67,21 +67,21 @@ class Replays:
         replay = self._replayer.replay
         (old, twin) = pair
         attempts = [
-            *replay(steps, Routing(old.send, twin.send)),
-            *replay(around_writes(steps), Routing(twin.send, old.send)),
+            *replay(steps, ReplayRouting(old.send, twin.send)),
+            *replay(around_writes(steps), ReplayRouting(twin.send, old.send)),
         ]
         if not (local := {attempt.step for attempt in attempts if not attempt.is_good}):
             return {}
         self._split = [step for step in steps if step not in local]
         started = clock.now()
-        alone = replay(steps, Routing(twin.send, twin.send, {twin.send: old.send}))
+        alone = replay(steps, ReplayRouting(twin.send, twin.send, {twin.send: old.send}))
         self._on_copies = [attempt.step for attempt in alone if attempt.is_good]
         lost = {attempt.step for attempt in alone if not attempt.is_good}
         for code, own in ((ReplayCode.LOCAL_STATE, local - lost), (ReplayCode.NOT_ON_COPIES, lost)):
             if names := sorted({" ".join(step.name) for step in own}):
                 self.notices.append(notice(code, count=len(names), routes=", ".join(names[:_NAMES_SHOWN])))
         # A step that now fails on the first task, too, has only stopped repeating.
-        on_first = replay(steps, Routing(old.send, old.send)) if lost else []
+        on_first = replay(steps, ReplayRouting(old.send, old.send)) if lost else []
         works = {attempt.step for attempt in on_first if attempt.is_good}
         self.matrix.remember(alone)
         confirmed = [attempt for attempt in alone if attempt.step in works]
@@ -128,7 +128,7 @@ class Replays:
             steps = around_writes(steps) or steps
         first, second = combination.choose(pair.old.send, pair.new.send)
         other: dict[Send, Send] = {pair.old.send: pair.new.send, pair.new.send: pair.old.send}
-        return self._replayer.replay(steps, Routing(first, second, other, combination.alternates))
+        return self._replayer.replay(steps, ReplayRouting(first, second, other, combination.alternates))
 
     def _read_new_data(self, old: Version) -> Iterator[Attempt]:
         """Read what the new version created. It may have been deleted since, so only a server error counts."""

@@ -21,7 +21,7 @@ from pytest_swarm.analysis.audits.release.replay import (
 )
 from pytest_swarm.analysis.audits.release.skew import Method, SkewAudit, SkewProblem, TestResult
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
-from pytest_swarm.checks.skew.core.clients import Clients
+from pytest_swarm.checks.skew.core.clients import OtherClients
 from pytest_swarm.checks.skew.core.control import SkewControl
 from pytest_swarm.checks.skew.core.diagnosis import failures_of_test, logged_error, problem_of, problems_of
 from pytest_swarm.checks.skew.core.evidence import Failures, SkewSymptom, SymptomKind, VersionAge
@@ -45,7 +45,7 @@ class Coverage:
     restart_failure: str = ""
     restart_untested: str = ""
     missing_assets: list[MissingAsset] = dataclasses.field(default_factory=list)
-    clients: Clients | None = None
+    clients: OtherClients | None = None
     fixed_tests: int = 0
     """How many replayed tests fail on the old version, and pass on the new one."""
     seconds: float = 0.0

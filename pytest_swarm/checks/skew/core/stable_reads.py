@@ -7,7 +7,7 @@ import itertools
 from collections.abc import Iterable, Sequence
 
 from pytest_swarm.analysis.audits.release.combinations import Outcome
-from pytest_swarm.checks.skew.replay.comparison import Judgement, asks_for_login, judge, record_of
+from pytest_swarm.checks.skew.replay.comparison import ReplayResult, asks_for_login, judge, record_of
 from pytest_swarm.checks.skew.replay.destructive import is_destructive
 from pytest_swarm.checks.skew.replay.replayer import Send
 from pytest_swarm.stack.client.messages import Request, Response
@@ -44,7 +44,7 @@ class Read:
         is_same = response.status == self.response.status and not asks_for_login(record_of(response, Mask()))
         return dataclasses.replace(self, response=response) if is_same else None
 
-    def failure(self, response: Response, mask: Mask, *, status_only: bool) -> Judgement | None:
+    def failure(self, response: Response, mask: Mask, *, status_only: bool) -> ReplayResult | None:
         found = judge(response, [record_of(self.response, mask)], mask, is_write=False, status_only=status_only)
         return found if found.outcome is Outcome.FAILED else None
 

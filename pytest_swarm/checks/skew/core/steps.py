@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.combinations import OF_A_RELEASE, Combination, Outcome
 from pytest_swarm.analysis.audits.release.skew import NOT_IN_RELEASE
-from pytest_swarm.checks.skew.core.clients import Clients
+from pytest_swarm.checks.skew.core.clients import OtherClients
 from pytest_swarm.checks.skew.core.control import SkewControl
 from pytest_swarm.checks.skew.core.evidence import VersionAge, without
 from pytest_swarm.checks.skew.core.intent import Intent
@@ -238,7 +238,7 @@ class SkewRun:
             coverage.untested[Combination.NEW_TESTS] = reason
             return
         self._progress(step := "sending the requests of changed tests to the other version")
-        coverage.clients = Clients(intent, control.reference, control.tally, self._stages.select(Combination.NEW))
+        coverage.clients = OtherClients(intent, control.reference, control.tally, self._stages.select(Combination.NEW))
         with self._progress.durations.of(step):
             coverage.clients.replay_outdated()
             coverage.clients.run_new_tests()

@@ -16,7 +16,7 @@ from pytest_swarm.checks.skew.core.logged_errors import Redact, log_delay, logge
 from pytest_swarm.checks.skew.core.stable_reads import MAX_READS, Read, may_have_expired, sample
 from pytest_swarm.checks.skew.core.stages import Pair
 from pytest_swarm.checks.skew.core.tally import ALONE_TIMES, Tally
-from pytest_swarm.checks.skew.replay.comparison import Judgement
+from pytest_swarm.checks.skew.replay.comparison import ReplayResult
 from pytest_swarm.checks.skew.replay.destructive import deleted_path, is_destructive
 from pytest_swarm.checks.skew.replay.replayer import in_time
 from pytest_swarm.checks.skew.replay.steps import mask_of
@@ -40,7 +40,7 @@ class _FailedRead(NamedTuple):
     read: Read
     reader: VersionAge
     response: Response
-    judgement: Judgement
+    judgement: ReplayResult
 
     @property
     def is_rejection(self) -> bool:

@@ -87,7 +87,7 @@ class Effort:
 
 
 @dataclasses.dataclass(repr=False)
-class Trials:
+class SuiteTrials:
     """Copies for another suite or stack share the effort and the requests."""
 
     suite: Suite

@@ -1,6 +1,6 @@
 """Removes the accepted failures from a run's audits, and finds the entries that would accept the others. Pure.
 
-A further kind of failure needs a `Subject`, a `_Failure` from `_failures`, and its removal in `_without`.
+A further kind of failure needs a `AcceptedSubject`, a `_Failure` from `_failures`, and its removal in `_without`.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ from pytest_swarm.analysis.audits.release.acceptance import (
     FAILED_RESTART,
     AcceptanceAudit,
     Accepted,
+    AcceptedSubject,
     KnownProblem,
-    Subject,
     fits,
 )
 from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
@@ -40,7 +40,7 @@ _STABLE_LENGTH = 100
 @dataclasses.dataclass(frozen=True, eq=False)
 class _Failure:
     problem: SkewProblem
-    subject: Subject
+    subject: AcceptedSubject
     name: str
     """The same in every run, except for assets."""
     combinations: tuple[Combination, ...]
@@ -78,7 +78,7 @@ def accept(audits: Audits, entries: Sequence[KnownProblem]) -> Audits:
 
 def _accept_statements(audits: Audits, sql: StatementsAudit, entries: Sequence[KnownProblem]) -> Audits:
     """The other entries are not reported as unused, because no request was sent."""
-    own = {entry.key: entry for entry in entries if entry.subject is Subject.SQL}
+    own = {entry.key: entry for entry in entries if entry.subject is AcceptedSubject.SQL}
     failed = sql.failures
     errors = {key: tuple(dict.fromkeys(failure.error for failure in failed if failure.entry.key == key)) for key in own}
     accepted = (
@@ -112,7 +112,7 @@ def entries_for(problem: SkewProblem, skew: SkewAudit, replay: ReplayAudit) -> l
 
 def _entry_for(failure: _Failure) -> KnownProblem:
     name = failure.name
-    if failure.subject is Subject.ASSETS:  # bundlers rename whole files, and not every hash looks like one
+    if failure.subject is AcceptedSubject.ASSETS:  # bundlers rename whole files, and not every hash looks like one
         folder = path_without_ids(posixpath.dirname(name))
         extension = posixpath.splitext(name)[1]
         name = posixpath.join(folder, f"*{extension}" if extension[1:].isalpha() else "*")
@@ -122,7 +122,7 @@ def _entry_for(failure: _Failure) -> KnownProblem:
 def _failures(skew: SkewAudit, replay: ReplayAudit) -> list[_Failure]:
     """The routes come first, because the others may fail through them."""
     routes = {
-        _Failure(problem, Subject.ROUTE, f"{_route(route)} {route.status}", (route.combination,), route): route
+        _Failure(problem, AcceptedSubject.ROUTE, f"{_route(route)} {route.status}", (route.combination,), route): route
         for problem in skew.problems
         for route in replay.failures
         if _route(route) in problem.routes and route.combination in problem.combinations
@@ -135,16 +135,16 @@ def _failures(skew: SkewAudit, replay: ReplayAudit) -> list[_Failure]:
         for test in dict.fromkeys([*problem.tests, *skew.test_failures]):
             if test.name in names and test.combination in problem.combinations:
                 through = [failure for failure, route in routes.items() if _fails_through(test, route, known)]
-                found.append(_Failure(problem, Subject.TEST, test.name, (test.combination,), test, through))
+                found.append(_Failure(problem, AcceptedSubject.TEST, test.name, (test.combination,), test, through))
         for error in problem.errors:
             through = [failure for failure, route in routes.items() if _is_logged_for(error, route, errors)]
             name = f"{error.service}: {_stable(error.line)}"
-            found.append(_Failure(problem, Subject.ERROR, name, error.combinations, error, through))
+            found.append(_Failure(problem, AcceptedSubject.ERROR, name, error.combinations, error, through))
         if problem.cause == FAILED_RESTART.code:
-            found.append(_Failure(problem, Subject.VERSION, "old", problem.combinations, FAILED_RESTART))
+            found.append(_Failure(problem, AcceptedSubject.VERSION, "old", problem.combinations, FAILED_RESTART))
         if problem.cause == "address" and not (problem.routes or problem.tests or problem.errors):
             found += [
-                _Failure(problem, Subject.ASSETS, asset.path, problem.combinations, asset)
+                _Failure(problem, AcceptedSubject.ASSETS, asset.path, problem.combinations, asset)
                 for asset in replay.missing_assets
             ]
     return found
@@ -211,7 +211,7 @@ def _accepted(entry: KnownProblem, own: Sequence[_Failure]) -> Accepted:
 
 def _tests_not_run(skew: SkewAudit, covered: Sequence[_Failure]) -> tuple[str, ...]:
     """A runner that stops at its first failure, as `pytest -x` does, would hide the later tests."""
-    failed = _combinations([failure for failure in covered if failure.subject is Subject.TEST])
+    failed = _combinations([failure for failure in covered if failure.subject is AcceptedSubject.TEST])
     whole = {Combination.OLD, Combination.NEW}.intersection(failed)
     judged = (test for test in skew.tests if not test.not_judged)
     return tuple(

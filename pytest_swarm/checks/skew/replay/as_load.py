@@ -15,7 +15,7 @@ from pytest_swarm.checks.skew.replay.bindings import MARKER
 from pytest_swarm.checks.skew.replay.comparison import asks_for_login, record_of
 from pytest_swarm.checks.skew.replay.destructive import is_destructive
 from pytest_swarm.checks.skew.replay.markers import new_marker
-from pytest_swarm.checks.skew.replay.replayer import Attempt, Replayer, Routing, Send, in_time
+from pytest_swarm.checks.skew.replay.replayer import Attempt, Replayer, ReplayRouting, Send, in_time
 from pytest_swarm.checks.skew.replay.steps import has_credentials, has_password
 from pytest_swarm.stack.client.messages import Request
 from swarm_loadgen.config import Method
@@ -35,7 +35,7 @@ def capture(replayer: Replayer, control: Sequence[Attempt], old: Send) -> list[A
     steps = [attempt.step for attempt in control]
     harmless = [step for step in steps if not is_destructive(step.request)]
     by_route: dict[tuple[str, str], list[Attempt]] = {}
-    for attempt in control if harmless == steps else replayer.replay(harmless, Routing(old, old)):
+    for attempt in control if harmless == steps else replayer.replay(harmless, ReplayRouting(old, old)):
         if attempt.request.graphql().kind:
             body = attempt.request.body.replace(_PLACEHOLDER.encode(), b"{ id }")
             attempt = dataclasses.replace(attempt, request=dataclasses.replace(attempt.request, body=body))

@@ -33,7 +33,7 @@ _REPORTED_CHANGES = (DifferenceCode.STATUS_OR_TYPE, DifferenceCode.MISSING_KEYS,
 
 
 @dataclasses.dataclass(frozen=True)
-class Judgement:
+class ReplayResult:
     outcome: Outcome
     detail: str = ""
     """How the response differs, such as "returns 500 instead of 200"."""
@@ -50,7 +50,7 @@ class Judgement:
     is_unknown_address: bool = False
     """Whether the failure is at an address that the other version issued."""
 
-    def adding(self, outcome: Outcome, remark: str) -> Judgement:
+    def adding(self, outcome: Outcome, remark: str) -> ReplayResult:
         return dataclasses.replace(self, outcome=outcome, detail=self.detail + remark)
 
 
@@ -74,15 +74,15 @@ def record_of(response: Response, mask: Mask) -> ClientRecord:
 
 def judge(
     response: Response, expected: Sequence[ClientRecord], mask: Mask, *, is_write: bool, status_only: bool = False
-) -> Judgement:
+) -> ReplayResult:
     if not response.status:
-        return Judgement(Outcome.FAILED, response.error)
+        return ReplayResult(Outcome.FAILED, response.error)
     if response.status == HTTPStatus.TOO_MANY_REQUESTS:
-        return Judgement(Outcome.SKIPPED, "is rate-limited")
+        return ReplayResult(Outcome.SKIPPED, "is rate-limited")
     record = record_of(response, mask)
     found = difference(record, ResponseBaseline(expected))
     if found is None:
-        return Judgement(Outcome.PASSED)
+        return ReplayResult(Outcome.PASSED)
     # A single-page application returns its page for any unknown path.
     was_asset = ASSET_TYPE.match((expected[0].shape or Shape()).media_type)
     is_fallback = was_asset and response.status == HTTPStatus.OK and response.media_type == "text/html"
@@ -96,14 +96,16 @@ def judge(
     ):
         # Login forms report their limit with status 200 or 403. One version may reach it before the other.
         if response.status < 500 and patterns.RATE_LIMIT.search(response.body.decode("latin-1")):
-            return Judgement(Outcome.SKIPPED, "is rate-limited")
+            return ReplayResult(Outcome.SKIPPED, "is rate-limited")
         message = record.shape.first_words if record.shape else ""
-        return Judgement(Outcome.FAILED, str(found), found.error == SIGNED_OUT, message, found.error == ERROR_PAGE)
+        return ReplayResult(Outcome.FAILED, str(found), found.error == SIGNED_OUT, message, found.error == ERROR_PAGE)
     is_reported = found.error or found.code in _REPORTED_CHANGES
-    return Judgement(Outcome.CHANGED, str(found)) if is_reported else Judgement(Outcome.PASSED)
+    return ReplayResult(Outcome.CHANGED, str(found)) if is_reported else ReplayResult(Outcome.PASSED)
 
 
-def without_reference(step: ReplayStep, response: Response, failed: Judgement, *, has_own_session: bool) -> Judgement:
+def without_reference(
+    step: ReplayStep, response: Response, failed: ReplayResult, *, has_own_session: bool
+) -> ReplayResult:
     """Judge a rejection that no other version can confirm. It is skipped if time or earlier requests may explain it."""
     status = response.status
     body = response.body

@@ -9,10 +9,10 @@ from http import HTTPStatus
 from pytest_swarm.analysis.audits.release.replay import Outcome
 from pytest_swarm.checks.skew.replay.bindings import Bindings, key_of_name, keys_in
 from pytest_swarm.checks.skew.replay.client_values import is_reference, made_up, names_in
-from pytest_swarm.checks.skew.replay.comparison import Judgement, record_of
+from pytest_swarm.checks.skew.replay.comparison import ReplayResult, record_of
 from pytest_swarm.checks.skew.replay.fields import Field
 from pytest_swarm.checks.skew.replay.issued import Issued
-from pytest_swarm.checks.skew.replay.replayer import Attempt, Replayer, Routing, Send, Strategy
+from pytest_swarm.checks.skew.replay.replayer import Attempt, Replayer, ReplayRouting, Send, Strategy
 from pytest_swarm.checks.skew.replay.steps import ReplayStep, with_dependencies
 from pytest_swarm.checks.skew.replay.values import Ownership, values_of
 
@@ -25,7 +25,7 @@ _MAX_ROUNDS = 3
 class ReplayControl:
     attempts: list[Attempt]
     """The last replay of the steps that repeat."""
-    excluded: dict[ReplayStep, Judgement] = dataclasses.field(repr=False)
+    excluded: dict[ReplayStep, ReplayResult] = dataclasses.field(repr=False)
 
     @property
     def steps(self) -> list[ReplayStep]:
@@ -36,12 +36,12 @@ def establish_control(replayer: Replayer, steps: Sequence[ReplayStep], old: Send
     """Choose the replayer's strategy, and drop steps until all that remain repeat."""
     seconds = {step: step.response.finished - step.response.started for step in steps}
     excluded = {
-        step: Judgement(Outcome.SKIPPED, f"takes {duration:.0f} s, as when it waits for a host outside the stack")
+        step: ReplayResult(Outcome.SKIPPED, f"takes {duration:.0f} s, as when it waits for a host outside the stack")
         for step, duration in seconds.items()
         if duration > MAX_STEP_SECONDS
     }
     steps = [step for step in steps if step not in excluded]
-    routing = Routing(old, old)
+    routing = ReplayRouting(old, old)
     replayer.strategy = Strategy(keeps_session=not can_log_in)
     attempts = replayer.replay(steps, routing)
     for improve in (_with_unique_values, _with_recorded_session):
@@ -86,7 +86,7 @@ def around_writes(steps: Sequence[ReplayStep]) -> list[ReplayStep]:
     return with_dependencies(steps, kept)
 
 
-def _renew(replayer: Replayer, attempts: list[Attempt], routing: Routing) -> list[Attempt]:
+def _renew(replayer: Replayer, attempts: list[Attempt], routing: ReplayRouting) -> list[Attempt]:
     """Renew what the client made up, so that each pass creates its own rows, unless a step then stops repeating."""
     steps = [attempt.step for attempt in attempts]
     previous = replayer.strategy
@@ -135,7 +135,7 @@ def _repeats(attempt: Attempt) -> bool:
     return attempt.is_good and now // 100 == recorded // 100 and now < HTTPStatus.INTERNAL_SERVER_ERROR
 
 
-def _why_excluded(attempt: Attempt) -> Judgement:
+def _why_excluded(attempt: Attempt) -> ReplayResult:
     status = attempt.response.status
     detail = attempt.judgement.detail or (f"returns {status}" if status else "depends on a step that does not repeat")
     return dataclasses.replace(attempt.judgement, detail=detail)

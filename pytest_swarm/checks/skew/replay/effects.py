@@ -8,7 +8,7 @@ from http import HTTPStatus
 
 from pytest_swarm.analysis.audits.release.replay import Outcome
 from pytest_swarm.checks.skew.replay.addresses import place_of
-from pytest_swarm.checks.skew.replay.comparison import Judgement
+from pytest_swarm.checks.skew.replay.comparison import ReplayResult
 from pytest_swarm.checks.skew.replay.issued import issued_by
 from pytest_swarm.checks.skew.replay.steps import ReplayStep
 from pytest_swarm.checks.skew.replay.values import ID_NAME, members_of
@@ -24,7 +24,7 @@ _EMPTY_FORM = re.compile(r"\b(?:create|new|add|register|sign-?up)\b")
 
 def judge_redirect(
     step: ReplayStep, request: Request, response: Response, pages: Sequence[str], mask: Mask, *, is_control: bool
-) -> Judgement | None:
+) -> ReplayResult | None:
     """Judge a write that now redirects to its form, as Laravel rejects one. `pages` are those read before it."""
     now = response.redirect
     before = step.response.redirect
@@ -40,19 +40,19 @@ def judge_redirect(
     detail = f"redirects back to {safe_location(now, mask)}, as when a form is rejected"
     # A release may stay on a list or in an editor after saving, but hardly on an empty form.
     if not is_control and (has_error or _EMPTY_FORM.search(place_of(now))):
-        return Judgement(Outcome.FAILED, detail)
-    return Judgement(Outcome.SKIPPED, detail, is_unproven=True, has_no_effect=True)
+        return ReplayResult(Outcome.FAILED, detail)
+    return ReplayResult(Outcome.SKIPPED, detail, is_unproven=True, has_no_effect=True)
 
 
 def judge_effect(
     step: ReplayStep, request: Request, response: Response, mask: Mask, *, is_control: bool
-) -> Judgement | None:
+) -> ReplayResult | None:
     """Judge a write whose response lacks the signs of what it stored in the recording."""
     lost = _lost_sign(step, request, response, mask)
     # Another version may return 200 for what it has created.
     if not lost and is_control and step.response.status == HTTPStatus.CREATED != response.status:
         lost = f"returns {response.status} instead of 201"
-    return Judgement(Outcome.SKIPPED, f"{lost}, so it may store nothing", has_no_effect=True) if lost else None
+    return ReplayResult(Outcome.SKIPPED, f"{lost}, so it may store nothing", has_no_effect=True) if lost else None
 
 
 def _lost_sign(step: ReplayStep, request: Request, response: Response, mask: Mask) -> str:

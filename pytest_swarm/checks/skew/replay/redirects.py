@@ -12,7 +12,7 @@ from urllib.parse import urljoin, urlsplit
 
 from pytest_swarm.analysis.audits.release.replay import Outcome
 from pytest_swarm.checks.skew.replay.addresses import LOCATION, Label, Source, addresses_in, place_of, sources_of
-from pytest_swarm.checks.skew.replay.comparison import Judgement, redirect_of
+from pytest_swarm.checks.skew.replay.comparison import ReplayResult, redirect_of
 from pytest_swarm.checks.skew.replay.destructive import is_destructive
 from pytest_swarm.checks.skew.replay.explorer import Scope
 from pytest_swarm.checks.skew.replay.selectors import route_query
@@ -26,7 +26,7 @@ _PERMANENT = (HTTPStatus.MOVED_PERMANENTLY, HTTPStatus.PERMANENT_REDIRECT)
 _WORD = re.compile(r"\b[^\W\d_]{2,}\b")
 """Skips the numbers and tokens that differ between two responses."""
 
-Fetch = Callable[[Request], tuple[Response, Judgement]]
+Fetch = Callable[[Request], tuple[Response, ReplayResult]]
 """Sends a request, and judges the response as if it were the page's."""
 
 

@@ -15,7 +15,7 @@ from pytest_swarm.analysis.audits.release.replay import Outcome
 from pytest_swarm.checks.skew.replay.addresses import LOCATION
 from pytest_swarm.checks.skew.replay.bindings import ANYWHERE, IDEMPOTENCY, Bindings, Key, key_of, key_of_name, keys_in
 from pytest_swarm.checks.skew.replay.comparison import (
-    Judgement,
+    ReplayResult,
     judge,
     record_of,
     redirects_elsewhere,
@@ -47,7 +47,7 @@ Send = Callable[[Request], Response]
 
 
 @dataclasses.dataclass(frozen=True)
-class Routing:
+class ReplayRouting:
     """Where writes and reads go. `other` maps a version to the one that serves beside it."""
 
     writes: Send
@@ -78,7 +78,7 @@ class Attempt:
     step: ReplayStep
     request: Request
     response: Response
-    judgement: Judgement
+    judgement: ReplayResult
     receiver: Send | None = None
     """The version that received the request; None if it was not sent."""
     values: Values = dataclasses.field(default_factory=Values)
@@ -108,7 +108,7 @@ class Replayer:
         self.stable: Mapping[ReplayStep, Values] = {}
         """The values that never changed in the control; empty until that has ended."""
 
-    def replay(self, steps: Sequence[ReplayStep], routing: Routing) -> list[Attempt]:
+    def replay(self, steps: Sequence[ReplayStep], routing: ReplayRouting) -> list[Attempt]:
         """Send these steps of the recording, in their recorded order."""
         attempts = self._in_live_session(steps, routing)
         # A value may be random, or depend on timing. It is wrong only if it recurs in new rows.
@@ -123,7 +123,7 @@ class Replayer:
         complete = itertools.takewhile(lambda step: step in good or not step.is_write, self.stable)
         return {step for step in complete if step in good and good[step].is_wrong_value}
 
-    def _in_live_session(self, steps: Sequence[ReplayStep], routing: Routing) -> list[Attempt]:
+    def _in_live_session(self, steps: Sequence[ReplayStep], routing: ReplayRouting) -> list[Attempt]:
         attempts = self._pass(steps, routing, keeps_session=self.strategy.keeps_session)
         if not (self.stable and self.strategy.keeps_session):
             return attempts
@@ -139,7 +139,9 @@ class Replayer:
         replaced |= {attempt.step: attempt for attempt in own}
         return [replaced.get(attempt.step, attempt) for attempt in attempts]
 
-    def _pass(self, steps: Sequence[ReplayStep], routing: Routing, *, keeps_session: bool = False) -> list[Attempt]:
+    def _pass(
+        self, steps: Sequence[ReplayStep], routing: ReplayRouting, *, keeps_session: bool = False
+    ) -> list[Attempt]:
         bindings = Bindings()
         attempts = dict[ReplayStep, Attempt]()
         deadline = time.monotonic() + MAX_PASS_SECONDS
@@ -176,7 +178,7 @@ class Replayer:
     def judged(self, step: ReplayStep, request: Request, send: Send) -> Attempt:
         expected = self.expected[step]
 
-        def fetch(request: Request) -> tuple[Response, Judgement]:
+        def fetch(request: Request) -> tuple[Response, ReplayResult]:
             response = send(request)
             return response, judge(response, expected, self.mask, is_write=step.is_write, status_only=self.status_only)
 
@@ -200,7 +202,7 @@ class Replayer:
         return Attempt(step, request, response, judgement, send)
 
     def _at_new_address(
-        self, attempt: Attempt, earlier: Mapping[ReplayStep, Attempt], routing: Routing
+        self, attempt: Attempt, earlier: Mapping[ReplayStep, Attempt], routing: ReplayRouting
     ) -> Attempt | None:
         """Return the failure of a page at the address that one version now gives it, when the other is sent there."""
         step = attempt.step
@@ -217,11 +219,13 @@ class Replayer:
             other = routing.reads if issuer.receiver == routing.writes else routing.writes
             if _lacks(other(request)) and 0 < issuer.receiver(request).status < 400 and _lacks(last := other(request)):
                 detail = f"returns {last.status} at {safe_location(target, self.mask)}, where the other version leads"
-                return Attempt(step, request, last, Judgement(Outcome.FAILED, detail, is_unknown_address=True), other)
+                return Attempt(
+                    step, request, last, ReplayResult(Outcome.FAILED, detail, is_unknown_address=True), other
+                )
         return None
 
     def _confirmed(
-        self, step: ReplayStep, bindings: Bindings, send: Send, routing: Routing, *, has_own_session: bool
+        self, step: ReplayStep, bindings: Bindings, send: Send, routing: ReplayRouting, *, has_own_session: bool
     ) -> Attempt:
         """Send a step. A failure counts only if it recurs, and a rejection only if the other version accepts the step.
 
@@ -270,7 +274,7 @@ class Replayer:
         values = values_of(attempt.response, Ownership(ids, bindings.restore, is_addressed))
         detail, is_wrong = compare(values, self.stable.get(step, Values()), self._written, self.mask)
         if is_wrong or (detail and judgement.outcome is Outcome.PASSED):
-            judgement = Judgement(Outcome.CHANGED, detail, is_wrong_value=is_wrong)
+            judgement = ReplayResult(Outcome.CHANGED, detail, is_wrong_value=is_wrong)
         return dataclasses.replace(attempt, judgement=judgement, values=values)
 
     def _learn(self, attempt: Attempt, bindings: Bindings, *, keeps_session: bool) -> None:
@@ -315,4 +319,4 @@ def _failed(attempt: Attempt) -> Attempt:
 
 
 def _skipped(step: ReplayStep, reason: str) -> Attempt:
-    return Attempt(step, step.request, Response(0), Judgement(Outcome.SKIPPED, reason))
+    return Attempt(step, step.request, Response(0), ReplayResult(Outcome.SKIPPED, reason))

@@ -22,7 +22,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
 from pytest_swarm.cluster.endpoints import (
-    Endpoint,
+    EngineEndpoint,
     NoSwarm,
     endpoint_of_context,
     endpoint_of_host,
@@ -132,7 +132,7 @@ def other_authorities(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("REQUESTS_CA_BUNDLE", str(bundle))
 
 
-def version_response(endpoint: Endpoint) -> dict[str, Any]:
+def version_response(endpoint: EngineEndpoint) -> dict[str, Any]:
     client = open_client(endpoint)
     try:
         response: dict[str, Any] = client.version()

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from docker.errors import APIError
 
-from pytest_swarm.cluster.endpoints import Endpoint
+from pytest_swarm.cluster.endpoints import EngineEndpoint
 from pytest_swarm.cluster.existing import ExistingSwarm, Refused
 from pytest_swarm.cluster.services.service_spec import with_image
 from pytest_swarm.runtime.progress import Progress
@@ -73,7 +73,7 @@ def swarm_of(engine: Engine, *, allow_faults: bool = False, **more: bool) -> Exi
     client: Any = SimpleNamespace(
         api=engine, info=lambda: {"Swarm": {"NodeID": "id of n1"}}, close=lambda: engine.killed.append("the client")
     )
-    endpoint = Endpoint("staging", "tcp://10.0.0.1:2376")
+    endpoint = EngineEndpoint("staging", "tcp://10.0.0.1:2376")
     return ExistingSwarm(client, endpoint, "", Progress(None), allow_faults=allow_faults, **more)
 
 

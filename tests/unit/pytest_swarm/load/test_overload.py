@@ -10,7 +10,7 @@ import pytest
 
 from pytest_swarm.analysis.load_settings.routes import RouteSettings
 from pytest_swarm.analysis.load_settings.settings import LoadSettings, parse_settings
-from pytest_swarm.load.overload import DECISION_SECONDS, Capacity, Overload, assess
+from pytest_swarm.load.overload import DECISION_SECONDS, LoadCapacity, Overload, assess
 from swarm_loadgen.record import ClientRecord
 from tests.unit.pytest_swarm.books import record
 
@@ -38,7 +38,7 @@ def load(rate: float, *alone: float) -> LoadSettings:
     return dataclasses.replace(parse_settings({"rate": rate}), routes=tuple(routes))
 
 
-def decide(server: Server, settings: LoadSettings) -> tuple[Overload | Capacity, float]:
+def decide(server: Server, settings: LoadSettings) -> tuple[Overload | LoadCapacity, float]:
     """Return the decision, and how many seconds it took after the warm-up."""
     assert settings.rate
     records = [server(number, number / settings.rate) for number in range(int(100 * settings.rate))]
@@ -46,7 +46,7 @@ def decide(server: Server, settings: LoadSettings) -> tuple[Overload | Capacity,
     for tick in range(int(4 * DECISION_SECONDS) + 1):
         ended = [each for each in records if each.finished <= began + tick / 4]
         found = assess(ended, settings, began + tick / 4, must_decide=tick / 4 >= DECISION_SECONDS)
-        if found is not Capacity.UNKNOWN:
+        if found is not LoadCapacity.UNKNOWN:
             break
     return found, tick / 4
 
@@ -66,7 +66,7 @@ def decide(server: Server, settings: LoadSettings) -> tuple[Overload | Capacity,
 )
 def test_a_sustained_load_is_accepted_soon(server: Server, settings: LoadSettings, longest: float) -> None:
     found, waited = decide(server, settings)
-    assert found is Capacity.SUFFICIENT
+    assert found is LoadCapacity.SUFFICIENT
     assert waited <= longest
 
 
@@ -90,7 +90,7 @@ def test_an_overload_comes_with_a_rate_that_is_sustained(
     assert waited < 20
     assert capacity / 4 <= found.sustainable <= capacity * 0.6
     assert str(found.message).endswith(f"use rate={found.sustainable:g}")
-    assert decide(server(), dataclasses.replace(settings, rate=found.sustainable))[0] is Capacity.SUFFICIENT
+    assert decide(server(), dataclasses.replace(settings, rate=found.sustainable))[0] is LoadCapacity.SUFFICIENT
 
 
 def test_no_rate_is_suggested_below_the_lowest() -> None:
@@ -108,4 +108,4 @@ def test_failures_that_any_rate_would_have_are_no_overload(fate: str, status: in
         good = dataclasses.replace(record(number, at=at, seconds=0.01), path="/0")
         return dataclasses.replace(good, request_class=fate, status=status, path=path) if number % 2 else good
 
-    assert decide(serve, load(20, 0.01, 0.01)) == (Capacity.SUFFICIENT, 0)
+    assert decide(serve, load(20, 0.01, 0.01)) == (LoadCapacity.SUFFICIENT, 0)

@@ -53,7 +53,7 @@ class Job(NamedTuple):
     is_delayed: bool = False
 
 
-class Message(NamedTuple):
+class JobMessage(NamedTuple):
     """The bookkeeping in a message. The job's arguments are not read."""
 
     ids: tuple[str, ...] = ()
@@ -67,21 +67,21 @@ def fingerprint(text: str) -> str:
     return hashlib.blake2s(text.encode(errors="replace"), digest_size=8).hexdigest()
 
 
-def message_in(element: str) -> Message:
+def message_in(element: str) -> JobMessage:
     """Read a queue's element, which is a JSON object, an id, or opaque."""
     if not element.startswith("{"):
         found = ID.match(element)
-        return Message((found[0],) if found else ())
+        return JobMessage((found[0],) if found else ())
     try:
         fields = json.loads(element)
     except (ValueError, RecursionError):
-        return Message()
+        return JobMessage()
     for name in _ENVELOPES:
         if isinstance(fields.get(name), dict):
             fields = fields[name] | fields
     ids = [str(fields[name]) for name in _ID_FIELDS if name in fields]
     attempts = [fields[name] for name in _ATTEMPT_FIELDS if isinstance(fields.get(name), int)]
-    return Message(
+    return JobMessage(
         ids=tuple(filter(ID.fullmatch, ids)),
         attempt=max(attempts, default=0),
         is_delayed=bool(fields.get("eta")),

@@ -9,11 +9,11 @@ from typing import Any
 TIMEOUT_SECONDS = 5.0
 
 
-class Refused(OSError):
+class ErrorReply(OSError):
     """An error reply of the server."""
 
 
-class Connection:
+class RedisConnection:
     """A connection to a Redis server. The methods raise OSError."""
 
     def __init__(self, host: str, port: int) -> None:
@@ -21,14 +21,14 @@ class Connection:
         self._buffer = bytearray()
 
     def call(self, *command: object) -> Any:
-        """Send one command, and return its reply. Raises Refused."""
+        """Send one command, and return its reply. Raises ErrorReply."""
         (reply,) = self.pipeline([command])
-        if isinstance(reply, Refused):
+        if isinstance(reply, ErrorReply):
             raise reply
         return reply
 
     def pipeline(self, commands: Sequence[Sequence[object]]) -> list[Any]:
-        """Return the replies, with a `Refused` for each error."""
+        """Return the replies, with a `ErrorReply` for each error."""
         self.socket.sendall(b"".join(map(_encoded, commands)))
         return [self._reply() for _ in commands]
 
@@ -56,7 +56,7 @@ class Connection:
         if kind == b"+":
             return rest
         if kind == b"-":
-            return Refused(rest.decode(errors="replace"))
+            return ErrorReply(rest.decode(errors="replace"))
         if kind not in (b":", b"$", b"*"):
             raise ConnectionError("it does not speak the Redis protocol without TLS")
         number = int(rest)

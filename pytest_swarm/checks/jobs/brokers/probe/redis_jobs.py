@@ -13,7 +13,7 @@ import re
 from collections import Counter, deque
 from collections.abc import Collection, Sequence
 
-from pytest_swarm.checks.jobs.brokers.probe.job import ID, MAX_JOBS, Fate, Job, Message, fingerprint, message_in
+from pytest_swarm.checks.jobs.brokers.probe.job import ID, MAX_JOBS, Fate, Job, JobMessage, fingerprint, message_in
 from pytest_swarm.checks.jobs.brokers.probe.redis_claims import WHOLE_KEY, Mark, Marks, host_of
 from pytest_swarm.checks.jobs.brokers.probe.redis_commands import (
     LIST,
@@ -43,7 +43,7 @@ class _Entry:
     number: int
     queue: Key
     member: str
-    message: Message = dataclasses.field(default_factory=Message)
+    message: JobMessage = dataclasses.field(default_factory=JobMessage)
     origin: int = 0
     producer: str = ""
     enqueued: float = 0.0
@@ -64,7 +64,7 @@ class RedisJobs:
         """Of the queues that a client has tried to pop."""
         self._blocked: dict[str, Command] = {}
         self._marks = Marks()
-        self._stored = ("", Message())
+        self._stored = ("", JobMessage())
         """The id and the message that were last put into a hash, as before a push of that id."""
         self.consumers: dict[str, float] = {}
         """When each client first tried to take a job."""
@@ -284,7 +284,7 @@ class RedisJobs:
         if entry and entry.number and abs(entry.enqueued - added) < _STREAM_ID_SECONDS:
             self._unmark(key, self._marks.place(entry.number, key, entry.member, command.client), command)
 
-    def _message_of(self, element: str) -> Message:
+    def _message_of(self, element: str) -> JobMessage:
         stored_id, stored = self._stored
         return stored._replace(ids=(*stored.ids, element)) if element == stored_id else message_in(element)
 
@@ -328,7 +328,7 @@ def _elements_of(push: Command) -> Sequence[str]:
     return push.arguments[1:] if PUSHES[push.name] == LIST else push.arguments[-1:]
 
 
-def _names(key: Key, element: str, message: Message) -> Sequence[object]:
+def _names(key: Key, element: str, message: JobMessage) -> Sequence[object]:
     """Return the names by which other commands may refer to an element's job."""
     database, name = key
     # Without a unique id, an element names a job only in the keys beside its queue, as `7` does in `bull:mail:*`.

@@ -14,7 +14,7 @@ import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 
-from pytest_swarm.checks.jobs.brokers.probe.redis_client import TIMEOUT_SECONDS, Connection, Refused
+from pytest_swarm.checks.jobs.brokers.probe.redis_client import TIMEOUT_SECONDS, ErrorReply, RedisConnection
 from pytest_swarm.checks.jobs.brokers.probe.redis_commands import (
     LIST,
     SCHEDULE,
@@ -46,8 +46,8 @@ class Monitor:
         """The replies to our own LRANGE, until MONITOR shows where that belongs among the other commands."""
         self._marker = f"swarm-rollout-{os.getpid()}"
         self._own_client = ""
-        self._feed = Connection(plan["host"], plan["port"])
-        self._queries = Connection(plan["host"], plan["port"])
+        self._feed = RedisConnection(plan["host"], plan["port"])
+        self._queries = RedisConnection(plan["host"], plan["port"])
         if login := self._start(plan["logins"]):
             self._queries.call("AUTH", *login)
         # A replica repeats the pushes of its master, but not what the workers wait for.
@@ -58,17 +58,17 @@ class Monitor:
         """Return the first login that may run MONITOR."""
         errors = []
         for login in [(), *logins]:
-            if login and isinstance(self._feed.pipeline([("AUTH", *login)])[0], Refused):
+            if login and isinstance(self._feed.pipeline([("AUTH", *login)])[0], ErrorReply):
                 continue
             try:
                 self._feed.call("MONITOR")
-            except Refused as error:
+            except ErrorReply as error:
                 errors.append(str(error))
             else:
                 return login
         if errors[-1].startswith("NOAUTH"):
-            raise Refused("its password was not found; give the service the variable REDIS_PASSWORD")
-        raise Refused(f"it refuses MONITOR: {errors[-1]}")
+            raise ErrorReply("its password was not found; give the service the variable REDIS_PASSWORD")
+        raise ErrorReply(f"it refuses MONITOR: {errors[-1]}")
 
     def follow_until_input(self) -> None:
         corrected = time.monotonic()
@@ -106,7 +106,7 @@ class Monitor:
                 yield database, key.decode("latin-1"), use.kind, self._state(key, use, reply)
 
     def _state(self, key: bytes, use: Use, reply: Any) -> tuple[int, bool, bool]:
-        if isinstance(reply, Refused):  # a missing stream, or a key of another type
+        if isinstance(reply, ErrorReply):  # a missing stream, or a key of another type
             return 0, False, use.is_popped
         if use.kind != STREAM:
             return use.state(reply)

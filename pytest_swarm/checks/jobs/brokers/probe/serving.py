@@ -17,7 +17,7 @@ from pytest_swarm.checks.jobs.brokers.probe.job import Job
 _IDLE_SECONDS = 1800
 
 
-class Probe(Protocol):
+class BrokerFollower(Protocol):
     """Follows one kind of broker, and reports on request. The methods raise OSError."""
 
     def follow_until_input(self) -> None: ...
@@ -26,7 +26,7 @@ class Probe(Protocol):
         """Return all `jobs`, the `consumers`, and what else this broker shows."""
 
 
-def serve(start: Callable[[Mapping[str, Any]], Probe]) -> None:
+def serve(start: Callable[[Mapping[str, Any]], BrokerFollower]) -> None:
     """Respond to each request, with only those jobs that have changed."""
     sent: set[Job] = set()
     try:

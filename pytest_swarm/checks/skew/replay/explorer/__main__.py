@@ -1,4 +1,4 @@
-"""The browser's process: reads a Job, and writes Updates. It cleans up and ends when its standard input closes."""
+"""The browser's process: reads a BrowserJob, and writes Updates. It cleans up and ends when its input closes."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import threading
 import msgspec
 
 from pytest_swarm.checks.skew.replay.explorer.browser import confined_browser
-from pytest_swarm.checks.skew.replay.explorer.model import Exploration, Job, Update
+from pytest_swarm.checks.skew.replay.explorer.model import BrowserJob, Exploration, Update
 from pytest_swarm.checks.skew.replay.explorer.process import kill_descendants
 from pytest_swarm.checks.skew.replay.explorer.walk import Walk
 
@@ -28,14 +28,14 @@ def _end_with_parent(folder: str) -> None:
     os._exit(1)
 
 
-async def _run(job: Job) -> None:
+async def _run(job: BrowserJob) -> None:
     async with confined_browser(job) as context:
         await Walk(job, context, _report).run()
         _report(Update(Exploration(), is_last=True))
 
 
 def main() -> None:
-    job = msgspec.json.decode(sys.stdin.buffer.readline(), type=Job)
+    job = msgspec.json.decode(sys.stdin.buffer.readline(), type=BrowserJob)
     # Not a daemon: the process stays until the parent has found the browser among its descendants.
     threading.Thread(target=_end_with_parent, args=(sys.argv[1],)).start()
     try:

@@ -11,11 +11,11 @@ from urllib.parse import urlsplit
 
 from playwright.async_api import BrowserContext, Error, async_playwright
 
-from pytest_swarm.checks.skew.replay.explorer.model import Job
+from pytest_swarm.checks.skew.replay.explorer.model import BrowserJob
 
 
 @contextlib.asynccontextmanager
-async def confined_browser(job: Job) -> AsyncIterator[BrowserContext]:
+async def confined_browser(job: BrowserJob) -> AsyncIterator[BrowserContext]:
     application = urlsplit(job.base_url)
     # Traffic to any other address, the browser's own too, goes to a proxy that refuses it: a port that does not listen.
     with socket.socket() as closed:

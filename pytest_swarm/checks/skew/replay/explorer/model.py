@@ -72,7 +72,7 @@ class Exploration:
     skipped: Mapping[Skip, int] = field(default_factory=dict)
 
 
-class Job(msgspec.Struct, frozen=True):
+class BrowserJob(msgspec.Struct, frozen=True):
     """What the browser's process reads from its standard input."""
 
     base_url: str

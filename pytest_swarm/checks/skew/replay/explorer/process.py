@@ -17,7 +17,7 @@ from pathlib import Path
 import msgspec
 import psutil
 
-from pytest_swarm.checks.skew.replay.explorer.model import Exploration, Job, Login, Scope, Update
+from pytest_swarm.checks.skew.replay.explorer.model import BrowserJob, Exploration, Login, Scope, Update
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.one_line import failure_line
 from pytest_swarm.runtime.signals import defer_interrupts
@@ -40,7 +40,7 @@ def explore(
     ExpectedError if the browser fails before it has opened a page.
     """
     deadline = time.monotonic() + seconds
-    job = Job(base_url.rstrip("/"), start, login, scope, require_browser())
+    job = BrowserJob(base_url.rstrip("/"), start, login, scope, require_browser())
     result = Exploration(login_failure="the time ran out before the login had finished" if login else "")
     shown_at = 0.0
     with _browser_process(job) as (output, log):
@@ -93,7 +93,7 @@ def _playwrights_browser() -> str:
 
 
 @contextlib.contextmanager
-def _browser_process(job: Job) -> Iterator[tuple[int, Path]]:
+def _browser_process(job: BrowserJob) -> Iterator[tuple[int, Path]]:
     """Yield the descriptor of the process's output, and the file with its errors."""
     with contextlib.ExitStack() as cleanup:
         with defer_interrupts():

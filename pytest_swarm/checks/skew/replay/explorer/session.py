@@ -11,7 +11,7 @@ from playwright.async_api import Error
 from pytest_swarm.checks.skew.replay.explorer import login_form
 from pytest_swarm.checks.skew.replay.explorer.frontier import identity, refusal
 from pytest_swarm.checks.skew.replay.explorer.gate import WalkPhase
-from pytest_swarm.checks.skew.replay.explorer.model import Job, Login, PageControl, Survey
+from pytest_swarm.checks.skew.replay.explorer.model import BrowserJob, Login, PageControl, Survey
 from pytest_swarm.checks.skew.replay.explorer.routes import page_address, route_of
 from pytest_swarm.checks.skew.replay.explorer.tab import Tab
 from swarm_loadgen.masking import Mask
@@ -26,7 +26,7 @@ OUTCOME_SECONDS = 2.0
 class LoginSession:
     """Without `allow_writes`, it guesses no path, presses no other button, and submits one form, once."""
 
-    def __init__(self, tab: Tab, job: Job, login: Login) -> None:
+    def __init__(self, tab: Tab, job: BrowserJob, login: Login) -> None:
         self._tab = tab
         self._base_url = job.base_url
         self._scope = job.scope

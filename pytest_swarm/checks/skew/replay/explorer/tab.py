@@ -13,7 +13,7 @@ from playwright.async_api import BrowserContext, Dialog, Error, Page, Request, R
 
 from pytest_swarm.checks.skew.replay.explorer.danger import is_dangerous_text
 from pytest_swarm.checks.skew.replay.explorer.gate import PHASE_HEADER, WalkPhase
-from pytest_swarm.checks.skew.replay.explorer.model import Job, PageControl, Survey
+from pytest_swarm.checks.skew.replay.explorer.model import BrowserJob, PageControl, Survey
 from pytest_swarm.checks.skew.replay.explorer.routes import is_same_origin, route_of
 from pytest_swarm.checks.skew.replay.markers import new_marker
 from swarm_loadgen.config import SAFE_METHODS
@@ -50,7 +50,7 @@ class TabExchange:
 
 
 class Tab:
-    def __init__(self, context: BrowserContext, job: Job) -> None:
+    def __init__(self, context: BrowserContext, job: BrowserJob) -> None:
         self.context = context
         self._job = job
         self.headers: dict[str, str] = {}

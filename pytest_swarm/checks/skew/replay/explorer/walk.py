@@ -15,8 +15,8 @@ from pytest_swarm.checks.skew.replay.explorer.danger import is_dangerous_control
 from pytest_swarm.checks.skew.replay.explorer.frontier import Frontier, WalkStep, identity
 from pytest_swarm.checks.skew.replay.explorer.gate import WalkPhase
 from pytest_swarm.checks.skew.replay.explorer.model import (
+    BrowserJob,
     Exploration,
-    Job,
     PageControl,
     PageLink,
     Skip,
@@ -37,7 +37,7 @@ _STEP_ERRORS = (Error, TimeoutError, msgspec.DecodeError)
 
 
 class Walk:
-    def __init__(self, job: Job, context: BrowserContext, report: Callable[[Update], None]) -> None:
+    def __init__(self, job: BrowserJob, context: BrowserContext, report: Callable[[Update], None]) -> None:
         self._job = job
         self._report = report
         self._start = f"{job.base_url}/{job.start.removeprefix('/')}"

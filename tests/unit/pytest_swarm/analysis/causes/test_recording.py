@@ -6,7 +6,7 @@ from dataclasses import replace
 from pytest_swarm.analysis.causes import recording
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.proxies import NGINX
-from pytest_swarm.analysis.causes.recording import Recording, from_json, to_json
+from pytest_swarm.analysis.causes.recording import RunRecording, from_json, to_json
 from pytest_swarm.analysis.causes.service_facts import TaskFacts
 from pytest_swarm.analysis.causes.upstream_errors import upstream_errors
 from swarm_loadgen.record import Shape
@@ -14,16 +14,16 @@ from tests.unit.pytest_swarm.analysis.causes import proxy_scenes, service_scenes
 from tests.unit.pytest_swarm.analysis.causes.scenes import PROXIED, loss_in
 
 
-def recording_of(scene: dict) -> Recording:
+def recording_of(scene: dict) -> RunRecording:
     run = loss_in(scene).run
-    return Recording(run.ledger, [(run.tasks, run.facts)])
+    return RunRecording(run.ledger, [(run.tasks, run.facts)])
 
 
-def stored(original: Recording) -> Recording:
+def stored(original: RunRecording) -> RunRecording:
     return from_json(json.loads(json.dumps(to_json(original))))
 
 
-def diagnosis(run: Recording) -> list[tuple]:
+def diagnosis(run: RunRecording) -> list[tuple]:
     return [(cause.code, cause.count, cause.requests, cause.difference) for cause in run.causes()]
 
 

@@ -14,7 +14,7 @@ from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.release import ReleaseAudit, ReleasedService
 from pytest_swarm.analysis.budget import BadBudget, Budget
 from pytest_swarm.analysis.causes.hidden_losses import Safeguards, hidden_loss
-from pytest_swarm.analysis.causes.recording import Recording
+from pytest_swarm.analysis.causes.recording import RunRecording
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
@@ -64,7 +64,7 @@ def restart_of_cache(
     log: Sequence[tuple[float, str]] = (),
     operations: Sequence[Operation] = (UPDATE,),
     seconds: Callable[[float], float] = lambda _: 0.01,
-) -> Recording:
+) -> RunRecording:
     """Two routes get two requests a second each, for 30 s. The cache has no task from 12 s to 16 s."""
     records = []
     for number in range(120):
@@ -74,10 +74,10 @@ def restart_of_cache(
         records.append(dataclasses.replace(request, path=path, status=500 if fails(at, path) else 200))
     ledger = balance(records, [], split_into_phases(0.0, 30.0, operations), len(records))
     web = [TaskLifetime(1, 0.0, math.inf, task="web")], dataclasses.replace(WEB, log=log)
-    return Recording(dataclasses.replace(ledger, untouched_until=10.0), [web, (tasks, CACHE)])
+    return RunRecording(dataclasses.replace(ledger, untouched_until=10.0), [web, (tasks, CACHE)])
 
 
-def judged(recording: Recording, session: str = "", *, starts: dict | None = None, **marker: object) -> Result:
+def judged(recording: RunRecording, session: str = "", *, starts: dict | None = None, **marker: object) -> Result:
     budget = Budget.of(marker).over(Budget.parse(session) if session else Budget())
     ledger = recording.ledger
     causes = recording.causes()
@@ -204,7 +204,7 @@ def test_a_late_recovery_counts_as_downtime() -> None:
     ],
 )
 @pytest.mark.parametrize("lost", [{"lost": 0}, {}], ids=["lost=0", "implied"])
-def test_any_other_loss_still_fails(recording: Recording, lost: dict[str, int]) -> None:
+def test_any_other_loss_still_fails(recording: RunRecording, lost: dict[str, int]) -> None:
     run = judged(recording, downtime={"cache": "1m"}, **lost)
 
     assert [verdict.key for verdict in run.broken] == ["lost"]
@@ -292,7 +292,7 @@ def test_a_recorded_fault_beside_a_restart_still_fails(name: str, cause: str) ->
     [restart_of_cache(), restart_of_cache(lambda *_: False, seconds=lambda at: 16.1 - at if is_down(at, "") else 0.01)],
     ids=["requests fail", "requests wait"],
 )
-def test_the_wait_for_a_healthcheck_is_named_when_only_the_gap_is_too_long(recording: Recording) -> None:
+def test_the_wait_for_a_healthcheck_is_named_when_only_the_gap_is_too_long(recording: RunRecording) -> None:
     run = judged(recording, longest_gap="2s", starts={"new": CheckedStart(listened=13.0, interval=4.0)})
 
     downtime, share = (found.text for found in problems_of(run)[0].evidence if found.label == "down")

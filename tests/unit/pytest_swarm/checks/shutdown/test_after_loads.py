@@ -17,14 +17,14 @@ from pytest_swarm.analysis.causes.causes import Cause, LossCause
 from pytest_swarm.analysis.task_lifetimes import Transition
 from pytest_swarm.checks.shutdown import after_loads as shutdown
 from pytest_swarm.checks.shutdown.check import add_audit
-from pytest_swarm.checks.shutdown.reach import Clients
+from pytest_swarm.checks.shutdown.reach import ClientKind
 from pytest_swarm.cluster.services.service_spec import Deployment
 from tests.unit.pytest_swarm.rollouts import STARTED, books, load_run
 
 FAULT = ShutdownFault(code="exits-at-once", title="the server exits", seen="", cost="", fix="Wait.")
 STOP = TaskStop(signal="SIGTERM", exit_seconds=0.1, exit_code=0, was_killed=False, abandoned=0, completed=9, rejected=0)
 BEFORE, DURING, LATER = STARTED - 10, STARTED + 3, STARTED + 60
-CLIENTS = {"metered": Clients.NONE, "proxied": Clients.WITHOUT_KEEP_ALIVE}
+CLIENTS = {"metered": ClientKind.NONE, "proxied": ClientKind.WITHOUT_KEEP_ALIVE}
 SOCKETS = {"web": "0: 00000000:0050 00000000:0000 0A", "db": "0: 00000000:1538 00000000:0000 0A", "worker": "sl"}
 
 
@@ -64,7 +64,7 @@ def faulty(monkeypatch: pytest.MonkeyPatch) -> set[str]:
         return SimpleNamespace(run=lambda: audit)
 
     monkeypatch.setattr(shutdown, "ShutdownTrial", check)
-    monkeypatch.setattr(shutdown, "clients_of", lambda _, __, service, ___: CLIENTS.get(service.name, Clients.ANY))
+    monkeypatch.setattr(shutdown, "clients_of", lambda _, __, service, ___: CLIENTS.get(service.name, ClientKind.ANY))
     monkeypatch.setattr(shutdown, "listens", lambda *_: True)
     monkeypatch.setattr(shutdown, "is_running", lambda _: True)
     monkeypatch.setattr(shutdown, "socket_tables", lambda _, task: SOCKETS.get(task["ServiceID"], SOCKETS["web"]))

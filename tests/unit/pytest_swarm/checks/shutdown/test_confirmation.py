@@ -6,7 +6,7 @@ from unittest import mock
 
 import pytest
 
-from pytest_swarm.checks.shutdown.confirmation import Attempt, stop_until_confirmed, stop_with_signal
+from pytest_swarm.checks.shutdown.confirmation import StopVariation, stop_until_confirmed, stop_with_signal
 from pytest_swarm.checks.shutdown.observation import ObservedStop
 from tests.unit.pytest_swarm.checks.shutdown.observations import (
     at_dependency,
@@ -17,7 +17,7 @@ from tests.unit.pytest_swarm.checks.shutdown.observations import (
 )
 
 
-def attempts_for(*stops: ObservedStop) -> list[Attempt]:
+def attempts_for(*stops: ObservedStop) -> list[StopVariation]:
     stop_task = mock.Mock(side_effect=stops)
     stop_until_confirmed(stop_task)
     return [call.args[0] for call in stop_task.call_args_list]

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_swarm.checks.shutdown import reach
-from pytest_swarm.checks.shutdown.reach import Clients
+from pytest_swarm.checks.shutdown.reach import ClientKind
 from pytest_swarm.cluster.services import callers
 from pytest_swarm.measure.observers.proxy_inspection import ProxyProcess
 
@@ -69,9 +69,9 @@ def test_the_connections_show_the_clients(monkeypatch, tables: dict, gets_reques
     app = service("app")
 
     assert callers.gets_requests(swarm, app) is gets_requests
-    assert reach.clients_of(swarm, connections, app, service("nginx")) is Clients[clients]
+    assert reach.clients_of(swarm, connections, app, service("nginx")) is ClientKind[clients]
     app.published_ports = (8000,)
-    assert reach.clients_of(swarm, connections, app, service("nginx")) is not Clients.WITHOUT_KEEP_ALIVE
+    assert reach.clients_of(swarm, connections, app, service("nginx")) is not ClientKind.WITHOUT_KEEP_ALIVE
 
 
 @pytest.mark.parametrize(

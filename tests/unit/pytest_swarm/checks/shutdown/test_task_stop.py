@@ -16,7 +16,7 @@ import pytest
 
 from pytest_swarm import ShutdownNotTested
 from pytest_swarm.checks.shutdown import task_stop
-from pytest_swarm.checks.shutdown.confirmation import FIRST_ATTEMPT, Attempt
+from pytest_swarm.checks.shutdown.confirmation import FIRST_ATTEMPT, StopVariation
 from pytest_swarm.checks.shutdown.diagnosis import ShutdownCause, diagnose
 from pytest_swarm.checks.shutdown.observation import ObservedStop
 from pytest_swarm.checks.shutdown.task_stop import RunningTask, stop
@@ -46,7 +46,7 @@ def stopped(monkeypatch: pytest.MonkeyPatch) -> Iterator[Stop]:
             latency: float = 0.1,
             grace: float = 30.0,
             shell: str = "",
-            attempt: Attempt = FIRST_ATTEMPT,
+            attempt: StopVariation = FIRST_ATTEMPT,
             response: str = "plain",
             certificate: str = "",
             **request: object,
@@ -87,7 +87,7 @@ def test_a_server_may_reject_requests_that_arrive_after_the_signal(stopped: Stop
 
 
 def test_idle_clients_see_whether_a_stopping_server_rejects_requests(stopped: Stop) -> None:
-    seen = stopped("rejects", 0.02, attempt=Attempt(asks_for_rejection=True))
+    seen = stopped("rejects", 0.02, attempt=StopVariation(asks_for_rejection=True))
 
     assert [run.is_rejected for run in seen.runs if run.client == "idle client"] == [True, True]
 
@@ -123,7 +123,7 @@ def test_each_fault_is_found_and_named(
 
 
 def test_the_server_below_a_shell_can_be_signalled_itself(stopped: Stop) -> None:
-    seen = stopped("graceful", shell='"$@"; true', attempt=Attempt(server_signal="SIGTERM"))
+    seen = stopped("graceful", shell='"$@"; true', attempt=StopVariation(server_signal="SIGTERM"))
 
     assert (seen.launcher.program, seen.launcher.listens) == ("sh", False)
     assert seen.server.handles_signal

@@ -12,7 +12,7 @@ import pytest
 from pytest_swarm import ShutdownAudit, ShutdownNotTested
 from pytest_swarm.checks.shutdown import tasks
 from pytest_swarm.checks.shutdown import trial as check
-from pytest_swarm.checks.shutdown.confirmation import Attempt
+from pytest_swarm.checks.shutdown.confirmation import StopVariation
 from pytest_swarm.checks.shutdown.observation import FailedRequest, HeldRequest, ObservedStop
 from pytest_swarm.checks.shutdown.traffic import traffic_of_keywords
 from pytest_swarm.cluster.services.service_spec import with_container
@@ -49,7 +49,7 @@ def checked(monkeypatch: pytest.MonkeyPatch) -> Iterator[Check]:
             state = {"Running": task["ID"] not in exited}
             return tasks.RunningTask(node, {"State": state, "Config": config, "Task": task}, 10.0, start_seconds)
 
-        def stop(task: tasks.RunningTask, traffic: object, attempt: Attempt) -> ObservedStop:
+        def stop(task: tasks.RunningTask, traffic: object, attempt: StopVariation) -> ObservedStop:
             exited.add(task.container["Task"]["ID"])
             used.append(
                 ("own" if task.container["Task"]["ServiceID"] == "web" else "copy")

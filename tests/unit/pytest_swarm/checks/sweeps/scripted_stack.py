@@ -269,7 +269,7 @@ class Site:
         for module in (service_roles, sweeps, worker_copies):
             replace(module, "containers_of", lambda *_: [])
         replace(service_roles, "gets_requests", lambda _, service: service.name == "web")
-        replace(job_watch, "StackTasks", lambda _: tasks)
+        replace(job_watch, "ReleaseTasks", lambda _: tasks)
         replace(sweeps, "stop_workers", self._stop_workers)
         replace(check, "has_local_network", lambda _: True)
         replace(sweeps, "Brokers", lambda *_: brokers)

@@ -10,7 +10,7 @@ import pytest
 from pytest_swarm.analysis.audits.release.observations import Visitor
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import EarlyFailure
-from pytest_swarm.checks.sweeps.control import Control, observe_load, observe_steps
+from pytest_swarm.checks.sweeps.control import ControlSweep, observe_load, observe_steps
 from pytest_swarm.checks.sweeps.judge import judge
 from swarm_loadgen.record import ACCEPTED, ANSWERED, HTTP_ERROR, REFUSED, SIGNED_OUT, ClientRecord, Shape
 from swarm_loadgen.sweep.messages import Step
@@ -34,8 +34,8 @@ def step(*records: ClientRecord, task: str = TASK, cohort: str = "new", **fields
     return Step(cohort, task, list(records), **fields)
 
 
-def control(*steps: Step, of_load: Sequence[ClientRecord] = (), status_only: bool = False) -> Control:
-    normal = Control(steps, of_load, status_only=status_only)
+def control(*steps: Step, of_load: Sequence[ClientRecord] = (), status_only: bool = False) -> ControlSweep:
+    normal = ControlSweep(steps, of_load, status_only=status_only)
     normal.rows = [
         *observe_load(State.OLD, of_load),
         *observe_steps(State.OLD, steps, VISITORS, normal, is_of_old_file=False),
@@ -43,7 +43,7 @@ def control(*steps: Step, of_load: Sequence[ClientRecord] = (), status_only: boo
     return normal
 
 
-def judged(normal: Control, *steps: Step):
+def judged(normal: ControlSweep, *steps: Step):
     """Return the examples of the new failures, by task, visitor and symptom, and the tasks with a success."""
     rows = observe_steps(State.NEW, steps, VISITORS, normal, is_of_old_file=False)
     cells = [cell for cell in judge([*normal.rows, *rows]) if cell.state is State.NEW]
@@ -55,7 +55,7 @@ def judged(normal: Control, *steps: Step):
     return new, {cell.subject.task for cell in cells if cell.subject.aspect == "status" and not cell.symptom}
 
 
-def symptoms(normal: Control, *steps: Step) -> list[str]:
+def symptoms(normal: ControlSweep, *steps: Step) -> list[str]:
     return [symptom for _, _, symptom in judged(normal, *steps)[0]]
 
 
@@ -102,7 +102,7 @@ def test_a_login_form_in_place_of_a_page_is_a_symptom(status_only: bool, expecte
 
 
 @pytest.mark.parametrize("normal", [control(step(request(409))), control(of_load=[request(409)])])
-def test_a_failure_on_the_old_version_excuses_only_its_own_status(normal: Control) -> None:
+def test_a_failure_on_the_old_version_excuses_only_its_own_status(normal: ControlSweep) -> None:
     assert symptoms(normal, step(request(409), request(500))) == ["500"]
 
 

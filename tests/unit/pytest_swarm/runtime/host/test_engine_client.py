@@ -20,7 +20,7 @@ from testcontainers.core.labels import LABEL_SESSION_ID, create_labels
 
 from pytest_swarm.compat import removed
 from pytest_swarm.runtime.host import engine_client
-from pytest_swarm.runtime.host.engine_address import Endpoint, EngineAddress
+from pytest_swarm.runtime.host.engine_address import EngineAddress, EngineEndpoint
 from pytest_swarm.runtime.host.engine_client import DockerUnavailable, connect_host, host_route_warning
 from pytest_swarm.runtime.host.transport import ClosingAdapter
 from tests.unit.pytest_swarm.fake_engine import engine_at
@@ -181,7 +181,7 @@ def test_a_node_of_a_cluster_hosts_no_cluster(monkeypatch: pytest.MonkeyPatch) -
     addresses: list[str | None] = []
     engine = Engine()
 
-    def connect(endpoint: Endpoint) -> tuple[Engine, dict[str, str]]:
+    def connect(endpoint: EngineEndpoint) -> tuple[Engine, dict[str, str]]:
         addresses.append(endpoint.url)
         return engine, engine.version()
 

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.release.acceptance import KnownProblem, Subject
+from pytest_swarm.analysis.audits.release.acceptance import AcceptedSubject, KnownProblem
 from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
 from pytest_swarm.analysis.audits.release.skew import LoggedError, TestFailure, TestResult
 from pytest_swarm.checks.skew.explainers.known_problems import accept, entries_for
@@ -20,7 +20,7 @@ from tests.unit.pytest_swarm.verdict.releases import MISSING, checked, problem, 
 
 OLD = Combination.OLD
 FLAGS = _parser().parse_args(["skew"]).dialect
-NOTES = KnownProblem("migration", Subject.ROUTE, "GET /notes/* 500", "unused")
+NOTES = KnownProblem("migration", AcceptedSubject.ROUTE, "GET /notes/* 500", "unused")
 THROUGH = ("test_read", "old GET /notes/* 500")
 
 
@@ -81,7 +81,7 @@ def test_another_status_of_the_route_still_fails():
 def test_a_whole_suite_cannot_be_accepted():
     audits = failing(tests=[(WHOLE, THROUGH[1])])
     assert not entries_for(audits.skew.problems[0], audits.skew, audits.replay)
-    assert release(accept(audits, [NOTES, KnownProblem("migration", Subject.TEST, WHOLE, "all")])).broken
+    assert release(accept(audits, [NOTES, KnownProblem("migration", AcceptedSubject.TEST, WHOLE, "all")])).broken
 
 
 def test_a_runner_that_stops_at_the_accepted_failure_proves_nothing():

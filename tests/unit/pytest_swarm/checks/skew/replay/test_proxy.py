@@ -15,7 +15,7 @@ from pytest_swarm.checks.skew.replay.control import establish_control
 from pytest_swarm.checks.skew.replay.issued import issued_by
 from pytest_swarm.checks.skew.replay.proxy import serving
 from pytest_swarm.checks.skew.replay.recording import Recorder
-from pytest_swarm.checks.skew.replay.replayer import Replayer, Routing
+from pytest_swarm.checks.skew.replay.replayer import Replayer, ReplayRouting
 from pytest_swarm.checks.skew.replay.steps import MAX_ROUTES, has_password, steps_of
 from pytest_swarm.stack.client.messages import MAX_BODY_BYTES, Request, Response
 from pytest_swarm.stack.client.transport import Upstream
@@ -175,7 +175,7 @@ def test_a_step_that_is_left_out_keeps_only_the_session_of_the_replay(sent: tupl
     ]
     steps, _ = steps_of(recorded)
 
-    last = Replayer(steps, Mask.of([])).replay([steps[each] for each in sent], Routing(server, server))[-1]
+    last = Replayer(steps, Mask.of([])).replay([steps[each] for each in sent], ReplayRouting(server, server))[-1]
 
     assert (last.request.header("cookie"), last.request.path) == (cookie, last.step.request.path)
 

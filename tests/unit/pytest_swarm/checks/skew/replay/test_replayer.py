@@ -10,7 +10,7 @@ from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.replay import Combination, Outcome, ReplayAudit
 from pytest_swarm.checks.skew.replay.control import establish_control
 from pytest_swarm.checks.skew.replay.matrix import Matrix
-from pytest_swarm.checks.skew.replay.replayer import Attempt, Replayer, Routing
+from pytest_swarm.checks.skew.replay.replayer import Attempt, Replayer, ReplayRouting
 from pytest_swarm.checks.skew.replay.steps import steps_of
 from pytest_swarm.stack.client.messages import Request, Response
 from swarm_loadgen.masking import Mask
@@ -46,7 +46,7 @@ def replay(
     replayer.status_only = status_only
     can_log_in = any(each.is_login for each in steps)
     control = establish_control(replayer, steps, lambda each: old[each.target], can_log_in=can_log_in)
-    return replayer.replay(control.steps, Routing(new, new, {new: new}))
+    return replayer.replay(control.steps, ReplayRouting(new, new, {new: new}))
 
 
 @pytest.mark.parametrize(

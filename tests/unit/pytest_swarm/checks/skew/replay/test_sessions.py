@@ -7,7 +7,7 @@ import secrets
 import pytest
 
 from pytest_swarm.analysis.audits.release.replay import Outcome
-from pytest_swarm.checks.skew.replay.replayer import Routing
+from pytest_swarm.checks.skew.replay.replayer import ReplayRouting
 from pytest_swarm.stack.client.messages import Request, Response
 from tests.unit.pytest_swarm.checks.skew.replay.visits import Client, Visit, page, reply, to
 
@@ -55,7 +55,7 @@ def test_a_session_from_before_the_recording_is_not_taken_for_the_replays_own() 
     )
     new = visit.versions[2]
 
-    _, read = visit.replayer.replay(visit.control.steps, Routing(new, new, {new: new}))
+    _, read = visit.replayer.replay(visit.control.steps, ReplayRouting(new, new, {new: new}))
 
     assert (read.judgement.outcome, read.judgement.is_unproven) == (Outcome.SKIPPED, True)
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from pytest_swarm.analysis.audits.release.replay import Outcome
 from pytest_swarm.checks.skew.replay.control import around_writes, establish_control
-from pytest_swarm.checks.skew.replay.replayer import Attempt, Replayer, Routing, Send
+from pytest_swarm.checks.skew.replay.replayer import Attempt, Replayer, ReplayRouting, Send
 from pytest_swarm.checks.skew.replay.steps import secrets_of, steps_of
 from pytest_swarm.stack.client.messages import Request, Response
 from swarm_loadgen.masking import Mask
@@ -55,7 +55,9 @@ class Visit:
     def attempts(self, writes: int, reads: int) -> list[Attempt]:
         old, new = self.versions.values()
         steps = around_writes(self.control.steps) if writes < reads else self.control.steps
-        return self.replayer.replay(steps, Routing(self.versions[writes], self.versions[reads], {old: new, new: old}))
+        return self.replayer.replay(
+            steps, ReplayRouting(self.versions[writes], self.versions[reads], {old: new, new: old})
+        )
 
     def findings(self, writes: int, reads: int) -> Findings:
         """Return the outcome and the detail of each route that has not simply passed."""
