@@ -182,7 +182,7 @@ class Site:
         self.sweeps = check.SweepsCheck(tables, None)
         self.sweeps._load = load
         if self.old_tasks:
-            self.sweeps._old_file = Fake(channel=Locust(self, self.old_tasks))
+            self.sweeps._old_file = Fake(channel=Locust(self, self.old_tasks), stop=nothing)
         operations = self.cluster.operations
 
         self.sweeps.on_state(release, State.OLD)

@@ -1,6 +1,5 @@
 """A queue fails a release only if it was consumed before, and its consumer stays away."""
 
-from types import SimpleNamespace
 
 import pytest
 
@@ -46,7 +45,7 @@ def test_a_backlog_is_named(stack):
 def test_only_a_table_that_grew_before_can_stop_growing():
     sizes = iter([(1, 1, 1, 1), (2, 2, 1, 2), (5, 5, 5, 5), (6, 5, 5, 4)])
     names = ("tickets", "mails", "users", "jobs")
-    tables = TableGrowth(SimpleNamespace(row_counts=lambda: dict(zip(names, next(sizes), strict=True))))
+    tables = TableGrowth(lambda: dict(zip(names, next(sizes), strict=True)))
 
     for state in (State.OLD, State.NEW):
         tables.begin()
