@@ -1,1 +1,1 @@
-"""TODO."""
+"""The optional checks of a measurement, one package each. Start with `registry.py`."""

@@ -1,1 +1,1 @@
-"""The command `swarm-rollout`: `bench`, `watch`, `check`, `skew`, `advise`, `cluster`, `worker` and `clean`."""
+"""The command `swarm-rollout`: bench, watch, check, skew, advise, diagnose, cluster, worker and clean."""

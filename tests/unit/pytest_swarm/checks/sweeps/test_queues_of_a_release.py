@@ -1,6 +1,5 @@
 """A queue fails a release only if it was consumed before, and its consumer stays away."""
 
-
 import pytest
 
 from pytest_swarm.analysis.audits.release.states import State
