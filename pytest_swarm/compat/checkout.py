@@ -14,7 +14,9 @@ MOVED = {
     "orchestrator.testing.simulated_cluster": "tests.fakes.simulated_cluster",
     "orchestrator.testing.simulated_gossip": "tests.fakes.simulated_gossip",
     "orchestrator.testing.simulated_raft": "tests.fakes.simulated_raft",
+    "workloads.edge": "tests.cluster.proxies.edge_image",
     "workloads.edge.image": "tests.cluster.proxies.edge",
+    "workloads.edge.root_file_system": "tests.cluster.proxies.edge_image.root_file_system",
 }
 RENAMED = {
     "pytest_swarm.cluster.lifecycle.cleanup": {"find_dead_owners": "tests.cluster.run_resources"},

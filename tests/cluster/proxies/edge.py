@@ -23,13 +23,13 @@ NAME = "edge"
 TAG = "edge:1"
 COMMAND = "/edge"
 
-MODULE = "workloads.edge.root_file_system"
+MODULE = "tests.cluster.proxies.edge_image.root_file_system"
 # These files keep their module paths. No __init__.py is copied, because it would import further modules.
 SOURCES = (
-    "blocking/root_file_system.py",
-    "edge/nginx.conf",
-    "edge/root_file_system.py",
-    "edge/start",
+    "workloads/blocking/root_file_system.py",
+    "tests/cluster/proxies/edge_image/nginx.conf",
+    "tests/cluster/proxies/edge_image/root_file_system.py",
+    "tests/cluster/proxies/edge_image/start",
 )
 
 
@@ -48,7 +48,7 @@ def build_archive(
 
     Building needs that image's Debian mirror. Raises ServiceImageError if it is unreachable.
     """
-    files = {f"workloads/{name}": (ROOT / "workloads" / name).read_bytes() for name in SOURCES}
+    files = {name: (ROOT / name).read_bytes() for name in SOURCES}
     digest = hashlib.sha256(debian_image.encode())
     for content in (*files.values(), Path(__file__).read_bytes()):
         digest.update(content)

@@ -2,7 +2,7 @@
 
 Run it as root in a Debian system that can reach its mirror, as `tests/cluster/proxies/edge.py` does:
 
-    python3 -m workloads.edge.root_file_system image.tar
+    python3 -m tests.cluster.proxies.edge_image.root_file_system image.tar
 
 The package is extracted, not installed, because its install scripts would start a server.
 """
