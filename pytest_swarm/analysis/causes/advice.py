@@ -12,7 +12,6 @@ from enum import Enum
 from pytest_swarm.analysis.causes import fixes, node_advice, proxy_advice, start_advice, volume_advice
 from pytest_swarm.analysis.causes.advice_context import AdviceContext
 from pytest_swarm.analysis.causes.fixes import Advice as Advice
-from pytest_swarm.analysis.causes.service_facts import ServiceFacts
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.causes.stops import Ending, Stop
 
@@ -352,14 +351,3 @@ STOP_CAUSES = frozenset({Cause.STOPPED_BUSY, Cause.ERRORS_WHILE_STOPPING, Cause.
 
 def settings_for(cause: Cause, context: AdviceContext) -> Advice:
     return (cause.advice, []) if isinstance(cause.advice, str) else cause.advice(context)
-
-
-def advice_for_cause(
-    cause: Cause, facts: ServiceFacts, max_latency: float, stale_seconds: float = 0.0, stop: Stop | None = None
-) -> tuple[str, str]:
-    """Return the advice, and the settings of its first fix in the service's form.
-
-    `stale_seconds` is how long a proxy kept using a task after its shutdown began.
-    """
-    advice, settings = settings_for(cause, AdviceContext(facts, max_latency, stale_seconds, stop or Stop()))
-    return advice, fixes.render(fixes.for_service(fixes.preferred(settings), "", facts.form))

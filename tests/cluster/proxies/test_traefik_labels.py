@@ -20,13 +20,14 @@ from urllib.error import URLError
 import pytest
 import yaml
 
-from pytest_swarm.analysis.causes.advice import Cause, advice_for_cause
+from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.proxies import TRAEFIK, version_of
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts
 from pytest_swarm.runtime.host.folders import cache_directory
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.proxies.images import NoBinary, Wheel, program_of
 from tests.conftest import UNCLOSED_SOCKET_FILTERS
+from tests.support.advice import advice_for_cause
 
 pytestmark = [pytest.mark.weekly, pytest.mark.filterwarnings(*UNCLOSED_SOCKET_FILTERS)]
 

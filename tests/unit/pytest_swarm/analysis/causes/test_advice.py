@@ -8,13 +8,14 @@ import re
 import pytest
 import yaml
 
-from pytest_swarm.analysis.causes.advice import Cause, advice_for_cause
+from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.causes.fixes import Form
 from pytest_swarm.analysis.causes.proxies import TRAEFIK
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts, TaskFacts, server_named
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.causes.stops import Ending, Stop
+from tests.support.advice import advice_for_cause
 
 FACTS = ServiceFacts(replicas=1, order="stop-first", has_healthcheck=False, target_port=8080, name="api")
 DEPLOYED = dataclasses.replace(FACTS, form=Form.DEPLOY)

@@ -7,12 +7,13 @@ from dataclasses import replace
 import pytest
 import yaml
 
-from pytest_swarm.analysis.causes.advice import Cause, advice_for_cause
+from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.proxies import CADDY, HAPROXY, NGINX, TRAEFIK, VARNISH, Proxy
 from pytest_swarm.analysis.causes.proxy_config import Routing, routing_of
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts, TaskFacts, server_named
 from pytest_swarm.analysis.causes.stops import Ending, Stop
 from pytest_swarm.runtime.nested import lookup
+from tests.support.advice import advice_for_cause
 
 OLD = TaskFacts(entrypoint=("serve",), healthcheck=("CMD", "true"), exit_code=137)
 CHECK = ("curl", "-f", "http://127.0.0.1:80/items")

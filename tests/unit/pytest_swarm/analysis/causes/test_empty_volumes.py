@@ -6,10 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_swarm.analysis.causes.advice import Cause, advice_for_cause
+from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.blame import blame_for_missing_files, blames_of
 from pytest_swarm.analysis.causes.service_facts import TaskFacts
 from pytest_swarm.analysis.volumes import EmptyVolume, VolumeCopy, empty_volumes
+from tests.support.advice import advice_for_cause
 from tests.unit.pytest_swarm.analysis.causes.scenes import NEW, OLD, Cases, loss_in
 from tests.unit.pytest_swarm.analysis.losses import TWO
 

@@ -7,12 +7,12 @@ import dataclasses
 import pytest
 import yaml
 
-from pytest_swarm.analysis.causes.advice import advice_for_cause
 from pytest_swarm.analysis.causes.causes import Cause, ServiceFacts, find_causes
 from pytest_swarm.analysis.causes.proxies import CADDY, HAPROXY, NGINX, TRAEFIK, Proxy, recognise, version_of
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import Operation, split_into_phases
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
+from tests.support.advice import advice_for_cause
 from tests.unit.pytest_swarm.books import record
 
 

@@ -7,10 +7,11 @@ import sys
 
 import pytest
 
-from pytest_swarm.analysis.causes.advice import Cause, advice_for_cause
+from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts
 from pytest_swarm.analysis.single_instances import harm_of_second_task
 from pytest_swarm.measure.observers.single_instance import LOCKED_FILES, changed_settings
+from tests.support.advice import advice_for_cause
 
 
 @pytest.mark.parametrize(
