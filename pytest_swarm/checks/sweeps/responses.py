@@ -9,6 +9,7 @@ from pytest_swarm.analysis.audits.release.observations import Aspect, Example, R
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import SLOWER, SlowerRoute
 from pytest_swarm.analysis.responses.differences import FACTOR
+from pytest_swarm.analysis.responses.required_fields import missing_fields, required_fields
 from pytest_swarm.checks.sweeps.control import is_success
 from swarm_loadgen.record import TYPES, ClientRecord
 from swarm_loadgen.user_file.accepted import route_of
@@ -90,7 +91,8 @@ def _shapes(
         return
     subject = Subject(Aspect.SHAPE, route)
     yield Row(state, subject, attempts=shapes.total())
-    required, types = _constants(usual)
+    required = [key for key in required_fields(usual, _parent) if not key.endswith("*")]
+    types = _constant_types(usual)
     for members, count in shapes.items():
         if change := next(_changes(dict(members), required, types), None):
             yield Row(state, subject, 0, count, change, Example(change), Weight.HINT)
@@ -106,17 +108,14 @@ def _count_shapes(records: Iterable[ClientRecord]) -> Counter[_Members]:
     return shapes
 
 
-def _constants(usual: Sequence[dict[str, str]]) -> tuple[list[str], dict[str, str]]:
-    """Return the members that their object always had, and the types that never varied."""
-    members = Counter(key for shape in usual for key in shape)
-    objects = Counter(parent for shape in usual for parent in set(map(_parent, shape)))
-    required = [key for key in sorted(members) if members[key] == objects[_parent(key)] and not key.endswith("*")]
+def _constant_types(usual: Sequence[dict[str, str]]) -> dict[str, str]:
+    """Return the type of each member whose type never varied."""
     types = {}
-    for key in sorted(members):
+    for key in sorted({key for shape in usual for key in shape}):
         first, *others = {shape[key] for shape in usual if key in shape}
         if first in TYPES and not others:
             types[key] = first
-    return required, types
+    return types
 
 
 def _changes(shape: dict[str, str], required: Sequence[str], types: dict[str, str]) -> Iterator[str]:
@@ -127,10 +126,8 @@ def _changes(shape: dict[str, str], required: Sequence[str], types: dict[str, st
         if own != usual and (own != _UNKNOWN or usual == "n"):
             found = "no value" if own == _UNKNOWN else TYPES.get(own, own)
             yield f'has {found} instead of {TYPES[usual]} in "{key}"'
-    objects = set(map(_parent, shape))
-    for key in required:
-        if key not in shape and _parent(key) in objects:
-            yield f'lacks "{key}" in its JSON'
+    for key in sorted(missing_fields(required, shape, _parent)):
+        yield f'lacks "{key}" in its JSON'
 
 
 def _parent(key: str) -> str:

@@ -6,6 +6,8 @@ import itertools
 from collections.abc import Collection, Iterator
 from typing import Any
 
+from pytest_swarm.analysis.responses.required_fields import missing_fields, required_fields
+
 _MAX_DEPTH = 5
 _MAX_ITEMS = 3
 _MAX_FIELDS = 300
@@ -36,12 +38,10 @@ def gone(old: Collection[Fields], new: Collection[Fields]) -> list[str]:
     """Return the fields that an object had in every old response, and has in no new one."""
     if any(len(fields) == _MAX_FIELDS for fields in new):
         return []
+    required = required_fields(old, _parent)
     kept = frozenset().union(*new)
-    parents = {path[:-1] for path in kept}
-    lost = (path for path in frozenset().union(*old) - kept if path[:-1] in parents)
-    constant = (
-        path
-        for path in lost
-        if all(path in fields for fields in old if any(sibling[:-1] == path[:-1] for sibling in fields))
-    )
-    return sorted(map(".".join, constant))
+    return sorted(map(".".join, missing_fields(required, kept, _parent)))
+
+
+def _parent(path: Path) -> Path:
+    return path[:-1]
