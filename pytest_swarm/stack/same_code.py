@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import hashlib
 import re
-from collections.abc import Iterable, Mapping
+import tarfile
+import tempfile
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import PurePosixPath
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import IO, TYPE_CHECKING, Any, NamedTuple
 
 from pytest_swarm.analysis.audits.release.release import SameCode
 from pytest_swarm.cluster.images.built_tags import fingerprint
-from pytest_swarm.stack.content import files_at, opened
+from pytest_swarm.runtime.signals import defer_interrupts
 from pytest_swarm.stack.file_kinds import HEAD_BYTES, changes_program, is_server_code
 
 if TYPE_CHECKING:
@@ -83,13 +86,40 @@ def _files_in(
     """Return the image's files below the targets."""
     config = api.inspect_image(version.image).get("Config") or {}
     files = set()
-    with opened(api, version.image, labels) as container:
+    with _unstarted_container(api, version.image, labels) as container:
         # The official images name their runtime in a variable; distributions install it in /usr/bin.
         is_named = _JAVASCRIPT_RUNTIME.search(str([config.get(key) for key in ("Cmd", "Entrypoint", "Env")]))
-        runs_javascript = bool(is_named or list(files_at(api, container, PurePosixPath("/usr/bin/node"))))
-        for path, content in (file for target in targets for file in files_at(api, container, target)):
+        runs_javascript = bool(is_named or list(_files_at(api, container, PurePosixPath("/usr/bin/node"))))
+        for path, content in (file for target in targets for file in _files_at(api, container, target)):
             digest = hashlib.sha256(head := content.read(HEAD_BYTES))
             while chunk := content.read(_CHUNK_BYTES):
                 digest.update(chunk)
             files.add(_File(path, digest.digest(), is_server_code(path, head, runs_javascript=runs_javascript)))
     return files
+
+
+@contextlib.contextmanager
+def _unstarted_container(api: docker.APIClient, image: str, labels: Mapping[str, str]) -> Iterator[str]:
+    """Yield a container that never starts: the Engine API reads files only from containers."""
+    with contextlib.ExitStack() as cleanup:
+        with defer_interrupts():
+            container = api.create_container(image, ["unused"], labels=dict(labels), network_disabled=True)["Id"]
+            cleanup.callback(api.remove_container, container, v=True, force=True)
+        yield container
+
+
+def _files_at(api: docker.APIClient, container: str, path: PurePosixPath) -> Iterator[tuple[PurePosixPath, IO[bytes]]]:
+    """Yield the regular files at or below a path, which may be a link, or absent."""
+    from docker.errors import NotFound
+
+    with contextlib.suppress(NotFound), tempfile.TemporaryFile() as file:
+        chunks, status = api.get_archive(container, str(path))
+        if link := (status or {}).get("linkTarget"):
+            list(chunks)  # releases the connection
+            chunks, _ = api.get_archive(container, link)
+        file.writelines(chunks)
+        file.seek(0)
+        with tarfile.open(fileobj=file) as archive:
+            for entry in archive:
+                if (entry.isfile() or entry.islnk()) and (content := archive.extractfile(entry)):
+                    yield path.joinpath(*PurePosixPath(entry.name).parts[1:]), content
