@@ -5,15 +5,16 @@ Without BuildKit, falls back to the legacy builder, unless that is known to buil
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
+import functools
 import os
 import re
 import subprocess
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import IO, TYPE_CHECKING
 
-from pytest_swarm.cluster.images.build_context import packed
 from pytest_swarm.cluster.images.built_tags import draft_tag, keep_as, tag_for
 from pytest_swarm.cluster.images.legacy_builder import first_difference
 from pytest_swarm.runtime.env_values import values_in_env_files
@@ -180,7 +181,7 @@ def _with_legacy_builder(build: Build, tag: str, builder: Builder, cause: str) -
     if feature := first_difference(build.file.read_text(encoding="utf-8", errors="replace"), build.args):
         raise needs_buildkit(feature)
     try:
-        with packed(build.folder, build.file_name) as (context, dockerfile):
+        with _packed_context(build.folder, build.file_name) as (context, dockerfile):
             builder.host.images.build(
                 tag=tag,
                 fileobj=context,
@@ -199,3 +200,28 @@ def _with_legacy_builder(build: Build, tag: str, builder: Builder, cause: str) -
             raise needs_buildkit(builder.mask.redact(reason).partition(". ")[0]) from None
         output = "".join(message.get("stream", "") for message in getattr(error, "build_log", ()))
         raise _failure(build.file, reason, _last_legacy_step(output), builder.mask) from None
+
+
+@contextlib.contextmanager
+def _packed_context(folder: Path, dockerfile: str) -> Iterator[tuple[IO[bytes], str]]:
+    """Pack a build context for the legacy builder. Yield the archive, and the Dockerfile's name in it.
+
+    docker-py's own packing ignores case when it matches .dockerignore, and Docker does not.
+    """
+    from docker.api.build import process_dockerfile
+    from docker.utils.build import PatternMatcher, create_archive
+    from docker.utils.fnmatch import fnmatchcase
+
+    root = str(folder.absolute())
+    name, content = process_dockerfile(dockerfile, root)
+    ignore_file = folder / ".dockerignore"
+    lines = ignore_file.read_text("utf-8-sig", "replace").splitlines() if ignore_file.is_file() else []
+    patterns = [line.strip() for line in lines if not line.startswith("#")]
+    matcher = PatternMatcher([*patterns, f"!{name}"])
+    for pattern in matcher.patterns:
+        pattern.match = functools.partial(fnmatchcase, pat=pattern.cleaned_pattern)
+    # A Dockerfile from outside the context gets a random name, which `COPY .` must not take.
+    ignored = "\n".join([*(patterns or [ignore_file.name]), name])
+    added = [] if content is None else [(name, content), (ignore_file.name, ignored)]
+    with create_archive(root, sorted(matcher.walk(root)), extra_files=added) as archive:
+        yield archive, name
