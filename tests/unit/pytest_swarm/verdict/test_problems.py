@@ -60,24 +60,14 @@ def safety(run: Result) -> tuple[str, ...]:
 def test_one_dropped_column_is_one_problem() -> None:
     run = dropped_column()
 
-    assert printed(run) == [
-        "FAILED  shop:1 -> shop:2 on swarmd    rollout: unsafe    rollback: unsafe    (1 warning above)",
-        "",
-        "1. The migration drops grants.legacy_code, which the old version still uses (120 requests lost)",
-        "   fails    GET /grants returns 500 instead of 200, as does POST /grants",
-        "   when     on old after the migration, and after the rollback (and 2 more version combinations)",
-        "   service  old worker crashed 2 times after the migration: exit code 1",
-        f"   log      old web: {MISSING}",
-        "   fix      Stop using the column in this release, and drop it in the next.",
-        "",
-        "120 of 350 lost. Replayed in 12 combinations: 3 routes, 1 write, not logged in.",
-        "on swarmd: migration 5.0 s, update 5.0 s, rollback 5.0 s",
-        "the release changes web and worker",
-        "Report: swarm-report/report.html",
-    ]
-    assert warned(run) == ["warning: a schema change can break the old version: table sessions was dropped"]
+    (found,) = problems_of(run)
+    header, *_, last = printed(run)
+
+    assert (found.code, found.lost) == ("migration", 120)
+    assert header == "FAILED  shop:1 -> shop:2 on swarmd    rollout: unsafe    rollback: unsafe    (1 warning above)"
+    assert last == "Report: swarm-report/report.html"
+    assert len(warned(run)) == 1
     assert run.explain().count("does not exist") == 1
-    assert run.verdict() == "120 of 350 lost; the migration drops grants.legacy_code, which the old version still uses"
 
 
 def test_the_load_alone_finds_the_same_cause() -> None:

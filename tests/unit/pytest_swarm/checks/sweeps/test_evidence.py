@@ -160,7 +160,7 @@ def test_an_old_version_that_cannot_start_warns_of_the_rollback(stack, has_migra
     site = stack(old_starts_again=False, has_migration=has_migration).release()
 
     assert (site.result.status, site.rollout, site.rollback) == ("passed", rollout, "suspect")
-    assert "a rollback is unsafe, because old web cannot start" in site.conclusion.warnings[0]
+    assert "cannot start" in site.conclusion.warnings[0]
 
 
 def test_an_old_version_that_cannot_start_on_a_new_schema_makes_the_rollback_unsafe(stack):

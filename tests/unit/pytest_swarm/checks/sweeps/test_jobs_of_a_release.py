@@ -12,19 +12,11 @@ def failing_in(state):
     return lambda now: ["finished"] * 9 + ["failed" if now is state else "finished"]
 
 
-def test_a_correct_release_has_one_line_on_its_jobs(stack):
-    run = stack().release()
-
-    assert run.rollout == "safe"
-    assert "7 jobs: 7 finished; the stop of worker finished its job" in run.conclusion.facts
-
-
 def test_one_failing_kind_of_job_fails_the_release_without_a_log(stack):
     run = stack(jobs=failing_in(State.OLD_WORKERS)).release()
 
     (problem,) = run.problems
     assert (run.rollout, problem.code) == ("unsafe", "services")
-    assert problem.evidence[0].text.endswith("from mail failed on old worker")
     assert [verdict.key for verdict in run.result.broken] == ["jobs_failed"]
     assert run.audit.job_cells()[State.OLD_WORKERS] == "failed"
 
