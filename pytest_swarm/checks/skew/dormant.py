@@ -1,4 +1,4 @@
-"""Enables a migration or test runner that `docker compose up` would not start, by further Compose files."""
+"""Enables a migration or test runner that `docker compose up` would not start, by adding Compose files."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def _read(paths: Sequence[Path], progress: Callable[[str], None]) -> _Declared:
     active = merged.model.get("services") or {}
     services = dict(merged.all_services)
     if files[1:] and (inactive := services.keys() - active.keys()):
-        # A later file, such as that of --from, may replace a shared image only in the active services.
+        # A later file, such as the one for --from, may replace a shared image only in the active services.
         first = declared_services(files[0], progress)
         images = {first[name].get("image"): body.get("image") for name, body in active.items() if name in first}
         for body in (services[name] for name in inactive if services[name].get("image")):

@@ -10,7 +10,10 @@ from pytest_swarm.checks.skew.compose.stack import ComposeStack
 
 
 class RequestArrivals:
-    """`path` has the entrance first. Create this once it is ready, so that probes and healthchecks do not count."""
+    """Tracks which changed services on a request path have been called. `path` begins with the entrance.
+
+    Create it once the path is ready, so that probes and healthchecks do not count.
+    """
 
     def __init__(self, stack: ComposeStack, path: Sequence[Task]) -> None:
         self._stack = stack
@@ -18,7 +21,7 @@ class RequestArrivals:
         self._waiting = {task: stack.sockets_of(task) for task in self._changed if task is not path[0]}
 
     def has_any(self, callers: Collection[Task]) -> bool:
-        """Whether a changed service has received a request so far. The stack notes which ones have."""
+        """Whether a changed service has received a request so far. Records which ones in `stack.reached`."""
         # A call between changed services counts only once a request has arrived at the caller.
         while called := [task for task in self._waiting if self._was_called(task, callers)]:
             self._waiting = {task: before for task, before in self._waiting.items() if task not in called}

@@ -47,7 +47,7 @@ _THREADS = 6
 
 
 class ComposeBackend:
-    """One container serves each service. An update replaces the containers, and is not measured."""
+    """Runs a release with one container per service. An update replaces the containers, and is not measured."""
 
     def __init__(
         self,
@@ -58,7 +58,7 @@ class ComposeBackend:
         no_entrance: ExpectedError | None = None,
     ) -> None:
         self.no_entrance = no_entrance
-        """Why no request can be sent, if so. `live` raises it; `migrate` and the audits work."""
+        """Why no request can be sent, or None. `live` raises this error; `migrate` and the audits still work."""
         self._stack = stack
         self._release = release
         self._runner = runner
@@ -85,7 +85,7 @@ class ComposeBackend:
         self.during_migration: Callable[[], contextlib.AbstractContextManager[None]] = contextlib.nullcontext
 
     def live(self, name: str) -> Version:
-        """Containers are replaced only now, because no combination may need those of the update."""
+        """Return the version that serves now. Containers are replaced lazily, in case no combination needs them."""
         if self._release.entrance is None:
             assert self.no_entrance is not None
             raise self.no_entrance
@@ -107,7 +107,7 @@ class ComposeBackend:
 
     @functools.cached_property
     def schemas(self) -> Schemas:
-        """Use this first before the tests. A web service may have responded before its database had started."""
+        """The database schemas. Access this before the tests: it rereads a database that had not started yet."""
         self._schemas_read.result()
         if self._schemas.unread():
             wait_until_all_started(self._stack, ())
@@ -138,7 +138,7 @@ class ComposeBackend:
         return copy
 
     def migrate(self, mask: Callable[[str], str] = str) -> None:
-        """`mask` rewrites each line that is quoted from the log of a failed migration."""
+        """Run the migrations. `mask` rewrites each line that is quoted from the log of a failed one."""
         require_shared_data(self._stack)
         self._schemas_read.result()
         self._excuse_helpers()
@@ -179,7 +179,7 @@ class ComposeBackend:
         self._due = {name: self._stack.project.new[name] for name in self._release.lasting if name not in current}
         self._when = "after the update"
         started = [template for template in self._due.values() if template and not self._stack.is_idle(template)]
-        # No later combination may start these.
+        # Start these services now, because later combinations might not.
         if any(self._stack.health.of(task) is False or task.service not in live for task in started):
             self.live(self.layout.new)
 
@@ -247,7 +247,7 @@ class ComposeBackend:
         )
 
     def save_logs(self, results: Path) -> list[RunFinding]:
-        """Return any failure."""
+        """Save the containers' logs, and return a finding if that fails."""
         return self._stack.save_logs(results)
 
     def close(self) -> None:
@@ -296,7 +296,10 @@ class ComposeBackend:
             raise MigrationFailed(f"the migration in {template.service} failed with {template.image}: {line}")
 
     def _excuse_helpers(self) -> None:
-        """The release cannot break what does not work. An install without a route out may take minutes to fail."""
+        """Mark helpers that are failing or still installing as broken before the release, so that they do not count.
+
+        Without a route out, an installation may take minutes to fail.
+        """
         stack = self._stack
         release = self._release
         serving = {*release.path, release.main} if release.entrance else set()
@@ -309,7 +312,7 @@ class ComposeBackend:
                 stack.failing[name] = "; ".join(reasons)
 
     def _migrate_by_starting(self, mask: Callable[[str], str]) -> None:
-        """The application may migrate as it starts, and without an entrance no copy of it does so."""
+        """Start the new version once, in case it migrates at startup. Without an entrance, no copy would start it."""
         stack = self._stack
         release = self._release
         names = [name for name in release.lasting if name in release.application and name in stack.live]

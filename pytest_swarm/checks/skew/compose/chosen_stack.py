@@ -1,4 +1,4 @@
-"""Finds the team's stack and both of its versions, and vets them before anything is built."""
+"""Finds the team's stack and both of its versions, and validates them before anything is built."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def chosen_stack(
 def _selected_files(
     config: ComposeConfig, folder: Path, progress: Progress, notes: Callable[..., None]
 ) -> tuple[list[Path], list[Path]]:
-    """Return the Compose files and those of --to. A further file in `folder` limits both to the selected services."""
+    """Return the old and the new (--to) Compose files. An extra file in `folder` selects the services of both."""
     selection = config.selection
     to = list(map(find_file, config.release.to))
     if files := list(map(find_file, config.files)):
@@ -95,7 +95,7 @@ def _unknown_names(selection: Selection, services: Mapping[str, Body]) -> Iterat
 
 
 def _entrance_problems(merged: Merged, config: ComposeConfig) -> Iterator[str]:
-    """Judge the stack that remains without the refused services. Only the builds will show which services change."""
+    """Yield the errors in choosing an entrance, ignoring refused services. Any built service is assumed to change."""
     declared = merged.model["services"]
     release = config.release
     named = config.through.partition(":")[0]
@@ -120,6 +120,6 @@ def _entrance_problems(merged: Merged, config: ComposeConfig) -> Iterator[str]:
         if config.needs_entrance and not (release.to and reachable_ports(merged)):
             yield str(error)
     except BadStack as error:
-        if not isinstance(error.args[0], str):  # the front end spells its settings
+        if not isinstance(error.args[0], str):  # the front end formats a message that names its options
             raise
         yield str(error)

@@ -12,7 +12,7 @@ from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.runtime.host.folders import scratch_folder
 
 _INVALID_LIMIT = "stopped by swarm-rollout: use --run-in SERVICE"
-"""Compose rejects and quotes this value, also if it is started by its full path."""
+"""A COMPOSE_PARALLEL_LIMIT that Compose rejects and quotes, even if it is started by its full path."""
 _SCRIPT = """
 if [ "$COMPOSE_PARALLEL_LIMIT" = "$invalid" ]; then
   if [ "$limit" ]; then COMPOSE_PARALLEL_LIMIT=$limit; else unset COMPOSE_PARALLEL_LIMIT; fi

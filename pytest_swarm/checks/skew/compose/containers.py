@@ -31,7 +31,7 @@ from pytest_swarm.stack.migrations import may_migrate
 POLL_SECONDS = 0.1
 NANOSECONDS = 10**9
 MAX_RESTARTS = 8
-"""With the engine's backoff, a service has half a minute to find its dependencies."""
+"""The restart limit. With the engine's backoff, it gives a service half a minute to find its dependencies."""
 _RELAPSE_SECONDS = 30.0
 _MAX_LOG_LINES = 20_000
 _LOG_READ_SECONDS = 10.0
@@ -59,7 +59,7 @@ class Template:
 
     @property
     def may_migrate(self) -> bool:
-        """Whether its name or its command says so. The command may be the image's."""
+        """Whether the service's name or command, which may come from the image, suggests that it migrates."""
         config = self.details["Config"]
         return may_migrate(self.service, {"entrypoint": config["Entrypoint"], "command": config["Cmd"]})
 
@@ -69,14 +69,14 @@ class Template:
 
     @property
     def health_command(self) -> list[str]:
-        """Empty if there is no healthcheck."""
+        """The command of the healthcheck; empty if there is none."""
         kind, *words = self.healthcheck.get("Test") or ["NONE"]
         shell = self.details["Config"].get("Shell") or ["/bin/sh", "-c"]
         return {"CMD": words, "CMD-SHELL": [*shell, *words]}.get(kind, [])
 
     @property
     def health_interval(self) -> float:
-        """In seconds, and at most the default."""
+        """The healthcheck's interval in seconds, capped at the engine's default."""
         seconds: float = self.healthcheck.get("Interval", 0) / NANOSECONDS
         return min(seconds or _HEALTHCHECK_SECONDS, _HEALTHCHECK_SECONDS)
 
@@ -95,9 +95,9 @@ class Template:
     ) -> Task:
         """Start a container. Raises OperationFailed.
 
-        Only a live one has the service's names, and is restarted. `links` map names to the containers that it finds
-        under them instead of the live ones. `command` replaces the service's, as in `docker compose run`.
-        `volumes` name the anonymous volumes, by path. The engine runs the healthcheck only if it `is_monitored`.
+        Only a live container has the service's DNS names, and is restarted. `links` maps names to containers that
+        replace the live ones for it. `command` replaces the service's, as in `docker compose run`. `volumes` names the
+        anonymous volumes by path. The engine runs the healthcheck only if `is_monitored`.
         """
         api = self.engine.client.api
         config = dict(self.details["Config"])
@@ -144,7 +144,7 @@ class Template:
 
 
 def arguments_of(command: Sequence[str], entrypoint: Sequence[str]) -> list[str]:
-    """A command may be written in full, as for --run-in, although the image's entrypoint is its first words."""
+    """Return the command without the image's entrypoint. A user may write the command in full, as for --run-in."""
     is_in_full = list(command[: len(entrypoint)]) == list(entrypoint)
     return list(command[len(entrypoint) :] if is_in_full else command)
 
@@ -169,7 +169,7 @@ class Task:
 
     @property
     def spec(self) -> Mapping[str, Any]:
-        """What masking needs, in the format of a service's specification."""
+        """The settings that masking needs, in the format of a service's specification."""
         config = self.template.details["Config"]
         words = [*(config["Entrypoint"] or ()), *(config["Cmd"] or ()), *self.command]
         container = {"Image": self.template.image, "Env": config["Env"], "Args": words}
@@ -181,7 +181,7 @@ class Task:
 
     @property
     def address(self) -> str:
-        """Empty while the container does not run."""
+        """The container's first IP address; empty while it is not running."""
         return self.addresses[0]
 
     @property
@@ -198,7 +198,7 @@ class Task:
         return int(self.container.details["RestartCount"]) + bool(self.exit_code())
 
     def is_failing(self) -> bool:
-        """Whether it keeps failing. One that only had to wait for its database outlives its earlier attempts."""
+        """Whether the container keeps failing, rather than running clearly longer than its failed attempts did."""
         if not (failures := self.failures()):
             return False
         offset = self.template.engine.clock_offset()
@@ -261,7 +261,7 @@ class Task:
             health = self.container.details["State"].get("Health") or {}
             is_healthy = health.get("Status") == "healthy"
             output = health["Log"][-1]["Output"] if health.get("Log") else "it has not run yet"
-        else:  # the engine would first wait for the interval, and cannot change that of a running container
+        else:  # the engine would first wait for the interval, which is fixed once the container runs
             try:
                 status, text, errors = self.container.run(self.template.health_command, seconds=_HEALTHCHECK_SECONDS)
                 is_healthy = status == 0
@@ -275,7 +275,7 @@ class Task:
         return f"its healthcheck fails: {shown or 'no output'}"
 
     def remove(self, *, gracefully: bool = False) -> None:
-        """Archive the log, and remove the container. One that remains is removed with the project."""
+        """Archive the log, and remove the container. If that fails, it is removed with the project."""
         engine = self.template.engine
         api = engine.client.api
         with contextlib.suppress(*engine_errors()):

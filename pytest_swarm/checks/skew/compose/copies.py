@@ -1,4 +1,4 @@
-"""Runs a version beside the stack, as containers that no service finds, but that find each other."""
+"""Runs a version beside the stack, as containers that resolve each other but are hidden from the services."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ class Site:
 
 
 class ComposeCopy:
-    """Its containers are started and removed in the background."""
+    """A copy of one version's request path. Its containers are started and removed in the background."""
 
     def __init__(self, site: Site, name: str, templates: Sequence[Template], threads: Executor) -> None:
         self._site = site
@@ -75,7 +75,7 @@ class ComposeCopy:
         self._launching = threads.submit(_launch, site.stack, templates)
         self._arrivals: RequestArrivals | None = None
         self.tasks: list[Task] = []
-        """Empty until the copy is needed."""
+        """The copy's containers; empty until `ready` is called."""
 
     def ready(self, probe: Probe, timeout: float) -> Version:
         try:

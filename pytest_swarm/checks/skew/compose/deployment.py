@@ -39,10 +39,13 @@ from pytest_swarm.stack.start_order import awaited_until_healthy, is_optional
 
 @dataclasses.dataclass(frozen=True)
 class ComposeConfig:
-    """`through` is SERVICE, SERVICE:PORT or :PORT; by default, a service that publishes a port gets the requests."""
+    """The settings of a Compose deployment.
+
+    `through` is SERVICE, SERVICE:PORT or :PORT. By default, a service that publishes a port gets the requests.
+    """
 
     files: Sequence[Path]
-    """Before `chosen_stack`, these may be empty, or those of the working tree."""
+    """The old version's Compose files. Before `chosen_stack`, the list may be empty or name the working tree's."""
     release: ReleaseRequest
     workload: LoadSettings
     through: str = ""
@@ -52,7 +55,7 @@ class ComposeConfig:
     run_in: str = ""
     """The service in which the tests run."""
     needs_entrance: bool = True
-    """Otherwise the stack may publish no web port or, with `run_in`, one that never responds."""
+    """Whether an entrance is required. If not, the web port may be missing or, with `run_in`, unresponsive."""
     seeds: Sequence[Sequence[str]] = dataclasses.field(default=(), repr=False)
     """Commands to run in the old version, once it has its schema."""
     selection: Selection = dataclasses.field(default_factory=Selection)
@@ -67,7 +70,7 @@ class ComposeConfig:
 def deployed(
     engine: ComposeEngine, config: ComposeConfig, progress: Progress, notes: Callable[..., None]
 ) -> Iterator[ComposeBackend]:
-    """Raises BadStack, and NotStarted if the old version does not serve."""
+    """Start the old version, and yield its back end. Raises BadStack, and NotStarted if it does not serve."""
     shown: set[str] = set()
 
     def once(*lines: str) -> None:
@@ -175,7 +178,7 @@ class _Front:
 
 
 def _helpers(project: ComposeProject) -> set[str]:
-    """Return the services without which `docker compose up` goes on, except for databases and migrations."""
+    """Return the services whose failure does not stop `docker compose up`, except for databases and migrations."""
     before = project.before
     awaited = {
         name
@@ -191,7 +194,7 @@ def _helpers(project: ComposeProject) -> set[str]:
 
 
 def _in_use(stack: ComposeStack, entrances: list[Entrance]) -> list[Entrance]:
-    """A published port may be that of a debugger. Once the service is idle, the ports that it serves replace it."""
+    """Return the entrances or, if the idle service listens on none, its HTTP ports. A debugger's may be published."""
     name = entrances[0].service
     if (task := stack.live.get(name)) is None:
         return entrances
@@ -204,7 +207,7 @@ def _in_use(stack: ComposeStack, entrances: list[Entrance]) -> list[Entrance]:
 
 
 def _first_to_respond(stack: ComposeStack, entrances: Sequence[Entrance], workload: LoadSettings) -> Entrance:
-    """Raises OperationFailed and DeadlineExceeded."""
+    """Wait until an entrance responds, and return it. Raises OperationFailed and DeadlineExceeded."""
 
     def responds() -> Done[Entrance] | NotYet:
         statuses = {}

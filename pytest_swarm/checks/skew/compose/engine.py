@@ -1,4 +1,4 @@
-"""The engine that the user's `docker` command talks to, wherever it runs, and what a run leaves there."""
+"""Connects to the engine of the user's `docker` command, wherever it runs, and removes what a run leaves there."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ _SAME_CLOCK_SECONDS = 0.02
 
 @dataclasses.dataclass(frozen=True)
 class ComposeEngine:
-    """`environment` makes Docker's own programs use the same engine."""
+    """One run's connection to a Docker Engine. `environment` makes Docker's own programs use the same engine."""
 
     client: docker.DockerClient
     environment: Mapping[str, str] = dataclasses.field(repr=False)
@@ -59,7 +59,7 @@ class ComposeEngine:
         return ComposeEngine(self.client, self.environment)
 
     def copy_files(self, container: str, files: Sequence[File]) -> None:
-        """A file inside a shared volume is copied only once: another container may be writing or reading it."""
+        """Copy files into a container. A file in a shared volume is copied only once, because it may be in use."""
         if not files:
             return
         mounts = self.client.api.inspect_container(container)["Mounts"]
@@ -70,7 +70,7 @@ class ComposeEngine:
             self._in_volumes.update({place: file for file, place in places.items() if place})
 
     def clock_offset(self) -> float:
-        """Return how far the engine's clock is ahead, if that is more than the request can explain."""
+        """Return how many seconds the engine's clock is ahead, or 0 if latency explains the difference."""
         sent = clock.now()
         engine = parse_timestamp(self.client.info()["SystemTime"])
         received = clock.now()

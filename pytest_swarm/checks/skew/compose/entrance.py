@@ -28,7 +28,7 @@ class Entrance:
 def main_of(
     merged: Merged, members: Mapping[str, Member], changed: Collection[str], request: ReleaseRequest, preferred: str
 ) -> str:
-    """As `Roles.main`, but the application also if only a store or a tool changes. Raises BadStack."""
+    """Return the main service, like `Roles.main`, ignoring changes to stores and tools. Raises BadStack."""
     bodies = merged.configuration["services"]
     roles = dataclasses.replace(_roles(merged), members={name: members[name] for name in bodies if name in members})
     own = [name for name in changed if name == preferred or name not in roles.stores | roles.tools]
@@ -55,14 +55,14 @@ def entrances_of(merged: Merged, main: str, through: str, destination: Destinati
 
 
 def reachable_ports(merged: Merged) -> Ports:
-    """Return the ports that may be the application's: those that are published, or else announced to Traefik."""
+    """Return the ports that may be the application's: the published ones, or else the ones in Traefik labels."""
     roles = _roles(merged)
     labelled = {name: _labelled_ports(body) for name, body in merged.configuration["services"].items()}
     return web_ports(roles, _published(merged)) or web_ports(roles, labelled)
 
 
 def _why_no_entrance(roles: Roles, ports: Ports, main: str) -> str:
-    """Here the remedy is --through, which needs no published port."""
+    """Explain why there is no entrance, and suggest --through, which needs no published port."""
     if ports:
         return f"{main} publishes no port, but {' and '.join(ports)} do: choose the target with --through SERVICE:PORT"
     if main in roles.stores | roles.tools:

@@ -148,7 +148,7 @@ def unavailable_files(name: str, body: Body, merged: Merged, old_folder: Path) -
         elif "content" not in declared and (problem := payload_problem(Path(declared["file"]))):
             yield f"the {kind[:-1]} {key}: {problem}: {remedy}"
     for bind in binds_of(body):
-        # A second checkout shares what it lacks with the first.
+        # A second checkout uses the first one's file if its own is missing.
         paths = bind["source"], old_folder / os.path.relpath(bind["source"], merged.folder)
         if not any(map(os.path.exists, paths)) and (problem := find_mount(bind["source"], bind["target"]).problem):
             yield f"a volume of service {name}: {problem}: {remedy}"

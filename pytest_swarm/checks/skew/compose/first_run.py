@@ -1,4 +1,4 @@
-"""Runs the old tests for the first time while the databases log statements, and so learns which method they need."""
+"""Runs the old tests for the first time while the databases log statements, to find out which method they need."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from pytest_swarm.stack.database.container_access import read_errors
 
 @dataclasses.dataclass(frozen=True)
 class SuiteSql:
-    """What tests that sent no request have sent to each server."""
+    """The SQL that each server received from tests that sent no HTTP request."""
 
     run: SuiteRun
     recordings: Mapping[str, SqlRecording]
@@ -35,7 +35,7 @@ class SuiteSql:
 
 
 class StatementLogs:
-    """The statements of all but the stack's running services. A server that fails gets an entry in `unreadable`."""
+    """Records the SQL of all clients except the stack's services. A server that fails is listed in `unreadable`."""
 
     def __init__(self, backend: ComposeBackend) -> None:
         self.recordings: dict[str, SqlRecording] = {}
@@ -93,7 +93,7 @@ def first_run(
     progress: Progress,
     dialect: Dialect,
 ) -> Visit | SuiteSql:
-    """The first request of a test ends the logging. Raises NothingRecorded."""
+    """Return the recorded requests of the old tests or, if they send none, their SQL. Raises NothingRecorded."""
     if not sources.command:
         return record(stages, sources, workload, progress)
     with progress.durations.of("starting to log statements"):

@@ -1,6 +1,6 @@
 """Starts the old version on a plain engine, in the steps that its migration and its seeds need.
 
-The application starts first, because it may create its own tables. A migration stands only if it was needed.
+The application starts first, because it may create its own tables. A migration is kept only if it was needed.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ class NotForOldVersion(Exception):
 
 
 class ComposeStart:
-    """The `OldVersion` of `skew`. The commands run in `service`. `front` has the main service and the entrance."""
+    """Implements `OldVersion` on Compose. Commands run in `service`. `front` has the main service and the entrance."""
 
     def __init__(
         self, stack: ComposeStack, service: str, front: Collection[str], progress: Callable[[str], None]
@@ -50,7 +50,7 @@ class ComposeStart:
         }
 
     def up(self, migrate: Sequence[str], seeds: Sequence[Sequence[str]]) -> None:
-        """Raises NotForOldVersion, and as `ComposeStack.up` does."""
+        """Start the old version with its initial data. Raises NotForOldVersion, and the errors of `ComposeStack.up`."""
         stack = self._stack
         commands = InitialCommands(self._service, tuple(migrate), seeds)
         create_initial_data(self, commands, self._progress, stack.notes.append)
@@ -72,7 +72,7 @@ class ComposeStart:
         stack = self._stack
         project = stack.project
         self._has_begun = True
-        # Without its data, the application may never be ready for what waits for it.
+        # Without its data, the application may never become ready for the services that wait for it.
         self._application -= dependencies_of([self._service], project.members) - project.new.keys()
         waiting = {
             name
@@ -115,7 +115,7 @@ class ComposeStart:
         return task.container if task else None
 
     def _run(self, command: Sequence[str]) -> str:
-        """Return why it failed, or ""."""
+        """Run a command in a new container of the service. Return why it failed, or ""."""
         template = self._stack.project.old[self._service]
         try:
             task = template.launch(volumes=self._stack.volumes[template], command=command)

@@ -9,11 +9,11 @@ from pytest_swarm.runtime.signals import defer_interrupts
 
 NETWORK_CONFIG = ("Hostname", "Domainname", "ExposedPorts", "MacAddress")
 NETWORK_HOST_CONFIG = ("ExtraHosts", "Dns", "DnsOptions", "DnsSearch", "Sysctls")
-"""A container that shares another's network cannot have these settings itself."""
+"""The settings that a container cannot have if it shares another container's network."""
 
 
 def start_gateway(template: Template, relay: str, local_names: Sequence[str]) -> str:
-    """Start a BusyBox container with a service's network settings, and return its name. It goes with the project."""
+    """Start a BusyBox container with a service's network settings, and return its name. The project owns it."""
     api = template.engine.client.api
     name = template.new_name()
     first, *others = template.details["NetworkSettings"]["Networks"]

@@ -13,7 +13,7 @@ _RETRY_SECONDS = 10.0
 
 
 class Health:
-    """Each service costs the `timeout` at most once."""
+    """Waits for the healthchecks of a stack. Each service can use up the full `timeout` at most once."""
 
     def __init__(self, timeout: float, confidential: Collection[str]) -> None:
         self._timeout = timeout
@@ -25,11 +25,14 @@ class Health:
         """The services whose healthcheck failed before the release, each with the message."""
 
     def of(self, template: Template) -> bool | None:
-        """Whether any container of this version has passed its healthcheck; None if it has none."""
+        """Whether any container of this version has passed its healthcheck; None if it has no healthcheck."""
         return any(task.template is template for task in self._healthy) if template.health_command else None
 
     def wait_before_release(self, task: Task, *, is_required: bool) -> None:
-        """A healthcheck may need what an isolated stack lacks. Raises DeadlineExceeded if it `is_required`."""
+        """Wait for a healthcheck, and excuse its failure: it may need something that an isolated stack does not have.
+
+        Raises DeadlineExceeded instead if `is_required`.
+        """
         try:
             self._wait(task)
         except DeadlineExceeded as error:

@@ -24,7 +24,7 @@ class Images:
         self.notes: list[str] = []
 
     def of_version(self, merged: Merged, other: Merged, request: ReleaseRequest) -> dict[str, str]:
-        """Return each service's image, having obtained those with a `build`. `other` is the other version."""
+        """Return each service's image, after obtaining the ones that have a `build`. `other` is the other version."""
         names = _names(merged)
         wanted = []
         for name, body in merged.model["services"].items():
@@ -45,7 +45,7 @@ class Images:
         return names | built_images(merged, wanted, self._engine.client, self._engine.environment, self._progress)
 
     def require(self, merged: Merged, images: Mapping[str, str]) -> None:
-        """Pull those of the services' images that are missing."""
+        """Pull the services' images that the engine does not have."""
         for name, image in images.items():
             body = merged.model["services"][name]
             # The policy is about the file's own image, not about one that an option names.
@@ -55,7 +55,7 @@ class Images:
                 raise BadStack("; ".join(filter(None, [problem, merged.hint])))
 
     def _obtain(self, image: str, body: Body) -> str:
-        """Return why the engine still lacks the image, or ""."""
+        """Pull the image if it is missing and its policy allows that. Return why it is still missing, or ""."""
         policy = body.get("pull_policy")
         if image in self._problems:
             return self._problems[image]

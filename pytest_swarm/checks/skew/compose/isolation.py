@@ -14,9 +14,9 @@ _DROPPED = word_set(
     "build configs container_name depends_on deploy develop external_links label_file labels links logging mac_address "
     "models network_mode ports post_start pre_stop profiles pull_policy restart scale secrets volumes"
 )
-"""The check supplies these itself, or they would collide with the user's project."""
+"""The keys that the check sets itself, or that would collide with the user's project."""
 _CLOSED_NETWORK = {"internal": True, "driver_opts": {"com.docker.network.bridge.inhibit_ipv4": "true"}}
-"""If its bridge has an address, even an internal network reaches the host there, and before Docker 25 at any other."""
+"""A network with no bridge address, which would expose the host: before Docker 25, at all of the host's addresses."""
 
 
 def shared_with_machine(body: Mapping[str, Any]) -> list[str]:

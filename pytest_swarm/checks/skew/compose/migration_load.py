@@ -25,7 +25,7 @@ from swarm_loadgen.config import SAFE_METHODS
 from swarm_loadgen.record import ANSWERED, CLOSED_EARLY, HTTP_ERROR, TIMED_OUT, ClientRecord
 
 _MAX_ROUTES = 6
-"""Of each kind, reads and writes. More would overload small applications."""
+"""The limit for reads, and separately for writes. More routes would overload small applications."""
 _INTERVAL_SECONDS = 2.0
 _EXAMPLES = 3
 
@@ -42,7 +42,7 @@ class MigrationLoad:
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
-        """Send each route once, and then those that succeeded again and again until the block ends."""
+        """Send each route once, and then repeat the successful ones until the block ends."""
         self._records = [record for record in map(self._send, self._routes) if record.request_class == ANSWERED]
         usable = {(record.method, record.path) for record in self._records}
         routes = [route for route in self._routes if (route.method, route.name) in usable]
@@ -72,7 +72,7 @@ class MigrationLoad:
         return _ledger(records if operations else (), operations)
 
     def latencies(self) -> Ledger:
-        """Return all requests, also those around a new version that migrates as it starts."""
+        """Return all requests, including the ones sent while a new version migrates at startup."""
         return _ledger(self._records, self._periods)
 
     def _send(self, route: RouteSettings) -> ClientRecord:
@@ -82,7 +82,7 @@ class MigrationLoad:
             route.method, route.path.replace("{id}", marker), headers=tuple(route.headers.items()), body=body
         )
         response = self._old(request)
-        # A rejection may only show that the recorded session has ended. The combinations judge those.
+        # A rejection may only show that the recorded session has ended. The combinations judge rejections.
         request_class = ANSWERED if response.status < HTTPStatus.INTERNAL_SERVER_ERROR else HTTP_ERROR
         if not response.status:
             request_class = TIMED_OUT if response.finished - response.started >= TIMEOUT_SECONDS else CLOSED_EARLY
@@ -109,7 +109,7 @@ def _ledger(records: Sequence[ClientRecord], operations: Sequence[Operation]) ->
 
 
 def causes_of(ledger: Ledger, known: dict[tuple[str, str, int | None], Cause]) -> tuple[LossCause, ...]:
-    """A loss has the cause of its route's failure in a combination, if there is one."""
+    """Group the losses by cause. A loss inherits the cause of its route's failure in a combination, if any."""
     lost: dict[Cause, list[Entry]] = {}
     for entry in ledger.losses:
         record = entry.record

@@ -1,4 +1,4 @@
-"""Reports all that keeps a stack from starting before anything is built."""
+"""Reports everything that keeps a stack from starting, before anything is built."""
 
 from __future__ import annotations
 

@@ -28,22 +28,22 @@ _NEW = "--new"
 
 @dataclasses.dataclass(frozen=True)
 class ComposeProject:
-    """`old` has every service before the release, and `new` those that it changes or adds."""
+    """The templates of a project. `old` has every service before the release, and `new` the changed and added ones."""
 
     old: Mapping[str, Template]
     new: Mapping[str, Template]
     members: Mapping[str, Member]
-    """With the images before the release."""
+    """The services, with their images from before the release."""
     before: Merged
     after: Merged
     relay: str
-    """The ID of its container, which has not started."""
+    """The ID of the relay's container, which has not started."""
     confidential: set[str] = dataclasses.field(repr=False)
     notes: Sequence[str] = ()
     separate: Sequence[SeparateCopy] = ()
     same_code: tuple[SameCode, ...] = ()
     runner: Sequence[Template] = ()
-    """The old and the new version of a service that only runs tests. It is no member."""
+    """The old and the new version of a service that only runs tests. It is not in `members`."""
 
     def newest(self, service: str) -> Template:
         return self.new.get(service) or self.old[service]
@@ -59,7 +59,7 @@ class _Service:
 def create_project(
     engine: ComposeEngine, paths: Sequence[Path], request: ReleaseRequest, progress: Progress, runner: str = ""
 ) -> ComposeProject:
-    """Raises BadStack before anything is created, unless Docker Compose itself fails."""
+    """Create the containers of both versions. Raises BadStack before creating any, unless Docker Compose fails."""
     before = resolve([find_file(path) for path in paths], progress, needs_dotenv=True)
     after = resolve([find_file(path) for path in request.to], progress, needs_dotenv=True) if request.to else before
     require_no_obstacles([before, after])

@@ -40,7 +40,7 @@ def published_in(services: Mapping[str, Body]) -> list[Published]:
 def listening(
     ports: Iterable[Published], serve: Callable[[Published, socket.socket], None], warn: Callable[[str], None]
 ) -> Iterator[None]:
-    """`serve` runs in a thread for each connection. The ports are free again when the block ends."""
+    """Listen on the ports until the block ends, and call `serve` in a new thread for each connection."""
     listeners: dict[socket.socket, Published] = {}
     connections: set[socket.socket] = set()
 
@@ -65,7 +65,7 @@ def listening(
             try:
                 listener = resources.enter_context(socket.create_server((address, port.port), family=family))
             except OSError as error:
-                if family == socket.AF_INET or error.errno == errno.EADDRINUSE:  # the machine may lack IPv6
+                if family == socket.AF_INET or error.errno == errno.EADDRINUSE:  # the machine may have no IPv6
                     warn(_warning(port, error))
             else:
                 listener.setblocking(False)

@@ -1,4 +1,4 @@
-"""The image of the relay, which needs only BusyBox: from the machine's package mirror, or else from the registry."""
+"""Obtains the relay's image, which needs only BusyBox, from the machine's package mirror or else the registry."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def relay_image(client: docker.DockerClient, progress: Callable[[str], None]) ->
 
 
 def _from_debian() -> bytes:
-    """Return the program in the package busybox-static, or nothing. This needs no root."""
+    """Return the BusyBox binary from the package busybox-static, or b"" on failure. Root is not required."""
     if not shutil.which("apt-get"):
         return b""
     script = "apt-get download busybox-static && dpkg-deb --extract busybox-static_*.deb ."

@@ -63,7 +63,7 @@ def prepare_release(
     skipped: Sequence[SkippedMigration],
     run_in: str,
 ) -> ComposeRelease:
-    """Call this when the old version serves. Raises BadStack."""
+    """Plan the release from the running services. Call this once the old version serves. Raises BadStack."""
     project = stack.project
     require_shared_data(stack)
     with ThreadPoolExecutor(thread_name_prefix="sockets") as threads:
@@ -168,7 +168,7 @@ def _keeps_data(project: ComposeProject, name: str) -> bool:
 
 
 def _is_database(stack: ComposeStack, name: str, *, may_be_store: bool) -> bool:
-    """Two servers on one volume would corrupt it."""
+    """Whether the service may be a database. It must not overlap, because two servers would corrupt its volume."""
     has_data = may_be_store and any(mount["RW"] for mount in stack.project.old[name].details["Mounts"])
     return stack.live[name].runs_database_server() or has_data
 

@@ -20,15 +20,15 @@ class ContainerSockets:
 
     ports: frozenset[int] = frozenset()
     accepted: int = 0
-    """The number of connections so far."""
+    """The number of connections accepted so far."""
     segments: int = 0
-    """The number received so far."""
+    """The number of TCP segments received so far."""
     clients: frozenset[str] = frozenset()
     connected: frozenset[str] = frozenset()
     """The clients whose connections are open."""
     servers: frozenset[str] = frozenset()
     neighbours: frozenset[str] = frozenset()
-    """The addresses with which it has exchanged packets."""
+    """The addresses with which the container has exchanged packets."""
 
 
 def parse_sockets(tables: str) -> ContainerSockets:
@@ -52,7 +52,7 @@ def parse_sockets(tables: str) -> ContainerSockets:
 
 
 def was_called(before: ContainerSockets, now: ContainerSockets, callers: Collection[str]) -> bool:
-    """Whether a container at one of these addresses has connected since, or has used a keep-alive connection."""
+    """Whether one of the `callers` has connected since `before`, or has used a keep-alive connection."""
     peers = before.clients | now.clients | ((before.neighbours | now.neighbours) - now.servers)
     # A restart resets the counters.
     has_accepted = now.accepted not in (0, before.accepted) and not peers.isdisjoint(callers)

@@ -38,7 +38,7 @@ _NO_TABLES = (
 
 
 def is_intact(backend: ComposeBackend, sql: SuiteSql) -> bool:
-    """Whether the tests have left the application's databases as they were, so that those can be migrated."""
+    """Whether the tests have left the application's databases unchanged, so that the migration can run on them."""
     before = backend.schemas.servers()
     with contextlib.suppress(Unreadable):
         return not any(
@@ -49,7 +49,7 @@ def is_intact(backend: ComposeBackend, sql: SuiteSql) -> bool:
 
 
 class SqlCheck:
-    """`audits` returns the results so far, also after the migration has failed."""
+    """Tests a migration against the recorded SQL. `audits` returns the results so far, even after a failure."""
 
     def __init__(self, backend: ComposeBackend, sql: SuiteSql, progress: Progress) -> None:
         self._backend = backend
@@ -62,15 +62,15 @@ class SqlCheck:
         self._uses: dict[SchemaChange, TableUse] = {}
         self._changed: set[tuple[str, str]] = set()
         self._migration: set[Shape] = set()
-        """Its statements, if it wrote anything."""
+        """The shapes of the migration's statements, if it wrote anything."""
         self._touched: set[str] = set()
         """The old tables that the migration changed or used."""
         self._rows: Counter[str] = Counter()
-        """How many rows it has met in each table."""
+        """The number of rows in each table when the migration ran."""
         self._is_migrated = self._is_replayed = False
 
     def run(self, another_stack: Callable[[], contextlib.AbstractContextManager[ComposeBackend]]) -> None:
-        """Raises OperationFailed and DeadlineExceeded."""
+        """Replay the SQL before and after the migration. Raises OperationFailed and DeadlineExceeded."""
         with self._step("replaying the tests' SQL on the old schema"):
             for name in self._sql.recordings:
                 with self._noting(name):
@@ -82,7 +82,7 @@ class SqlCheck:
             read_logs = functools.cache(StatementLogs(self._backend).read)
 
             def mask(line: str) -> str:
-                """Called only after a failure, so the logs then have the names that the migration has used."""
+                # This runs only after a failure, when the logs have the names that the migration used.
                 return self._masked(line, (shape for recording in read_logs().values() for shape in recording.shapes))
 
             with self._backend.watching_migration():
@@ -112,7 +112,7 @@ class SqlCheck:
         return structs.replace(audits, schema=structs.replace(audits.schema, changes=changes, locks=None))
 
     def _replay_on_old(self, name: str) -> None:
-        """The tests' own database may have any name, so each of the application's gets all statements."""
+        """Replay all statements on each of the application's databases, because the tests' own may have any name."""
         server, schema = _server_in(self._backend, name)
         if not schema:
             raise Unreadable(_NO_TABLES)
@@ -132,7 +132,7 @@ class SqlCheck:
             self._unreadable |= dict.fromkeys(self._sql.recordings, why)
 
     def _migrate_rows(self, backend: ComposeBackend) -> None:
-        """In the first stack, these rows would have collided with those of the replay."""
+        """Migrate the tests' rows in a second stack. In the first one, they would collide with the replay's rows."""
         used = [baseline for baseline in self._baselines if baseline.judged]
         for baseline in used:
             name = baseline.service
@@ -148,13 +148,13 @@ class SqlCheck:
             self._failures.append(FailedStatement(service=used[0].service, statement=ON_ROWS, error=reason))
 
     def _masked(self, line: str, statements: Iterable[Shape]) -> str:
-        """A migration's log may quote any row. The names in the old schema and in the `statements` remain."""
+        """Mask the values in a line of a migration's log. The names in the old schema and the `statements` remain."""
         baseline = next(baseline for baseline in self._baselines if baseline.judged)
         return baseline.masked(line, " ".join(shape.text for shape in statements))
 
     def _count_rows(self, backend: ComposeBackend) -> None:
         for server, schema in backend.schemas.servers().values():
-            # The watch of the migration counts the same rows, and reports an error.
+            # The migration's `DatabaseWatch` counts the same rows, and reports an error.
             with contextlib.suppress(*read_errors()):
                 for (_, table), count in ServerProbe(server, schema, ()).counts().items():
                     self._rows[bare(table)] = max(self._rows[bare(table)], count.rows or 0)
@@ -219,7 +219,7 @@ class SqlCheck:
 
 
 def _server_in(backend: ComposeBackend, name: str) -> ServerSchema:
-    """Raises Unreadable."""
+    """Return a database server with its schema. Raises Unreadable."""
     servers = backend.schemas.servers()
     if name not in servers:
         raise Unreadable(backend.schemas.unread().get(name, "it did not start again"))

@@ -33,7 +33,7 @@ _THREADS = 6
 
 
 class ComposeStack:
-    """`timeout` is the time that each service has to start. The caller closes the stack's tunnel."""
+    """Starts and stops a project's containers. Each service has `timeout` to start. The caller closes `tunnel`."""
 
     def __init__(self, project: ComposeProject, timeout: float) -> None:
         self.project = project
@@ -53,7 +53,7 @@ class ComposeStack:
         self._initialised: set[str] = set()
 
     def up(self, *, without: Collection[str] = (), unawaited: Collection[str] = ()) -> None:
-        """Start what the old version lacks, dependencies first. Raises OperationFailed and DeadlineExceeded."""
+        """Start the old services that have no container, in order. Raises OperationFailed and DeadlineExceeded."""
         with ThreadPoolExecutor(1, "relay") as thread:
             relay = thread.submit(self.engine.client.api.start, self.project.relay)
             templates = {name: template for name, template in self.project.old.items() if name not in without}
@@ -61,7 +61,7 @@ class ComposeStack:
             relay.result()
 
     def start(self, templates: Mapping[str, Template], depends_on: Mapping[str, Dependencies]) -> None:
-        """Start these services for the release, after stopping the containers that they have. Raises as `up` does."""
+        """Replace the containers of these services for the release. Raises the same errors as `up`."""
         self._initialised.update(name for name, template in self.project.old.items() if not self.is_idle(template))
         self.stop(templates)
         self._complete(templates, depends_on, self.failing)
@@ -114,13 +114,13 @@ class ComposeStack:
             list(threads.map(lambda task: task.remove(gracefully=gracefully), tasks))
 
     def save_logs(self, results: Path) -> list[RunFinding]:
-        """Save the logs of all containers so far, including migrations and copies. Returns any failure."""
+        """Save the logs of all containers so far, including migrations and copies. Return a finding on failure."""
         engine = self.engine
         engine.log_archive.read(engine.client.api, list(engine.started.values()))
         return write_logs(engine.log_archive, results, self.project.confidential)
 
     def sockets_of(self, task: Task) -> ContainerSockets:
-        """Return nothing for a container that has exited."""
+        """Read the state of a container's network. The result is empty if the container has exited."""
         with contextlib.suppress(*read_errors()):
             if "Tcp:" not in (tables := task.container.run(["cat", *TABLES]).text):  # the image has no `cat`
                 client = self.engine.client
@@ -131,7 +131,7 @@ class ComposeStack:
         return ContainerSockets()
 
     def speaks_http(self, task: Task, port: int) -> bool:
-        # Redis takes a Host header for an attack. Without one, a web server still responds.
+        # Redis treats a Host header as an attack. Without one, a web server still responds.
         address = "127.0.0.1", self.tunnel.forward(task.address, port)
         with contextlib.suppress(OSError), socket.create_connection(address, _PROBE_SECONDS) as connection:
             connection.sendall(b"GET / HTTP/1.0\r\n\r\n")

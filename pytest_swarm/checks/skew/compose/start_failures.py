@@ -11,7 +11,7 @@ from pytest_swarm.stack.start_failures import explain, runs_installer
 
 
 def is_installing(task: Task) -> bool:
-    """An installer may retry for minutes before it logs anything."""
+    """Whether a package installer is running in the container. It may retry for minutes without logging anything."""
     with contextlib.suppress(*read_errors()):  # it may have exited
         rows = task.template.engine.client.api.top(task.name)["Processes"] or ()
         return any(runs_installer(row[-1]) for row in rows)

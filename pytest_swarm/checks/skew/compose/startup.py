@@ -32,7 +32,7 @@ def runs_store(stack: ComposeStack, task: Task) -> bool:
 
 
 def wait_until_all_started(stack: ComposeStack, names: Collection[str], *, until_quiet: bool = False) -> None:
-    """The stores come first: until they listen, an application may only seem to do nothing."""
+    """Wait for the stores, and then for the named services, which may seem idle until their stores listen."""
     tasks = [task for name, task in stack.live.items() if name in names]
     stores = [task for task in stack.live.values() if runs_store(stack, task)]
     with ThreadPoolExecutor(thread_name_prefix="startup") as threads:
@@ -41,7 +41,7 @@ def wait_until_all_started(stack: ComposeStack, names: Collection[str], *, until
 
 
 def wait_until_started(stack: ComposeStack, task: Task, *, until_quiet: bool = False) -> bool:
-    """Wait until it serves, is healthy, has ended or failed again, or does nothing new. False after the timeout."""
+    """Wait until the container serves, is healthy, exits, fails again or is idle. Return False on timeout."""
     failures = task.failures()
     seen = set[str]()
     active = time.monotonic()
@@ -57,7 +57,7 @@ def wait_until_started(stack: ComposeStack, task: Task, *, until_quiet: bool = F
 
     def has_started() -> Done[bool] | NotYet:
         nonlocal active, was_busy
-        # The first failure may be that of an attempt which began before its database was ready.
+        # The first failure may come from an attempt that began before the database was ready.
         has_ended = task.exit_code() is not None or task.failures() > failures + 1
         if has_ended or is_placeholder(task) or (not until_quiet and is_ready()):
             return Done(True)
@@ -74,7 +74,7 @@ def wait_until_started(stack: ComposeStack, task: Task, *, until_quiet: bool = F
 
 
 def _activity(task: Task, seen: set[str]) -> tuple[set[str], bool]:
-    """Return its commands, CPU seconds and log lines, and whether it is busy. A polling loop adds nothing to them."""
+    """Return a container's commands, CPU times and log lines, and whether it is busy. Polling adds nothing new."""
     try:
         rows = task.template.engine.client.api.top(task.name, "-o pid,stat,time,args")["Processes"] or ()
         signs = {re.sub(r"\d+", "", line.text) for line in task.log(0.0, ())}

@@ -25,7 +25,7 @@ from pytest_swarm.runtime.waiting import DeadlineExceeded
 from pytest_swarm.stack.database.container_access import Container, read_errors
 
 _FOLDER = PurePosixPath("/.swarm-rollout-tests/run")
-"""Its parent is a volume, because the root may be read-only."""
+"""The run's folder in the container. Its parent is a volume, because the root file system may be read-only."""
 _SHELL = "/bin/sh"
 # The command must not be process 1, which ignores signals.
 _ONE_LINE = '/bin/sh -c "$1"; exit'
@@ -35,7 +35,7 @@ _POLL_SECONDS = 0.5
 
 @dataclasses.dataclass(frozen=True)
 class SuiteContainer:
-    """As with `docker compose exec`, the entrypoint does not run: it may migrate, or ignore its arguments."""
+    """Runs tests like `docker compose exec`, without the entrypoint, which may migrate or ignore its arguments."""
 
     template: Template
     volumes: Mapping[str, str]
@@ -44,7 +44,7 @@ class SuiteContainer:
     """The hosts, as URLs name them, that lead to the version router."""
 
     def run(self, suite: Suite, base_url: str) -> SuiteRun:
-        """Raises BadStack, and the engine's errors."""
+        """Run the suite in a new container. Raises BadStack, and the engine's errors."""
         task = Task(self.template, self.template.new_name())
         offset = self.template.engine.clock_offset()
         with scratch_folder() as own:

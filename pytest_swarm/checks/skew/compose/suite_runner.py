@@ -1,4 +1,4 @@
-"""Runs the team's tests where they reach a stack as they reach their own: on its published ports, or inside it."""
+"""Runs the team's tests where they normally reach a stack: on its published ports, or inside its networks."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ from pytest_swarm.runtime.host.engine_client import engine_errors
 from pytest_swarm.runtime.one_line import one_line
 
 _ROUTER_PORT = 28_080
-"""That of $BASE_URL in a container."""
+"""The port of $BASE_URL in a container."""
 _LOOPBACK = ("localhost", "127.0.0.1", "[::1]")
 
 
 class SuiteRunner:
-    """Tests run in a container of the service `run_in`, or else on this machine. The caller closes the runner."""
+    """Runs tests in a container of the service `run_in`, or else on this machine. The caller closes it."""
 
     def __init__(
         self, stack: ComposeStack, entrance: Entrance | None, run_in: str, warn: Callable[[str], None]
@@ -45,7 +45,7 @@ class SuiteRunner:
         self._router_port = 0
 
     def run(self, suite: Suite, base_url: str) -> SuiteRun:
-        """The version router listens at `base_url`, if there is an entrance. Raises BadStack and OperationFailed."""
+        """Run the suite against the version router at `base_url`, if any. Raises BadStack and OperationFailed."""
         base_url = base_url if self._entrance else ""
         if not self._run_in:
             return self._on_host(suite, base_url)
@@ -116,7 +116,7 @@ class SuiteRunner:
         return self._gateways[template]
 
     def _local_port(self, entrance: Entrance, port: int) -> int:
-        """The entrance's names lead to the gateway for all of its ports, but only one is the router's."""
+        """Return the local port for a connection to the entrance: the router's, or else a tunnel to the same port."""
         if self._router_port and port in self._routed_ports:
             return self._router_port
         return self._tunnel.forward(self._address_of(entrance.service), port)

@@ -63,7 +63,7 @@ done
 
 
 class Tunnel:
-    """`relay` is a running container with BusyBox, on all networks. The caller closes the tunnel."""
+    """Forwards connections through `relay`, a running BusyBox container on all networks. The caller closes it."""
 
     _script = _CONNECT
 
@@ -118,13 +118,13 @@ class Tunnel:
 
 
 class ReverseTunnel(Tunnel):
-    """Leads ports of a BusyBox container to this machine, which the container cannot reach otherwise."""
+    """Forwards ports of a BusyBox container to this machine, which the container cannot reach otherwise."""
 
     _script = _ACCEPT
     _listener: _Shell | None = None
 
     def listen(self, ports: Collection[int], local_port: Callable[[int], int]) -> None:
-        """For each connection, `local_port` chooses the port on 127.0.0.1. Raises the engine's errors."""
+        """Forward the ports to the port on 127.0.0.1 that `local_port` returns. Raises the engine's errors."""
         listener = self._listener = _Shell(self._api, self._relay, f"read _{_LISTEN}", *map(str, ports))
         listener.handshake()
 
@@ -171,7 +171,7 @@ class _Shell:
         self._socket.close()
 
     def handshake(self) -> None:
-        """The shell waits for a line, because docker-py loses output that arrives together with the headers."""
+        """Release the shell, and wait until it is ready. docker-py would lose output that came with the headers."""
         self._socket.sendall(b"\n")
         while not self.read():
             pass

@@ -1,4 +1,4 @@
-"""What the check needs from the place where a release runs."""
+"""The interface between the check and the place where a release runs."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class Backend(Protocol):
         """The values that messages mask. The check adds the cookies and passwords that it sees."""
 
     def live(self, name: str) -> Version:
-        """Return whatever serves the clients now, under the given name."""
+        """Return the version that serves the clients now, under the given name."""
 
     def start(self, *, is_new: bool, with_back_ends: bool) -> Copy:
         """Start a copy of the web service and the proxies before it, without waiting. Raises CopyFailed."""
@@ -56,10 +56,10 @@ class Backend(Protocol):
         """Run the team's tests. The version router listens at `base_url`."""
 
     def was_reached(self) -> bool:
-        """As `Copy.was_reached`, for the stack's own tasks."""
+        """Whether requests to the stack's own tasks have arrived at a service that the release changes."""
 
     def overlapping_workers(self) -> contextlib.AbstractContextManager[None]:
-        """Run a new task of each such worker beside the old ones. Raises CopyFailed."""
+        """Run a new task of each overlapping worker beside the old ones. Raises CopyFailed."""
 
     def release_audit(self) -> ReleaseAudit:
         """Return what has been observed of the release so far."""
@@ -106,14 +106,14 @@ class UrlBackend:
         return run_suite(suite, base_url)
 
     def was_reached(self) -> bool:
-        """The URL is the only service that is known."""
+        """Return True, because the URL is the only known service."""
         return True
 
     def release_audit(self) -> ReleaseAudit:
         return ReleaseAudit()
 
     def migrate(self) -> None:
-        """The deploy command takes all steps of the release."""
+        """Do nothing: the deploy command performs all steps of the release."""
 
     update = rollback = migrate
 

@@ -18,7 +18,7 @@ from pytest_swarm.checks.skew.replay.steps import steps_of
 
 
 class OtherClients:
-    """These requests may fail halfway and leave data behind, so they follow the old tests."""
+    """Tests each version with the other one's clients. This follows the old tests, because it may leave data behind."""
 
     def __init__(self, intent: Intent, reference: Reference, tally: Tally, pair: Pair) -> None:
         self.rejected: dict[str, str] = {}
@@ -31,7 +31,7 @@ class OtherClients:
         self._pair = pair
 
     def replay_outdated(self) -> None:
-        """An outdated test stops at its assertion. Replay the requests that the new version has not accepted yet."""
+        """Replay the requests of outdated tests that the new version has not accepted yet. A rerun stops too early."""
         reference = self._reference
         baseline = self._reference.baseline
         (old, new) = self._pair
@@ -91,7 +91,7 @@ class OtherClients:
             self._judge(routing, trials.run(routing, self._pair, failing, with_logs=True), control, failing)
 
     def _judge_jobs(self, names: Collection[str]) -> None:
-        """A new feature may queue a job that the old workers cannot run."""
+        """Count the errors that old workers log during the new tests, which may queue jobs that they cannot run."""
         intent = self._intent
         tally = self._tally
         workers = self._intent.trials.backend.layout.workers

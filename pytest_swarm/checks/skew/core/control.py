@@ -1,4 +1,4 @@
-"""Everything before the release: records a visit, chooses the methods, and runs their controls on the old version."""
+"""Prepares the check before the release: records a visit, chooses the methods, and runs their controls."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ from swarm_loadgen.masking import Mask
 
 @dataclasses.dataclass(frozen=True)
 class Visit:
-    """What the old version was sent. `tests` is the run of the sources' command."""
+    """The requests that the old version received. `tests` is the run of the sources' command."""
 
     recorder: Recorder
     seconds: float
@@ -56,7 +56,7 @@ class Visit:
 
 @dataclasses.dataclass(frozen=True)
 class Resources:
-    """What a check knows and can do beyond its own stack."""
+    """What a check can use beyond its own stack: a fresh one, and the results of an earlier attempt."""
 
     fresh: FreshStack | None = None
     not_repeating: frozenset[str] = frozenset()
@@ -66,25 +66,25 @@ class Resources:
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
 class SkewControl:
-    """What the old version does alone, and the methods that compare each combination with that."""
+    """The old version's behaviour without a release, and the methods that compare each combination with it."""
 
     visit: Visit
     workload: LoadSettings
     """The recording as a load."""
     send_load: Send
-    """Sends one of its requests to the old version."""
+    """Sends a request of the load to the old version."""
     combinations: Sequence[Combination]
     tally: Tally
     reference: Reference | None
-    """None without tests, and outside a disposable stack."""
+    """The tests' results on the old version. None without tests, or outside a disposable stack."""
     intent: Intent | None
-    """None unless the new version has its own tests."""
+    """The new version's own tests, or None if it has none."""
     reruns: Reruns | None
     replays: Replays | None
     replay_reason: str
     has_tried_replay: bool
     stored: StoredData | None
-    """None outside a disposable stack, where other clients change the data."""
+    """The reads of old data. None outside a disposable stack, where other clients change the data."""
     assets: Sequence[Request]
     notices: Sequence[Notice]
     mask: Mask
@@ -115,7 +115,7 @@ def record(stages: Stages, sources: Sources, workload: LoadSettings, progress: P
     started = time.monotonic()
 
     def run_tests(suite: Suite, base_url: str) -> SuiteRun:
-        """The requests of the other sources belong to no test."""
+        """Run the tests, and clamp their times to this run, so that no test includes another source's requests."""
         begin = clock.now()
         run = stages.backend.run_tests(suite, base_url)
         end = clock.now()
@@ -140,7 +140,7 @@ def establish(
     progress: Progress,
     resources: Resources | None = None,
 ) -> SkewControl:
-    """Run the controls. `rate` is that of the load, if the user has chosen it. Raises NothingRecorded."""
+    """Run the controls. `rate` is the load's rate, if the user has chosen it. Raises NothingRecorded."""
     backend = stages.backend
     old = stages.live()
     tally = Tally(has_accepted=bool(choices.accept))
@@ -222,7 +222,7 @@ def _log_in_again(replayer: Replayer, replays: Replays, old: Send) -> None:
 
 
 def _served_assets(recorded: Sequence[Request], old: Send, mask: Mask, notices: list[Notice]) -> list[Request]:
-    """Return the assets that the old version serves again, and add a notice of the others."""
+    """Return the assets that the old version serves again, and add a notice about the others."""
     served = asset_check.served(recorded, old)
     if failing := [asset for asset in recorded if asset not in served]:
         example = asset_paths.shown(failing[0].path, mask)
@@ -286,7 +286,7 @@ def _load_requests(
 
 
 def _as_recorded(steps: Sequence[ReplayStep], reference: Reference) -> list[Attempt]:
-    """Return the recorded requests that a load may send beside the tests: not those to what the tests delete."""
+    """Return the recorded requests that a load may send beside the tests, except for paths that the tests delete."""
     served = reference.on_own_stack[-1].served
     deleted = {deleted_path(exchange.request) for exchange in served if is_destructive(exchange.request)}
     return [

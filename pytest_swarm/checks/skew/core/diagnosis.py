@@ -40,7 +40,7 @@ def diagnose(
         case Combination.NEW_WEB | Combination.OLD_WEB:
             return SkewCause.SERVICES
         case Combination.NEW if not first.is_of_old_data:
-            # An error of the new version itself is not that of a worker.
+            # An error that the new version itself returns does not come from a worker.
             is_of_worker = has_old_service_failed and (first.age is not VersionAge.NEW or first.is_rejection)
             if is_of_worker or Combination.UPDATED in passing:
                 return SkewCause.SERVICES
@@ -92,7 +92,7 @@ def _data_cause(evidence: Occurrence, reader: VersionAge) -> SkewCause:
 def problems_of(
     failures: Failures, passed: Callable[[SkewSymptom], Collection[Combination]], layout: Layout
 ) -> list[SkewProblem]:
-    """Group the symptoms by cause, in the order in which the release meets them.
+    """Group the symptoms by cause, in the order in which they occur during the release.
 
     A test stops at its first error, and an error may be logged late, so their patterns are incomplete. A route or an
     error therefore belongs to the cause of a test or route that fails wherever it occurs.

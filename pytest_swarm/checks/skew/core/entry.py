@@ -1,4 +1,4 @@
-"""The entry to the check for version skew, which all front ends share."""
+"""The entry point of the check for version skew, which all front ends share."""
 
 from __future__ import annotations
 

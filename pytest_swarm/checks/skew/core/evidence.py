@@ -1,4 +1,4 @@
-"""What can go wrong in one run against a combination of versions, and what shows why. Pure."""
+"""The symptoms of a run against a combination of versions, and the evidence for each. Pure."""
 
 from __future__ import annotations
 
@@ -65,14 +65,14 @@ class Occurrence:
     is_of_old_data: bool = False
     """Whether the request has the ids and the session that it had before the release."""
     is_foreign: bool = False
-    """Whether the request has fields with which only the other version has accepted it."""
+    """Whether only the other version has accepted the request with these fields."""
     tests: frozenset[str] = frozenset()
     """The tests that were running, if that is known."""
     is_sql: bool = False
     may_be_handled: bool = False
-    """Whether it is an error in the database's log from which the application may have recovered."""
+    """Whether this is an error in the database's log from which the application may have recovered."""
     is_certain: bool = False
-    """Whether chance cannot explain it, so that it counts without recurring."""
+    """Whether chance cannot explain the symptom, so that it counts without recurring."""
 
     @property
     def is_rejection(self) -> bool:
@@ -99,7 +99,7 @@ def without(found: Symptoms, symptoms: Container[SkewSymptom]) -> dict[SkewSympt
 
 
 def tests_of(symptoms: Symptoms) -> set[str] | None:
-    """Return the tests that reproduce the symptoms; None if any may. Logged errors accompany the other kinds."""
+    """Return the tests that reproduce the symptoms, or None if unknown. Other kinds override logged errors."""
     own = [symptoms[symptom] for symptom in symptoms if not symptom.is_logged] or [*symptoms.values()]
     if not all(occurrence.tests for occurrence in own):
         return None

@@ -1,4 +1,4 @@
-"""The tests of a pull request state what it intends. An old test that contradicts them is *outdated*."""
+"""Infers the intended changes from the new version's tests. An old test that contradicts them is *outdated*."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _ALL_OLD = (Combination.OLD, Combination.OLD_RESTARTED, Combination.ROLLED_BACK)
 
 
 class Intent:
-    """A test has an old and a new *form*. Their requests and results show whether they differ; no file is compared."""
+    """Compares the old and the new *form* of each test by their requests and results. It compares no files."""
 
     def __init__(self, reference: Reference, tally: Tally) -> None:
         suite = Suite(reference.trials.suite.command, is_new=True, is_quiet=True)
@@ -46,7 +46,7 @@ class Intent:
         self._reviewed: set[tuple[Combination, str]] = set()
 
     def run_on_new(self, pair: Pair) -> None:
-        """This also lets new features write data that the old version must survive."""
+        """Run the new tests on the new version. New features thereby write data that the old version must survive."""
         trial = self.trials.run(Combination.NEW, pair, with_logs=True)
         self.trials.old_names = _old_names(self._reference.recorded, trial, self._reference.baseline)
         self._pair = pair
@@ -54,7 +54,7 @@ class Intent:
         self._reference.baseline.note_served(self.on_new.served)
 
     def differing(self) -> Selection:
-        """Return the old tests that must run on the new version, because their new forms do not stand for them."""
+        """Return the old tests that must run on the new version, because their new forms do not cover them."""
         reference = self._reference
         found = reference.examine(self.on_new).symptoms(())
         unexcused = found.keys() - self._tally.excused
@@ -117,7 +117,10 @@ class Intent:
         return set([*itertools.dropwhile(lambda test: test not in failed, trial.cases)][1:])
 
     def _without_consequences(self, found: Symptoms, trial: Trial) -> dict[SkewSymptom, Occurrence]:
-        """After an outdated test has stopped, others may lack its ids and tokens. A replay judges their requests."""
+        """Drop the rejections in outdated tests that follow a failed one, and so may miss its ids and tokens.
+
+        A replay judges their requests instead.
+        """
         later = self._after_outdated(trial) & self.outdated.keys()
         kept = dict(found)
         for symptom, evidence in found.items():
@@ -156,7 +159,10 @@ class Intent:
         self.outdated |= {name: alone.cases.get(name) for name in names}
 
     def _removed(self) -> set[str]:
-        """A test is also missing if its file no longer loads, if it fails under another name, or if the run ended."""
+        """Return the tests that the new version has removed.
+
+        A test does not count as removed if its file no longer loads, it fails under another name, or the run ended.
+        """
         new = self.on_new
         old = self._reference.recorded
         failed = new.having(Outcome.FAILED)
@@ -204,7 +210,7 @@ class Intent:
 
 
 def _old_names(old: Trial, new: Trial, baseline: RouteBaseline) -> dict[str, str]:
-    """Pair each added test with a missing one that has its name in another file, or else its routes."""
+    """Map renamed tests to their old names: a missing test with the same name in another file, or the same routes."""
     names: dict[str, str] = {}
     keys: list[Callable[[Trial, str], Hashable]] = [
         lambda _, name: name.rpartition("::")[2],
@@ -223,6 +229,6 @@ def _fail_alike(case: Case, other: Case | None) -> bool:
 
 
 def _ends_with_read(trial: Trial, test: str) -> bool:
-    """A test may clean up after its failure."""
+    """Whether the test's last request is a read, ignoring deletions: a test may clean up after its failure."""
     own = [served.request for served in trial.requests[test] if not is_destructive(served.request)]
     return bool(own) and not own[-1].is_write and trial.is_exact

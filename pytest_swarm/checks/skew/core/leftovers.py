@@ -14,11 +14,11 @@ from pytest_swarm.stack.client.messages import Request, Response, without
 
 
 class Leftovers:
-    """Such rows fail the tests that count rows or reuse a name. The `control` shows how the tests delete them."""
+    """Learns from the `control` how the tests delete their rows. Leftover rows fail tests that count or reuse names."""
 
     def __init__(self, control: Sequence[ServedExchange]) -> None:
         self._ways: dict[tuple[str, str], tuple[Hashable, str]] = {}
-        """For a route that creates rows: where it has their key, and how the path of their deletion ends."""
+        """For each route that creates rows: where their key is found, and the ending of the path that deletes them."""
         for write, deleted in _with_later_deletions(control):
             for place, path in _addresses(write).items():
                 if path in deleted:
@@ -58,7 +58,7 @@ def _with_later_deletions(run: Sequence[ServedExchange]) -> Iterator[tuple[Serve
 
 
 def _addresses(write: ServedExchange) -> dict[Hashable, str]:
-    """Return the paths that the created row may have. Its own id is nearer the top than those that it refers to."""
+    """Return the paths that the created row may have, outermost id first: nested ids usually refer to other rows."""
     issued = (value for value in issued_by(write.request, write.response) if value.resource)
     outermost_first = sorted(issued, key=lambda created: len(created.place))
     keys: dict[Hashable, str] = {created.place: created.value for created in outermost_first}

@@ -29,7 +29,7 @@ def log_delay(combination: Combination, layout: Layout) -> float:
 
 
 def with_effects(found: Symptoms, layout: Layout) -> Symptoms:
-    """A stale statement fails once for each connection, so it need not recur if a request or a job failed with it."""
+    """Mark stale-statement errors as certain if a request or a job failed too. They occur once per connection."""
     stale = {symptom for symptom in found if symptom.is_logged and _STALE_STATEMENT in found[symptom].exception}
     has_failed = any(
         failure.service in layout.workers if symptom in stale else failure.is_crash
@@ -49,7 +49,7 @@ def logged_errors(lines: Iterable[ServiceLine], redact: Redact = str) -> Symptom
         source = log[0]
         for text in errors_in([line.text for line in log]):
             symptom = SkewSymptom(SymptomKind.LOG, f"{source.service}: {without_ids(_VARYING.sub(' ', text)).split()}")
-            # If both versions log it, the old one's counts: the new one's may be excused.
+            # If both versions log the error, keep the old version's: the new version's may be excused.
             is_known = symptom in found and (found[symptom].age is VersionAge.OLD or source.is_new is not False)
             if not is_known and len(found) < _MAX_ERRORS:
                 is_sql = text.startswith("ERROR:")
@@ -75,7 +75,7 @@ def logged_during(lines: Sequence[ServiceLine], response: Response, age: Version
 
 
 def _redacting(lines: Iterable[ServiceLine], redact: Redact) -> Redact:
-    """Add the filters of the services that logged these lines."""
+    """Extend `redact` with the filters of the services that logged these lines."""
     filters = [redact, *{line.redact for line in lines}]
     return lambda text: functools.reduce(lambda masked, apply: apply(masked), filters, text)
 

@@ -15,14 +15,14 @@ from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.stack.client.versions import Version
 
 _RUNS_IN_ADVANCE = 4
-"""Without a fresh stack: a second run, two across a second task, and one under load."""
+"""The extra runs without a fresh stack: a second run, two across a second task, and one under load."""
 _MOSTLY_COVERED = (Combination.OLD_RESTARTED, Combination.ROLLED_BACK)
 
 
 def why_not_rerun(
     reference: Reference, old: Version, choices: Choices, combinations: Sequence[Combination], progress: Progress
 ) -> str:
-    """Return "" if the tests are to be rerun. A slow suite is first reduced to a subset that covers its routes."""
+    """Return why the tests are not rerun, or "". A slow suite is first reduced to a subset that covers its routes."""
     trials = reference.trials
     recorded = reference.recorded
     assert trials.first is not None
@@ -46,7 +46,7 @@ def why_not_rerun(
 
 
 def why_also_replay(reference: Reference, old: Version, choices: Choices) -> str:
-    """Raises NothingRecorded if no test counts, and the user has ruled out a replay."""
+    """Return why a replay is needed too, or "". Raises NothingRecorded if no test counts and a replay is ruled out."""
     if not reference.fresh and reference.counted:
         reference.repeat(old)
         if reference.not_repeating:  # a flaky test may pass again, and then needs no replay

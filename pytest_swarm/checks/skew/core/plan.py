@@ -38,7 +38,7 @@ class Layout:
     has_overlap: bool = False
     """Whether two tasks of the web service run at once in production."""
     is_disposable: bool = False
-    """Whether nothing but the check uses the stack. Only then are copies started, tests repeated, and logs judged."""
+    """Whether only the check uses the stack. Only then are copies started, tests repeated, and logs judged."""
 
     @property
     def other_services(self) -> tuple[str, ...]:
@@ -47,7 +47,7 @@ class Layout:
 
 @dataclasses.dataclass(frozen=True)
 class Choices:
-    """What the user has asked for. Without a `method`, the tests are rerun if they repeat within `rerun_seconds`."""
+    """The user's options. Without a `method`, the tests are rerun if that is possible within `rerun_seconds`."""
 
     rollback: bool = False
     method: Method | None = None

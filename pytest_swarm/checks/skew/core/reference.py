@@ -1,4 +1,4 @@
-"""What the tests do on the old version without a release. Whatever fails there, too, is no version skew."""
+"""Finds out what the tests do on the old version without a release. A failure there is not version skew."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ FreshStack = Callable[[], Stages]
 
 
 class Reference:
-    """The recorded run is the control. Others confirm a failure on a `fresh` stack or, without one, come first."""
+    """The recorded run, and further runs that confirm a failure: on a `fresh` stack, or else before the release."""
 
     def __init__(
         self, trials: SuiteTrials, recorded: Trial, tally: Tally, mask: Mask, fresh: FreshStack | None
@@ -118,7 +118,7 @@ class Reference:
         return {symptom: found[symptom] for symptom in found if not symptom.is_logged}
 
     def _add(self, trial: Trial, suspects: Symptoms, *, is_first: bool = False) -> set[SkewSymptom]:
-        """Take a run as usual, and return the suspects that it shares."""
+        """Add a run to the control, and return the suspects that occur in it too."""
         if trial.only is None:
             self.baseline.learn_variation(trial.requests)
         found = self._symptoms(trial)

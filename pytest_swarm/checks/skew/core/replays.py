@@ -30,7 +30,7 @@ _NAMES_SHOWN = 3
 
 
 class Replays:
-    """Establishes the control on the old version. Raises NothingRecorded if too little of the recording repeats."""
+    """Replays a recording, beginning with a control. Raises NothingRecorded if too little of it repeats there."""
 
     def __init__(self, replayer: Replayer, stages: Stages, tally: Tally, *, can_log_in: bool) -> None:
         self.control = establish_control(replayer, list(replayer.expected), stages.live().send, can_log_in=can_log_in)
@@ -89,7 +89,7 @@ class Replays:
         return {symptom: found[symptom] for symptom in found if symptom.kind is SymptomKind.ROUTE}
 
     def run(self, combination: Combination, pair: Pair, limit: int) -> None:
-        """Judge one combination. It is replayed up to `limit` times only if nothing but a log shows a failure."""
+        """Judge one combination. If only a log shows a failure, replay it up to `limit` times."""
         started = clock.now()
         attempts = self._replay(combination, pair)
         rejected = {attempt.step for attempt in attempts if not attempt.is_good and 0 < attempt.response.status < 500}

@@ -47,7 +47,7 @@ class Reruns:
         self._mask = mask
         self._ran: set[Combination] = set()
         self._alternated: list[ServedExchange] = []
-        """What the restarted task of the old version has served in the alternations."""
+        """The exchanges that the old version's restarted task has served in the alternations."""
         self._stopped: set[SkewSymptom] = set()
         self._unexplained: set[SkewSymptom] = set()
         self._passed: dict[Combination, set[SkewSymptom]] = {}
@@ -61,7 +61,7 @@ class Reruns:
         return self._intent.outdated if self._intent else ()
 
     def reads(self) -> list[Read]:
-        """Return the exchanges of the control. A test that fails there may have read what it should not."""
+        """Return the exchanges of the control, except for failing tests, which may have read what they should not."""
         failing = self.reference.recorded.having(Outcome.FAILED)
         trials = self.reference.on_own_stack
         exchanges = (served for trial in trials for served in trial.served if not trial.senders_of(served) & failing)
@@ -86,7 +86,7 @@ class Reruns:
         passed -= self._unjudged(combination)
 
     def repeats_restart(self, combination: Combination) -> bool:
-        """Without other services or a load, a rollback only starts another task of the old version."""
+        """Whether the rollback would only repeat `old-restarted`, as it does without other services or a load."""
         is_plain = self.reference.fresh is not None and not self.trials.backend.layout.other_services
         is_tested = Combination.OLD_RESTARTED in self._ran and not self.is_limited_on_copies
         return combination is Combination.ROLLED_BACK and is_plain and is_tested
@@ -139,7 +139,7 @@ class Reruns:
             )
 
     def shown(self, name: str) -> str:
-        """A parameter in the name of a test may be a secret."""
+        """Return a test's name for reports. It is masked, because a parameter in it may be a secret."""
         return " ".join(printable(self._mask(name)).split())
 
     def _selection(self, combination: Combination) -> Selection:
@@ -156,7 +156,7 @@ class Reruns:
         elif combination.alternates and self._ran >= _BY_METHOD:
             chosen = selection.for_alternation(requests, self.baseline)
         elif combination is Combination.OLD_RESTARTED and self._ran >= _BY_METHOD:
-            # Each request of the others has met the old version on the new one's data. Only the task is new.
+            # The old version has already served the other tests' requests on new data. Only the task is new.
             unsplit = (symptom.name for symptom in reference.between_tasks if symptom.kind is SymptomKind.TEST)
             chosen = {*selection.for_routes(requests, self.baseline, self._alternated), *unsplit, *self._outdated}
         # The cause of a failure follows from all combinations in which it occurs.
@@ -203,7 +203,7 @@ class Reruns:
         return trial
 
     def _concerned(self, symptoms: Symptoms) -> Selection:
-        """Only a fresh stack can show that these tests pass without the others."""
+        """Return the tests to repeat, or None for all: only a fresh stack can show that some pass on their own."""
         return tests_of(symptoms) if self.reference.fresh else None
 
     def _unjudged(self, combination: Combination) -> set[SkewSymptom]:

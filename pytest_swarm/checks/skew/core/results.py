@@ -1,4 +1,4 @@
-"""Turns what a check has seen into its audits: the matrix of routes, the tests, and the problems."""
+"""Turns the check's observations into its audits: the matrix of routes, the tests, and the problems."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ def audits_of(control: SkewControl, coverage: Coverage, layout: Layout) -> Audit
 
 
 def _shown(symptom: SkewSymptom, control: SkewControl) -> SkewSymptom:
-    """The name of a test may hold a secret."""
+    """Mask the name of a test symptom, which may contain a secret."""
     if control.reruns and symptom.kind is SymptomKind.TEST:
         return symptom._replace(name=control.reruns.shown(symptom.name))
     return symptom
@@ -144,7 +144,7 @@ def _problems(
     cells |= {SkewSymptom.test(result.name): result.cells for result in results}
 
     def passed(symptom: SkewSymptom) -> list[Combination]:
-        """A route that was skipped, as after a failed login, has not passed."""
+        """Return the combinations in which the symptom was judged and absent. A skipped route has not passed."""
         outcomes = cells.get(symptom, {})
         judged = [combination for combination in coverage.ran if outcomes.get(combination) is not Outcome.SKIPPED]
         return [combination for combination in judged if combination not in failures[symptom]]
@@ -157,18 +157,18 @@ def _problems(
 
 
 def _exercised(control: SkewControl, coverage: Coverage, results: Sequence[TestResult]) -> Exercised:
-    """A replay judges the tests that passed in the recording: the others may not have sent their requests."""
+    """Count the judged tests. A replay judges only tests that passed: the others may not have sent their requests."""
     subset = control.reruns.trials.subset if control.reruns else None
     cases = control.visit.tests.cases if control.visit.tests else []
     left_out = sum(case.outcome is Outcome.PASSED and case.name not in subset for case in cases) if subset else 0
-    # A test that stops repeating after `old` has not met the new version.
+    # A test that stops repeating after `old` has not run against the new version.
     later = [combination for combination in coverage.ran if combination is not Combination.OLD] or coverage.ran
     rerun = sum(
         result.has_failed or any(result.cells[combination] is not Outcome.SKIPPED for combination in later)
         for result in results
     )
     replayed = sum(case.outcome is Outcome.PASSED for case in cases) + coverage.fixed_tests if control.replays else 0
-    # A subset stands for the other tests that passed, as far as it is judged itself.
+    # The tests outside a subset count as judged in the same proportion as the subset.
     rerun += left_out * rerun // max(1, len(results))
     return Exercised(reached=coverage.reached, tests=len(cases), tests_judged=min(max(rerun, replayed), len(cases)))
 
@@ -191,7 +191,7 @@ def _route_failures(failures: Failures, layout: Layout) -> Iterator[RouteFailure
 
 
 def _rows(control: SkewControl, ran: list[Combination]) -> tuple[list[RouteResult], list[ExcludedRoute]]:
-    """Return the routes of the replay or, without one, those that the tests requested."""
+    """Return the routes of the replay or, without one, the routes that the tests requested."""
     if control.replays:
         return control.replays.matrix.routes(), control.replays.matrix.excluded()
     assert control.reruns is not None
@@ -222,7 +222,7 @@ def _with_ignored(row: RouteResult, ignored: Failures) -> RouteResult:
 
 
 def _with_failures(rows: list[RouteResult], failures: list[RouteFailure]) -> list[RouteResult]:
-    """A route may have failed only under the tests, or be one that the control never requested."""
+    """Mark the failures in the rows. A route may have failed only under the tests, or be missing from the control."""
     by_name = {(row.method, row.route): row for row in rows}
     for failure in failures:
         row = by_name.get((failure.method, failure.route)) or RouteResult(

@@ -1,4 +1,4 @@
-"""Chooses the version for each request of a test, and notes what it returned."""
+"""Chooses the version for each request of a test, and records its response."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _KEPT_BODY_BYTES = 16 * 1024
 _MAX_SERVED = 10 * MAX_EXCHANGES
 
 BeforeDeletion = Callable[[Request, Sequence[ServedExchange]], None]
-"""Gets a request that will destroy something, and the exchanges since the previous one."""
+"""A callback that receives a destructive request before it is sent, and the exchanges since the previous one."""
 
 
 class Router:
@@ -73,7 +73,7 @@ class Router:
         return request.header("sec-fetch-dest") in _ASSET_DESTINATIONS or is_asset(request, response)
 
     def _owner_of(self, request: Request) -> VersionAge:
-        """An asset comes from the version of the last page, if that has it. Missing ones have their own check."""
+        """Return the last page's version if it has the asset, else the other. Missing assets have their own check."""
         age = self._page
         if not self._combination.is_split or request.method != "GET":
             return age

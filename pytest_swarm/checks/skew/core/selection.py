@@ -1,4 +1,4 @@
-"""Chooses the tests that a combination of versions can still show something new about."""
+"""Chooses the tests that can still reveal something new in a combination of versions."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ Requests = Mapping[str, Sequence[ServedExchange]]
 
 
 def covering(features: Mapping[str, Set[Hashable]]) -> set[str]:
-    """Return few tests that together have all features."""
+    """Return a small set of tests that together have all features (a greedy set cover)."""
     chosen = set()
     left = {name: set(own) for name, own in features.items() if own}
     while left:
@@ -22,13 +22,13 @@ def covering(features: Mapping[str, Set[Hashable]]) -> set[str]:
 
 
 def for_routes(requests: Requests, baseline: RouteBaseline, done: Iterable[ServedExchange] = ()) -> set[str]:
-    """Cover each kind of request that is not `done`."""
+    """Return tests that cover each kind of request that is not `done`."""
     known = set(map(baseline.kind_of, done))
     return covering({name: set(map(baseline.kind_of, own)) - known for name, own in requests.items()})
 
 
 def for_alternation(requests: Requests, baseline: RouteBaseline) -> Collection[str]:
-    """A split by method separates each write from each read. That leaves consecutive writes, and consecutive reads."""
+    """Return tests that cover consecutive writes and consecutive reads, which a split by method does not separate."""
     if any(own and _changes_existing_row(own[0]) for own in requests.values()):
         return requests.keys()
 
@@ -45,5 +45,5 @@ def for_alternation(requests: Requests, baseline: RouteBaseline) -> Collection[s
 
 
 def _changes_existing_row(first: ServedExchange) -> bool:
-    """A test that begins like this continues the work of another one."""
+    """Whether a test's first request changes an existing row, so that the test depends on another one."""
     return first.request.is_write and first.result.is_good and "*" in first.route

@@ -63,7 +63,7 @@ def sample(reads: Iterable[Read]) -> list[Read]:
 
 
 def may_have_expired(read: Read, rejected: float, stable: Sequence[Read], *, is_short_lived: bool = False) -> bool:
-    """Whether time explains a rejection at a Unix time: no read of that route has been seen to last as long.
+    """Whether expiry may explain a rejection at a Unix time: no read of that route has been seen to last as long.
 
     A route `is_short_lived` if one of its reads had already stopped working before the release.
     """

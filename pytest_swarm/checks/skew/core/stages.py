@@ -24,7 +24,7 @@ class Pair(NamedTuple):
 
 
 class _CopyRole(NamedTuple):
-    """Identifies a copy. One of the old version starts after the migration, unless it is the control's twin."""
+    """Identifies a copy. A copy of the old version starts after the migration, unless it is the control's twin."""
 
     is_new: bool
     with_back_ends: bool = True
@@ -36,7 +36,7 @@ _NEW = _CopyRole(is_new=True)
 
 
 class Stages:
-    """A release never goes back a stage, so select the combinations in their order. The caller closes it."""
+    """Advances a release. It never goes back a stage, so select the combinations in order. The caller closes it."""
 
     def __init__(self, backend: Backend) -> None:
         self.backend = backend
@@ -55,7 +55,7 @@ class Stages:
         return self.backend.live(layout.new if self.stage is ReleaseStage.UPDATED else layout.old)
 
     def advance(self, stage: ReleaseStage, before_migration: Callable[[], None] = lambda: None) -> None:
-        """Raises OperationFailed and DeadlineExceeded."""
+        """Take the release's steps up to `stage`. Raises OperationFailed and DeadlineExceeded."""
         backend = self.backend
         steps = {
             ReleaseStage.MIGRATED: lambda: self._migrate(before_migration),
@@ -78,7 +78,7 @@ class Stages:
                     self._version(_NEW)
 
     def select(self, combination: Combination) -> Pair:
-        """Return the versions of a combination, when they respond. Raises CopyFailed, and as `advance` does."""
+        """Return a combination's versions once they respond. Raises CopyFailed, and the errors of `advance`."""
         self.advance(stage_of(combination))
         live = self.live()
         role = self._role_of(combination)
@@ -106,7 +106,7 @@ class Stages:
         return receivers.keys() <= self._reached
 
     def start_early(self, combination: Combination) -> None:
-        """Let the copy of a later combination start meanwhile. `select` reports a failure."""
+        """Start the copy of a later combination in the background. `select` reports a failure."""
         with contextlib.suppress(CopyFailed):
             if role := self._role_of(combination):
                 self._copy(role)
@@ -116,7 +116,7 @@ class Stages:
         return self._version(_TWIN, START_SECONDS / 2)
 
     def remove_twin(self) -> bool:
-        """Return whether the requests to the twin have reached a service that the release changes."""
+        """Remove the twin, and return whether its requests have reached a service that the release changes."""
         if (twin := self._copies.pop(_TWIN, None)) is None:
             return False
         with contextlib.closing(twin):
@@ -159,7 +159,7 @@ class Stages:
             try:
                 self._ready[role] = copy.ready(self.probe, timeout)
             except CopyFailed as error:
-                # It may be waiting for a lock, which it would take during the update.
+                # The copy may be waiting for a lock, which it would take during the update.
                 self._copies.pop(role).close()
                 self._failed[role] = error
                 raise

@@ -38,18 +38,18 @@ _WRITERS = {Combination.NEW_WRITES: VersionAge.NEW, Combination.OLD_WRITES: Vers
 
 
 class StartOver(Exception):
-    """Some tests pass only once. A replay of their requests needs a stack on which the release has not begun."""
+    """Restarts the check on a new stack, because some tests pass only once and their requests must be replayed."""
 
     def __init__(self, tests: frozenset[str]) -> None:
         self.tests = tests
 
 
 class SkewRun:
-    """`run` takes all steps of the release. `audits` returns the results so far, also after a step has failed."""
+    """One run of the check. `audits` returns the results so far, even after a step of the release has failed."""
 
     def __init__(self, stages: Stages, control: SkewControl, choices: Choices, progress: Progress) -> None:
         self.on_failure: Callable[[Audits], bool] = lambda _: False
-        """Gets the results after each combination of a failing release, and returns whether to stop."""
+        """A callback that gets the results after each combination of a failing release, and returns whether to stop."""
         self._is_stopped = False
         self._stages = stages
         self._control = control
@@ -58,12 +58,12 @@ class SkewRun:
         self._coverage = Coverage(alone=stages.alone)
 
     def run(self) -> None:
-        """Raises OperationFailed and DeadlineExceeded, and StartOver if it has a fresh stack."""
+        """Run all combinations. Raises OperationFailed, DeadlineExceeded and, given a fresh stack, StartOver."""
         stages = self._stages
         control = self._control
         started = clock.now()
         control.tally.all_new = Combination.UPDATED if self._is_due(Combination.UPDATED) else Combination.NEW
-        # A fresh stack would lack what a load or a replay has written.
+        # A fresh stack would not have what a load or a replay has written.
         if control.reruns and (control.replays or not control.reruns.reference.fresh):
             self._progress("running the tests on the old version, just before the release")
             control.reruns.reference.repeat(stages.live())
@@ -88,7 +88,7 @@ class SkewRun:
         stages.close()
 
     def run_once(self, *, is_rolled_back: bool) -> None:
-        """Judge the version that runs after a deploy which the check does not conduct."""
+        """Judge the version that runs after a deploy that the check does not control."""
         name = Combination.ROLLED_BACK if is_rolled_back else Combination.NEW
         self._judge(name, self._stages.select(name if is_rolled_back else Combination.UPDATED))
 
@@ -174,7 +174,7 @@ class SkewRun:
         self._coverage.ran.append(name)
 
     def _with_restarted_task(self, pair: Pair) -> Pair:
-        """The two alternations send each request to the old version once, which spares a run in `old-restarted`."""
+        """Use the restarted old task in an alternation. The two alternations then spare a run in `old-restarted`."""
         if self._is_due(Combination.OLD_RESTARTED):
             with contextlib.suppress(CopyFailed):  # that combination reports it
                 return self._stages.select(Combination.OLD_RESTARTED)._replace(new=pair.new)

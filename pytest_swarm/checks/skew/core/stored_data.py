@@ -27,7 +27,7 @@ from pytest_swarm.stack.client.versions import ServiceLine, Version
 _CHOOSING_SECONDS = 10.0
 _CONFIRMING_SECONDS = 40.0
 _DELETION_SECONDS = 1.0
-"""A test waits for its deletion meanwhile."""
+"""The time limit for the reads before a deletion. The test that sent the deletion waits meanwhile."""
 _READERS = {
     Combination.OLD: VersionAge.OLD,
     Combination.NEW: VersionAge.NEW,
@@ -48,8 +48,8 @@ class _FailedRead(NamedTuple):
 
 
 class StoredData:
-    """Tests delete rows and end sessions, so a failed read needs a reference: the same read just before the migration,
-    or on the other version at the same time.
+    """Repeats reads of stored data. Tests delete rows and end sessions, so a failed read needs a reference: the same
+    read just before the migration, or on the other version at the same time.
     """
 
     def __init__(self, backend: Backend, tally: Tally, *, status_only: bool) -> None:
@@ -76,13 +76,13 @@ class StoredData:
         )
 
     def compare_tasks(self, reads: Iterable[Read], first: Version, second: Version) -> None:
-        """State in a task's memory is lost in any update, so it is not expected of another task."""
+        """Find the routes with state in a task's memory. Any update loses it, so other tasks need not have it."""
         stable, _ = _stable_on(first, reads)
         self._local = {read.name for read in in_time(stable) if not read.repeated(second.send)}
         self._shared = {read.name for read in stable} - self._local
 
     def remember(self, reads: Sequence[Read], old: Version) -> None:
-        """Call this just before the migration."""
+        """Choose the reads that still succeed on the old version. Call this just before the migration."""
         self._sent += [read.request for read in reads]
         self._stable, self._short_lived = _stable_on(old, reads)
 
@@ -104,7 +104,7 @@ class StoredData:
                 failures[read.name] = failure
         if not (failures or self._transient or combination is Combination.OLD):
             return {}
-        # A stale connection fails only once, so these reads may take an error that the tests would have met.
+        # A stale connection fails only once, so these reads may get an error that the tests would have seen.
         time.sleep(log_delay(Combination.OLD, self._backend.layout))
         logs = self._backend.logs(started)
         transient = self._symptoms(self._transient, logs)
@@ -118,7 +118,7 @@ class StoredData:
         return {**found, **{symptom: error for symptom, error in errors.items() if error.is_certain}}
 
     def before_deletion(self, deletion: Request, recent: Sequence[Read], writer: VersionAge, pair: Pair) -> None:
-        """Let the other version read what `writer` has stored. It may lack a route, so a rejection is no failure."""
+        """Let the other version read what `writer` has stored. Rejections do not count: it may not have the route."""
         self._sent += [read.request for read in recent]
         found = self._hidden[writer]
         parents = [read for read in self._stable if read.is_parent_of(deletion)]
@@ -191,9 +191,9 @@ class StoredData:
 
 
 def _stable_on(version: Version, reads: Iterable[Read]) -> tuple[list[Read], set[str]]:
-    """Return the reads that still succeed, and the routes of those that ended without a deletion.
+    """Return the reads that still succeed, and the routes whose reads stopped working without a deletion.
 
-    Two passes also reveal a read that another one invalidates, such as that of a single-use link.
+    Two passes also reveal a read that another one invalidates, such as a single-use link.
     """
     reads = list(reads)
     ended = set[str]()

@@ -24,7 +24,7 @@ _SHOWN_REQUESTS = 5
 
 
 class Switch:
-    """Advances the release only as far as the selected combinations need. The caller closes it."""
+    """Routes requests by the selected combination, and advances the release as needed. The caller closes it."""
 
     def __init__(self, backend: Backend, headers: Headers) -> None:
         if not backend.layout.is_disposable:
@@ -79,7 +79,7 @@ class Switch:
             raise CopyFailed(f"the tests cannot run {self.describe(combination)}: {error}") from None
 
     def note_test(self, name: str, combination: Combination, *, is_judged: bool) -> None:
-        """Call this after a test, while its combination is selected."""
+        """Record that a test has run. Call this while its combination is still selected."""
         self._judged[name] = self._judged.get(name, False) or is_judged
         if self.requests:
             self._reached[combination] = self._stages.was_reached(combination)

@@ -30,7 +30,7 @@ class Examination:
         self._mask = functools.cache(mask)
 
     def symptoms(self, expected: Collection[str]) -> dict[SkewSymptom, Occurrence]:
-        """The `expected` tests must pass if they were selected: a suite may skip them if the site is down."""
+        """Return the run's symptoms. An `expected` test fails if it is skipped, as it may be if the site is down."""
         trial = self._trial
         failed = [case for case in trial.cases.values() if case.outcome is Outcome.FAILED]
         if not any(case.name in expected or case.name == WHOLE for case in failed):  # a failure may end the run

@@ -1,4 +1,4 @@
-"""Decides which symptoms count: the control did not have them, and they recur. Pure."""
+"""Decides which symptoms count: a symptom must be absent from the control, and must recur. Pure."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from pytest_swarm.checks.skew.core.evidence import (
 )
 
 ALONE_TIMES = 5
-"""How often in a row a single symptom must occur. One with a chance of 1 in 5 does that once in 3,125 tries."""
+"""How often in a row a single symptom must occur. A flake with a chance of 1 in 5 does so once in 3,125 tries."""
 TOGETHER_TIMES = 3
-"""The same for this many tests that fail together."""
+"""How often in a row symptoms must occur if at least this many tests fail together."""
 AFTER_FAILURE_TIMES = 2
-"""The same once the release has failed anyway."""
+"""How often in a row a symptom must occur once the release has failed anyway."""
 
 Occurred = dict[SkewSymptom, dict[Combination, Occurrence]]
 
@@ -30,10 +30,10 @@ class Tally:
     """The symptoms of all runs so far."""
 
     excused: set[SkewSymptom] = dataclasses.field(default_factory=set)
-    """Those that need no version skew."""
+    """The symptoms that also occur without version skew."""
     failures: Occurred = dataclasses.field(default_factory=dict)
     ignored: Occurred = dataclasses.field(default_factory=dict)
-    """Those that did not recur, and the errors that the new version logs alone."""
+    """The symptoms that did not recur, and the errors that the new version logs alone."""
     recovered: Occurred = dataclasses.field(default_factory=dict)
     """The errors in a database's log with which no request, test or job failed."""
     has_accepted: bool = False
@@ -87,7 +87,7 @@ class Tally:
         return TOGETHER_TIMES if is_together else ALONE_TIMES
 
     def without_recovered(self, combination: Combination, found: Symptoms) -> dict[SkewSymptom, Occurrence]:
-        """Set the errors in a database's log aside if nothing has failed with them."""
+        """Return the symptoms, unless all are database errors that may have been handled. Those go to `recovered`."""
         if not all(occurrence.may_be_handled for occurrence in found.values()):
             return dict(found)
         for symptom, evidence in found.items():
@@ -99,7 +99,10 @@ class Tally:
             self.ignored.setdefault(symptom, {})[combination] = evidence
 
     def add_second_task(self, found: Symptoms, *, has_overlap: bool) -> None:
-        """A rejection may only show that the sessions are in memory, which a sticky proxy handles."""
+        """Count the crashes on a second task, if tasks overlap in production.
+
+        A rejection may only show that the sessions are in memory, which a sticky proxy handles.
+        """
         errors = {symptom: failure for symptom, failure in found.items() if failure.is_crash}
         self.add(Combination.SECOND_TASK, errors if has_overlap else {})
 
@@ -111,7 +114,7 @@ class Tally:
                 own[combination] = evidence
 
     def _excuse_errors_of_new(self, combination: Combination, symptoms: Symptoms) -> None:
-        """An error that the new version causes alone is no version skew, unless the old one causes it alone, too."""
+        """Excuse the errors that the new version logs alone, unless the old version alone logs them too."""
         for symptom, evidence in symptoms.items():
             is_own = _may_be_own(evidence) and Combination.OLD not in self.failures.get(symptom, ())
             if symptom.is_logged and is_own and symptom not in self.excused:
@@ -120,5 +123,8 @@ class Tally:
 
 
 def _may_be_own(error: Occurrence) -> bool:
-    """A database cannot tell which version sent a statement. Another unchanged service that fails is incompatible."""
+    """Whether the new version may have caused the error alone. A database cannot tell which version sent the SQL.
+
+    Any other unchanged service that fails is incompatible with the new version.
+    """
     return error.age is VersionAge.NEW or (error.age is None and error.is_sql)

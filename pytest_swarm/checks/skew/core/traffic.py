@@ -1,4 +1,4 @@
-"""Compares the requests of a test run with those of the control."""
+"""Compares the requests of a test run with the control's."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _MAX_ROUTE_LENGTH = 120
 
 
 class _Shape(NamedTuple):
-    """`/notes/preview` has the name of `/notes/17`, but is another route: no segment of its path is an id."""
+    """A route's name, and which path segments are ids. `/notes/preview` and `/notes/17` differ only in the latter."""
 
     name: str
     id_segments: tuple[bool, ...]
@@ -88,7 +88,7 @@ class RouteBaseline:
         self._control = list(control)
         self._words = _words_in(control)
         self._varying: dict[str, set[tuple[_Form, str]]] = {}
-        """The fields whose values each test makes up."""
+        """The fields whose values each test generates."""
         self._start()
         self._by_first_name = {self.name_of(served): served for served in control}
 
@@ -116,7 +116,7 @@ class RouteBaseline:
         self.note_served(run)
 
     def learn_variation(self, tests: Mapping[str, Sequence[ServedExchange]]) -> None:
-        """Tests make up names and values. Another run on the old version has different ones in the same places."""
+        """Learn which names and values the tests generate, from those that differ in another run on the old version."""
         if any(age is VersionAge.NEW for age, _ in self._served):
             return  # failures already have their names
         run = [served for own in tests.values() for served in own]
@@ -151,7 +151,7 @@ class RouteBaseline:
         return parts
 
     def constants_of(self, test: str, run: Iterable[ServedExchange]) -> set[_Part]:
-        """Leave out the values that a test makes up, or all values if it has run only once."""
+        """Return the parts without the values that the test generates, or without any if it has run only once."""
         parts = self.parts_of(run)
         values = {part for part in parts if part.name and part.value}
         if test not in self._varying:
@@ -181,11 +181,11 @@ class RouteBaseline:
         return self._names[key]
 
     def current_name(self, name: str) -> str:
-        """A name from before the second run may still hold what a test made up."""
+        """Return the current name for one from before the second run, which may contain a generated value."""
         return self.name_of(self._by_first_name[name]) if name in self._by_first_name else name
 
     def name_beside(self, served: ServedExchange, run: Iterable[ServedExchange]) -> str:
-        """As `name_of`, for a test that the control lacks, but an earlier `run` has."""
+        """Return the name as `name_of` does, for a test that is in an earlier `run` but not in the control."""
         return self._name(served, self._words | _words_in(run))
 
     def _name(self, served: ServedExchange, words: Collection[str]) -> str:
@@ -213,14 +213,14 @@ class RouteBaseline:
         return sorted(found, key=lambda served: served.response.started)
 
     def _is_setback(self, now: ServedExchange, before: ServedExchange) -> bool:
-        """A version may no longer redirect after a write on purpose, so it must have done that once."""
+        """Whether a request fails where it succeeded. A missing redirect counts only if this version has sent it."""
         is_form = now.request.is_write and any(before.result in results for results in self._forms_like(now).values())
         return now.result.fails_after(before.result, is_form=is_form)
 
     def surplus_errors(
         self, run: Sequence[ServedExchange], control: Sequence[ServedExchange]
     ) -> Callable[[ServedExchange], bool]:
-        """Return a test for the errors that a run has more often than its control, on routes that succeeded there."""
+        """Return a predicate for errors that a run has more often than its control, on routes that worked there."""
         surplus = self._errors_in(run) - self._errors_in(control)
         working = {self.name_of(served) for served in control if served.result.is_good}
         return lambda served: self.name_of(served) in working and (self.name_of(served), served.result) in surplus
@@ -231,7 +231,8 @@ class RouteBaseline:
     def has_failed(self, served: ServedExchange) -> bool:
         """Whether a response is a failure even if no test asserts on it.
 
-        A new page may try an optional address that the old version lacks, so only a known route fails by a rejection.
+        A new page may try an optional address that the old version does not have, so only known routes fail by
+        rejection.
         """
         name = self.name_of(served)
         if served.result.is_server_error:

@@ -28,7 +28,7 @@ from swarm_loadgen.masking import Mask
 
 _SPARE_SECONDS = 120.0
 _SLOWDOWN = 4
-"""A failing test often waits for its whole timeout."""
+"""How many times longer than the first a run may take. A failing test often waits for its whole timeout."""
 
 Selection = Collection[str] | None
 """The names of some tests, or None for all."""
@@ -88,7 +88,7 @@ class Effort:
 
 @dataclasses.dataclass(repr=False)
 class SuiteTrials:
-    """Copies for another suite or stack share the effort and the requests."""
+    """Runs one suite on one back end. Copies for another suite or stack share `effort` and `sent`."""
 
     suite: Suite
     backend: Backend
@@ -98,12 +98,12 @@ class SuiteTrials:
     leftovers: Leftovers
     first: SuiteRun | None = None
     subset: Selection = None
-    """The tests that stand for a suite which is too slow."""
+    """The tests that represent a suite that is too slow."""
     is_ordered: bool = False
     """Whether a test has failed because the others were left out."""
     before_deletion: dict[Combination, BeforeDeletion] = dataclasses.field(default_factory=dict)
     old_names: Mapping[str, str] = dataclasses.field(default_factory=dict)
-    """Selections and results use these names for the tests that were renamed."""
+    """The old names of renamed tests, by their new names. Selections and results use the old ones."""
     sent: list[Request] = dataclasses.field(default_factory=list)
 
     @property
@@ -111,7 +111,7 @@ class SuiteTrials:
         return self.first is not None and self.first.can_select and not self.is_ordered
 
     def run(self, combination: Combination, pair: Pair, only: Selection = None, *, with_logs: bool = False) -> Trial:
-        """Run all tests unless the runner can select them."""
+        """Run the tests in `only`, or all tests if the runner cannot select them."""
         if not (self.can_select and only and set(only) < self._known().keys() - {WHOLE}):
             only = None
         router = Router(combination, pair, self.before_deletion.get(combination))
@@ -147,7 +147,7 @@ class SuiteTrials:
         *,
         with_logs: bool = False,
     ) -> Trial:
-        """A selected test that fails may only need the others, so all run then. If it does, none is selected again."""
+        """Run the selected tests, and all tests if any fails. If the failure then vanishes, stop selecting tests."""
         trial = self.run(combination, pair, only, with_logs=with_logs)
         if trial.only is None or not (failed := failures_in(trial)):
             return trial

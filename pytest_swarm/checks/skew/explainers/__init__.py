@@ -1,1 +1,1 @@
-"""What the release checks contribute to a verdict. Pure."""
+"""Turns the results of the skew check into the problems and notes of a verdict, and applies accepted ones. Pure."""

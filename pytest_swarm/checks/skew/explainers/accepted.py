@@ -1,4 +1,4 @@
-"""Offers the lines that accept a problem, and states those that the settings accept. Pure."""
+"""Suggests the settings that would accept a problem, and reports the problems that are accepted. Pure."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class AcceptanceExplainer(Explainer):
 
 
 def _can_be_accepted(draft: Draft, run: ExplainedRun) -> bool:
-    """Offer no line that would leave the problem failing, by a crash or by the losses of a measured update."""
+    """Whether accepting the problem would be enough. It is not after a crash, or losses in a measured update."""
     has_crash = draft.keys - _ACCEPTABLE and draft.code != "restart"
     return not (draft.has_failed_step or has_crash or (draft.losses and run.measures_update))
 

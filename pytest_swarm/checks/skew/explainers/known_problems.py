@@ -1,6 +1,6 @@
 """Removes the accepted failures from a run's audits, and finds the entries that would accept the others. Pure.
 
-A further kind of failure needs a `AcceptedSubject`, a `_Failure` from `_failures`, and its removal in `_without`.
+A new kind of failure needs an `AcceptedSubject`, a `_Failure` from `_failures`, and its removal in `_without`.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _FAILED_REQUEST = re.compile(
 )
 _WEEKDAY_OR_MONTH = re.compile(r"Mon|Tue|Wed|Thu|Fri|Sat|Sun|Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec")
 _STABLE_LENGTH = 100
-"""Where a long line was cut depends on the length of its ids."""
+"""How much of a truncated line is compared. Where the line was cut depends on the length of its ids."""
 
 
 @dataclasses.dataclass(frozen=True, eq=False)
@@ -42,16 +42,16 @@ class _Failure:
     problem: SkewProblem
     subject: AcceptedSubject
     name: str
-    """The same in every run, except for assets."""
+    """The name that an entry matches. It is the same in every run, except for assets."""
     combinations: tuple[Combination, ...]
     source: object
-    """Its record in the audits."""
+    """The failure's record in the audits."""
     through: Sequence[_Failure] = ()
-    """The failed routes that explain it. It is accepted if all of them are."""
+    """The failed routes that explain the failure. It is accepted if all of them are."""
 
 
 def accept(audits: Audits, entries: Sequence[KnownProblem]) -> Audits:
-    """Return the audits without the failures that the entries cover, and with a record of those."""
+    """Return the audits with the failures that the entries cover moved to `acceptance`."""
     if entries and audits.statements:
         return _accept_restart(_accept_statements(audits, audits.statements, entries), entries)
     if not entries or audits.skew is None or audits.replay is None:
@@ -77,7 +77,7 @@ def accept(audits: Audits, entries: Sequence[KnownProblem]) -> Audits:
 
 
 def _accept_statements(audits: Audits, sql: StatementsAudit, entries: Sequence[KnownProblem]) -> Audits:
-    """The other entries are not reported as unused, because no request was sent."""
+    """Accept failed SQL statements. Other entries are not reported as unused, because no request was sent."""
     own = {entry.key: entry for entry in entries if entry.subject is AcceptedSubject.SQL}
     failed = sql.failures
     errors = {key: tuple(dict.fromkeys(failure.error for failure in failed if failure.entry.key == key)) for key in own}
@@ -120,7 +120,7 @@ def _entry_for(failure: _Failure) -> KnownProblem:
 
 
 def _failures(skew: SkewAudit, replay: ReplayAudit) -> list[_Failure]:
-    """The routes come first, because the others may fail through them."""
+    """Return all failures. The routes come first, because they may explain the others."""
     routes = {
         _Failure(problem, AcceptedSubject.ROUTE, f"{_route(route)} {route.status}", (route.combination,), route): route
         for problem in skew.problems
@@ -155,7 +155,7 @@ def _route(failure: RouteFailure) -> str:
 
 
 def _fails_through(test: TestFailure, route: RouteFailure, known: set[str]) -> bool:
-    """A test's requests end with its first unusual response. Unlike routes, they keep the random words of a path."""
+    """Whether the test's last request, its first unusual one, is this route's failure. Its path has random words."""
     if test.combination is not route.combination or not test.requests:
         return False
     last = _FAILED_REQUEST.fullmatch(test.requests[-1])
@@ -177,7 +177,7 @@ def _is_of_database(error: LoggedError) -> bool:
 
 
 def _is_same_error(line: str, exception: str) -> bool:
-    """A driver puts its own prefix before the database's message, and omits the position."""
+    """Whether an exception contains a logged error. A driver adds its own prefix, and omits the position."""
     message = _stable(line).removeprefix("ERROR: ").removesuffix(" at character *")
     return bool(message) and f" {message} " in f" {_stable(exception)} "
 
@@ -210,7 +210,7 @@ def _accepted(entry: KnownProblem, own: Sequence[_Failure]) -> Accepted:
 
 
 def _tests_not_run(skew: SkewAudit, covered: Sequence[_Failure]) -> tuple[str, ...]:
-    """A runner that stops at its first failure, as `pytest -x` does, would hide the later tests."""
+    """Return the tests skipped after an accepted failure, as by a runner that stops early (`pytest -x`)."""
     failed = _combinations([failure for failure in covered if failure.subject is AcceptedSubject.TEST])
     whole = {Combination.OLD, Combination.NEW}.intersection(failed)
     judged = (test for test in skew.tests if not test.not_judged)

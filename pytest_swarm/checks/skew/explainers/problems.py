@@ -35,7 +35,7 @@ def skew_drafts(audits: Audits, versions: Versions) -> Iterator[Draft]:
         draft.age = problem.version
         draft.accept = [entry.key for entry in entries_for(problem, audits.skew, replay)]
         draft.steps = set(map(step_of, problem.combinations))
-        if problem.outlasts_rollback:  # although a fresh session after the rollback may not meet it
+        if problem.outlasts_rollback:  # even if a fresh session after the rollback does not run into it
             draft.steps.add(Step.ROLLBACK)
         if problem.tests or problem.routes or problem.errors:
             _add_symptoms(draft, problem, replay, versions)
@@ -50,7 +50,7 @@ def skew_drafts(audits: Audits, versions: Versions) -> Iterator[Draft]:
 
 
 def _of_a_single_replay(replay: ReplayAudit) -> Iterator[Draft]:
-    """`watch` replays once, after the deploy, so there is no pattern of combinations."""
+    """Yield the problems of `watch`, which replays once after the deploy, and so has no pattern of combinations."""
     causes = replay.causes()
     for cause in dict.fromkeys(causes.values()):
         draft = draft_of_cause(cause)
@@ -106,7 +106,7 @@ def _add_assets(draft: Draft, replay: ReplayAudit) -> None:
 
 
 def _when(problem: SkewProblem) -> str:
-    """The first combination has the fewest new parts, and the last tells whether a rollback helps."""
+    """Describe when a problem occurs: in its first combination, which has the fewest new parts, and after rollback."""
     first, *others = problem.combinations
     has_old_workers = problem.cause == "services" and first is Combination.NEW
     parts = [first.describe("old", "new") + (" with the old workers" if has_old_workers else "")]

@@ -22,7 +22,7 @@ ONE_PAGE = "only one page was tested: add tests (--run), pages (--explore --logi
 
 
 class SkewExplainer(Explainer):
-    """The tests and the replay in the combinations of two versions."""
+    """Explains the results of the tests and the replay in the combinations of two versions."""
 
     topic = Topic.VERSIONS
     warning_kinds = (ReplayCode.NEW_TESTS_FAILED,)

@@ -82,12 +82,12 @@ def replayed(audit: StatementsAudit) -> str:
 
 
 def _without_rows(audit: StatementsAudit) -> str:
-    """The server may generate other ids than in the tests' run, and then no constraint or trigger sees the write."""
+    """Describe the writes that matched no row, and so no constraint or trigger. A replay may generate other ids."""
     return f"{audit.without_rows} of {counted(audit.judged, 'distinct statement')}, which met no row"
 
 
 def _abridged(statement: str, error: str) -> str:
-    """An object-relational mapper lists every column. Keep those that the error names."""
+    """Shorten the column lists of a long statement, as from an ORM, to the columns that the error names."""
     named = set(re.findall(r"\w+", error))
 
     def shorten(found: re.Match[str]) -> str:

@@ -23,7 +23,7 @@ from swarm_loadgen.masking import request_values
 
 _WRITE_INTERVAL_SECONDS = 10.0
 _READS_PER_WRITE = 9
-"""Writes are rare, so that they neither use up quotas nor slow down the lists."""
+"""The minimum number of reads per write, so that writes neither use up quotas nor slow down the lists."""
 _MAX_UTILISATION = 0.25
 _MIN_RATE = 2.0
 _PLACEHOLDER = "{id}"
@@ -72,7 +72,7 @@ def verified(replayer: Replayer, captured: Sequence[Attempt], old: Send) -> list
 def with_routes(
     workload: LoadSettings, attempts: Sequence[Attempt], rate: float | None, secrets: Sequence[str] = ()
 ) -> LoadSettings:
-    """Return the workload with these routes, masking `secrets`. Without a `rate`, slow routes lower its own."""
+    """Return the workload with these routes, masking `secrets`. Without a `rate`, slow routes lower the default."""
     workload = dataclasses.replace(workload, masked=tuple(secrets), on_overload="stop" if rate else "lower")
     reads = [attempt for attempt in attempts if not attempt.step.is_write]
     if not reads or workload.rate is None:

@@ -15,7 +15,7 @@ from swarm_loadgen.masking import Mask
 
 
 def served(assets: Iterable[Request], old: Send) -> list[Request]:
-    """The control: return the assets that a task of the old version serves again."""
+    """Return the assets that a task of the old version serves again. They are the control."""
     return [asset for asset in in_time(assets) if _serves(old(asset))]
 
 
@@ -32,6 +32,6 @@ def missing(assets: Iterable[Request], new: Send, old: Send | None, mask: Mask) 
 
 
 def _serves(response: Response) -> bool:
-    """A single-page application returns its page, with status 200, for any unknown path."""
+    """Whether the response serves an asset. A single-page application returns 200 and its page for unknown paths."""
     is_moved = is_asset(Request("GET", response.header("location")), Response(0))
     return is_code(response) or is_moved or response.status == HTTPStatus.NOT_MODIFIED

@@ -21,23 +21,23 @@ ANYWHERE = ""
 WHOLE_FIELD = "="
 IDEMPOTENCY = "#"
 MARKER = re.compile(r"zqx[a-z]{6}")
-"""Only lowercase letters, so that a marker is valid in names, slugs, e-mail addresses and URLs."""
+"""Matches a marker. It has only lowercase letters, to be valid in names, slugs, e-mail addresses and URLs."""
 UUID = re.compile(r"(?i:[0-9a-f]{8}(?:-?[0-9a-f]{4}){3}-?[0-9a-f]{12})|0[0-9A-HJKMNP-TV-Z]{25}")
 """A UUID or a ULID."""
 IDEMPOTENCY_NAME = re.compile(r"idempoten|-request-?id$", re.IGNORECASE)
 _ARGUMENT = re.compile(r"params|input|json|\d+")
-"""What holds the unnamed argument of a remote procedure."""
+"""The names of the fields that hold the unnamed argument of a remote procedure."""
 
 
 class Key(NamedTuple):
-    """The resource is ANYWHERE or WHOLE_FIELD for recorded values that are not short ids."""
+    """Identifies a recorded value. `resource` is ANYWHERE or WHOLE_FIELD unless the value is a short id."""
 
     resource: str
     recorded: str
 
 
 def key_of_name(value: str) -> Key:
-    """Return the key of a value that the client made up."""
+    """Return the key of a value that the client generated."""
     return Key(ANYWHERE if UUID.fullmatch(value) else WHOLE_FIELD, value)
 
 
@@ -56,9 +56,9 @@ class Bindings:
         """The replacements of each changed value that may occur anywhere, in all its encodings."""
         self._missing: set[Key] = set()
         self._kept: dict[str, str] = {}
-        """Cookies of this replay, by the recorded values that steps which were left out had replaced them with."""
+        """The cookies that this replay keeps, by the recorded values with which skipped steps had replaced them."""
         self._renewed: dict[str, str] = {}
-        """The recorded values of the names that this replay made up."""
+        """The recorded values of the names that this replay generated."""
         self._renamed: dict[str, str] = {}
         """The session cookies that this replay received instead of a recorded one, by its name and value."""
 
@@ -69,16 +69,16 @@ class Bindings:
             self._encoded[key.recorded] = dict(_encodings(key.recorded, value)) if key.recorded != value else {}
 
     def renew(self, key: Key, value: str) -> None:
-        """Bind a value that the replay has made up."""
+        """Bind a value that the replay has generated."""
         self.bind(key, value)
         self._renewed[value] = key.recorded
 
     def restore(self, text: str) -> str:
-        """Put the recorded names in place of those that the replay has made up."""
+        """Replace the names that the replay has generated with the recorded ones."""
         return _substitution([self._renewed], text)(text)
 
     def own_ids(self, keys: Iterable[Key]) -> set[str]:
-        """Return the values of those keys that differ from the recording."""
+        """Return the values of these keys that differ from the recording."""
         return {value for key in keys if (value := self._values.get(key, key.recorded)) != key.recorded}
 
     def learn(self, recorded: Sequence[Issued], replayed: Sequence[Issued]) -> None:
@@ -107,7 +107,7 @@ class Bindings:
                 self.bind(key_of(token), _take(values))
 
     def keep_cookies(self, request: Request, recorded: Iterable[Issued]) -> None:
-        """Note that a step did not renew its cookies. Those that are specific to this replay keep their values."""
+        """Note that a step did not renew its cookies. Cookies that are specific to this replay keep their values."""
         cookies = parse_cookies(request.header("cookie"))
         sent: dict[tuple[str, ...], str] = {("cookie", name): value.strip('"') for name, value in cookies.items()}
         for issued in recorded:
@@ -164,12 +164,12 @@ def _session_cookies(issued: Iterable[Issued]) -> dict[str, str]:
 
 
 def _take(values: list[str]) -> str:
-    """A page may have fewer forms than before, and then the last token serves for the rest."""
+    """Take the next value, but keep the last: a page may have fewer forms than before, and so fewer tokens."""
     return values.pop(0) if len(values) > 1 else values[0]
 
 
 def _substitution(replacements: Iterable[Mapping[str, str]], used: str) -> Callable[[str], str]:
-    """Return a function that applies those replacements whose values occur in `used`."""
+    """Return a function that applies the replacements whose values occur in `used`."""
     pairs = {old: new for replacement in replacements for old, new in replacement.items() if old in used}
     if not pairs:
         return str
@@ -178,7 +178,7 @@ def _substitution(replacements: Iterable[Mapping[str, str]], used: str) -> Calla
 
 
 def _encodings(old: str, new: str) -> Iterator[tuple[str, str]]:
-    """Clients encode a value for a URL or a form, and decode a cookie for a header."""
+    """Yield the replacement in each encoding: clients encode a value for a URL or form, and decode a cookie."""
     if not (old + new).isascii() or not new.isprintable():
         return
     yield quote(old, safe=""), quote(new, safe="")
@@ -201,7 +201,7 @@ class _Subjects(NamedTuple):
 
 
 def _subjects_of(request: Request) -> _Subjects:
-    """These are in the path, or in the name of a procedure and the fields of GraphQL that take arguments."""
+    """Return the resources named in the path, in a procedure's name, or by GraphQL fields that take arguments."""
     procedure = procedure_of(request)
     names = request.path.split("/")
     if procedure:
@@ -225,7 +225,7 @@ def _keys_of(field: Field, subjects: _Subjects) -> Iterator[Key]:
 
 
 def keys_in(request: Request, keys: Iterable[Key]) -> Iterator[Key]:
-    """Yield those keys whose values the request uses."""
+    """Yield the keys whose values the request uses."""
     subjects = _subjects_of(request)
     candidates = {key for field in fields_of(request) for key in _keys_of(field, subjects)}
     text = _text_of(request)

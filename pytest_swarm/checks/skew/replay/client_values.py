@@ -1,4 +1,4 @@
-"""Finds the values that the client made up, such as a UUID or a new user's name, which a replay renews. Pure."""
+"""Finds the values that the client generated, such as a UUID or a new user's name, which a replay renews. Pure."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def names_in(step: ReplayStep) -> Iterator[str]:
 
 
 def made_up(steps: Sequence[ReplayStep]) -> dict[ReplayStep, list[Field]]:
-    """Return the values that an accepted write was the first to know, and that seem to name what it created."""
+    """Return the values that first appear in an accepted write, and that seem to name what it created."""
     found: dict[ReplayStep, list[Field]] = {}
     earlier: list[str] = []
     for step in steps:
@@ -48,7 +48,7 @@ def made_up(steps: Sequence[ReplayStep]) -> dict[ReplayStep, list[Field]]:
 
 
 def is_reference(field: Field) -> bool:
-    """Whether a value, such as that of `project_id`, is likely to name a row that exists."""
+    """Whether a field, such as `project_id`, is likely to name an existing row."""
     return field.is_in_path or not re.fullmatch(
         r"(?i)(?:client_?)?(?:uu|gu)?id|(?:user_?)?name|title|e-?mail", field.name
     )
@@ -73,7 +73,7 @@ def _may_be_made_up(field: Field, *, creates: bool) -> bool:
 
 
 def _creates(step: ReplayStep) -> bool:
-    """An update must keep its names: they may be those of the account that the tests log in with."""
+    """Whether a write creates something. An update must keep its names, which may identify the tests' account."""
     request = step.request
     operation = words(request.path, request.operation)
     if _SIGN_UP.search(operation):

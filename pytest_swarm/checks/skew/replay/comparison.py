@@ -29,7 +29,7 @@ _MISSING_FIELD = re.compile(
 _NOT_UNDERSTOOD = (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED, HTTPStatus.UNSUPPORTED_MEDIA_TYPE)
 _INVALID = (HTTPStatus.OK, HTTPStatus.BAD_REQUEST, HTTPStatus.UNPROCESSABLE_ENTITY)
 _REPORTED_CHANGES = (DifferenceCode.STATUS_OR_TYPE, DifferenceCode.MISSING_KEYS, DifferenceCode.VALUE_TYPE)
-"""Other differences, such as the title or the size, depend on the data that earlier replays wrote."""
+"""The differences that are reported. Others, such as the title or the size, depend on what earlier replays wrote."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -123,7 +123,7 @@ def without_reference(
     if is_refused and not has_own_session and has_credentials(step.request):
         skipped = failed.adding(Outcome.SKIPPED, ": the recorded credentials may have expired")
         return dataclasses.replace(skipped, is_signed_out=True, is_unproven=True)
-    # A quota can be worded in any way, so a write fails only if the response shows another cause.
+    # A quota error can have any text, so a write fails only if the response shows another cause.
     has_cause = failed.is_signed_out or failed.is_error_page or (status in _INVALID and _MISSING_FIELD.search(body))
     if step.is_write and not step.is_login and not has_cause:
         skipped = failed.adding(Outcome.SKIPPED, ": earlier writes may have used up a quota")

@@ -17,7 +17,7 @@ from pytest_swarm.checks.skew.replay.steps import ReplayStep, with_dependencies
 from pytest_swarm.checks.skew.replay.values import Ownership, values_of
 
 MAX_STEP_SECONDS = 10.0
-"""A slower step would be waited for in every pass."""
+"""The latency above which a step is excluded, because every pass would wait for it."""
 _MAX_ROUNDS = 3
 
 
@@ -87,7 +87,7 @@ def around_writes(steps: Sequence[ReplayStep]) -> list[ReplayStep]:
 
 
 def _renew(replayer: Replayer, attempts: list[Attempt], routing: ReplayRouting) -> list[Attempt]:
-    """Renew what the client made up, so that each pass creates its own rows, unless a step then stops repeating."""
+    """Renew client-generated values, so that each pass creates its own rows, unless a step then stops repeating."""
     steps = [attempt.step for attempt in attempts]
     previous = replayer.strategy
     repeating = {attempt.step for attempt in attempts if _repeats(attempt)}
@@ -110,7 +110,7 @@ def _renew(replayer: Replayer, attempts: list[Attempt], routing: ReplayRouting) 
 def _without_culprits(
     candidates: Mapping[ReplayStep, list[Field]], broken: Sequence[Attempt]
 ) -> dict[ReplayStep, list[Field]]:
-    """Drop the values that name rows which exist: those in the steps that were sent and no longer repeat."""
+    """Drop the values that name existing rows. They are found in the steps that were sent and no longer repeat."""
     keys = {key_of_name(field.value) for fields in candidates.values() for field in fields}
     culprits: set[str] = set()
     for step in (attempt.step for attempt in broken if attempt.response.status):
@@ -119,7 +119,7 @@ def _without_culprits(
         else:
             culprits.update(value for _, value in keys_in(step.request, keys))
         if step.is_login:
-            break  # later steps may only lack its session
+            break  # later steps may have failed only because they had no session
     kept = {step: [field for field in fields if field.value not in culprits] for step, fields in candidates.items()}
     return {step: fields for step, fields in kept.items() if fields}
 
@@ -129,7 +129,7 @@ def _count_good(attempts: Sequence[Attempt]) -> int:
 
 
 def _repeats(attempt: Attempt) -> bool:
-    """A page that now redirects has lost its session, and must not become the baseline."""
+    """Whether a step succeeded with its recorded status class. A page that now redirects has lost its session."""
     now = attempt.response.status
     recorded = attempt.step.response.status
     return attempt.is_good and now // 100 == recorded // 100 and now < HTTPStatus.INTERNAL_SERVER_ERROR
@@ -142,7 +142,7 @@ def _why_excluded(attempt: Attempt) -> ReplayResult:
 
 
 def _with_unique_values(strategy: Strategy, attempts: Sequence[Attempt]) -> Strategy:
-    """A rejected write may repeat a name that must be unique."""
+    """Return a strategy that renews the names in rejected writes, because they may have to be unique."""
     unique: dict[ReplayStep, Sequence[str]] = {}
     claimed: set[str] = set()
     for attempt in attempts:
@@ -156,7 +156,10 @@ def _with_unique_values(strategy: Strategy, attempts: Sequence[Attempt]) -> Stra
 
 
 def _with_recorded_session(strategy: Strategy, attempts: Sequence[Attempt]) -> Strategy:
-    """A login may not repeat, or a token may reach the client in a way that is not recognised."""
+    """Return a strategy that keeps the recorded session if a step was refused.
+
+    A login may not repeat, or a token may reach the client in a way that is not recognised.
+    """
     failed = [attempt for attempt in attempts if not _repeats(attempt)]
     is_refused = any(attempt.is_refused for attempt in failed)
     needing = frozenset(attempt.step for attempt in failed)

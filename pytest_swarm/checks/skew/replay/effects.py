@@ -25,7 +25,7 @@ _EMPTY_FORM = re.compile(r"\b(?:create|new|add|register|sign-?up)\b")
 def judge_redirect(
     step: ReplayStep, request: Request, response: Response, pages: Sequence[str], mask: Mask, *, is_control: bool
 ) -> ReplayResult | None:
-    """Judge a write that now redirects to its form, as Laravel rejects one. `pages` are those read before it."""
+    """Judge a write that now redirects to its form, as Laravel does on rejection. `pages` were read before it."""
     now = response.redirect
     before = step.response.redirect
     if not now or not before:
@@ -47,7 +47,7 @@ def judge_redirect(
 def judge_effect(
     step: ReplayStep, request: Request, response: Response, mask: Mask, *, is_control: bool
 ) -> ReplayResult | None:
-    """Judge a write whose response lacks the signs of what it stored in the recording."""
+    """Judge a write whose response no longer shows that it stored something, as it did in the recording."""
     lost = _lost_sign(step, request, response, mask)
     # Another version may return 200 for what it has created.
     if not lost and is_control and step.response.status == HTTPStatus.CREATED != response.status:

@@ -22,7 +22,7 @@ _MAX_DEPTH = 20
 
 class Field(NamedTuple):
     name: str
-    """For a path segment, the segment before it."""
+    """The field's name. A path segment is named after the segment before it."""
     value: str
     is_in_path: bool = False
 
@@ -81,7 +81,7 @@ def _form(form: str, rewrite: Rewrite) -> str:
 
 
 def _text(name: str, value: str, rewrite: Rewrite) -> str:
-    """A value may be a document itself, as tRPC's `input` and GraphQL's `variables` and `query` are."""
+    """Rewrite a value that may itself be a document, as tRPC's `input` and GraphQL's `variables` and `query` are."""
     if value.startswith(("{", "[")) and (document := parse_json(value)) is not None:
         changed = _json(document, name, rewrite, _MAX_DEPTH)
         return value if changed == document else json.dumps(changed, separators=(",", ":"))

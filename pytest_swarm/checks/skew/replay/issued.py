@@ -15,7 +15,7 @@ from swarm_loadgen.ids import is_id
 from swarm_loadgen.markup import Tag, tags_of
 
 MIN_DISTINCT_LENGTH = 8
-"""A value of this length is recognised anywhere. A shorter one, such as the id 7, needs the name of its resource."""
+"""The length from which a value is recognised anywhere. A shorter one, such as the id 7, needs its resource's name."""
 _MAX_VALUES = 1000  # a list may have a form, with its own token, in each row
 _MAX_DEPTH = 6
 _TOKEN_NAME = re.compile(
@@ -32,7 +32,7 @@ _SCRIPT_TOKEN = re.compile(r"""([cx]srf[\w-]{0,20}|token)["']?\s*[:=]\s*["']([^"
 
 
 class Issued(NamedTuple):
-    """`place` identifies the same value in another response to the same step."""
+    """A value that a response issues. `place` identifies the same value in another response to the same step."""
 
     place: tuple[str, ...]
     value: str
@@ -43,7 +43,7 @@ class Issued(NamedTuple):
 
 
 def issued_by(request: Request, response: Response) -> list[Issued]:
-    """Return the issued values. Only a write issues ids: those in a list depend on the data of the moment."""
+    """Return the issued values. Only a write issues ids, because the ids in a list depend on the current data."""
     found = [*_in_headers(request, response)]
     if (document := response.document) is not None:
         procedure = procedure_of(request)
@@ -109,7 +109,7 @@ def _in_location(location: str, request: Request) -> Iterator[Issued]:
 
 
 def _in_json(value: Any, place: tuple[str, ...], resource: str, *, is_call: bool) -> Iterator[Issued]:
-    """`resource` is empty if only tokens count."""
+    """Yield the tokens and ids in a JSON value, or only the tokens if `resource` is empty."""
     name = place[-1] if place else ""
     if isinstance(value, dict) and len(place) < _MAX_DEPTH:
         for key, member in value.items():

@@ -34,7 +34,7 @@ class Case:
     place: str = ""
     """Where in its code the test failed. Two runs that fail at the same statement have the same place."""
     selectors: tuple[str, ...] = ()
-    """What makes its runner select it; nothing if that is not possible."""
+    """The selectors with which the runner can run only this test; empty if it cannot."""
 
 
 def reported(records: Iterable[bytes], documents: Iterable[tuple[float, bytes]]) -> list[Case]:
@@ -53,7 +53,7 @@ def reported(records: Iterable[bytes], documents: Iterable[tuple[float, bytes]])
     others: list[Case] = []
     next_started = math.inf
     for written, document in sorted(documents, reverse=True):
-        # Some runners write all files at the end. A file's tests may then have run before those of the next.
+        # Some runners write all files at the end. A file's tests may then have run before the next file's.
         delay = max(0.0, written - next_started)
         others[:0] = cases = [
             dataclasses.replace(case, started=case.started - delay) if case.is_estimated else case
@@ -99,7 +99,7 @@ def combined(cases: Iterable[Case], base_url: str) -> list[Case]:
 
 
 def _times(elements: list[ElementTree.Element], written: float) -> Iterator[tuple[float, float, bool]]:
-    """Most runners report only durations, so the times are estimated from the end."""
+    """Yield each test's start and end, and whether they are estimated: most runners report only durations."""
     durations = [_number(element.get("time")) for element in elements]
     started = written - sum(durations)
     for element, seconds in zip(elements, durations, strict=True):
@@ -110,7 +110,7 @@ def _times(elements: list[ElementTree.Element], written: float) -> Iterator[tupl
 
 
 def _timestamp(text: str) -> float:
-    """Return 0 without a time zone or fractions of a second."""
+    """Parse an ISO timestamp as a Unix time. Return 0 if it has no time zone or no fractions of a second."""
     with contextlib.suppress(ValueError):
         if "." in text and (moment := datetime.fromisoformat(text)).tzinfo:
             return moment.timestamp()

@@ -22,7 +22,7 @@ def notice(code: ReplayCode, **params: str | int) -> Notice:
 
 class Matrix:
     def __init__(self, control: ReplayControl, mask: Mask, *, is_disposable: bool = False) -> None:
-        """What is typed into a real site may be personal data. In a disposable stack, only secrets are masked."""
+        # What is typed into a real site may be personal data. In a disposable stack, only secrets are masked.
         self._is_disposable = is_disposable
         self._control = control
         self._mask = mask
@@ -30,14 +30,14 @@ class Matrix:
         self._changes: dict[Name, str] = {}
         self._skips: dict[Name, str] = {}
         self._sent: set[str] = set()
-        """What is masked of all requests so far. What one version wrote may appear in an error of the other."""
+        """The values to mask from all requests so far. What one version wrote may appear in the other's errors."""
         self.remember(control.attempts)
         self._signed_out: set[Name] = set()
         self._unproven: set[Name] = set()
         self.combinations: list[Combination] = []
 
     def add(self, combination: Combination, attempts: Sequence[Attempt], names: Mapping[Send, str]) -> None:
-        """Add one pass. `names` are those of the versions."""
+        """Add one pass. `names` has the name of each version."""
         self.combinations.append(combination)
         self.remember(attempts)
         for attempt in attempts:
@@ -75,7 +75,7 @@ class Matrix:
         return [ExcludedRoute(method=method, route=route, reason=why) for (method, route), why in reasons.items()]
 
     def notices(self) -> Iterator[Notice]:
-        """Yield why the matrix proves nothing, however green it is."""
+        """Yield the reasons why the matrix proves nothing, even if no cell has failed."""
         if not self.combinations:
             yield notice(ReplayCode.NOT_REPLAYED)
         for combination in self.combinations:
@@ -95,7 +95,7 @@ class Matrix:
         self.masked = Mask.of(self._sent.difference(*{attempt.step.public for attempt in attempts}))
 
     def redact(self, text: str) -> str:
-        """Mask what is remembered of the requests, and the recording's secrets."""
+        """Mask the remembered values of the requests, and the recording's secrets."""
         return self._mask(self.masked(text))
 
 

@@ -26,7 +26,7 @@ class _Form(NamedTuple):
 
 
 class Forms:
-    """Knows the page on which the recording saw the form of each write."""
+    """Maps each recorded write to the page that had its form."""
 
     def __init__(self, steps: Sequence[ReplayStep]) -> None:
         self._forms: dict[ReplayStep, _Form] = {}

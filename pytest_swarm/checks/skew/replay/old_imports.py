@@ -1,6 +1,6 @@
 """The `sitecustomize` of the old version's tests: what is installed from the working tree is imported from the export.
 
-It runs in the tests' own interpreter, which may be older than ours, and may lack this package.
+It runs in the tests' own interpreter, which may be older than ours, and may not have this package.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ EXPORT = "SWARM_ROLLOUT_EXPORT"
 
 
 def _exported(path: str) -> str:
-    """Return the counterpart of a path or a module. What the ref lacks or links to is part of the environment."""
+    """Return the exported counterpart of a path or module, or the path itself if the export has none or links to it."""
     with contextlib.suppress(ValueError, KeyError, OSError):
         real = Path(path).resolve()
         own = Path(os.environ[EXPORT], real.relative_to(os.environ[WORKING_TREE]))

@@ -20,7 +20,7 @@ _INTEGRITY = re.compile(r"""(?<=\s)(?=integrity=["']?sha\d)""")
 
 @dataclasses.dataclass(frozen=True)
 class Origins:
-    """`proxy` and `public` are origins such as `https://shop.example`. `headers` are added to every request."""
+    """Rewrites messages between `proxy` and `public`, such as `https://shop.example`. Each request gets `headers`."""
 
     proxy: str
     public: str
@@ -29,7 +29,7 @@ class Origins:
     """Further addresses of the proxy, such as `localhost:8000` or `web`."""
 
     def seen_by(self, request: Request) -> Origins:
-        """A client keeps the address that it has used, because its cookies belong to that one."""
+        """Return the origins for the address that the client used, because its cookies belong to that address."""
         host = request.header("host").lower()
         # Any name may resolve to the loopback address, but only known ones get the added headers.
         is_alias = ":" in host and not self.headers and f"localhost:{host.rpartition(':')[2]}" in self.hosts
@@ -72,7 +72,7 @@ class Origins:
         return *((name, _replace(value, self.public, self.proxy)) for name, value in others), *cookies
 
     def outbound_body(self, body: bytes, media_type: str) -> bytes:
-        """A script may have the origin built in. It then no longer matches its checksum, so pages lose those."""
+        """Rewrite the origin in a body. Pages lose `integrity` attributes, which a rewritten script would fail."""
         if not _LINKING_TYPE.search(media_type):
             return body
         text = _replace(body.decode("latin-1"), self.public, self.proxy)
@@ -109,7 +109,7 @@ def _cookies(value: str) -> Iterator[str]:
 
 
 def _merged_cookies(given: Headers, sent: Headers) -> str:
-    """The client's own cookie wins over an alias and a given one of the same name: the site may have renewed it."""
+    """Merge cookies. The client's own overrides an alias or a given one, because the site may have renewed it."""
     own, others = (
         re.findall(r"[^;\s][^;]*", ";".join(value for name, value in headers if name.lower() == "cookie"))
         for headers in (sent, given)

@@ -9,7 +9,7 @@ const latest = new Map(); // the result for each worker
 const keyOf = (title) => title.trim().replace(/127\.0\.0\.1:\d+/g, "127.0.0.1");
 const titleOf = (test) => keyOf(test._grepTitleWithTags ? test._grepTitleWithTags() : "");
 
-// A serial test needs those before it.
+// A serial test needs the tests before it.
 function withPredecessors(test) {
   let tests = [test];
   for (let suite = test.parent; suite; suite = suite.parent) {

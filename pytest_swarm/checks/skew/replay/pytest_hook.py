@@ -1,9 +1,9 @@
 """A plugin for the team's pytest, which selects tests and records their results: see `runner_hooks.py`.
 
-It runs in the tests' own interpreter, which may be older than ours, and may lack this package.
+It runs in the tests' own interpreter, which may be older than ours, and may not have this package.
 """
 
-# No `from __future__ import annotations`, which Python 3.6 lacks.
+# No `from __future__ import annotations`, which Python 3.6 does not support.
 import json
 import os
 import re
@@ -23,7 +23,7 @@ _hook = pluggy.HookimplMarker("pytest")
 
 @_hook(tryfirst=True)
 def pytest_cmdline_main(config: Any) -> None:
-    """The tests' own --base-url may name a real site. This precedes every `pytest_configure` that reads it."""
+    """Replace the tests' --base-url, which may name a real site, before any `pytest_configure` reads it."""
     own = getattr(config.option, "base_url", None)
     ours = os.environ.get(BASE_URL)
     if not isinstance(own, str) or not ours:
@@ -71,7 +71,7 @@ class _Results:
 
     @_hook(hookwrapper=True)
     def pytest_runtest_makereport(self, call: Any) -> Any:
-        """The attributes of a report reach the controller of pytest-xdist."""
+        """Add the times and the trace to the report, whose attributes reach the controller of pytest-xdist."""
         report = (yield).get_result()
         report.swarm_times = [call.start, call.stop]
         frames = traceback.walk_tb(call.excinfo.tb if call.excinfo else None)

@@ -48,17 +48,17 @@ class NoRequest(NothingRecorded):
 
 @dataclasses.dataclass(frozen=True)
 class Sources:
-    """What visits the old version. Several sources add up to one recording."""
+    """The sources of requests to the old version. Several sources add up to one recording."""
 
     command: str = dataclasses.field(default="", repr=False)
     explore_seconds: float = 0.0
-    """0 for no exploration."""
+    """The time limit of the exploration; 0 for no exploration."""
     login: explorer.Login | None = None
     paths: tuple[str, ...] = dataclasses.field(default=(), repr=False)
     start: str = dataclasses.field(default="/", repr=False)
     scope: explorer.Scope = explorer.Scope()
     old_folder: Path | None = None
-    """Where the old version's tests are, if the current folder has those of the new one."""
+    """Where the old version's tests are, if the current folder has the new version's."""
     has_visits: bool = False
     """Whether the user has named any of the `paths`."""
     on_request: Callable[[], None] | None = None
@@ -76,7 +76,7 @@ class Recorder:
         """What was not recorded, in the order of occurrence."""
         self.scope = scope
         self.gate: Gate | None = None
-        """Set while the explorer runs."""
+        """The explorer's gate, which is set once the explorer starts."""
         self.is_explicit = False
         """Whether the user has named the current request, which then is a route whatever its type."""
         self.on_request: Callable[[], None] | None = None

@@ -24,7 +24,7 @@ from swarm_loadgen.markup import tags_of
 _MAX_HOPS = 3
 _PERMANENT = (HTTPStatus.MOVED_PERMANENTLY, HTTPStatus.PERMANENT_REDIRECT)
 _WORD = re.compile(r"\b[^\W\d_]{2,}\b")
-"""Skips the numbers and tokens that differ between two responses."""
+"""Matches a word, but not the numbers and tokens that differ between two responses."""
 
 Fetch = Callable[[Request], tuple[Response, ReplayResult]]
 """Sends a request, and judges the response as if it were the page's."""
@@ -38,7 +38,7 @@ class Pages:
         self._origin = origin
         self._scope = scope
         self._moved: dict[str, str] = {}
-        """The first page that moved to each new place. A second one has not moved, but is gone."""
+        """The first page that moved to each new place. A second page that leads there has not moved, but is gone."""
 
     def follow(
         self, step: ReplayStep, request: Request, response: Response, fetch: Fetch, *, status_only: bool
@@ -93,7 +93,7 @@ class Pages:
         return (url.removeprefix(self._origin) or "/") if f"{url}/".startswith(f"{self._origin}/") else url
 
     def _shows(self, place: str, response: Response) -> bool:
-        """Whether the response has most of the words that told this page from the others. The root need not differ."""
+        """Whether the response has most of the words that are unique to this page. The root needs no unique ones."""
         words = self._words.get(place, set())
         own = words.difference(*(words for other, words in self._words.items() if other != place))
         own = own if own or place else words

@@ -37,10 +37,10 @@ from swarm_loadgen.record import ClientRecord
 from swarm_loadgen.server_text import safe_location
 
 MAX_PASS_SECONDS = 120.0
-"""The remaining steps of a slower pass are skipped."""
+"""The time limit of one pass. Any remaining steps are skipped."""
 _VALUE_CONFIRMATIONS = 2
 _REFUSALS = (HTTPStatus.FOUND, HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN, HTTPStatus.UNPROCESSABLE_ENTITY)
-"""How frameworks reject a stale session or CSRF token."""
+"""The statuses with which frameworks reject a stale session or CSRF token."""
 
 T = TypeVar("T")
 Send = Callable[[Request], Response]
@@ -54,7 +54,7 @@ class ReplayRouting:
     reads: Send
     other: Mapping[Send, Send] = dataclasses.field(default_factory=dict)
     alternates: bool = False
-    """Whether the two take turns instead, beginning with `writes`."""
+    """Whether the two versions take turns instead, beginning with `writes`."""
 
     def choose(self, step: ReplayStep, position: int) -> Send:
         is_first = position % 2 == 0 if self.alternates else step.is_write
@@ -66,7 +66,7 @@ class Strategy:
     """How a replay departs from the recording. The control finds the strategy under which most steps repeat."""
 
     keeps_session: bool = False
-    """Whether the recorded cookies and tokens are sent, instead of those that the replay's own login receives."""
+    """Whether to send the recorded cookies and tokens, instead of the ones from the replay's own login."""
     unique: Mapping[ReplayStep, Sequence[str]] = dataclasses.field(default_factory=dict, repr=False)
     """The values that a step must not send twice, such as the name of a user that it creates."""
     needs_session: frozenset[ReplayStep] = dataclasses.field(default=frozenset(), repr=False)
@@ -94,7 +94,7 @@ class Attempt:
 
 
 class Replayer:
-    """`expected` has the responses of each step on the old version, beginning with the recorded one."""
+    """Replays and judges steps. `expected` has each step's responses on the old version, the recorded one first."""
 
     def __init__(
         self, steps: Sequence[ReplayStep], mask: Mask, origin: str = "http://localhost", scope: Scope = Scope()
@@ -127,7 +127,7 @@ class Replayer:
         attempts = self._pass(steps, routing, keeps_session=self.strategy.keeps_session)
         if not (self.stable and self.strategy.keeps_session):
             return attempts
-        # A login, such as the replay's own, may have ended the recorded session. That is no fault of a version.
+        # A login, such as the replay's own, may have ended the recorded session. Neither version is at fault.
         after_login = itertools.dropwhile(lambda attempt: not (attempt.step.is_login and attempt.is_good), attempts)
         if not any(attempt.is_refused and not attempt.is_good for attempt in after_login):
             return attempts
@@ -204,7 +204,7 @@ class Replayer:
     def _at_new_address(
         self, attempt: Attempt, earlier: Mapping[ReplayStep, Attempt], routing: ReplayRouting
     ) -> Attempt | None:
-        """Return the failure of a page at the address that one version now gives it, when the other is sent there."""
+        """Request a page from one version at the new address that the other gives it. Return any failure."""
         step = attempt.step
         if routing.writes == routing.reads or not attempt.is_good or attempt.request.method != "GET":
             return None
@@ -290,7 +290,7 @@ class Replayer:
             bindings.lose([*ids, *self._names_of(step)])
 
     def _names_of(self, step: ReplayStep) -> list[Key]:
-        """Return what a step makes up anew whenever it is sent."""
+        """Return the keys of the values that are generated anew whenever the step is sent."""
         markers = [Key(ANYWHERE, marker) for marker in step.markers]
         return [*markers, *map(key_of_name, self.strategy.unique.get(step, ()))]
 

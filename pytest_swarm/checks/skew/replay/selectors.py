@@ -14,9 +14,9 @@ _NAME = re.compile(
     r"\w*action|act|do|op|cmd|task|method|mode?|module|controller|option|page|view|tab|section|r|(?:rest_)?route",
     re.IGNORECASE | re.ASCII,
 )
-"""A search word or a password can look like a selector, so only the name of the parameter tells them apart."""
+"""The names of selectors in a query. Only the name tells a selector from a search word or a password."""
 _BODY_NAME = re.compile(r"_?action|_method|op|cmd|intent")
-"""Fewer than in a query: a body also holds the data, such as the `method` of a payment."""
+"""The names of selectors in a body. They are fewer, because a body also has data, such as a payment's `method`."""
 _VALUE = re.compile(r"[\w./:-]{1,60}", re.ASCII)
 
 

@@ -20,7 +20,7 @@ class ResponseStatus(NamedTuple):
 
     @classmethod
     def of(cls, response: Response) -> ResponseStatus:
-        """A redirect that a page's script follows, such as that of htmx, counts as 302."""
+        """Return a response's status. A redirect that a page's script follows, as with htmx, counts as 302."""
         return cls(patterns.as_redirect(response.status, response.header)[0], is_login(response.redirect))
 
     @property
@@ -36,7 +36,7 @@ class ResponseStatus(NamedTuple):
         return self.leads_to_login or self.code in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
 
     def fails_after(self, before: ResponseStatus, *, is_form: bool = False) -> bool:
-        """A form redirects when it is accepted, and is shown again when it is not."""
+        """Whether this status is a failure, given the earlier one. A form that returns 200, not a redirect, failed."""
         if is_form and self.code == HTTPStatus.OK and before.code in (HTTPStatus.FOUND, HTTPStatus.SEE_OTHER):
             return True
         return before.is_good and not self.is_good

@@ -1,4 +1,4 @@
-"""Turns recorded exchanges into the steps of a replay: a few for each route, and those they depend on. Pure."""
+"""Turns recorded exchanges into the steps of a replay: a few for each route, and their dependencies. Pure."""
 
 from __future__ import annotations
 
@@ -22,16 +22,16 @@ from swarm_loadgen.placeholders import location_without_secrets
 MAX_ROUTES = 300
 _STEPS_PER_ROUTE = 1.3
 _MIN_STEPS = 120
-"""A recording of up to this many steps is replayed whole."""
+"""The number of steps up to which a recording is replayed in full."""
 _MAX_ROUTE_LENGTH = 120
 _MIN_SECRET_LENGTH = 12  # a shorter value, such as the password "admin", may be an ordinary part of a path
 ASSET_TYPE = re.compile(r"image/|font/|audio/|video/|text/css|text/event-stream|.*(?:javascript|wasm|font|manifest)")
 _ASSET_PATH = re.compile(r"\.(?:m?js|css|map|ico|png|jpe?g|gif|svg|webp|woff2?|ttf|eot|webmanifest)$", re.IGNORECASE)
 _HASH = re.compile(r"[0-9a-f]{32,}")
-"""Names a persisted query."""
+"""The hash that names a persisted query."""
 _PASSWORD_FIELD = re.compile(r"pass(?:w|phrase|code|$)|pwd", re.IGNORECASE)
 _ANONYMOUS_HEADER = re.compile(r"cookie|[cx]srf|nonce|idempotency|^sec-", re.IGNORECASE)
-"""Visitors send these secrets before they log in, too."""
+"""The secret headers that visitors also send before they log in."""
 
 Exchange = tuple[Request, Response]
 
@@ -48,7 +48,7 @@ class ReplayStep:
     public: frozenset[str] = frozenset()
     """The values that the recording only sent back to the site, which need no masking."""
     idempotency_keys: tuple[str, ...] = ()
-    """Those that this write is the first to send."""
+    """The idempotency keys that this write is the first to send."""
 
     @property
     def name(self) -> tuple[str, str]:
@@ -75,7 +75,7 @@ class ReplayStep:
 
 
 def is_asset(request: Request, response: Response) -> bool:
-    """Whether the exchange is a script, style or image. Those are no steps: see `asset_check.py`."""
+    """Whether the exchange is a script, style or image. Assets are not steps: see `asset_check.py`."""
     has_type = response.status // 100 == 2 and response.media_type not in ("", "application/octet-stream")
     is_file = ASSET_TYPE.match(response.media_type) or (not has_type and _ASSET_PATH.search(request.path))
     return request.method in ("GET", "HEAD") and bool(is_file)
@@ -113,7 +113,7 @@ def secrets_of(*requests: Request) -> set[str]:
 
 
 def mask_of(known: Iterable[str], requests: Iterable[Request]) -> Mask:
-    """A mask holds only its first values, so pass the most important requests first."""
+    """Return a mask of the secrets. It holds only its first values, so pass the most important requests first."""
     return Mask.of([*known, *(secret for request in requests for secret in secrets_of(request))])
 
 
@@ -129,7 +129,7 @@ def steps_of(exchanges: Sequence[Exchange]) -> tuple[list[ReplayStep], int]:
 
 def _all_steps(exchanges: Sequence[Exchange]) -> Iterator[ReplayStep]:
     secrets = secrets_of(*(request for request, _ in exchanges))
-    # A path is no secret, although headers and cookies repeat it.
+    # A path is not a secret, although headers and cookies repeat it.
     mask = Mask.of([secret for secret in secrets if len(secret) >= _MIN_SECRET_LENGTH and not secret.startswith("/")])
     visit = ((request_values({}, request.body, request.target), response.html) for request, response in exchanges)
     public = frozenset(site_values(visit) - secrets)
@@ -158,7 +158,7 @@ def route_of(request: Request, mask: Mask) -> str:
 def _first_of_each(steps: Sequence[ReplayStep], routes: int) -> set[ReplayStep]:
     """Keep as many repetitions of each route and status as fit the limit; at least one.
 
-    Those with other fields come first: they may be operations that are not recognised as routes.
+    Repetitions with other fields come first: they may be operations that are not recognised as routes.
     """
     seen: Counter[tuple[str, str, int]] = Counter()
     variants = set()

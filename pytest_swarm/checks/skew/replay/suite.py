@@ -54,7 +54,7 @@ class Suite:
 
 @dataclasses.dataclass(frozen=True)
 class SuiteRun:
-    """`status` is None if the command was ended at its time limit. Without JUnit XML, `cases` has only WHOLE."""
+    """The results of one run. `status` is None after a timeout. Without JUnit XML, `cases` has only WHOLE."""
 
     cases: list[Case]
     status: int | None
@@ -89,7 +89,7 @@ def run_suite(suite: Suite, base_url: str, environment: Mapping[str, str] | None
 
 
 def _shell(command: str) -> list[str]:
-    """Several lines stop at the first that fails, as in a `run` step of GitHub Actions."""
+    """Return the shell for a command. Several lines stop at the first failure, as in a GitHub Actions `run` step."""
     return [shutil.which("bash") or "sh", "-ec"] if "\n" in command.strip() else ["sh", "-c"]
 
 

@@ -23,13 +23,13 @@ _MAX_MEMBERS = 5000
 _MAX_ITEMS = 50
 _TIME = re.compile(r"\d:\d\d|\d{4}-\d\d-\d\d|^1\d{9}(?:\d{3})?(?:\.\d+)?$")
 _INCIDENTAL = phrases(r"host(?:name)?|pod|instance|pid|uptime|elapsed|took|latency|ms|age|ago")
-"""A short control on one task may see these as constant."""
+"""The names of values that only seem constant in a short control on one task."""
 _MAY_CHANGE = phrases(
     r"v|version|revision|rev|build|release|schema|format|expires|ttl|timeout|duration|seconds|max|limit|remaining|left"
     r"|rank|position|score|size|latest|last|new|can|beta|features?|cached?|available|stock|views|visits|hits|seen"
     r"|pending|queued|running|progress|process(?:ed|ing)|ready|done|completed?|finished|sent|synced|indexed|attempts"
 )
-"""These describe the release, other rows, or how far a background job has come."""
+"""The names of values that describe the release, other rows, or the progress of a background job."""
 
 
 @dataclasses.dataclass(frozen=True, repr=False)
@@ -38,7 +38,7 @@ class Ownership:
 
     ids: Collection[str] = ()
     restore: Callable[[str], str] = str
-    """Replaces the names that the replay made up by the recorded ones."""
+    """Replaces the names that the replay generated with the recorded ones."""
     is_addressed: bool = False
     """Whether the request's path ends in such an id or name."""
 
@@ -50,7 +50,7 @@ class Values:
     """The members of resources that the replay itself has created."""
 
     def shared_with(self, other: Values) -> Values:
-        """Return the members that are the same in both; `other` says which are own."""
+        """Return the members that are the same in both, with the `own` paths of `other`."""
         shared = {path: value for path, value in self.members.items() if other.members.get(path) == value}
         return Values(shared, other.own)
 
@@ -100,7 +100,7 @@ def compare(now: Values, stable: Values, sent: Collection[str], mask: Mask) -> t
 
 
 def _is_wrong(name: str, new: Any, old: Any, sent: Collection[str]) -> bool:
-    """A release may reword a text, fill in a value, or normalise what the client sent."""
+    """Whether a changed value is wrong. A release may reword a text, fill in a value, or normalise the input."""
     if old is None or _MAY_CHANGE.search(words(name)):
         return False
     if new is None:

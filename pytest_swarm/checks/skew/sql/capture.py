@@ -43,7 +43,7 @@ _ENGLISH = ("C", "POSIX", "en")
 
 
 class PostgresLog:
-    """Attaches to the container, because the engine's own log may be rotated. Everything raises `read_errors`."""
+    """Streams PostgreSQL's log from its container: the engine's log may be rotated. Methods raise `read_errors`."""
 
     def __init__(self, server: DatabaseServer, reader: Reader) -> None:
         rows = catalog.checked(server.rows(_CURRENT), list[tuple[str, str, bool]])
@@ -85,7 +85,7 @@ class PostgresLog:
 
 
 class MysqlLog:
-    """Logs to a table, which is read only if it is needed. Everything raises `read_errors`."""
+    """Logs MySQL's statements to a table, which is read only on demand. Methods raise `read_errors`."""
 
     def __init__(self, server: DatabaseServer, reader: Reader) -> None:
         self._server = server
@@ -94,7 +94,7 @@ class MysqlLog:
         _administer(server, "SET GLOBAL general_log = 0", "TRUNCATE mysql.general_log", *start)
 
     def stop(self) -> None:
-        """A restart would have switched the log off, or back to a file."""
+        """Switch the log off. Raises Unreadable if a restart has already switched it off, or back to a file."""
         state = "SELECT JSON_ARRAY(@@general_log + 0, @@log_output)"
         if catalog.rows_of(_administer(self._server, state, "SET GLOBAL general_log = 0")) != [[1, "TABLE"]]:
             raise Unreadable(_INCOMPLETE)
@@ -110,7 +110,7 @@ class MysqlLog:
 
 
 def start_logging(server: DatabaseServer, reader: Reader) -> PostgresLog | MysqlLog:
-    """After `stop` and `read`, the `reader` has had the statements of all other containers. Raises `read_errors`."""
+    """Log all other containers' statements, which `reader` has after `stop` and `read`. Raises `read_errors`."""
     return PostgresLog(server, reader) if server.dialect == POSTGRES else MysqlLog(server, reader)
 
 

@@ -1,4 +1,4 @@
-"""Copies a database on its own server, so that the replay can commit, and meets no session of the stack."""
+"""Copies a database on its own server, so that the replay can commit without colliding with the stack's sessions."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def copying(server: DatabaseServer, database: str, tables: Collection[str]) -> I
 
 
 def _postgres_copy(server: DatabaseServer, database: str, tables: Collection[str]) -> str:
-    """The database itself can be no template while the stack is connected to it."""
+    """Return the lines that create a copy from a dump. A database cannot be a template while it has connections."""
     server.query([_WRITABLE, f"CREATE DATABASE {_TEMPLATE} TEMPLATE template0"])
     dump = posixpath.join(posixpath.dirname(server.client), "pg_dump")
     environment = server.command(database)[1] | {"PGOPTIONS": "-c log_min_messages=panic"}
@@ -62,7 +62,7 @@ def _postgres_copy(server: DatabaseServer, database: str, tables: Collection[str
 
 
 def _mysql_copy(server: DatabaseServer, database: str) -> str:
-    """Not every image has mysqldump."""
+    """Return the lines that create a copy from `SHOW CREATE`, because not every image has mysqldump."""
     source = _quoted(database)
     listed = server.rows([f"USE {source}", "SET group_concat_max_len = 1000000", _MYSQL_OBJECTS])
     objects = checked(listed, list[tuple[str, str, str]])

@@ -1,6 +1,6 @@
 """Selects the rows on which a migration runs. Pure.
 
-They are those of one moment: rows of different tests could violate a new constraint that no real data does.
+All rows come from one moment: rows of different tests could violate a new constraint that no real data does.
 """
 
 from __future__ import annotations
@@ -14,9 +14,9 @@ from pytest_swarm.checks.skew.sql.scripts import Place, ScriptStep, Transaction
 from pytest_swarm.checks.skew.sql.shapes import Shape
 
 _ENOUGH_ROWS = 2
-"""A unique index needs as many."""
+"""The number of rows that it takes to violate a unique index."""
 _FAILED = ""
-"""Counts the failed inserts of a transaction. The rows after one may lack their parent, which fails the commit."""
+"""The key that counts a transaction's failed inserts. Later rows may have no parent, which fails the commit."""
 _COMMIT = ScriptStep(Shape("COMMIT"), SqlKind.COMMIT, "COMMIT", is_judged=False)
 
 

@@ -20,7 +20,7 @@ _MAX_QUOTED = 4000
 _TIMEOUTS = ("57014", "1969", "3024")
 _NO_TABLE = ("42P01", "1146")
 _CONSEQUENCES = ("34000", "26000", "1243")
-"""A cursor or a prepared statement is missing, because the statement that creates it has failed."""
+"""The errors for a cursor or a prepared statement that is missing because its creation has failed."""
 _NO_NAME = ("42703", "1054", *_NO_TABLE)
 _UPSERT = re.compile(r"\bON (?:CONFLICT|DUPLICATE KEY)\b|^(?:REPLACE|INSERT IGNORE)\b", re.IGNORECASE)
 _STAR = re.compile(r"(?:SELECT|RETURNING|DISTINCT|,) ?\*", re.IGNORECASE)
@@ -38,12 +38,12 @@ class SqlBaseline:
 
     @functools.cached_property
     def judged(self) -> dict[Shape, set[str]]:
-        """The shapes that work on the old schema, with their tables. `SELECT 1` and a cleanup are no evidence."""
+        """The shapes that work on the old schema, with their tables. `SELECT 1` and cleanups prove nothing."""
         return {shape: tables for shape in self._working if not shape.empties and (tables := self.tables_in(shape))}
 
     @functools.cached_property
     def without_rows(self) -> set[Shape]:
-        """The updates and deletes that never met a row, and so no constraint or trigger."""
+        """The updates and deletes that never matched a row, and so tested no constraint or trigger."""
         return self.judged.keys() - (self.counts - collections.Counter(shape for _, shape in self.errors)).keys()
 
     def rejected(self) -> dict[Shape, str]:
@@ -144,7 +144,7 @@ class SqlBaseline:
 
 
 def implied_schemas(shapes: Iterable[Shape], tables: Iterable[str]) -> list[str]:
-    """Return the schemas that alone have a table which is named without one: the log lacks a connection's options."""
+    """Return the schemas that alone have a table that is named without one. The log omits a connection's options."""
     homes = collections.defaultdict(list)
     for table in tables:
         homes[bare(table)].append(table.rpartition(".")[0])

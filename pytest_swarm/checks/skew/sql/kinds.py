@@ -46,14 +46,14 @@ _PATTERNS = {
     SqlKind.QUERY: r"[( ]*(?:SELECT|WITH|TABLE|VALUES|INSERT|REPLACE|UPDATE|DELETE|MERGE|TRUNCATE|CALL|DO|REFRESH"
     r"|EXPLAIN|(?:UN)?LOCK|PREPARE(?! TRANSACTION)|EXECUTE|DEALLOCATE|DECLARE|FETCH|MOVE|CLOSE|SET STATEMENT)\b",
 }
-"""The first match counts."""
+"""The pattern of each kind. The first match counts."""
 _KINDS = {kind: re.compile(pattern, re.IGNORECASE) for kind, pattern in _PATTERNS.items()}
 _DEFINITION = re.compile(r"(?:CREATE|DROP) (?:\w+ ){0,3}?(?:TABLE|VIEW) (?:IF (?:NOT )?EXISTS )?([^ (]+)", re.I)
 _TEMPORARY = re.compile(r"\w+ (?:\w+ ){0,2}TEMP(?:ORARY)? ", re.IGNORECASE)
 
 
 def kind_of(shape: Shape, tables: Collection[str]) -> SqlKind:
-    """`tables` are the application's, without their schemas. A test may create and drop others."""
+    """Classify a statement. `tables` are the application's, unqualified. A test may create and drop others."""
     if definition := _DEFINITION.match(shape.text):
         named = shape if shape.verb == "DROP" else Shape(definition[1])
         if _TEMPORARY.match(shape.text) or not any(name in tables for _, name in named.names()):

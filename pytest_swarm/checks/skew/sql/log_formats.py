@@ -9,7 +9,7 @@ from typing import NamedTuple
 from pytest_swarm.cluster.logs.log_lines import MARK
 
 END = "swarm-rollout: end of the statements"
-"""A log without this text is incomplete."""
+"""The text that marks the end of a log. A log without it is incomplete."""
 # The two kinds of server format their files differently, and there a statement's lines can look like entries.
 MYSQL_ENTRIES = f"""
 SELECT thread_id, user_host, command_type, argument FROM mysql.general_log
@@ -42,7 +42,7 @@ class LoggedQuery(NamedTuple):
 
 
 def postgres_entries(chunks: Iterable[bytes]) -> Iterator[LoggedQuery]:
-    """Raises EOFError if the log is incomplete."""
+    """Parse PostgreSQL's log, and attach the parameters to each query. Raises EOFError if the log is incomplete."""
     unbound: dict[str, LoggedQuery] = {}
     for record in _records(chunks, _POSTGRES_BREAK):
         if not (found := _POSTGRES_ENTRY.match(text := record.decode(errors="surrogateescape"))):

@@ -25,7 +25,7 @@ uuid value values varying view violates was where with without zero zone
 
 
 def words_in(text: str) -> set[str]:
-    """A number is never a name."""
+    """Return the words of a text in lower case, without numbers, which are never names."""
     return {word for word in _WORD.findall(text.lower()) if not word.isdecimal()}
 
 

@@ -24,7 +24,7 @@ from pytest_swarm.stack.database.snapshot import Snapshot
 
 _MAX_BYTES = 96 << 20
 _SHAPE_BYTES = 2000
-"""An estimate of the memory, beyond which no new shape is kept."""
+"""The estimated memory of one shape, apart from its text. No new shape is kept beyond `_MAX_BYTES`."""
 _MAX_SETTINGS = _STEPS_PER_ROW = 100
 _OF_THE_SESSION = (SqlKind.BEGIN, SqlKind.COMMIT, SqlKind.ROLLBACK, SqlKind.SAVEPOINT, SqlKind.SETTING)
 _OF_THE_SCHEMA = (SqlKind.REBUILD, SqlKind.SETUP)
@@ -85,7 +85,7 @@ class SqlRecording:
         self.omitted: collections.Counter[str] = collections.Counter()
         """The statements that cannot be replayed, by the reason."""
         self.has_changed_data = False
-        """Whether they have written to one of the application's own databases."""
+        """Whether the tests have written to one of the application's own databases."""
         self.shapes: dict[Shape, tuple[int, SqlKind]] = {}
         self._dialect = dialect
         self._databases = {"", *schema}
@@ -103,7 +103,7 @@ class SqlRecording:
         self._file.execute("CREATE TABLE steps (unit, copy, data)")
 
     def read(self, entries: Iterable[LoggedQuery], is_service: Callable[[str], bool]) -> None:
-        """A worker's polling or a healthcheck must not pass for a test, so those hosts are left out."""
+        """Store the entries, except for the services' own: a worker's polling or a healthcheck is not a test."""
 
         def of_the_tests() -> Iterator[LoggedQuery]:
             for entry in entries:
@@ -127,7 +127,7 @@ class SqlRecording:
             raise Unreadable(f"its log could not be kept in the temporary folder: {error}") from None
 
     def transactions(self) -> Iterator[Transaction]:
-        """Those on one database follow each other."""
+        """Yield the transactions, grouped by database, in the order in which they ended."""
         shapes = list(self.shapes)
         kinds = [kind for _, kind in self.shapes.values()]
         for _, rows in itertools.groupby(self._file.execute(_IN_ORDER), operator.itemgetter(0)):

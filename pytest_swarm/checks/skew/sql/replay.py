@@ -1,4 +1,4 @@
-"""Replays a recording in a disposable server, with the server's own client. All raise `read_errors`."""
+"""Replays a recording in a disposable server, with the server's own client. All functions raise `read_errors`."""
 
 from __future__ import annotations
 

@@ -17,7 +17,7 @@ from pytest_swarm.checks.skew.sql.shapes import Shape, bare
 from pytest_swarm.stack.database.logins import MYSQL, POSTGRES
 
 NO_ROW = "no row"
-"""The text of the error for an UPDATE or a DELETE that has met none."""
+"""The text of the error for an UPDATE or a DELETE that has matched no row."""
 _CHUNK_BYTES = 16 << 10
 # An error does not abort the transaction, so that the later statements are judged too.
 _FUNCTION = f"""
@@ -73,10 +73,10 @@ class ScriptStep(NamedTuple):
 
 class Transaction(NamedTuple):
     copy: int
-    """Differs for each database, and after the tests have rebuilt one."""
+    """The number of the database copy. It differs for each database, and after the tests have rebuilt one."""
     session: str
     settings: tuple[str, ...]
-    """The session's SET statements before it."""
+    """The SET statements that the session sent before the transaction."""
     is_explicit: bool
     steps: Iterable[ScriptStep]
 
@@ -84,7 +84,7 @@ class Transaction(NamedTuple):
 class Error(NamedTuple):
     code: str
     text: str
-    """May quote values."""
+    """The server's message, which may quote values."""
 
 
 Place = tuple[int, Shape]
@@ -92,14 +92,14 @@ Place = tuple[int, Shape]
 
 
 class Script:
-    """`new_copy` connects to a new copy of the database; without it, the script writes to the database itself.
+    """A replay's client script. `new_copy` connects to a new copy; without it, the database itself is written.
 
     The suite's cleanups skip the tables that are `gone`, because most of them would find the tables in the catalog.
     """
 
     def __init__(self, dialect: str, new_copy: str = "", gone: Collection[str] = ()) -> None:
         self.shapes: list[Shape] = []
-        """Of each judged statement."""
+        """The shape of each judged statement."""
         self._dialect = dialect
         self._syntax = _SYNTAX[dialect]
         self._new_copy = new_copy
@@ -108,7 +108,7 @@ class Script:
         self._copying: set[int] = set()
         self._count = 0
         self._settings: tuple[str, ...] | None = None
-        """Those of the connection, if they are known."""
+        """The connection's current settings, if they are known."""
         self._savepoints: set[str] = set()
 
     def chunks(self, transactions: Iterable[Transaction]) -> Iterator[bytes]:
@@ -122,7 +122,7 @@ class Script:
         yield bytes(chunk) + b"ENDED;\n\\q\n"  # its error shows that the client has come this far
 
     def errors_in(self, output: str) -> dict[Place, Error]:
-        """Raises ValueError if a copy could not be made, or the replay is incomplete."""
+        """Parse the client's errors. Raises ValueError if a copy could not be made, or the replay is incomplete."""
         errors: dict[int, Error] = {}  # EXECUTE fails too after a failed PREPARE
         for line, code, text in self._syntax.error.findall(output):
             is_unmet = text == NO_ROW or text.endswith(f"to the value of '{NO_ROW}'")
@@ -177,7 +177,7 @@ class Script:
         return self._setting(step.text)
 
     def _savepoint(self, step: ScriptStep) -> str:
-        """An unknown savepoint would abort the transaction. It was set before the tests rebuilt a table."""
+        """Return a savepoint command. One that predates a table rebuild is unknown, and would abort the transaction."""
         name = step.text.rpartition(" ")[2].strip('"').lower()
         if step.shape.verb == "SAVEPOINT":
             self._savepoints.add(name)

@@ -80,7 +80,7 @@ def _unquoted(name: str) -> str:
 
 @dataclasses.dataclass(frozen=True)
 class Shape:
-    """Its names are in lower case."""
+    """A statement's text with ? in place of each value. Names are extracted in lower case unless noted otherwise."""
 
     text: str
 
@@ -104,7 +104,7 @@ class Shape:
 
     @functools.cached_property
     def empties(self) -> bool:
-        """Whether it deletes all rows, as a cleanup between tests does."""
+        """Whether the statement deletes all rows, as a cleanup between tests does."""
         is_whole = self.verb == "DELETE" and self.text[len("DELETE FROM ") :] == self.target
         return is_whole or _CLEANUP.match(self.text) is not None
 
@@ -146,7 +146,7 @@ def _tokens(query: str, syntax: str) -> Sequence[Sequence[str]]:
 
 
 def _shape(masked: str) -> Shape:
-    """The length of a list makes no other shape."""
+    """Normalise the whitespace and collapse the lists, so that a list's length does not change the shape."""
     return Shape(_ROWS.sub(r"\1, ...", _LIST.sub(r"\1\2", " ".join(masked.split()))))
 
 

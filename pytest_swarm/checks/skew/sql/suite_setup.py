@@ -57,12 +57,12 @@ class Sent(NamedTuple):
     database: str
     syntax: str
     is_fixture: bool
-    """Whether it is part of a script that empties tables and loads rows, which may name every column."""
+    """Whether the statement is part of a script that empties tables and loads rows, which may name every column."""
 
 
 @dataclasses.dataclass
 class _Span:
-    """The statements of a session that are all a migration's, or none."""
+    """Consecutive statements of a session, of which either all or none belong to a migration."""
 
     is_setup: bool = False
 
@@ -118,9 +118,10 @@ def classified(entries: Iterable[LoggedQuery], dialect: str) -> Iterator[tuple[S
 
 
 def _advance(session: _SetupSession, role: _SetupRole, sessions: Iterable[_SetupSession]) -> None:
-    """A tool reads or creates its history, and writes it after each migration. Without one, a changed column must do.
+    """End a session's span at a statement that shows whether the span was a migration.
 
-    What precedes a cleanup is a test: in doubt, a statement is judged.
+    A tool reads or creates its history, and writes it after each migration. Without a history, a changed column is the
+    only sign. What precedes a cleanup is a test: in doubt, a statement is judged.
     """
     if role in (_SetupRole.READS_HISTORY, _SetupRole.WRITES_HISTORY):
         session.knows_history = True

@@ -33,7 +33,7 @@ _LOG_READERS = 8
 
 
 class SwarmBackend:
-    """Create it before the release. The requests enter at `through`, or else at the main service. Raises BadLoad."""
+    """Runs a release in a swarm. Create it first. Requests enter at `through` or the main service. Raises BadLoad."""
 
     def __init__(self, release: Release, through: Service | None, workload: LoadSettings, hold: float = 0.0) -> None:
         self._release = release
@@ -52,7 +52,7 @@ class SwarmBackend:
         self.layout = self._layout()
 
     def live(self, name: str) -> Version:
-        """A host-mode port is open only on a node with a task."""
+        """Return the version that serves now. A host-mode port is open only on a node that has a task."""
         entrance = self._entrance
         nodes = [self._release.swarm.node_of(task) for task in entrance.tasks() if is_running(task)]
         is_anywhere = entrance.deployment.publish_mode != "host" or not nodes
@@ -74,9 +74,10 @@ class SwarmBackend:
         return run_suite(suite, base_url)
 
     def was_reached(self) -> bool:
-        """Only copies have counters. They redirect the connections that would reach the stack's own tasks.
+        """Whether requests to a copy have reached a changed service. The stack's own tasks have no counters.
 
-        Without a copy that has served, the load's own guards check the route.
+        Copies redirect the connections that would reach those tasks. Until one has served, the load's guards check the
+        route.
         """
         seen = [copy.is_reached for copy in self._copies if copy.is_reached is not None]
         return any(seen) or not seen
@@ -105,7 +106,7 @@ class SwarmBackend:
         self._is_updated = False
 
     def logs(self, since: float) -> Sequence[ServiceLine]:
-        """A log that cannot be read is left out. Of an existing swarm, only the release's services are read."""
+        """Return the readable logs since a Unix time. On an existing swarm, only the release's services are read."""
         release = self._release
         changed = {*release.changes, *release.added}
         names = {service.name: name for name, service in release.services.items()}
@@ -171,6 +172,6 @@ class SwarmBackend:
 
 
 def _runs_twice(worker: Spec, application: str) -> bool:
-    """Another image with a volume may be a database, which a second server would corrupt."""
+    """Whether a worker's tasks overlap. Another image with a volume may be a database, which must not run twice."""
     is_application = repository_of(image_of(worker)) == repository_of(application)
     return has_overlap(worker) and (is_application or not has_writable_volume(worker))

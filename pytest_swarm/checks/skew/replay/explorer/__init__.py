@@ -1,7 +1,7 @@
 """Explores a web application with a browser: logs in, follows links, clicks buttons and submits forms.
 
 `process.py` starts the browser's process, in which `walk.py` does what `frontier.py` chooses. Only that process imports
-Playwright. `gate.py` runs in the proxy, and has the last word on each request.
+Playwright. `gate.py` runs in the proxy, and makes the final decision on each request.
 """
 
 from pytest_swarm.checks.skew.replay.explorer.model import Exploration, Login, Scope

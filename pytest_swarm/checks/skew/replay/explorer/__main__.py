@@ -21,7 +21,7 @@ def _report(update: Update) -> None:
 
 
 def _end_with_parent(folder: str) -> None:
-    """Clean up in place of a parent that was killed."""
+    """Wait until the input closes, and then clean up in place of the parent, which may have been killed."""
     os.read(sys.stdin.fileno(), 1)
     kill_descendants(os.getpid())
     shutil.rmtree(folder, ignore_errors=True)

@@ -15,7 +15,7 @@ _ACCESS = phrases(
     r"|(?:change|update|set|primary) (?:e ?mail|user ?name)|(?:accounts?|user|profile|settings|me) e ?mails?"
     r"|sign ?up|register|lock|block|unpublish|archive|clear|reset|lang|language|locale|english"
 )
-"""Pages about these can be read, but nothing is changed. In another language, labels would no longer warn."""
+"""Topics whose pages may be read, but not changed. After a change of language, labels would no longer warn."""
 _WARNING_STYLE = phrases("danger|destructive")
 _SETS_LANGUAGE = re.compile(r"[/?&](?:set_?|_)?(?:lang|language|locale|hl)[/=][a-z]{2,3}(?![a-z])", re.IGNORECASE)
 
@@ -51,7 +51,7 @@ def route_words(url: str) -> str:
 
 
 def _asks_for_own_password(control: PageControl, page: str) -> bool:
-    """A form with a password is safe only if it creates something, such as another user."""
+    """Whether a form may ask for the user's own password. A form that creates something, such as a user, does not."""
     passwords = [words(field.name, field.hints) for field in control.fields if field.type == "password"]
     if not passwords:
         return False

@@ -1,4 +1,4 @@
-"""Recognizes the ways to a site's main forms: those that create or edit a resource. Pure."""
+"""Recognizes the links and buttons that lead to forms that create or edit a resource. Pure."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ QUOTAS = {Lead.SUBMITS: 12, Lead.REVEALS: 2, Lead.CREATES: 12, Lead.EDITS: 3}
 
 
 def lead_of_link(link: PageLink) -> Lead | None:
-    """A link to a form says so at the start of its label, or at the end of its address."""
+    """Return how a link leads to a form, judging by the start of its label or the end of its address."""
     last = words(route_of(link.url).replace("{id}", "")).removesuffix(" php").removesuffix(" html").rpartition(" ")[2]
     for verbs, lead in ((_CREATES, Lead.CREATES), (_EDITS, Lead.EDITS)):
         if link.is_anchor and (verbs.fullmatch(last) or verbs.match(words(link.label))):

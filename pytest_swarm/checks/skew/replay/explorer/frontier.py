@@ -39,12 +39,12 @@ from pytest_swarm.checks.skew.replay.explorer.routes import (
 EXAMPLES_PER_ROUTE = 2
 QUERIES_PER_ROUTE = 3
 SIBLINGS = 12
-"""Further routes below one parent are probably articles or user names, and wait for their turn."""
+"""How many routes below one parent share a rank. Further ones are probably articles or user names, and can wait."""
 MAX_SIBLINGS = 60
 MAX_CLICKS = 3
 """The longest sequence of clicks: a menu, a dialog, and its form."""
 FRUITLESS_CLICKS = 3
-"""A kind of button is given up after this many clicks in a row that led to nothing new."""
+"""How many clicks in a row may lead to nothing new before a kind of button is abandoned."""
 MAX_SWEEPS = 2
 MAX_STEPS = 5000
 
@@ -54,7 +54,7 @@ _DISMISSES = phrases("close|cancel|dismiss|back|clipboard|theme")
 
 @dataclass(frozen=True)
 class WalkStep:
-    """Open a page, then click the controls in order."""
+    """A page to open, and the controls to click there in order."""
 
     url: str
     clicks: tuple[PageControl, ...] = ()
@@ -62,7 +62,7 @@ class WalkStep:
 
 
 def identity(control: PageControl) -> tuple[str, ...]:
-    """What recognizes a control after a reload, and in the other rows of a list."""
+    """Return a key that identifies a control after a reload, and in the other rows of a list."""
     target = route_of(control.target) if control.target else ""
     if control.method:
         return control.method, target, without_ids(control.label)
@@ -216,7 +216,7 @@ class Frontier:
             self._push(0, WalkStep(step.url, step.clicks, only_required=True))
 
     def fail(self, step: WalkStep) -> None:
-        """Open a page that failed once more: all its links depend on it. A click may have had its effect."""
+        """Queue a failed page once more, because its links depend on it. A click is not retried: it may have worked."""
         if not step.clicks and step.url not in self._failed:
             self._failed.add(step.url)
             self._push(2, step)
@@ -261,7 +261,7 @@ class Frontier:
             heapq.heappush(self._leads, (lead, next(self._order), rank, step))
 
     def _rank(self, control: PageControl, is_revealed: bool) -> int:
-        """Rank 0 is a form in a dialog that has just opened. Buttons that every page has come last."""
+        """Return a control's priority: 0 for a form in a dialog that has just opened, 4 for a button seen before."""
         if control.method == "POST" or _CREATES.search(words(control.label)):
             return 0 if is_revealed and (control.fields or control.method) else 1
         return 4 if self._tries[identity(control)] else 2
@@ -284,7 +284,7 @@ def _dismisses(control: PageControl) -> bool:
 
 
 def _kinds(step: WalkStep) -> list[tuple[str, ...]]:
-    """A button is like the same button on other pages, and like its neighbors in a list. Every POST form is tried."""
+    """Return a button's groups: itself on other pages, and its neighbors in a list. POST forms are always tried."""
     if not step.clicks or (control := step.clicks[-1]).method == "POST" or _CREATES.search(words(control.label)):
         return []
     return [identity(control), (parent_of(route_of(step.url)), without_ids(control.shape))]

@@ -26,10 +26,10 @@ class WalkPhase(enum.StrEnum):
 
     BROWSING = "browsing"
     ENTERING = "entering"
-    """The start page may redirect to an address with a query."""
+    """Opening the start page, which may redirect to an address with a query."""
     LOGGING_IN = "logging-in"
     GUESSING = "guessing"
-    """These requests keep the header, and are not recorded."""
+    """Guessing the login's path. These requests keep the header, and are not recorded."""
 
 
 class Gate:

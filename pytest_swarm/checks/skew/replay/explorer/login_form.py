@@ -1,4 +1,4 @@
-"""Recognizes login forms, the ways to them, and the outcome of a login. Pure."""
+"""Recognizes login forms, the links to them, and the outcome of a login. Pure."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ ON_REAL_SITES = "without --allow-writes, the login must be one form and one POST
 
 
 def password_form(survey: Survey) -> PageControl | None:
-    """Return the button that submits the login form. A password field alone does not make one."""
+    """Return the button that submits the login form. A password field alone does not make a login form."""
     forms = [form for form in survey.controls if len(_passwords(form)) == 1 and len(_texts(form)) <= 2]
     return _best([form for form in forms if "new password" not in words(_passwords(form)[0].hints)], survey)
 
@@ -43,7 +43,7 @@ def names_login(url: str) -> bool:
 
 
 def login_links(survey: Survey) -> list[PageLink]:
-    """A link to a path such as /login works without its handler, and without its query, which says where to return."""
+    """Return the links to the login. A path such as /login needs neither its handler nor its query (a return URL)."""
     links = []
     for link in survey.links:
         if link.is_anchor and names_login(link.url):
@@ -75,7 +75,7 @@ def carries(body: str, secret: str) -> bool:
 
 
 def failure(before: Survey, after: Survey, status: int | None, login: Login) -> str:
-    """Return why a submitted login failed, or an empty string. `status` is that of the login's request."""
+    """Return why a submitted login failed, or an empty string. `status` is the status of the login request."""
     if any(_SECOND_FACTOR.search(words(field.name, field.hints)) for form in after.controls for field in form.fields):
         return "the application asks for a second factor: use an account without one"
     form = password_form(after)

@@ -21,7 +21,7 @@ class Login:
 
 @dataclass(frozen=True)
 class Scope:
-    """What the explorer may do. The patterns are those of a shell, for a path with or without its query."""
+    """What the explorer may do. The patterns are shell globs for a path, with or without its query."""
 
     allow_writes: bool = False
     include: tuple[str, ...] = ()
@@ -80,7 +80,7 @@ class BrowserJob(msgspec.Struct, frozen=True):
     login: Login | None
     scope: Scope
     browser: str
-    """The path of the browser's program."""
+    """The path of the browser's executable."""
 
 
 class Update(msgspec.Struct, frozen=True):
@@ -90,7 +90,7 @@ class Update(msgspec.Struct, frozen=True):
     route: str = ""
     error: str = ""
     is_last: bool = False
-    """The last line has no counts, and may have an error."""
+    """Whether this is the last line, which has no counts and may have an error."""
 
 
 class FormField(msgspec.Struct, frozen=True):
@@ -103,7 +103,7 @@ class FormField(msgspec.Struct, frozen=True):
     hints: str = ""
     """The label, placeholder, id and autocomplete attribute."""
     value: str = ""
-    """For a checkbox or a radio button: not empty if one of its group is checked."""
+    """The current value. For a checkbox or a radio button, it is not empty if one of its group is checked."""
     is_required: bool = False
     options: tuple[tuple[str, str], ...] = ()
     """The value and text of each choice."""
@@ -118,9 +118,9 @@ class PageControl(msgspec.Struct, frozen=True):
     index: int = 0
     label: str = ""
     hints: str = ""
-    """The attributes that may reveal its purpose, including those of its icon."""
+    """The attributes of the control and its icon that may reveal its purpose."""
     shape: str = ""
-    """Its tag and classes, which the items of a list or a menu share."""
+    """The tag and classes, which the items of a list or a menu share."""
     target: str = ""
     """The address that it sends a request to, if the page says so."""
     method: str = ""
@@ -134,9 +134,9 @@ class PageLink(msgspec.Struct, frozen=True):
     url: str
     label: str = ""
     hints: str = ""
-    """The classes and alternative texts, including those of its icon."""
+    """The classes and alternative texts of the link and its icon."""
     is_anchor: bool = True
-    """False for an address in an attribute or in the text."""
+    """Whether this is an anchor, rather than an address in an attribute or in the text."""
     has_handler: bool = False
     """Whether a script may do something else when it is clicked, such as asking for a confirmation."""
 

@@ -94,7 +94,7 @@
   const isEditable = (field) => !field.disabled && !field.readOnly && (isVisible(field) ||
     (field.matches("select,textarea,[type=file],[type=radio],[type=checkbox]") && isVisible(field.parentElement ?? field)));
 
-  // The fields that a button sends: those of its form, its dialog, or the nearest container that has any.
+  // Returns the element whose fields a button sends: its form, its dialog, or the nearest container that has any.
   function scopeOf(element) {
     const scope = element.form ?? element.closest(`form,${DIALOG}`);
     if (scope || !element.matches("button,input,[role=button]")) return scope;

@@ -57,7 +57,7 @@ def explore(
 
 
 def kill_descendants(pid: int) -> None:
-    """Chromium has a process group of its own, so a signal to the explorer's group would miss it."""
+    """Kill all descendants of a process. Chromium has its own process group, so a group signal would miss it."""
     with contextlib.suppress(psutil.Error):
         processes = psutil.Process(pid).children(recursive=True)
         for process in processes:

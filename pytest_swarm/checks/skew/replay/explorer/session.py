@@ -24,7 +24,7 @@ OUTCOME_SECONDS = 2.0
 
 
 class LoginSession:
-    """Without `allow_writes`, it guesses no path, presses no other button, and submits one form, once."""
+    """Keeps the explorer logged in. Without `allow_writes`, it guesses no path, and only submits one form once."""
 
     def __init__(self, tab: Tab, job: BrowserJob, login: Login) -> None:
         self._tab = tab
@@ -109,7 +109,7 @@ class LoginSession:
         return failure or ""
 
     async def _submit(self) -> str | None:
-        """Submit the login form of the current page. Return None if there is none, else as `log_in`."""
+        """Submit the current page's login form. Return None if there is none, or else what `log_in` returns."""
         survey = self._tab.survey
         may_press = self._scope.allow_writes
         if may_press and login_form.password_form(survey) is None and (button := login_form.opener(survey)):

@@ -20,7 +20,7 @@ from swarm_loadgen.config import SAFE_METHODS
 
 SETTLE_SECONDS = 8.0
 POLL_SECONDS = 2.0
-"""A script's GET that takes longer is taken for a long poll, and is not waited for."""
+"""How long a script's GET is waited for. A slower one is treated as a long poll."""
 BODY_SECONDS = 0.3
 """The wait for the body of a script's request: it never ends if it is a stream, or if the script does not read it."""
 START_SECONDS = 25.0
@@ -155,7 +155,7 @@ class Tab:
         return is_at_rest
 
     async def discard(self) -> None:
-        """Give up a page that hangs or has crashed. The next `open` takes a new one."""
+        """Close a page that hangs or has crashed. The next `open` creates a new one."""
         page = self._page
         self._page = None
         self.survey = Survey()

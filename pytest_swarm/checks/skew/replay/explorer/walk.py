@@ -32,7 +32,7 @@ from pytest_swarm.checks.skew.replay.markers import new_marker
 STEP_SECONDS = 35.0
 LOGIN_SECONDS = 60.0
 MAX_FAILURES = 10
-"""After this many failed steps in a row, the browser or the application is gone."""
+"""How many steps in a row may fail before the browser or the application is considered gone."""
 _STEP_ERRORS = (Error, TimeoutError, msgspec.DecodeError)
 
 
