@@ -25,7 +25,6 @@ from pytest_swarm.checks.skew.compose.arrivals import RequestArrivals
 from pytest_swarm.checks.skew.compose.containers import Task, Template
 from pytest_swarm.checks.skew.compose.copies import ComposeCopy, Site
 from pytest_swarm.checks.skew.compose.release import ComposeRelease, require_shared_data
-from pytest_swarm.checks.skew.compose.restart import restart_old
 from pytest_swarm.checks.skew.compose.stack import ComposeStack
 from pytest_swarm.checks.skew.compose.start_failures import explanations, is_installing
 from pytest_swarm.checks.skew.compose.startup import is_placeholder, wait_until_all_started, wait_until_started
@@ -189,7 +188,25 @@ class ComposeBackend:
         self._when = "after the rollback"
 
     def restart_old(self) -> Restart:
-        return restart_old(self._stack, self._release.main)
+        """Start the old version again after the migration, as a crash or a rollback would. Raises OperationFailed."""
+        stack = self._stack
+        service = self._release.main
+        running = stack.live.get(service)
+        template = stack.project.old[service]
+        if running is None or running.exit_code() is not None or is_placeholder(running) or running.is_failing():
+            return Restart(service, untested=f"{service} does not run the application")
+
+        def attempt() -> Restart:
+            task = template.launch(volumes=stack.volumes[template], links={})
+            has_started = wait_until_started(stack, task)
+            failure = task.explain_exit(stack.project.confidential) if task.exit_code() else ""
+            task.remove()
+            return Restart(service, failure, untested="" if has_started else f"{service} did not finish starting")
+
+        if not (first := attempt()).failure:
+            return first
+        stack.stop([service])  # the running task may only have held a lock
+        return attempt()
 
     def logs(self, since: float) -> Sequence[ServiceLine]:
         copies = (task for copy in self._copies for task in copy.tasks)

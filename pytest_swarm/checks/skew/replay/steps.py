@@ -11,13 +11,15 @@ from collections.abc import Iterable, Iterator, Sequence
 from pytest_swarm.checks.skew.replay.bindings import IDEMPOTENCY_NAME, MARKER, Bindings, Key, key_of, keys_in
 from pytest_swarm.checks.skew.replay.fields import fields_of
 from pytest_swarm.checks.skew.replay.issued import Issued, issued_by
-from pytest_swarm.checks.skew.replay.secret_fields import secret_fields
 from pytest_swarm.checks.skew.replay.selectors import route_operation, route_query
 from pytest_swarm.checks.skew.replay.site_values import site_values
+from pytest_swarm.runtime.secret_values import secret_values
 from pytest_swarm.stack.client.messages import Request, Response
-from swarm_loadgen.masking import Mask, is_secret_name, printable, request_values
+from swarm_loadgen.ids import is_token
+from swarm_loadgen.masking import MAX_BODY_BYTES, Mask, is_secret_name, printable, request_values
 from swarm_loadgen.page_shape import has_password_field
 from swarm_loadgen.placeholders import location_without_secrets
+from swarm_loadgen.sent_secrets import named_values, parameters_of
 
 MAX_ROUTES = 300
 _STEPS_PER_ROUTE = 1.3
@@ -30,6 +32,7 @@ _ASSET_PATH = re.compile(r"\.(?:m?js|css|map|ico|png|jpe?g|gif|svg|webp|woff2?|t
 _HASH = re.compile(r"[0-9a-f]{32,}")
 """The hash that names a persisted query."""
 _PASSWORD_FIELD = re.compile(r"pass(?:w|phrase|code|$)|pwd", re.IGNORECASE)
+_SECRET_IF_RANDOM = re.compile(r"code|ticket|refresh|access|assertion|sig|.*(?:signature|verifier)", re.IGNORECASE)
 _ANONYMOUS_HEADER = re.compile(r"cookie|[cx]srf|nonce|idempotency|^sec-", re.IGNORECASE)
 """The secret headers that visitors also send before they log in."""
 
@@ -108,8 +111,20 @@ def secrets_of(*requests: Request) -> set[str]:
     found: set[str] = set()
     for request in requests:
         headers = {name: value for name, value in request.headers if name.lower() != "referer"}
-        found.update(request_values(headers, None, ""), secret_fields(request))
+        found.update(request_values(headers, None, ""), _secret_fields(request))
     return found
+
+
+def _secret_fields(request: Request) -> Iterator[str]:
+    """Yield the passwords and tokens in the query and the body, recognised by their names."""
+    text = request.body[:MAX_BODY_BYTES].decode(errors="replace")
+    named = [(field.name, field.value) for field in fields_of(request) if not field.is_in_path]
+    named += named_values(text)
+    for name, value in named:
+        if is_secret_name(name) or (_SECRET_IF_RANDOM.fullmatch(name) and is_token(value)):
+            yield value
+        else:  # it may be a URL with credentials
+            yield from secret_values([("", value), *parameters_of(value)])
 
 
 def mask_of(known: Iterable[str], requests: Iterable[Request]) -> Mask:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 from pytest_swarm.analysis.audits.release.release import ReleaseAudit
@@ -11,20 +11,31 @@ from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.checks.skew.core.backend import UNNAMED, Copy
 from pytest_swarm.checks.skew.core.plan import Layout
 from pytest_swarm.checks.skew.replay.suite import Suite, SuiteRun, run_suite
-from pytest_swarm.checks.skew.swarm.worker_copies import new_workers
 from pytest_swarm.cluster.confidential import OutputFilter
+from pytest_swarm.cluster.lifecycle.leftovers import STACK_LABELS
 from pytest_swarm.cluster.local import Cluster
+from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_log
 from pytest_swarm.cluster.logs.task_logs import read_lines
-from pytest_swarm.cluster.services.conditions import is_running
+from pytest_swarm.cluster.services.conditions import OperationFailed, is_running
 from pytest_swarm.cluster.services.service import Service
-from pytest_swarm.cluster.services.service_copy import has_overlap, has_writable_volume
+from pytest_swarm.cluster.services.service_copy import copy_spec, has_overlap, has_writable_volume
 from pytest_swarm.cluster.services.service_spec import Spec, image_of
 from pytest_swarm.cluster.services.submission import api_errors
+from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.node_targets import published_port, resolve_url
 from pytest_swarm.load.proxy_route import wait_for_route
-from pytest_swarm.stack.client.versions import CopyFailed, ServiceLine, Version, public_origin, upstream_at
-from pytest_swarm.stack.copies import RequestPath, SwarmCopy, request_path
-from pytest_swarm.stack.release import Release
+from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.runtime.waiting import DeadlineExceeded
+from pytest_swarm.stack.client.versions import (
+    START_SECONDS,
+    CopyFailed,
+    ServiceLine,
+    Version,
+    public_origin,
+    upstream_at,
+)
+from pytest_swarm.stack.copies import RequestPath, SwarmCopy, node_of, request_path
+from pytest_swarm.stack.release import Release, ServiceChange
 from pytest_swarm.stack.release_plan import names_of_versions, repository_of
 
 _MAX_LOG_LINES = 20_000
@@ -87,7 +98,7 @@ class SwarmBackend:
         if not self.layout.is_disposable:
             raise CopyFailed("no copies are started on an existing swarm")
         changes = {name: self._release.changes[name] for name in self.layout.overlapping_workers}
-        with new_workers(self._release.swarm, changes) as self._new_workers:
+        with _worker_copies(self._release.swarm, changes) as self._new_workers:
             yield
         self._new_workers = {}
 
@@ -169,6 +180,30 @@ class SwarmBackend:
             has_overlap=change is not None and has_overlap(change.new_spec),
             is_disposable=isinstance(release.swarm, Cluster),
         )
+
+
+@contextlib.contextmanager
+def _worker_copies(swarm: Swarm, changes: Mapping[str, ServiceChange]) -> Iterator[dict[str, str]]:
+    """Run one task of each worker's new version, and yield the copies' IDs by service name. Raises CopyFailed."""
+    ids: dict[str, str] = {}
+    try:
+        try:
+            for name, change in changes.items():
+                spec = copy_spec(change.new_spec, "copy", node_of(change.service), STACK_LABELS, {})
+                # A worker takes real jobs, so it keeps its healthcheck and its time to finish them.
+                container = {**change.new_spec["TaskTemplate"]["ContainerSpec"], "Labels": {}}
+                spec["TaskTemplate"]["ContainerSpec"] = container
+                ids[name] = swarm.create_service(spec)
+            for service_id in ids.values():
+                swarm.service(service_id).wait_converged(timeout=START_SECONDS)
+        except api_errors(OperationFailed, DeadlineExceeded) as error:
+            raise CopyFailed(one_line(error)) from None
+        yield ids
+    finally:
+        for name, service_id in ids.items():
+            keep_log(swarm, LoggedService(service_id, changes[name].new_spec, "copy"))
+            with contextlib.suppress(*api_errors(DeadlineExceeded)):  # one that remains is removed with the stack
+                swarm.service(service_id).remove()
 
 
 def _runs_twice(worker: Spec, application: str) -> bool:
