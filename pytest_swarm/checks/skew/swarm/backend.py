@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 from pytest_swarm.analysis.audits.release.release import ReleaseAudit
@@ -11,20 +11,31 @@ from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.checks.skew.core.backend import UNNAMED, Copy
 from pytest_swarm.checks.skew.core.plan import Layout
 from pytest_swarm.checks.skew.replay.suite import Suite, SuiteRun, run_suite
-from pytest_swarm.checks.skew.swarm.worker_copies import new_workers
 from pytest_swarm.cluster.confidential import OutputFilter
+from pytest_swarm.cluster.lifecycle.leftovers import STACK_LABELS
 from pytest_swarm.cluster.local import Cluster
+from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_log
 from pytest_swarm.cluster.logs.task_logs import read_lines
-from pytest_swarm.cluster.services.conditions import is_running
+from pytest_swarm.cluster.services.conditions import OperationFailed, is_running
 from pytest_swarm.cluster.services.service import Service
-from pytest_swarm.cluster.services.service_copy import has_overlap, has_writable_volume
+from pytest_swarm.cluster.services.service_copy import copy_spec, has_overlap, has_writable_volume
 from pytest_swarm.cluster.services.service_spec import Spec, image_of
 from pytest_swarm.cluster.services.submission import api_errors
+from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.node_targets import published_port, resolve_url
 from pytest_swarm.load.proxy_route import wait_for_route
-from pytest_swarm.stack.client.versions import CopyFailed, ServiceLine, Version, public_origin, upstream_at
-from pytest_swarm.stack.copies import RequestPath, SwarmCopy, request_path
-from pytest_swarm.stack.release import Release
+from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.runtime.waiting import DeadlineExceeded
+from pytest_swarm.stack.client.versions import (
+    START_SECONDS,
+    CopyFailed,
+    ServiceLine,
+    Version,
+    public_origin,
+    upstream_at,
+)
+from pytest_swarm.stack.copies import RequestPath, SwarmCopy, node_of, request_path
+from pytest_swarm.stack.release import Release, ServiceChange
 from pytest_swarm.stack.release_plan import names_of_versions, repository_of
 
 _MAX_LOG_LINES = 20_000
@@ -33,7 +44,7 @@ _LOG_READERS = 8
 
 
 class SwarmBackend:
-    """Create it before the release. The requests enter at `through`, or else at the main service. Raises BadLoad."""
+    """Runs a release in a swarm. Create it first. Requests enter at `through` or the main service. Raises BadLoad."""
 
     def __init__(self, release: Release, through: Service | None, workload: LoadSettings, hold: float = 0.0) -> None:
         self._release = release
@@ -52,7 +63,7 @@ class SwarmBackend:
         self.layout = self._layout()
 
     def live(self, name: str) -> Version:
-        """A host-mode port is open only on a node with a task."""
+        """Return the version that serves now. A host-mode port is open only on a node that has a task."""
         entrance = self._entrance
         nodes = [self._release.swarm.node_of(task) for task in entrance.tasks() if is_running(task)]
         is_anywhere = entrance.deployment.publish_mode != "host" or not nodes
@@ -74,9 +85,10 @@ class SwarmBackend:
         return run_suite(suite, base_url)
 
     def was_reached(self) -> bool:
-        """Only copies have counters. They redirect the connections that would reach the stack's own tasks.
+        """Whether requests to a copy have reached a changed service. The stack's own tasks have no counters.
 
-        Without a copy that has served, the load's own guards check the route.
+        Copies redirect the connections that would reach those tasks. Until one has served, the load's guards check the
+        route.
         """
         seen = [copy.is_reached for copy in self._copies if copy.is_reached is not None]
         return any(seen) or not seen
@@ -86,7 +98,7 @@ class SwarmBackend:
         if not self.layout.is_disposable:
             raise CopyFailed("no copies are started on an existing swarm")
         changes = {name: self._release.changes[name] for name in self.layout.overlapping_workers}
-        with new_workers(self._release.swarm, changes) as self._new_workers:
+        with _worker_copies(self._release.swarm, changes) as self._new_workers:
             yield
         self._new_workers = {}
 
@@ -105,7 +117,7 @@ class SwarmBackend:
         self._is_updated = False
 
     def logs(self, since: float) -> Sequence[ServiceLine]:
-        """A log that cannot be read is left out. Of an existing swarm, only the release's services are read."""
+        """Return the readable logs since a Unix time. On an existing swarm, only the release's services are read."""
         release = self._release
         changed = {*release.changes, *release.added}
         names = {service.name: name for name, service in release.services.items()}
@@ -170,7 +182,31 @@ class SwarmBackend:
         )
 
 
+@contextlib.contextmanager
+def _worker_copies(swarm: Swarm, changes: Mapping[str, ServiceChange]) -> Iterator[dict[str, str]]:
+    """Run one task of each worker's new version, and yield the copies' IDs by service name. Raises CopyFailed."""
+    ids: dict[str, str] = {}
+    try:
+        try:
+            for name, change in changes.items():
+                spec = copy_spec(change.new_spec, "copy", node_of(change.service), STACK_LABELS, {})
+                # A worker takes real jobs, so it keeps its healthcheck and its time to finish them.
+                container = {**change.new_spec["TaskTemplate"]["ContainerSpec"], "Labels": {}}
+                spec["TaskTemplate"]["ContainerSpec"] = container
+                ids[name] = swarm.create_service(spec)
+            for service_id in ids.values():
+                swarm.service(service_id).wait_converged(timeout=START_SECONDS)
+        except api_errors(OperationFailed, DeadlineExceeded) as error:
+            raise CopyFailed(one_line(error)) from None
+        yield ids
+    finally:
+        for name, service_id in ids.items():
+            keep_log(swarm, LoggedService(service_id, changes[name].new_spec, "copy"))
+            with contextlib.suppress(*api_errors(DeadlineExceeded)):  # one that remains is removed with the stack
+                swarm.service(service_id).remove()
+
+
 def _runs_twice(worker: Spec, application: str) -> bool:
-    """Another image with a volume may be a database, which a second server would corrupt."""
+    """Whether a worker's tasks overlap. Another image with a volume may be a database, which must not run twice."""
     is_application = repository_of(image_of(worker)) == repository_of(application)
     return has_overlap(worker) and (is_application or not has_writable_volume(worker))
