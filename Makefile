@@ -58,10 +58,11 @@ integration: environment
 checks: environment
 	@$(GATE) checks lint
 
-## Run ruff and mypy.
+## Run ruff, import-linter and mypy.
 lint: environment
 	.venv/bin/ruff check .
 	.venv/bin/ruff format --check .
+	.venv/bin/lint-imports --no-cache --no-logo
 	.venv/bin/mypy
 
 # Create the virtual environment, or update it if pyproject.toml or a locked version has changed.

@@ -1,6 +1,7 @@
-"""The layers of pytest_swarm/ARCHITECTURE.md."""
+"""The plugin's purity, its names, and what a test loads. The contracts in pyproject.toml state its layers."""
 
 import ast
+import collections
 import functools
 import re
 import subprocess
@@ -12,84 +13,23 @@ import pytest
 from tests.architecture.imports import ROOT, module_name, sources, statements, violations, within
 from tests.conftest import ARTICLE
 
-PLUGIN_LAYERS = (
-    ("sources",),
-    ("compat",),
-    ("runtime",),
-    ("analysis",),
-    ("analysis.audits", "analysis.load_settings"),
-    ("analysis.user_file",),
-    ("options", "runtime.host"),
-    ("cluster.images",),
-    ("cluster",),
-    ("load",),
-    ("verdict", "measure.observers"),
-    ("measure",),
-    ("shutdown", "bench", "report", "watch", "stack.database", "stack.verdict"),
-    ("stack", "stack.queues"),
-    ("stack.jobs",),
-    ("skew.replay", "stack.sweeps"),
-    ("skew.core",),
-    ("skew.compose", "skew.swarm"),
-    ("session",),
-    ("cli", "plugin"),
-    ("entry", "__main__"),
+LOADED_ON_DEMAND = ("stack", "watch", "checks.jobs", "checks.schema", "checks.skew", "checks.sweeps")
+"""The parts that only a stack or a watched URL needs. The other checks also run on a single service."""
+EXPLAINERS = (
+    *("checks.schema.migration_problems", "checks.skew.explainers", "stack.changed_files"),
+    *("watch.verdict", "watch.outage", "watch.url_findings", "watch.version_evidence"),
 )
-"""A part of the plugin imports only itself and the parts in earlier rows."""
-
-ROW_OF = {part: row for row, parts in enumerate(PLUGIN_LAYERS) for part in parts}
-RELEASES = ("pytest_swarm.stack", "pytest_swarm.checks.skew")
-WATCH = "pytest_swarm.watch"
-EXPLAINERS = ("stack.verdict", "watch.verdict", "watch.outage", "watch.url_findings", "watch.version_evidence")
-FRONT_ENDS = ("pytest_swarm.cli", "pytest_swarm.plugin")
-RETURNING_A_STACK = ("pytest_swarm.cluster.local", "pytest_swarm.cluster.existing")
-"""`deploy_stack()` and `stack()` import the class that they return when they are called."""
-CHECKING_A_SHUTDOWN = ("pytest_swarm.cluster.local", "pytest_swarm.checks.shutdown.explicit")
-"""`check_shutdown()` imports the check when it is called."""
+"""The explainers of those parts, besides each one's `problems.py`."""
 RESPONSE_MODULES = ("content", "server_text", "shapes", "strict_response")
 
 
-def part_of(module: str) -> str:
-    name = module.removeprefix("pytest_swarm.")
-    return max((part for part in ROW_OF if within(name, part)), key=len)
-
-
 def plugin_sources() -> list[Path]:
-    """All but the packages that span several layers, and the functions that only old programs call."""
-    exempt = ("pytest_swarm", "pytest_swarm.checks.skew", "pytest_swarm.compat.removed")
-    return [path for path in sources() if within(name := module_name(path), "pytest_swarm") and name not in exempt]
-
-
-def returns_a_stack(module: str, imported: str) -> bool:
-    return module in RETURNING_A_STACK and imported in ("pytest_swarm.stack.stack", "pytest_swarm.stack.deploy_stack")
-
-
-def test_each_part_of_the_plugin_imports_only_lower_layers() -> None:
-    def is_allowed(module: str, imported: str) -> bool:
-        if not imported.startswith("pytest_swarm.") or module.startswith(f"{imported}."):
-            return True
-        own = part_of(module)
-        other = part_of(imported)
-        is_exempt = returns_a_stack(module, imported) or (module, imported) == CHECKING_A_SHUTDOWN
-        return own == other or ROW_OF[other] < ROW_OF[own] or is_exempt
-
-    assert {part_of(module_name(path)) for path in plugin_sources()} == set(ROW_OF)
-    assert violations(plugin_sources(), is_allowed) == []
-
-
-def test_only_the_front_ends_and_the_methods_that_return_a_stack_import_stack_skew_and_watch() -> None:
-    def is_allowed(module: str, imported: str) -> bool:
-        for parts in (RELEASES, (WATCH,)):
-            if within(imported, *parts):
-                return within(module, *parts, *FRONT_ENDS) or returns_a_stack(module, imported)
-        return True
-
-    assert violations(plugin_sources(), is_allowed) == []
+    return [path for path in sources() if within(module_name(path), "pytest_swarm")]
 
 
 @pytest.mark.integration
 def test_of_those_parts_a_plain_test_loads_only_the_explainers() -> None:
-    """The fixtures import what they need when they run."""
+    """A test without a stack also loads each `check.py`. The fixtures import what they need when they run."""
     fixtures = ast.parse((ROOT / "pytest_swarm/plugin/fixtures.py").read_text("utf-8"))
     functions = {node.name: node for node in fixtures.body if isinstance(node, ast.FunctionDef)}
     lines = ["import sys, pytest_swarm.plugin.fixtures", "from pytest_swarm import Cluster, ExistingSwarm, Load"]
@@ -98,22 +38,24 @@ def test_of_those_parts_a_plain_test_loads_only_the_explainers() -> None:
     command = [sys.executable, "-c", "\n".join([*lines, "print(*sys.modules)"])]
     loaded = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True).stdout.split()
 
-    assert "pytest_swarm.measure.result" in loaded
-    found = {module for module in loaded if within(module, *RELEASES, WATCH)} - {*RELEASES, WATCH}
-    assert {module for module in found if not within(module.removeprefix("pytest_swarm."), *EXPLAINERS)} == set()
+    assert {"pytest_swarm.measure.result", "pytest_swarm.checks.registry"} <= set(loaded)
+    assert all((ROOT / "pytest_swarm" / part.replace(".", "/")).is_dir() for part in LOADED_ON_DEMAND)
+    names = {module.removeprefix("pytest_swarm.") for module in loaded if within(module, "pytest_swarm")}
+    allowed = {f"{part}{module}" for part in LOADED_ON_DEMAND for module in ("", ".check", ".problems")}
+    found = [name for name in sorted(names - allowed) if within(name, *LOADED_ON_DEMAND)]
+    assert [name for name in found if not within(name, *EXPLAINERS)] == []
 
 
-def test_the_architecture_page_lists_each_part() -> None:
-    page = (ROOT / "pytest_swarm/ARCHITECTURE.md").read_text("utf-8")
-    folders = [path for part in ROW_OF if (ROOT / "pytest_swarm" / (path := part.replace(".", "/"))).is_dir()]
-    assert [part for part in folders if f"`{part}/`" not in page] == []
+def test_no_two_public_classes_share_a_name() -> None:
+    modules = collections.defaultdict(list)
+    for path in plugin_sources():
+        for node in ast.parse(path.read_text("utf-8")).body:
+            if isinstance(node, ast.ClassDef) and not node.name.startswith("_"):
+                modules[node.name].append(module_name(path))
+    shared = {name: found for name, found in modules.items() if len(found) > 1}
 
-
-def test_only_the_pytest_front_end_imports_pytest() -> None:
-    def is_allowed(module: str, imported: str) -> bool:
-        return not within(imported, "pytest", "_pytest") or within(module, "pytest_swarm.plugin", "pytest_swarm.entry")
-
-    assert violations(plugin_sources(), is_allowed) == []
+    assert len(shared.pop("Row")) == 2  # an old import path promises this name
+    assert shared == {}
 
 
 @functools.cache

@@ -1,5 +1,6 @@
 """Rules for all packages, their architecture pages, and the location of their tests."""
 
+import ast
 import graphlib
 import importlib.metadata
 import re
@@ -12,6 +13,8 @@ from packaging.utils import canonicalize_name
 
 from tests.architecture.imports import PACKAGES, ROOT, direct_imports, module_name, sources, violations, within
 
+NAMED_PATH = re.compile(r"`([\w.-]+/[\w./-]*|\w+\.py)`")
+
 
 @pytest.mark.parametrize("package", [*PACKAGES, "swarm_loadgen"])
 def test_no_import_cycles(package: str) -> None:
@@ -21,25 +24,9 @@ def test_no_import_cycles(package: str) -> None:
     graphlib.TopologicalSorter({module: found - {module} for module, found in graph.items()}).prepare()
 
 
-def test_orchestrator_plugin_and_workloads_do_not_import_each_other() -> None:
-    def is_allowed(module: str, imported: str) -> bool:
-        if within(module, "orchestrator"):
-            return not within(
-                imported, "pytest_swarm", "pytest", "_pytest", "workloads", "swarm_loadgen", "locust", "gevent"
-            )
-        if within(module, "workloads", "swarm_loadgen"):
-            return not within(imported, "orchestrator", "pytest_swarm", "pytest", "_pytest")
-        # Locust patches the interpreter: it runs as its own process and never enters pytest.
-        return not within(imported, "locust", "gevent", "orchestrator", "workloads")
-
-    assert violations(sources(), is_allowed) == []
-
-
-def test_nothing_in_the_product_imports_tests() -> None:
-    def is_allowed(module: str, imported: str) -> bool:
-        return not within(imported, "tests")
-
-    assert violations(sources(), is_allowed) == []
+def test_every_folder_of_modules_is_a_package() -> None:
+    """import-linter skips a folder without `__init__.py`, so no contract would apply to it."""
+    assert sorted({path.parent for path in sources() if not path.with_name("__init__.py").exists()}) == []
 
 
 def test_every_imported_package_is_declared() -> None:
@@ -64,10 +51,20 @@ def test_no_catch_all_modules() -> None:
 def test_files_named_in_architecture_pages_exist(package: str) -> None:
     folder = ROOT / package
     for page in (folder / "ARCHITECTURE.md", *sorted((folder / "design").glob("*.md"))):
-        named = re.findall(r"`([\w.-]+/[\w./-]*|\w+\.py)`", page.read_text("utf-8"))
+        named = NAMED_PATH.findall(page.read_text("utf-8"))
         assert named, f"{page.name} names no file"
         absent = [name for name in named if not any((base / name).exists() for base in (folder, folder.parent, ROOT))]
         assert [each for each in absent if not _is_a_test(each)] == [], page.name
+
+
+def test_files_named_in_package_docstrings_exist() -> None:
+    absent = []
+    for path in sorted((ROOT / "pytest_swarm").rglob("__init__.py")):
+        file = path.relative_to(ROOT)
+        for name in NAMED_PATH.findall(ast.get_docstring(ast.parse(path.read_text("utf-8"))) or ""):
+            if not any((ROOT / base / name).exists() for base in file.parents):
+                absent.append(f"{file} names {name}")
+    assert absent == []
 
 
 def _is_a_test(name: str) -> bool:
