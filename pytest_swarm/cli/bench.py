@@ -26,8 +26,8 @@ from pytest_swarm.cluster.images.node import ensure_service_images
 from pytest_swarm.cluster.images.services import Found, find_images
 from pytest_swarm.cluster.lifecycle.preflight import usable_node_image
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.measure.measurement import results_directory
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Result
+from pytest_swarm.measure.results_folder import results_directory
 from pytest_swarm.measure.series import Series
 from pytest_swarm.options import ENGINE_TITLES
 from pytest_swarm.report.overview import Overview

@@ -10,8 +10,8 @@ from pytest_swarm.checks.registry import checks_for
 from pytest_swarm.checks.shutdown.check import ShutdownCheck
 from pytest_swarm.cluster.logs.log_archive import LOGS_FOLDER
 from pytest_swarm.measure.check import Check
-from pytest_swarm.measure.measurement import results_directory
 from pytest_swarm.measure.result import MeasureConfig, Result, Status
+from pytest_swarm.measure.results_folder import results_directory
 from pytest_swarm.options import Options
 from pytest_swarm.report.junit import figures_in, properties_of, write_junit, write_junit_error, write_junit_pass
 from pytest_swarm.runtime.console import Console

@@ -722,7 +722,7 @@ RENAMED = {
     "pytest_swarm.session.session": {
         "SESSION_KEY": "pytest_swarm.plugin.stash",
         "session_of": "pytest_swarm.plugin.stash",
-        "results_directory": "pytest_swarm.measure.measurement",
+        "results_directory": "pytest_swarm.measure.results_folder",
     },
     "swarm_loadgen.control": {"ControlWatch": "ControlProbe"},
     "swarm_loadgen.control_target": {"PORT": "pytest_swarm.load.launcher:_CONTROL_PORT"},

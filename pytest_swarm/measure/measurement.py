@@ -8,27 +8,13 @@ In a test, the body of a `with` block is the change, so the fixtures call `start
 from __future__ import annotations
 
 import dataclasses
-import shutil
 from collections.abc import Callable, Sequence
-from pathlib import Path
 from typing import Generic, Protocol, TypeVar
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
-from pytest_swarm.analysis.scenario_names import folder_name
-from pytest_swarm.cluster.logs.log_archive import LOGS_FOLDER
-from pytest_swarm.load.locust_report import REPORT_FILE
 from pytest_swarm.measure.check import Check
 from pytest_swarm.measure.override_file import save_override
-from pytest_swarm.measure.recording_file import RECORDING_FILE
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, evaluate
-from swarm_loadgen.config import CONTROL_FILE, REQUESTS_FILE, STREAMS_FILE, SUMMARY_FILE, WEBSOCKETS_FILE
-from swarm_loadgen.user_file.reports import READS_FILE, SECRETS_FILE, TASK_ERRORS_FILE, USERS_FILE
-from swarm_loadgen.write_record import TRIAL_FILE, WRITES_FILE
-
-_RECORD_FILES = (
-    *(REQUESTS_FILE, CONTROL_FILE, SUMMARY_FILE, TRIAL_FILE, WRITES_FILE, WEBSOCKETS_FILE, STREAMS_FILE),
-    *(USERS_FILE, TASK_ERRORS_FILE, READS_FILE, SECRETS_FILE, RECORDING_FILE, REPORT_FILE),
-)
 
 
 class Target(Protocol):
@@ -90,18 +76,3 @@ def result_of(observed: Observation, config: MeasureConfig, change: ChangeOutcom
         observed = check.before_verdict(observed, config)
     explainers = [explainer for check in checks for explainer in check.explainers]
     return evaluate(observed, dataclasses.replace(config, explainers=(*explainers, *config.explainers)), change)
-
-
-def results_directory(root: Path, scenario: str, name: str) -> Path:
-    """Create the folder for the results of one load."""
-    directory = root / folder_name(scenario) / name
-    clear_results(directory)
-    return directory
-
-
-def clear_results(directory: Path) -> None:
-    """Remove the records and the logs of an earlier run."""
-    directory.mkdir(parents=True, exist_ok=True)
-    for name in _RECORD_FILES:
-        (directory / name).unlink(missing_ok=True)
-    shutil.rmtree(directory / LOGS_FOLDER, ignore_errors=True)

@@ -25,8 +25,8 @@ from pytest_swarm.load.node_targets import NodeTargets, other_targets
 from pytest_swarm.load.proxy_route import discovery_seconds
 from pytest_swarm.load.user_file import UserFileGenerator
 from pytest_swarm.measure.live_status import LiveStatus
-from pytest_swarm.measure.measurement import clear_results
 from pytest_swarm.measure.result import MeasureConfig
+from pytest_swarm.measure.results_folder import clear_results
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.messages import Message
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until

@@ -11,8 +11,8 @@ import pytest
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.checks.registry import checks_for
 from pytest_swarm.checks.shutdown.check import ShutdownCheck
-from pytest_swarm.measure.measurement import results_directory
 from pytest_swarm.measure.result import MeasureConfig
+from pytest_swarm.measure.results_folder import results_directory
 from pytest_swarm.measure.series import Series
 from pytest_swarm.plugin.markers import budget_of, location_of, marked_budget
 from pytest_swarm.plugin.stash import session_of

@@ -21,9 +21,9 @@ from pytest_swarm.load.generator import InvalidRun, LoadFailed, LoadGenerator
 from pytest_swarm.load.host_target import HostTarget
 from pytest_swarm.load.launcher import ProcessLauncher
 from pytest_swarm.load.locust_report import mark_report
-from pytest_swarm.measure.measurement import clear_results
 from pytest_swarm.measure.observers.held_connections import STREAMS, WEBSOCKETS, HeldConnections, add_disconnects
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation
+from pytest_swarm.measure.results_folder import clear_results
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.host.writable import write_atomically
 from pytest_swarm.runtime.messages import Message

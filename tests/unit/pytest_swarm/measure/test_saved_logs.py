@@ -13,8 +13,8 @@ from pytest_swarm.cluster.logs import log_archive
 from pytest_swarm.cluster.logs.log_files import LogSource, RawLog
 from pytest_swarm.cluster.services.one_shot import run_once
 from pytest_swarm.cluster.services.service_copy import COPY_LABEL
-from pytest_swarm.measure.measurement import clear_results
 from pytest_swarm.measure.result import MeasureConfig
+from pytest_swarm.measure.results_folder import clear_results
 from pytest_swarm.measure.saved_logs import save_logs
 from pytest_swarm.measure.series import Series
 from tests.unit.pytest_swarm.measure.stage import Stage

@@ -15,13 +15,13 @@ from pytest_swarm.analysis.load_settings.settings import parse_settings
 from pytest_swarm.analysis.phases import Operation, split_into_phases
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
 from pytest_swarm.checks.locustfile.audit import audit_locustfile
+from pytest_swarm.checks.locustfile.check import LocustfileCheck
 from pytest_swarm.checks.locustfile.steady_failures import with_steady_failures
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, evaluate
 from swarm_loadgen.record import ACCEPTED, Shape
 from swarm_loadgen.user_file.reports import TaskError
 from tests.unit.pytest_swarm.analysis.losses import TWO
 from tests.unit.pytest_swarm.books import record
-from tests.unit.pytest_swarm.rollouts import EXPLAINERS
 
 UPDATE = Operation("update", 5.0, 10.0)
 TASKS = [TaskLifetime(1, -60.0, 7.0, task="old"), TaskLifetime(1, 6.0, float("inf"), task="new")]
@@ -58,7 +58,9 @@ def judge(requests, errors=(), budget="lost=0", operations=(UPDATE,), **keywords
         audits=Audits(locustfile=audit_locustfile(ledger, errors)),
     )
     return evaluate(
-        observed, MeasureConfig("test", Path(), Budget.parse(budget), explainers=EXPLAINERS), ChangeOutcome()
+        observed,
+        MeasureConfig("test", Path(), Budget.parse(budget), explainers=LocustfileCheck.explainers),
+        ChangeOutcome(),
     )
 
 
