@@ -22,7 +22,7 @@ from pytest_swarm.verdict.problems import OVER_BUDGET
 from pytest_swarm.verdict.wording import Versions, listed
 
 _UNTIMED = (OVER_BUDGET, WRITES_LOST, WRITES_DISTURBED)
-"""These problems count against the rollout, but a rollback in the same run may have caused them."""
+"""The problems that count against the rollout, although a rollback in the same run may have caused them."""
 _NO_SKEW_TEST = (
     "version skew was not tested, because the load repeats one request: with load(stack, locustfile=...), each of "
     "your tasks runs in each mix of the old and the new version"
@@ -65,7 +65,7 @@ class ReleaseExplainer(Explainer):
 
 
 def _lacks_skew_test(run: Measured) -> bool:
-    """Whether only the built-in load has met a release's new version."""
+    """Whether only the built-in load has tested a release's new version."""
     audits = run.audits
     has_new_version = audits.release is not None and not audits.release.is_restart
     return has_new_version and run.settings.locustfile is None and not (audits.skew or audits.replay)
@@ -119,7 +119,7 @@ def _has_accepted_downtime(step: Step, run: Measured) -> bool:
 
 
 def _is_hidden_by_fault(step: Step, run: Measured) -> bool:
-    """Whether a fault was active during the step, whose own losses would then look like those of the fault."""
+    """Whether a fault was active during the step, whose own losses would then be attributed to the fault."""
     is_rollback = step is Step.ROLLBACK
     faults = [operation for operation in run.operations if operation.is_fault]
     own = [each for each in run.operations if not each.is_fault and is_named(each, ROLLBACK) == is_rollback]
@@ -127,7 +127,7 @@ def _is_hidden_by_fault(step: Step, run: Measured) -> bool:
 
 
 def _is_in_doubt(run: Measured, problems: Sequence[Problem]) -> bool:
-    """A failed change hides the run's doubts in its status."""
+    """Whether the evidence is too weak to call a step safe. The status of a failed run does not show that."""
     has_doubts = any(finding.severity in (Severity.INVALID, Severity.UNPROVEN) for finding in run.findings)
     is_suspect = any(problem.code in _UNTIMED and problem.affects and not problem.is_allowed for problem in problems)
     return has_doubts or is_suspect or bool(run.audits.missing_evidence())
@@ -140,7 +140,7 @@ def _has_gaps(step: Step, skew: SkewAudit) -> bool:
 
 
 def _is_tested(step: Step, run: Measured) -> bool:
-    """The load has only some of the routes, so it cannot replace the tests after a rollback."""
+    """Whether the run tested the step. The load has only some routes, so it cannot replace tests after a rollback."""
     skew = run.audits.skew
     if run.audits.statements:
         restart = run.audits.services.restart if run.audits.services else None

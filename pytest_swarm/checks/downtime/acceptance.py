@@ -15,12 +15,12 @@ from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
 from pytest_swarm.checks.downtime.restarts import ServiceRestart
 
-_MIN_WAIT_SECONDS = 2.0  # a shorter one is the delay of the observations
+_MIN_WAIT_SECONDS = 2.0  # a shorter wait is the delay of the observations
 _EXAMPLES = 3
 
 
 class CheckedStart(NamedTuple):
-    """When a task with a healthcheck was first seen listening, and the seconds of that check's settings."""
+    """When a task with a healthcheck was first seen listening, and that healthcheck's settings in seconds."""
 
     listened: float
     interval: float
@@ -36,7 +36,7 @@ class CheckedStart(NamedTuple):
 
 
 class Acceptance(NamedTuple):
-    """`ledger` and `causes` are what the other keys of the budget judge."""
+    """The downtime's audit, and the remaining ledger and causes, which the budget's other keys judge."""
 
     audit: DowntimeAudit | None
     ledger: Ledger
@@ -52,7 +52,7 @@ def accept_downtime(
     starts: Mapping[str, CheckedStart],
     off_path: Collection[str] = (),
 ) -> Acceptance:
-    """Judge each restart by its service's limit. `starts` is by task id; no request passes the services `off_path`."""
+    """Judge each restart by its service's limit. `starts` is by task id; `off_path` services get no requests."""
     within = [restart for restart in restarts if _seconds(restart) <= limits.get(restart.facts.name, -math.inf)]
     names = {restart.facts.full_name for restart in within}
     accepted = [restart for restart in within if restart.hides <= names]
@@ -88,8 +88,8 @@ def _downtime(
 
 
 def _period(restart: ServiceRestart) -> Period:
-    """A poll sees the old task's exit late, and a lost request may wait for its timeout beyond the restart."""
     ends = [entry.record.finished for entry in restart.losses]
+    # A poll sees the old task's exit late, and a lost request may wait for its timeout beyond the restart.
     return Period(restart.started - restart.new_task.near, max([restart.finished, *ends]))
 
 

@@ -1,4 +1,4 @@
-"""Records when a starting task listens, while its service has no other and waits for the task's healthcheck."""
+"""Records when a starting task begins to listen, while its service is down and waits for the task's healthcheck."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _DEFAULT_SECONDS = {"Interval": 30.0, "StartPeriod": 0.0, "StartInterval": 5.0}
 
 
 class CheckedStarts:
-    """`on_tasks` follows the service's observer. `starts` is by task id."""
+    """Collects the starts of one service's tasks, by task id. `on_tasks` is a listener of the service's observer."""
 
     def __init__(self, swarm: Swarm) -> None:
         self._swarm = swarm
@@ -52,8 +52,8 @@ class CheckedStarts:
                 return
 
     def _record(self, task: ApiObject, listened: float) -> None:
-        """Only the container has the healthcheck's settings merged with those of its image."""
         api = self._swarm.node_of(task).client.api
+        # Only the container has the service's healthcheck settings merged with the image's.
         for container in api.containers(filters={"label": f"com.docker.swarm.task.id={task['ID']}"}):
             check = api.inspect_container(container["Id"])["Config"].get("Healthcheck") or {}
             if check.get("Test", ["NONE"]) != ["NONE"]:

@@ -1,4 +1,4 @@
-"""Tells the errors that a service's downtime causes in its callers' logs from all others. Pure."""
+"""Separates the errors that a service's downtime causes in its callers' logs from unrelated errors. Pure."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pytest_swarm.analysis.log_errors import failures_in, shows_wrong_schema
 
 _Line = TypeVar("_Line", bound=tuple[float, str])
 _BURST_SECONDS = 0.05
-"""Lines that follow each other this closely may be one chain of exceptions."""
+"""The longest interval between log lines that may belong to one chain of exceptions."""
 _NO_CONNECTION = re.compile(
     r"connect|conn\b|refused|reset by|closed|broken pipe|gone away|socket|\bEOF|EOFError|time(?:d |-)?out|unreachable"
     r"|unavailable|no route to|no such host|unknown ?host|host name|getaddrinfo|gaierror|resol(?:ve|ution)"

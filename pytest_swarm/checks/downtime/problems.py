@@ -1,4 +1,4 @@
-"""States an accepted downtime in one line, and offers the budget that accepts any other. Pure."""
+"""Reports accepted downtime in one line, and suggests the budget that would accept other downtime. Pure."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class DowntimeExplainer(Explainer):
         return run.audits.downtime is not None
 
     def diagnose(self, run: ExplainedRun, drafts: list[Draft]) -> list[Draft]:
-        """An accepted restart does not explain the losses that are left."""
+        """Rewrite the problems that blame an accepted restart, because it does not explain the remaining losses."""
         for draft in drafts:
             own = _restarts_behind(draft, run)
             if own and draft.losses and all(restart.is_accepted for restart in own):

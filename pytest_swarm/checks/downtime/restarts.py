@@ -1,6 +1,6 @@
 """Finds the restarts that left a service without a task, each with the requests that it lost. Pure.
 
-The tasks' states show a restart, and the diagnosis which losses belong to it. A failure alone shows neither.
+The task states identify a restart, and the diagnosis assigns losses to it. A failed request alone proves neither.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ from pytest_swarm.checks.downtime.outage_logs import is_connection_error, unrela
 from swarm_loadgen.ids import without_ids
 
 _OF_A_RESTART = DOWN_CAUSES | STOP_CAUSES | START_CAUSES | {Cause.PROXY, Cause.MARKED_DOWN, Cause.STALE_ADDRESS}
-"""The old task stops, none runs, the new one starts, and its callers find it."""
+"""The causes of losses in a restart: the old task stops, no task runs, the new one starts, and its callers find it."""
 _LOG_LAG_SECONDS = 0.25
 _Log = Sequence[tuple[float, str]]
 
 
 @dataclasses.dataclass(frozen=True)
 class ServiceRestart:
-    """Times are seconds since the epoch."""
+    """A period in which a service had no task, and the requests that it lost. Times are seconds since the epoch."""
 
     facts: ServiceFacts
     new_task: TaskLifetime
@@ -69,15 +69,15 @@ def find_restarts(
 
 
 def _is_of_restart(finding: LossCause, facts: ServiceFacts) -> bool:
-    """In a tie, every explanation must be one."""
+    """Whether the cause, and every alternative that ties with it, is part of this service's restart."""
     explanations = (finding, *finding.alternatives)
     return all(each.cause in _OF_A_RESTART and each.full_name == facts.full_name for each in explanations)
 
 
 def _until_recovery(losses: Sequence[Loss], gap: Gap) -> list[Loss]:
-    """Leave out what a route lost after the gap, unless it recovered.
+    """Return the losses, except for what a route lost after the gap if that route never recovered.
 
-    A rare route may not be requested again. Its losses count until another affected route has recovered.
+    A rare route may not be requested again, so its losses are kept until another affected route has recovered.
     """
     first_recovery = min((loss.next_success(gap.until) for loss in losses), default=math.inf)
     end = first_recovery if first_recovery < math.inf else gap.until
@@ -85,7 +85,7 @@ def _until_recovery(losses: Sequence[Loss], gap: Gap) -> list[Loss]:
 
 
 def _used_a_dead_connection(loss: Loss, gap: Gap, log: _Log) -> bool:
-    """A pool learns of the restart only when it uses a connection, which may be after other requests succeeded."""
+    """Whether the request failed on a pooled connection from before the restart, even after others succeeded."""
     is_soon_after = gap.until <= loss.began <= gap.until + STALE_SECONDS
     if not (is_soon_after and loss.is_server_error and loss.next_success(loss.began) < math.inf):
         return False
@@ -114,7 +114,7 @@ def _without_other_errors(losses: list[Loss], run: Circumstances, gap: Gap, log:
 def _restart(
     run: Circumstances, gap: Gap, losses: Sequence[Loss], findings: Sequence[LossCause], others: Sequence[Gap]
 ) -> ServiceRestart:
-    """`others` are the gaps of the other services."""
+    """Build the restart for one gap. `others` are the gaps of the other services."""
     entries = [loss.entry for loss in losses]
     # A withdrawn task still serves its open connections, so the downtime begins only with its exit or with a loss.
     first = min(gap.last.finished, gap.until, *map(sent_at, entries))

@@ -14,7 +14,7 @@ from pytest_swarm.cluster.services.submission import api_errors
 
 _SAMPLE_SECONDS = 0.5
 _BUSY_SHARE = 0.1
-"""A worker that uses more of one core is starting, or runs a job."""
+"""The share of one core above which a worker is considered to be starting, or running a job."""
 
 
 class WorkerContainer(NamedTuple):
@@ -27,7 +27,7 @@ class WorkerContainer(NamedTuple):
         return float(stats["cpu_stats"]["cpu_usage"]["total_usage"]) / 1e9
 
     def signal_all(self, name: str) -> None:
-        """Signal each process. One may exit meanwhile."""
+        """Send a signal to each of the container's processes, ignoring any that exit meanwhile."""
         pids = [row[0] for row in self.node.client.api.top(self.id, "-e -o pid")["Processes"] or ()]
         self.node.run_command(["sh", "-c", f'kill -{name} "$@"; exit 0', "sh", *pids])
 
@@ -43,7 +43,7 @@ def containers_of(cluster: Cluster, service_ids: Iterable[str]) -> list[WorkerCo
 
 
 def is_any_busy(containers: Sequence[WorkerContainer]) -> bool:
-    """A worker without a healthcheck runs long before it takes jobs. Only its CPU time shows that, in any language."""
+    """Whether any worker uses the CPU: the only sign, in any language, that one without a healthcheck is starting."""
     if not containers:
         return False
     before = [container.cpu_seconds() for container in containers]

@@ -29,7 +29,7 @@ class JobWatch:
         """The task of each client that has taken a job, or has tried to."""
         self.first_pause = math.inf
         self.at_stops: dict[int, Fate] = {}
-        """What the test of a stop has found, by the job's number."""
+        """The fates that the worker stop tests have found, by job number."""
 
     @property
     def workers(self) -> set[str]:

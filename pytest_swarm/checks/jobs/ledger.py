@@ -24,7 +24,7 @@ _PHRASES = {
     Fate.RUNNING: "still running",
     Fate.WAITING: "still waiting",
 }
-"""A job with several deliveries has the first of these fates that any of them has."""
+"""The summary's phrases, by precedence: a job has the first fate that any of its deliveries has."""
 
 
 @dataclasses.dataclass
@@ -50,9 +50,9 @@ class Delivery:
     ended: float = 0.0
     is_logged: bool = False
     is_open: bool = False
-    """Whether its worker has not ended it, although that would show."""
+    """Whether the worker has not ended the job, although its end would be visible."""
     ends_elsewhere: bool = False
-    """Whether it has ended in a key in which no job of the control did."""
+    """Whether the job ended in a key in which no job of the control did."""
 
     @property
     def service(self) -> str:
@@ -64,25 +64,25 @@ class Delivery:
 
     @property
     def is_due(self) -> bool:
-        """Whether a worker should run it at once. It may keep a retry or a scheduled job for hours."""
+        """Whether a worker should run the job at once. A retry or a scheduled job may wait for hours."""
         return not self.job.is_delayed
 
     def is_intended_in(self, state: State) -> bool:
-        """Whether it has not gone to a worker of the other version, such as a paused or a stopping one."""
+        """Whether the job avoided the workers of the state's other version, such as paused or stopping ones."""
         has_either = state in (State.OLD_BACK_ENDS, State.NEW_BACK_ENDS)
         return has_either or self.version != ("old" if state.versions.are_workers_new else "new")
 
 
 @dataclasses.dataclass(frozen=True)
 class Witnesses:
-    """What has seen the jobs, apart from their brokers."""
+    """The sources of evidence about the jobs, apart from their brokers."""
 
     tasks: Mapping[str, StackTask]
     clients: Mapping[str, StackTask | None]
     mentions: Mapping[str, Sequence[Mention]]
-    """By the fingerprint of a job's id."""
+    """The log lines that mention each job, by the fingerprint of its id."""
     state_at: Callable[[float], State]
-    """Returns AFTER_LOAD during an injected fault too."""
+    """Returns the release's state at a time. That is AFTER_LOAD during an injected fault too."""
 
 
 def deliveries_of(jobs: Sequence[tuple[str, Job]], witnesses: Witnesses) -> list[Delivery]:
@@ -98,7 +98,7 @@ def deliveries_of(jobs: Sequence[tuple[str, Job]], witnesses: Witnesses) -> list
     for each in control:
         if each.fate is Fate.FINISHED:
             endings[each.job.queue].add(each.job.place)
-    # The lack of a line means something only where every job gets one at its end.
+    # A missing log line is evidence only for a worker that logs the end of every job.
     logs_ends = {(each.service, each.version) for each in seen if each.is_logged and each.fate is Fate.FINISHED}
     silent = {each.service for each in control if _lacks_end(each)}
     deliveries = []
@@ -115,7 +115,7 @@ def deliveries_of(jobs: Sequence[tuple[str, Job]], witnesses: Witnesses) -> list
 
 
 def _with_log(broker: str, job: Job, witnesses: Witnesses, until: float) -> Delivery:
-    """`until` is when the next delivery of this job was enqueued."""
+    """Return the job's delivery, corrected by the logs. `until` is when its next delivery was enqueued."""
     worker = witnesses.clients.get(job.consumer)
     ended = 0.0 if job.fate is Fate.UNKNOWN else job.ended
     delivery = Delivery(job, broker, witnesses.state_at(job.enqueued), worker, job.fate, ended)
@@ -170,7 +170,7 @@ def with_doubts(deliveries: Sequence[Delivery], erring: Collection[tuple[State, 
 
 
 def audit_of(deliveries: Sequence[Delivery], stops: Sequence[WorkerStop], accepted: Collection[int] = ()) -> JobsAudit:
-    """`accepted` has the numbers of the deliveries that failed in an accepted downtime."""
+    """Summarise the deliveries and stops. `accepted` are the numbers of deliveries that failed in accepted downtime."""
     by_job = defaultdict(set)
     groups: dict[tuple[str, State, str, OldOrNew], Counter[str]] = defaultdict(Counter)
     for each in deliveries:

@@ -16,7 +16,7 @@ _FORMS = {
     r"|! <id>:\S+ failed, |job <id>, function .* not found",
     Fate.UNKNOWN: r"\[<id>\] (?:ignored|reject|raised expected)|revoked task: \S+\[<id>\]|Terminating <id>",
 }
-"""The lines in which Celery, Sidekiq and arq end a job. The application's own lines may have the id and any word."""
+"""The lines with which Celery, Sidekiq and arq end a job. Strict, because applications log the id with any text."""
 _ENDING = re.compile("|".join(f"(?P<{fate}>{forms})" for fate, forms in _FORMS.items()))
 _MAX_LINE = 2000
 

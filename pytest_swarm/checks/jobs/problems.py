@@ -1,4 +1,4 @@
-"""The line on a release's background jobs, and the problem of a worker whose stop loses some. Pure."""
+"""Summarises a release's background jobs, and explains a worker's stop that loses jobs. Pure."""
 
 from __future__ import annotations
 

@@ -16,7 +16,7 @@ _WORST_FIRST = (Fate.LOST, Fate.UNKNOWN, Fate.RETURNED, Fate.FINISHED)
 def judge_stop(
     stop: WorkerStop, signalled: float, taken: Sequence[Delivery], *, fails_anyway: bool
 ) -> tuple[WorkerStop, dict[int, Fate]]:
-    """Return the stop with its outcome, and the fate of each job that it has met, by its number.
+    """Return the stop with its outcome, and the fate of each job that it affected, by job number.
 
     `taken` are the jobs of the stopped task. `fails_anyway` says that the service's jobs fail without a stop too.
     """

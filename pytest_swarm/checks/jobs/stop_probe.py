@@ -23,13 +23,13 @@ from pytest_swarm.checks.shutdown.probe.processes import opened_process, process
 
 _POLL_SECONDS = 0.02
 _GATHER_SECONDS = 0.3
-"""After the first job waits, the sweep's other jobs may arrive too."""
+"""How long to wait for the sweep's other jobs after the first query is suspended."""
 _UNHANDLED_SECONDS = 0.2
 _EXIT_SECONDS = 5.0
 
 
 def _held_queries(databases: Dependencies, seconds: float) -> int:
-    """Wait for a suspended query, and return on how many connections one waits."""
+    """Wait for a suspended query, and return the number of connections that have one."""
     deadline = time.monotonic() + seconds
     while not databases.waiting():
         if time.monotonic() > deadline:

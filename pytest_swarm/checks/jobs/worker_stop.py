@@ -31,7 +31,7 @@ _LIFE_SECONDS = 600
 _QUERY_SECONDS = 3.0
 """How long a job may take to send its first query."""
 _CATCHABLE_SECONDS = 0.4
-"""A job of this length is still running at the signal, even if it sends no query."""
+"""The duration above which a job is still running at the signal, even if it sends no query."""
 
 
 class StopTrial:

@@ -16,8 +16,8 @@ from swarm_loadgen.user_file.reports import TaskError
 
 
 def audit_locustfile(ledger: Ledger, errors: Sequence[TaskError]) -> LocustfileAudit:
-    """The change counts from the end of the warm-up, because a test may make it without an operation."""
     records = [entry.record for entry in ledger.entries]
+    # The change begins at the end of the warm-up, because a test may make it without an operation.
     began = ledger.untouched_until
     routes = RouteHistory(records, began, operations_in(ledger.phases))
     return LocustfileAudit(

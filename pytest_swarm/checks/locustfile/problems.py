@@ -1,4 +1,4 @@
-"""The problems of a Locust file's users, and the line that accepts their normal error statuses. Pure."""
+"""Explains the failures of a Locust file's users, and suggests the setting that accepts normal error statuses. Pure."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ class LocustfileExplainer(Explainer):
         for draft in drafts:
             losses = list(filter(_may_be_normal, draft.losses))
             if draft.code == Cause.FAILS_ANYWAY.code and losses:
-                # The line replaces the test's keyword, so it includes that.
+                # The line replaces the test's keyword, so it includes the statuses that are already accepted.
                 accepted = _extended(run.settings.accepted, losses)
                 line = _as_options(accepted) if dialect.is_command else _as_keyword(accepted)
                 draft.fix += " If these statuses are normal, accept them:"
@@ -94,7 +94,7 @@ def _describe_phase(phase: LoadPhase) -> str:
 
 
 def _may_be_normal(entry: Entry) -> bool:
-    """Accepting a server error would hide the losses of an update."""
+    """Whether the response is a client error (4xx). Accepting a server error would hide the losses of an update."""
     return has_error_status(entry.record) and entry.record.status in range(400, 500)
 
 

@@ -18,9 +18,9 @@ _Failure = tuple[str, str, int | None]
 
 
 def with_steady_failures(ledger: Ledger) -> Ledger:
-    """Mark the losses before the change, and later ones of the same route and status.
+    """Set `fails_anyway` on the losses before the change, and on later losses with the same route and status.
 
-    If a failure has become much more frequent, the change has caused most of the later ones.
+    If a failure has become much more frequent, its later losses stay unmarked: the change has caused most of them.
     """
     began = min((operation.started for operation in operations_in(ledger.phases)), default=ledger.untouched_until)
     failed_before = Counter(_failure(entry) for entry in ledger.losses if entry.record.finished < began)

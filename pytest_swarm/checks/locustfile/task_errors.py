@@ -17,8 +17,8 @@ _KEYS_SHOWN = 8
 def failing_tasks(errors: Sequence[TaskError], records: Sequence[ClientRecord], began: float) -> Iterator[FailingTask]:
     """Yield the exceptions that are new since the change `began`, or much more frequent.
 
-    One that follows a lost request is left out, because the budget already judges that. So is one that follows an
-    accepted status which the old version was not seen to return: the file may never have handled it.
+    Exceptions after a lost request are omitted, because the budget already judges the loss. So are exceptions after an
+    accepted status that the old version was not seen to return: the file may never have handled that status.
     """
     if not errors:
         return

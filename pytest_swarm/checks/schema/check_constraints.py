@@ -19,7 +19,7 @@ _BOUND = re.compile(rf"CHECK {_OPERAND} (?P<side>[<>])(?P<inclusive>=?) (?P<limi
 
 
 def is_implied(new: str, old: str) -> bool:
-    """Recognises the same condition, a longer list of values, and a looser bound. Any other counts as stricter."""
+    """Whether `new` is the same condition as `old`, a longer list of values, or a looser bound."""
     new = _plain(new)
     old = _plain(old)
     if (after := _LIST.fullmatch(new)) and (before := _LIST.fullmatch(old)):

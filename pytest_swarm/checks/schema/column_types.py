@@ -12,14 +12,14 @@ _STRINGS = ("character varying", "varchar", "character", "char", "citext", "tiny
 _BYTES = ("varbinary", "binary", "bytea", "tinyblob", "blob", "mediumblob", "longblob")
 _LONG = 2**24 - 2  # stands for a plain `text`: above every length that can be declared, and below `mediumtext`
 _LENGTHS = {"tiny": 2**8 - 1, "medi": 2**24 - 1, "long": 2**32 - 1}
-# MySQL's character sets by size. Any other has the letters of some languages only.
+# MySQL's character sets by size. An unlisted one covers only some languages.
 _REPERTOIRES = {"ascii": 0, "utf8": 2, "utf8mb3": 2, "ucs2": 2, "utf8mb4": 3, "utf16": 3, "utf16le": 3, "utf32": 3}
 _ARGUMENTS = re.compile(r"\((.*)\)")
 _LABEL = re.compile(r"'((?:[^']|'')*)'")
 
 
 class _Range(NamedTuple):
-    """What a type accepts. Within a family, a type is wider if none of its limits is lower and it has every label."""
+    """The values that a type accepts. A wider type of the same family has no lower limit, and has every label."""
 
     family: str
     limits: tuple[float, ...] = ()
@@ -27,7 +27,7 @@ class _Range(NamedTuple):
 
 
 def type_change(old: str, new: str) -> Literal["type-narrowed", "type-changed"] | None:
-    """Return None if the new type is the same or wider."""
+    """Return the kind of breaking change, or None if the new type is the same or wider."""
     if old == new:
         return None
     if old.endswith("[]") != new.endswith("[]"):
@@ -43,7 +43,7 @@ def type_change(old: str, new: str) -> Literal["type-narrowed", "type-changed"] 
 
 
 def loses_characters(old: str, new: str) -> bool:
-    """Whether the new character set lacks characters of the old one. A type that is not text has none."""
+    """Whether the new character set is missing characters of the old one. Both are "" for non-text types."""
     before = _REPERTOIRES.get(old, 1)
     after = _REPERTOIRES.get(new, 1)
     return bool(old and new) and old != new and (after < before or after == before == 1)

@@ -66,15 +66,16 @@ def _table_changes(old: Table, new: Table, change: _Change) -> Iterator[SchemaCh
 
 
 def _serves_same_upserts(new: Constraint, old: Constraint, added: Mapping[str, Column]) -> bool:
-    """ON CONFLICT, in PostgreSQL and SQLite, needs an index on exactly its columns, so any wider key breaks it.
+    """Whether the upserts that relied on the old unique index still work with the new one.
 
-    MySQL's upsert names no key. It works while the same rows collide, as they do if each further column is a constant.
+    In PostgreSQL and SQLite, ON CONFLICT needs an index on exactly its columns, so any wider key breaks it. MySQL's
+    upsert names no key: it works while the same rows collide, as they do if each added column is a constant.
     """
     if new == old:
         return True
     if new.kind != UNIQUE:
         return False
-    if old.kind != UNIQUE:  # an index on all rows also serves for one on some of them
+    if old.kind != UNIQUE:  # an index on all rows also replaces a partial index
         return old.definition.lower().startswith(f"{new.definition} where ".lower())
     constants = {name for name, column in added.items() if column.has_mysql_constant}
     return new.columns - constants == old.columns

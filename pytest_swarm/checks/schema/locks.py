@@ -9,7 +9,7 @@ from typing import NamedTuple
 from pytest_swarm.stack.database.logins import MYSQL, POSTGRES
 
 MIN_WAIT_SECONDS = 1.0
-"""Batches and lock timeouts cause shorter waits, which must not add up to a long one."""
+"""The shortest wait that counts. Batches and lock timeouts cause shorter ones, which must not add up."""
 
 # A standby worker waits for an advisory lock by design, and a concurrent index for a virtual transaction.
 _POSTGRES = """
@@ -47,7 +47,7 @@ SESSIONS = {
 
 _COMMENT = r"(?P<comment>--[^\n]*|/\*.*?(?:\*/|\Z))"
 _NUMBER = r"(?<![\w$])\d[\w.]*"
-# The server cuts a long statement off, so a literal may lack its end.
+# The server cuts a long statement off, so a literal may be unterminated.
 _ESCAPED = r"{0}(?:[^{0}\\]|\\.?|{0}{0})*{0}?"
 _STRINGS = {
     POSTGRES: (r"\b[eE]" + _ESCAPED.format("'"), r"'(?:[^']|'')*'?", r"(?P<tag>\$\w*\$).*?(?:(?P=tag)|\Z)"),
@@ -60,16 +60,16 @@ _TABLE = re.compile(r"""\b(?:FROM|JOIN|INTO|(?<!FOR )(?<!DO )(?<!KEY )UPDATE) (?
 class ServerSession(NamedTuple):
     id: int
     statement: str
-    """The current or the last one."""
+    """The current statement, or else the last one."""
     seconds: float
-    """For how long the statement has been running; 0 if it has ended."""
+    """How long the statement has been running; 0 if it has ended."""
     transaction_seconds: float
     is_waiting: bool = False
     blockers: Sequence[int | None] | None = None
 
 
 class BlockedQuery(NamedTuple):
-    """A statement that waits for a lock. The texts are those of `LockWait`."""
+    """A statement that waits for a lock. The text fields are as in `LockWait`."""
 
     seconds: float
     table: str = ""
@@ -109,7 +109,7 @@ def waits_for_migration(sessions: Sequence[ServerSession], elapsed: float) -> It
 
 
 def _holder(waiter: ServerSession, sessions: Sequence[ServerSession]) -> ServerSession | None:
-    """Follow the queue to a schema change, or else to its head."""
+    """Return the session that blocks the waiter: the first schema change in its lock queue, or else the head."""
     queue = [waiter]
     while not _DDL.search(queue[-1].statement):
         if not (ahead := [blocker for blocker in _blockers(queue[-1], sessions) if blocker not in queue]):

@@ -1,4 +1,4 @@
-"""What the database shows of a migration: the requests that it blocked, and the rows that vanished. Pure."""
+"""Explains a migration's effects on the database: blocked requests and vanished rows. Pure."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def with_lock(run: Measured, drafts: Sequence[Draft]) -> list[Draft]:
 
 
 def explain_by_rows(draft: Draft, run: Measured) -> None:
-    """The conclusion omits a warning that a problem has as its evidence."""
+    """Add vanished rows as evidence to a problem of lost data. The conclusion then omits their warning."""
     if draft.code in _OF_LOST_DATA and run.audits.schema:
         draft.add("rows", *map(str, run.audits.schema.row_findings()))
 

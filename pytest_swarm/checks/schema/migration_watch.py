@@ -22,14 +22,14 @@ from pytest_swarm.runtime.waiting import waiting_for
 from pytest_swarm.stack.database.container_access import is_gone, read_errors
 
 QUERY_SECONDS = 45.0
-"""How long a migration is delayed at most, so that it meets the beginning of a long query."""
+"""The longest time that a migration is delayed, so that it starts just after a long query does."""
 _LONG_QUERY_SECONDS = 5.0
 _POLL_SECONDS = 1.0
 _RECOUNT_SECONDS = 0.5
 
 
 class MigrationWatch:
-    """The methods are in the order of their use. Those that read raise what `read_errors` lists."""
+    """Watches one service's databases. The methods are in call order, and reads raise what `read_errors` lists."""
 
     def __init__(self, service: str, probe: DatabaseProbe) -> None:
         self._service = service
@@ -41,9 +41,10 @@ class MigrationWatch:
         """What could not be checked, and why."""
 
     def await_long_query(self) -> None:
-        """If the stack is in a long query, wait for its next run, so that a lock queue does not show only by luck.
+        """If a long query is running, wait for its next run, so that finding a lock queue does not depend on luck.
 
-        A query of the check's own would fail every ALTER TABLE without a lock timeout, even where nothing is slow.
+        The check sends no long query itself: that would fail every ALTER TABLE without a lock timeout, even in a stack
+        without slow queries.
         """
         deadline = time.monotonic() + QUERY_SECONDS
         long = next((query for query in self._probe.queries() if query.seconds < QUERY_SECONDS), None)
@@ -69,7 +70,7 @@ class MigrationWatch:
 
     @contextlib.contextmanager
     def sampling_locks(self, find_probe: Callable[[], DatabaseProbe | None]) -> Iterator[None]:
-        """`find_probe` returns the probe of the service's current container, or None while it has none."""
+        """Sample lock waits during the block. `find_probe` returns the current container's probe, or None."""
         has_ended = threading.Event()
         polling = in_background(lambda: self._poll(has_ended, find_probe), "locks")
         try:
@@ -80,7 +81,7 @@ class MigrationWatch:
         raise_if_failed(polling)
 
     def count_after(self, probe: DatabaseProbe) -> list[VanishedRows]:
-        """Takes a new probe, because an update may have replaced the container."""
+        """Return the vanished rows. This needs a new probe, because an update may have replaced the container."""
         after = [probe.counts()]
         self.rewritten = list(rewritten_tables(self._service, self._before, after[0]))
         counts = [*self._before[-1].items(), *after[0].items()]
@@ -114,7 +115,7 @@ class MigrationWatch:
             previous = now
 
     def _add(self, wait: BlockedQuery, started: float, finished: float) -> None:
-        """An unbroken period keeps its first statement, which is the most likely to have taken the lock."""
+        """Record a wait. A continuous period keeps its first statement, which most likely took the lock."""
         if self.locks and started <= self.locks[-1].finished:
             self.locks[-1] = structs.replace(self.locks[-1], finished=finished)
         else:

@@ -46,7 +46,7 @@ class DatabaseProbe(Protocol):
 
 
 class ServerProbe:
-    """Its statements and errors are masked."""
+    """Reads a PostgreSQL or MySQL server, and masks the secrets in its statements and errors."""
 
     def __init__(self, server: DatabaseServer, databases: Collection[str], confidential: Collection[str]) -> None:
         self._server = server
@@ -93,7 +93,7 @@ class ServerProbe:
 
 
 class SqliteProbe:
-    """SQLite lists no sessions, so a write lock on a file stands for a wait."""
+    """Reads SQLite files. SQLite lists no sessions, so a write lock on a file counts as a wait."""
 
     def __init__(self, container: Container, paths: Collection[str]) -> None:
         self._container = container

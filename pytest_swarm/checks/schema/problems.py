@@ -62,9 +62,9 @@ _TEXTS: Mapping[Kind, _Text] = {
 
 
 class SchemaExplainer(Explainer):
-    topic = Topic.DATABASES
+    """Explains the schema's changes, and the migration's locks and vanished rows."""
 
-    """The changes of the schema, and the locks and vanished rows of the migration."""
+    topic = Topic.DATABASES
 
     def applies_to(self, run: Measured) -> bool:
         return run.audits.schema is not None

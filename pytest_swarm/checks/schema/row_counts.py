@@ -43,7 +43,7 @@ class Storage(NamedTuple):
     """Where PostgreSQL keeps the rows of a table, or of one of its partitions."""
 
     oid: int
-    """It survives a new name."""
+    """The table's identifier, which survives a rename."""
     file: int
     layout: str
     """The types of the columns, and other properties that TRUNCATE leaves alone."""
@@ -52,7 +52,7 @@ class Storage(NamedTuple):
 class Count(NamedTuple):
     columns: str | None
     rows: int | None
-    """At most `MAX_ROWS`; None if the table could not be read."""
+    """The number of rows, at most `MAX_ROWS`; None if the table could not be read."""
     storage: tuple[Storage, ...] = ()
 
 
@@ -65,7 +65,7 @@ class _Row(NamedTuple):
 
 
 Counts = Mapping[tuple[str, str], Count]
-"""By database and table."""
+"""The counts by database and table."""
 
 
 def mysql_counts(tables: Sequence[Sequence[str]]) -> Iterator[str]:
@@ -77,16 +77,16 @@ def mysql_counts(tables: Sequence[Sequence[str]]) -> Iterator[str]:
 
 
 def counts_of(rows: Iterable[Sequence[Any]]) -> Counts:
-    """Raises ValueError."""
+    """Parse the rows of a count query. Raises ValueError."""
     tables = checked(rows, list[_Row])
     return {(name_of(row.database), name_of(row.table)): Count(row.columns, row.rows, row.storage) for row in tables}
 
 
 def vanished_rows(service: str, before: Sequence[Counts], after: Sequence[Counts]) -> Iterator[VanishedRows]:
-    """Yield the tables that shrank between the counts `before` a migration and those `after` it.
+    """Yield the tables that shrank between the counts `before` a migration and the counts `after` it.
 
-    One that also shrank without the migration is a queue, and so is one that lost only what it had just gained. One
-    that is gone is left to the comparison of the schemas.
+    A table is treated as a queue, and skipped, if it also shrank without the migration, or lost only the rows that it
+    had just gained. Dropped tables are left to the schema comparison.
     """
     old = before[-1]
     new = after[0]
@@ -115,7 +115,7 @@ def rewritten_tables(service: str, before: Sequence[Counts], after: Counts) -> I
 
 
 def _is_rewritten(old: Storage, had: Count, new: Storage, has: Count) -> bool:
-    """TRUNCATE also makes a new file, but takes no time. It keeps the layout, and loses the rows."""
+    """Whether the rows were copied to a new file. A TRUNCATE, which keeps the layout and is fast, does not count."""
     if new.file == old.file or (had.rows and has.rows == 0):
         return False
     return new.layout != old.layout or 0 < (had.rows or 0) <= (has.rows or 0)

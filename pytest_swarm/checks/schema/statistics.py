@@ -22,7 +22,7 @@ _IDLE_SECONDS = 10.0
 _TIMER_SLACK_SECONDS = 0.5
 _FIRST_WITH_TIMER = 150000
 
-# The connections come first: one that has ended by then has published its counts. A partition counts for its table.
+# The connections come first: a connection that has ended has published its counts. A partition counts for its table.
 POSTGRES_SAMPLE = f"""
 WITH RECURSIVE parts(root, part) AS (
   SELECT oid, oid FROM pg_class WHERE relkind IN ('r', 'p', 'm') AND NOT relispartition
@@ -65,7 +65,7 @@ class TableCounts(NamedTuple):
 
 
 class Connection(NamedTuple):
-    """Times are None if the account may not see them."""
+    """A client connection to PostgreSQL. Its times are None if the account may not see them."""
 
     started: float | None
     is_idle: bool | None
@@ -74,7 +74,7 @@ class Connection(NamedTuple):
 
 @dataclasses.dataclass(frozen=True)
 class UseSample:
-    """The statistics of one database. Times are those of the server's clock."""
+    """The statistics of one database. Times are on the server's clock."""
 
     time: float
     tables: Mapping[str, TableCounts]
@@ -138,9 +138,9 @@ def sample_of(output: str, database: str) -> UseSample:
 
 
 def use_of(table: str, during: Sequence[UseSample], ended: float, later: Sequence[UseSample] = ()) -> TableUse:
-    """Judge the period from the first sample of `during` until `ended`.
+    """Return whether the table was read and written between the first sample of `during` and `ended`.
 
-    `later` samples may include other clients, so they can only prove that nothing was counted late.
+    The `later` samples may include other clients, so they can only prove that nothing was counted late.
     """
     if not all(sample.is_counting for sample in during):
         return TableUse(reason="the server's statistics are off; turn on track_counts or performance_schema")

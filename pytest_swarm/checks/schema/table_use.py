@@ -57,7 +57,7 @@ class UseCounter:
         self._polling = in_background(self._poll_later, "table-use")
 
     def settle(self) -> None:
-        """Take a last look for counts that were late."""
+        """Take a last sample, for counts that were published late."""
         self._settling.set()
         if self._is_counted and self._polling is not None:
             self._polling.result()
@@ -76,7 +76,7 @@ class UseCounter:
         return is_open and statistics.first_complete([*self._during, *self._later], self._ended) is None
 
     def _poll_during(self) -> None:
-        """Separate the counts that arrive late from before the period from those of the period."""
+        """Sample repeatedly, to separate late counts from before the period from the period's own counts."""
         for _ in range(_MAX_POLLS):
             if not statistics.stale_connections(self._during) or self._stopping.wait(_POLL_SECONDS):
                 return

@@ -30,7 +30,7 @@ from pytest_swarm.stack.database.snapshot import Snapshot
 
 
 class DatabaseWatch:
-    """Compares the databases with what `Schemas.read_before` has found. Its methods are in the order of their use."""
+    """Compares the databases with what `Schemas.read_before` has found. The methods are in call order."""
 
     def __init__(self, schemas: Schemas) -> None:
         self._schemas = schemas
@@ -82,11 +82,11 @@ class DatabaseWatch:
             gather({key: counter.stop for key, counter in period.counters.items()}, QUICK_SECONDS)
 
     def may_break_old_version(self) -> bool:
-        """False only if `counting_table_use` has read every migrated schema, and has found no breaking change."""
+        """Return True unless `counting_table_use` has read every migrated schema, and found no breaking change."""
         return self._period is None or bool(self._period.changes or self._period.problems)
 
     def row_counts(self) -> dict[str, int]:
-        """Return the size of each table by its name, except for those that are unreadable or too large to count."""
+        """Return the size of each table by its name, omitting tables that are unreadable or too large to count."""
         probes, _ = self._probes(self._schemas.before)
         counted, _ = gather({name: probe.counts for name, probe in probes.items()}, QUICK_SECONDS)
         rows = Counter[str]()
@@ -165,11 +165,11 @@ class _Period:
     """The time in which only the old version runs."""
 
     problems: dict[str, str]
-    """Why a service's schema was not read at its start."""
+    """Why a service's schema was not read at the start of the period."""
     changes: dict[SchemaChange, str] = dataclasses.field(default_factory=dict)
-    """The changes at its start, each with the reason why no statistic covers it, or ""."""
+    """The schema changes at the start of the period, each with the reason why no statistic covers it, or ""."""
     counters: dict[tuple[str, str], UseCounter] = dataclasses.field(default_factory=dict)
-    """By service and database."""
+    """The counters by service and database."""
 
 
 def _uncounted(change: SchemaChange, migrated: Snapshot) -> str:

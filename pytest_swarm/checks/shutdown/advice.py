@@ -1,4 +1,4 @@
-"""Words the fault of a shutdown, and gives its fix in the form in which the user defined the service. Pure."""
+"""Describes the fault of a shutdown, and gives its fix in the form in which the user defined the service. Pure."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _NO_HANDLER = "the server ignores the signal, because it is PID 1 and has no han
 _BOTH_FIT = "either the server exits without finishing its requests, or it waits only for its handlers"
 _TEST_A_HANDLER = f"Test the shutdown on a route that uses the database, or takes {SLOW_SECONDS} s. If that fails too:"
 _OUTLAST_GRACE = (ShutdownCause.GRACE_TOO_SHORT, ShutdownCause.KEEP_ALIVE, ShutdownCause.HANGS)
-"""A server with one of these faults still waits for a request from before the signal."""
+"""The faults with which a server still waits for a request from before the signal."""
 _DOCKER_DELAY = "Docker signals a task 2 s after withdrawing it"
 
 
@@ -85,7 +85,10 @@ def _title(cause: ShutdownCause, stop: ObservedStop) -> str:
 
 
 def _is_certain(cause: ShutdownCause, evidence: FaultEvidence) -> bool:
-    """A server that waits for slow clients on another signal, or is known to need a setting, has no excuse."""
+    """Whether the fault is certain: a correct server that waits only for its handlers is ruled out.
+
+    It is ruled out if the server waits for slow clients on another signal, or is known to need a setting.
+    """
     if not may_wait_for_handlers(evidence.stop, cause):
         return True
     # A script that starts such a server may wait for the handlers itself, so only the command counts here.
@@ -108,7 +111,7 @@ def _remedy(diagnosis: Diagnosis, evidence: FaultEvidence) -> Remedy:
 
 
 def _with_launcher(launcher: ObservedProcess, remaining: ShutdownCause | None, evidence: FaultEvidence) -> Remedy:
-    """Return the fix of the launcher, after that of the fault which would remain in the server."""
+    """Return the fix for the launcher, preceded by the fix for any fault that would remain in the server."""
     stop = evidence.stop
     direct = evidence.direct or stop
     is_signal_confirmed = direct.has_evidence or remaining in _OUTLAST_GRACE
@@ -133,7 +136,7 @@ def _with_launcher(launcher: ObservedProcess, remaining: ShutdownCause | None, e
 
 
 def _risk_of_signal(stop: ObservedStop, direct: ObservedStop | None) -> str:
-    """A server that gets no signal cuts no request before SIGKILL."""
+    """Return a warning, or "", that delivering the signal may cut requests that now survive until SIGKILL."""
     if not stop.was_killed or (direct is not None and stop.is_repaired_by(direct)) or has_deliberate_pause(stop):
         return ""
     if direct is not None and direct.gave_up_seconds:

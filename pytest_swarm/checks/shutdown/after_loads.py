@@ -34,7 +34,7 @@ from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 
 _START_SECONDS = 2.0
-"""The tasks have already served the load."""
+"""How long a task may need until it serves requests. Short, because the tasks have already served the load."""
 _REPLACEMENT_SECONDS = 30.0
 _WORKER = "it accepts no connections"
 _STORE = "it is a database or a broker"
@@ -61,7 +61,7 @@ class ShutdownAfterLoads:
     swarm: Swarm
     is_turned_off: bool = False
     lasting: Collection[Service] = ()
-    """The services that are still used afterwards, whose tasks must keep running."""
+    """The services that are still used afterwards, so that their tasks must keep running."""
     _audits: list[tuple[Spec, CandidateRequests, ShutdownAudit]] = dataclasses.field(default_factory=list)
     _clients: dict[Service, ClientKind] = dataclasses.field(default_factory=dict)
 
@@ -132,7 +132,7 @@ class ShutdownAfterLoads:
         return removed
 
     def _observe_clients(self, services: Sequence[Service], entrance: Service) -> None:
-        """The first observation lasts, because the check of an earlier load has replaced tasks."""
+        """Record each service's kind of clients. The first result is kept, because a check replaces tasks."""
         connections = RecentConnections(self.swarm)
         for service in services:
             if service not in self._clients or service is entrance:
@@ -156,7 +156,7 @@ class ShutdownAfterLoads:
         return ""
 
     def _wait_for_replacements(self, stopped: Collection[Service]) -> None:
-        """The next service's route may need those whose tasks an earlier check has stopped."""
+        """Wait until the stopped services listen again, because the next service's route may need them."""
 
         def all_listen() -> Done[None] | NotYet:
             down = [service.name for service in stopped if not listens(self.swarm, service)]
@@ -224,9 +224,9 @@ class ShutdownAfterLoads:
 
 
 def _as_one(audits: Sequence[ShutdownAudit], measured: Service) -> ShutdownAudit:
-    """The first result decides: a fault, else the measured service's, else one of a service that was tested.
+    """Combine the audits into one, with the others attached to the one that decides.
 
-    The services that need no check come last.
+    A fault decides first, then the measured service, then any tested service. Services that need no check come last.
     """
 
     def rank(audit: ShutdownAudit) -> tuple[bool, ...]:
@@ -242,7 +242,7 @@ def _as_one(audits: Sequence[ShutdownAudit], measured: Service) -> ShutdownAudit
 
 
 def _acceptance(service: Service, result: Result) -> str:
-    """An accepted downtime includes the in-flight requests. It does not cover an update that left no gap."""
+    """Return why accepted downtime makes the check unnecessary, or "". It does not cover an update without a gap."""
     if name_in_stack(service) not in result.budget.downtimes or result.audits.downtime is None:
         return ""
     has_restarted = any(restart.full_name == service.name for restart in result.audits.downtime.restarts)
@@ -269,7 +269,7 @@ def _changed(service: Service, result: Result) -> bool:
 
 
 def _span(result: Result) -> tuple[float, float]:
-    """Return the time from the end of the warm-up until the end of the load or of its last operation."""
+    """Return the time from the end of the warm-up until the end of the load or its last operation."""
     ledger = result.ledger
     ends = [phase.finished for phase in ledger.phases]
     ends += [step.finished for step in result.operations if not step.is_fault]

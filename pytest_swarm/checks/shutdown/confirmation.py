@@ -17,7 +17,7 @@ class StopVariation:
     """How a stop differs from the first."""
 
     server_signal: str = ""
-    """Goes straight to the server, instead of the task's own signal to PID 1."""
+    """A signal to send directly to the server, instead of the task's own signal to PID 1."""
     is_second_opinion: bool = False
     """Whether to try further holds."""
     lead_seconds: float = 0.0
@@ -43,7 +43,7 @@ class Untested:
 
 
 def stop_until_confirmed(stop_task: Callable[[StopVariation], ObservedStop]) -> list[ObservedStop]:
-    """Return the stops that count. One that abandons requests is repeated, until a second does or two do not."""
+    """Return the stops that count. After abandoned requests, repeat until one more stop agrees or two disagree."""
     stops = [stop_task(FIRST_ATTEMPT)]
     if stops[0].dependency_hold and not (stops[0].abandoned or stops[0].has_evidence):
         # The handler gave up on its dependency, as on a cache, and responded without it.
@@ -63,9 +63,9 @@ def stop_until_confirmed(stop_task: Callable[[StopVariation], ObservedStop]) -> 
 def stop_with_signal(
     stop_task: Callable[[StopVariation], ObservedStop], first: ObservedStop, signal: str
 ) -> ObservedStop:
-    """Return a stop in which the server itself got the signal. Another signal than the task's must work twice.
+    """Return a stop in which the server itself got the signal. A signal other than the task's must work twice.
 
-    Where requests survive until SIGKILL today, they have to survive about as long with it.
+    Requests that now survive until SIGKILL must survive about as long with that signal.
     """
     attempt = StopVariation(
         server_signal=signal,
@@ -145,9 +145,10 @@ def _overrules(later: ObservedStop, first: ObservedStop) -> bool:
 
 
 def _limit_for_slow_clients(first: ObservedStop, later: ObservedStop) -> Untested | None:
-    """A shutdown timeout runs from the signal. If holds that began earlier also end earlier, it was another timeout."""
+    """Return why the stops prove nothing, if a timeout for slow clients cut the holds regardless of the signal."""
     if not (_repetition_of(first).lead_seconds and later.lost_holds and _has_only_cut_holds(later)):
         return None
+    # A shutdown timeout runs from the signal. If holds that began earlier also end earlier, it was another timeout.
     ages = [max(hold.ended - hold.sent for hold in stop.lost_holds) for stop in (first, later)]
     if abs(ages[0] - ages[1]) > WAITED_SECONDS:
         return None

@@ -17,17 +17,15 @@ _MAX_VARIABLES_SHOWN = 5
 
 @dataclasses.dataclass(frozen=True)
 class ServiceDefinition:
-    """How the user defined the service."""
-
     container_spec: Mapping[str, Any]
-    """What the service sets."""
+    """The container settings in the service's specification."""
     container_config: Mapping[str, Any]
-    """That, merged with the image's configuration."""
+    """The same settings, merged with the image's configuration."""
     grace: float
     form: Form
     engine: str
     name: str = ""
-    """Its name in the Compose file, if it has one."""
+    """The service's name in the Compose file, if it has one."""
 
     def command(self, launcher: ObservedProcess, argv: Sequence[str]) -> Fix:
         """Return the setting that starts `argv` in place of the launcher, where the launcher was set."""
@@ -49,7 +47,7 @@ class ServiceDefinition:
 
     @property
     def entrypoint(self) -> list[str]:
-        """The entrypoint that starts the same as today. Setting one discards the image's CMD, but not the service's."""
+        """An entrypoint equivalent to today's command. Setting one discards the image's CMD, but not the service's."""
         arguments = [] if self.container_spec.get("Args") else self.container_config.get("Cmd")
         return [*(self.container_config.get("Entrypoint") or ()), *(arguments or ())]
 
@@ -65,7 +63,7 @@ class ServiceDefinition:
         return Fix("command", tuple(edit(arguments))) if edit(arguments) != arguments else None
 
     def masked(self, redact: Callable[[str], str]) -> ServiceDefinition:
-        """Quoting may change a secret, so the commands are masked before they are printed."""
+        """Return a copy with masked commands. They are masked before quoting, which may change a secret."""
 
         def masked_words(config: Mapping[str, Any], *fields: str) -> dict[str, Any]:
             return {**config, **{field: list(map(redact, config[field])) for field in fields if config.get(field)}}

@@ -1,4 +1,4 @@
-"""Identifies from its observation why a stop abandoned requests. Pure."""
+"""Identifies why a stop abandoned requests, from what the probe observed. Pure."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _TIMEOUT_OPTION = re.compile(r"\S*(?:grace|shutdown|mercy|drain)\S*?[= ](\d+(?:\
 
 
 class ShutdownCause(enum.Enum):
-    """Each value is a title. Programs match on the names."""
+    """Why a stop abandons requests. Each value is a title, and programs match on the names."""
 
     SIGNAL_NOT_RECEIVED = "the signal never reaches the server"
     SIGNAL_IGNORED = "the server keeps running after the signal"
@@ -51,7 +51,7 @@ class Diagnosis:
 
 
 def signal_to_try(stop: ObservedStop, grace: float, old_signal: str) -> str:
-    """Return the signal to send straight to the server, to see who is at fault; empty if that would show nothing.
+    """Return the signal to send straight to the server, to find the faulty process; "" if that shows nothing.
 
     `old_signal` is the one on which the old version shuts down correctly, if it does.
     """
@@ -68,7 +68,7 @@ def signal_to_try(stop: ObservedStop, grace: float, old_signal: str) -> str:
 
 
 def has_deliberate_pause(stop: ObservedStop) -> bool:
-    """Whether the task reacted to its signal by serving on for a while."""
+    """Whether the task reacted to its signal by continuing to serve for a while."""
     has_served_during_sleep = stop.sleep_seconds > 0 and stop.last_listening >= WAITED_SECONDS
     # Without a `sleep`, a shorter delay may be only a slow launcher, such as npm.
     return has_served_during_sleep or (stop.has_paused and stop.accepting_seconds >= HOLD_SECONDS)
@@ -89,7 +89,7 @@ def may_wait_for_handlers(stop: ObservedStop, cause: ShutdownCause) -> bool:
 
 
 def _had_handler_in_flight(stop: ObservedStop) -> bool:
-    """A request to an instant route spends most of its time before or after its handler."""
+    # A request to an instant route spends most of its time before or after its handler.
     needed = INSTANT_SECONDS if stop.dropped else SLOW_SECONDS
     return stop.dependency_hold is not None or stop.latency >= needed
 
@@ -125,7 +125,7 @@ class _Launched:
 
     stop: ObservedStop
     own: ShutdownCause
-    """The cause if the server were alone."""
+    """The cause if the server had no launcher."""
     remaining: ShutdownCause | None
     launcher_has_handler: bool
     needs_other_signal: bool
@@ -135,9 +135,9 @@ class _Launched:
 
 
 def _launcher_pauses(task: _Launched) -> Diagnosis | None:
-    """A pause is a remedy, unless no signal follows it."""
     if not has_deliberate_pause(task.stop):
         return None
+    # A pause is a remedy, unless no signal follows it.
     if task.own is ShutdownCause.SIGNAL_IGNORED:
         return Diagnosis(ShutdownCause.SIGNAL_NOT_RECEIVED, blames_launcher=True)
     return Diagnosis(task.own)
@@ -163,7 +163,7 @@ def _launcher_does_not_forward(task: _Launched) -> Diagnosis | None:
 
 
 def _launcher_stops_server_wrongly(task: _Launched) -> Diagnosis | None:
-    """An early exit of PID 1 explains neither SIGKILL nor an error response."""
+    # An early exit of PID 1 explains neither SIGKILL nor an error response.
     if task.stop.was_killed or task.own is ShutdownCause.ERRORS or task.needs_other_signal:
         return task.blamed_for(task.own)
     return None
@@ -176,11 +176,11 @@ _LAUNCHER_RULES = (
     _launcher_does_not_forward,
     _launcher_stops_server_wrongly,
 )
-"""The first match wins. Without one, the launcher has exited before its server."""
+"""The rules for a server below a launcher. The first match wins; without one, the launcher has exited first."""
 
 
 def _cause_in_server(stop: ObservedStop, grace: float) -> ShutdownCause:
-    """The first rule that matches wins. Without one, the server has waited, and then given up."""
+    """Return the cause of the first matching rule. Without a match, the server has waited, and then given up."""
     rules = (*_ERROR_RULES, *(_KILL_RULES if stop.was_killed else ()), *_CUT_RULES)
     return next((cause for matches, cause in rules if matches(stop, grace)), ShutdownCause.OWN_TIMEOUT)
 
@@ -193,8 +193,8 @@ def _cancels_handlers_after_waiting(stop: ObservedStop, grace: float) -> bool:
 
 
 def _returns_errors(stop: ObservedStop, grace: float) -> bool:
-    """SIGKILL cuts every busy client, so those requests do not outweigh an error."""
     errors = len(stop.errors) + len(stop.trapped_clients) + len(stop.failed_holds)
+    # SIGKILL cuts every busy client, so those requests do not outweigh an error.
     return errors > 0 and (stop.was_killed or 2 * errors >= stop.abandoned)
 
 
@@ -211,12 +211,12 @@ def _listens_without_handler(stop: ObservedStop, grace: float) -> bool:
 
 
 def _is_pid_1_without_handler(stop: ObservedStop, grace: float) -> bool:
-    """The kernel discards such a signal."""
+    # The kernel discards a signal for which PID 1 has no handler.
     return _listens_without_handler(stop, grace) and stop.server is stop.processes[0]
 
 
 def _waits_for_hold_until_killed(stop: ObservedStop, grace: float) -> bool:
-    """A server may accept for as long as it waits, so the rest shows only with a longer grace period."""
+    # A server may accept connections while it waits, so only a longer grace period can show other faults.
     return any(not hold.was_released and stop.is_near_exit(hold.ended) for hold in stop.lost_holds)
 
 
@@ -229,7 +229,7 @@ def _keeps_requests_until_killed(stop: ObservedStop, grace: float) -> bool:
 
 
 def _works_until_killed(stop: ObservedStop, grace: float) -> bool:
-    """Requests that usually take a fraction of the time that was left were not finishing."""
+    """Whether the requests were still progressing at SIGKILL: they usually take over half the time that was left."""
     return _keeps_requests_until_killed(stop, grace) and stop.latency > (grace - stop.sleep_seconds) / 2
 
 
@@ -242,7 +242,7 @@ def _cuts_only_later_requests(stop: ObservedStop, grace: float) -> bool:
 
 
 def _waits_only_for_query(stop: ObservedStop, grace: float) -> bool:
-    """Closing a pool waits for its queries, but not for the rest of their handlers."""
+    # Closing a pool waits for its queries, but not for the rest of their handlers.
     return any(hold is stop.dependency_hold and hold.was_released for hold in stop.lost_holds)
 
 

@@ -21,7 +21,7 @@ _LAST_COMMAND = re.compile(r"((?:.*(?:&&|[;\n]))?\s*(?:\w+=[^\s'\"]*\s+)*)([\w./
 
 
 def fix_launcher(launcher: ObservedProcess, stop: ObservedStop, signal: str, definition: ServiceDefinition) -> Advice:
-    """`signal` is the one that the server needs."""
+    """Return the fix that gets `signal`, which the server needs, past the launcher."""
     if has_deliberate_pause(stop):
         return (
             f"Keep the pause. After it, make {launcher.title} (PID {launcher.pid}) send {signal} to "
@@ -48,7 +48,7 @@ def fix_launcher(launcher: ObservedProcess, stop: ObservedStop, signal: str, def
 
 
 def _for_supervisord(stop: ObservedStop, signal: str, definition: ServiceDefinition) -> Advice:
-    """It stops its programs one after another, the highest `priority` first."""
+    """Return the settings for supervisord, which stops its programs one by one, the highest `priority` first."""
     text = f"In supervisord's section for {stop.server.title}, set `stopsignal={signal.removeprefix('SIG')}`"
     if stop.companions:
         text += ", a higher `priority` than that of the programs it uses,"

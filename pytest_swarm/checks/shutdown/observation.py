@@ -12,9 +12,9 @@ from pytest_swarm.checks.shutdown.processes import ProcessTree
 HOLD_SECONDS = 1.5
 """How long requests are held after the signal, unless the test names its longest request."""
 SLOW_SECONDS = 0.1
-"""A route of this latency keeps its own requests in flight, and overrules the holds."""
+"""The latency above which a route keeps its own requests in flight, which then overrule the holds."""
 WAITED_SECONDS = 0.9
-"""A server that cuts its requests later than this has waited for them."""
+"""The time after the signal beyond which a server that cuts its requests counts as having waited for them."""
 INSTANT_SECONDS = 0.01
 _LATE_CLIENT = "late client"
 """The probe's client that connects before the signal, and sends its request after it."""
@@ -24,7 +24,7 @@ _CONNECT_SECONDS = 1.0
 """How long after the signal the probe opens connections."""
 _SEPARATE_SECONDS = 0.5
 _HOLD_ERRORS = {"head": (500, 502, 504), "body": (502, 504)}
-"""The route may not take an upload, and return 500 for it at any time."""
+"""The statuses that fail each kind of hold. A route that takes no upload may return 500 for a body at any time."""
 
 
 class FailedRequest(Struct, frozen=True):
@@ -32,7 +32,7 @@ class FailedRequest(Struct, frozen=True):
 
     sent: float
     read: float | None
-    """Since when the kernel showed that the server had read it; None if the server never held it."""
+    """When the kernel first showed that the server had read the request; None if the server never held it."""
     ended: float
     status: int
     is_complete: bool
@@ -42,7 +42,7 @@ class FailedRequest(Struct, frozen=True):
 
     @property
     def is_first_follow_up(self) -> bool:
-        """Whether it was its connection's first request after the signal, and no response had begun.
+        """Whether this was its connection's first request after the signal, and no response had begun.
 
         A correct server may have promised keep-alive before the signal, and then not wait for one more request.
         """
@@ -66,16 +66,16 @@ class HeldRequest(Struct, frozen=True):
     sent: float
     ended: float
     was_released: bool
-    """Whether it was still in flight when the probe let it end. Otherwise the server ended it earlier."""
+    """Whether the request was still in flight when the probe released it. If not, the server ended it earlier."""
     status: int
-    """0 without a complete response."""
+    """The response's status; 0 without a complete response."""
 
 
 class ObservedStop(ProcessTree, frozen=True, kw_only=True):
     """One stop of one task. Times are seconds since the signal."""
 
     request: int
-    """Which of the planned requests the task served."""
+    """The index of the planned request that the task served."""
     port: int
     status: int
     latency: float
@@ -89,13 +89,13 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
     """The command of a shell in the image."""
     holds: tuple[HeldRequest, ...] = ()
     hold_obstacle: str = ""
-    """Why the kernel let the probe hold no response."""
+    """Why the kernel did not let the probe hold a response."""
     dependency_obstacle: str = ""
-    """The same for a dependency."""
+    """Why the probe could not hold a request at a dependency."""
     has_failed_control: bool = False
     """Whether a hold at the dependency failed requests without any signal, so that only clients were held."""
     holds_past_pause: tuple[HeldRequest, ...] = ()
-    """Begun during a pause, and held until the server reacted. They never count as abandoned."""
+    """The holds that began during a pause, and lasted until the server reacted. They never count as abandoned."""
     failures: tuple[FailedRequest, ...] = ()
     runs: tuple[RequestRun, ...] = ()
     completed: int = 0
@@ -110,11 +110,11 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
     last_listening: float = 0.0
     """When the listening sockets were last all open."""
     first_closed: float = 0.0
-    """When one was first seen closed. On overloaded cores, the two samples can be far apart."""
+    """When a listening socket was first seen closed. On overloaded cores, this may be far from `last_listening`."""
     last_new: float = 0.0
     """When the last request was sent that the server read from a new connection."""
     last_reused: float = 0.0
-    """The same for keep-alive connections."""
+    """When the last request was sent that the server read from a keep-alive connection."""
     exit_code: int | None = None
     was_signalled_again: bool = False
     """Whether the orchestrator also stopped the task, because its healthcheck failed during the stop."""
@@ -131,9 +131,10 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
 
     @property
     def server_has_handler(self) -> bool:
-        """Node catches every SIGTERM. Without a handler of the program, it then stops catching it, and raises it."""
+        """Whether the server handles the signal, both before and after receiving it."""
         if self.exit_code == 0 and self.launcher is None:
             return True  # an interpreter drops its handlers during an orderly exit, too
+        # Node catches every SIGTERM. If the program has no handler, Node then stops catching it, and raises it again.
         later = [process for process in self.later_processes if process.pid == self.server.pid]
         return all(process.handles_signal for process in (self.server, *later))
 
@@ -157,7 +158,7 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
         return list(filter(self.has_error, self.holds))
 
     def has_error(self, hold: HeldRequest) -> bool:
-        """A 503 to a slow client is none: the server has waited, and may reject a request that is complete only now."""
+        """Whether the hold got an error. A 503 to a slow client is allowed: the server waited, and then rejected it."""
         if hold.kind != _DEPENDENCY:
             return hold.status in _HOLD_ERRORS.get(hold.kind, ())
         if hold.was_released and self._may_be_health_signal(hold.status):
@@ -190,7 +191,7 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
 
     @property
     def is_hidden_cut_certain(self) -> bool:
-        """Otherwise the server may have cut only slow clients, and wait for its handlers."""
+        """Whether the cut after a pause is a fault for certain, and not a server that cuts only slow clients."""
         had_handlers_in_flight = self.latency >= SLOW_SECONDS or _at_dependency(self.holds_past_pause) is not None
         return had_handlers_in_flight or not self.server.handles_signal
 
@@ -198,7 +199,7 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
     def route_shows_waiting(self) -> bool:
         """Whether the route's own requests prove that the server waits for its handlers, if not for its buffers.
 
-        Those of a fast route may end by luck before the exit, unless the server is already rejecting new ones.
+        A fast route's requests may end by luck before the exit, unless the server is already rejecting new ones.
         """
         is_slow = self.latency >= (INSTANT_SECONDS if self.rejected else SLOW_SECONDS)
         has_cut_holds_later = any(hold.ended > self.latency + WAITED_SECONDS for hold in self.cut_holds)
@@ -210,7 +211,7 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
 
     @property
     def lost_holds(self) -> list[HeldRequest]:
-        """Cut holds count only if the server finished none, and correct servers would have finished one."""
+        """The failed holds, and the cut holds if the server finished none although a correct server would have."""
         if self.dependency_hold is not None:
             return [*self.failed_holds, *self.cut_holds]
         is_excused = self.finished_holds or self.route_shows_waiting or self.hold_obstacle
@@ -218,7 +219,7 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
 
     @property
     def dropped(self) -> list[FailedRequest]:
-        """The busy clients' cut requests that count."""
+        """The busy clients' cut requests that count as abandoned."""
         return [failure for failure in self._cut if self._could_be_sent(failure) and self._has_real_client(failure)]
 
     @property
@@ -267,7 +268,7 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
 
     @property
     def accepting_seconds(self) -> float:
-        """A server may leave its listener open, and no longer accept."""
+        """How long the server accepted connections after the signal. It may stop while its listener is still open."""
         observable = min(self.last_listening, _CONNECT_SECONDS)
         is_listener_in_use = self.last_new > max(0.0, observable - self.latency - _SEPARATE_SECONDS)
         return self.last_listening if is_listener_in_use else self.last_new
@@ -300,7 +301,7 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
         """
         if failure.read is None and not failure.status:
             last_alike = self.last_new if failure.previous is None else self.last_reused
-            # Its workers may all be in use during the last second.
+            # The server's workers may all be in use during the last second.
             never_stopped = last_alike >= HOLD_SECONDS and not self.has_stopped_listening
             was_serving = never_stopped or self.is_near_exit(last_alike)
             return self.was_killed and was_serving and failure.ended >= self.exit_seconds
@@ -317,7 +318,7 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
         return failure.status > 0 or read < self.last_listening
 
     def _could_be_sent(self, failure: FailedRequest) -> bool:
-        """A pause outlasts the orchestrator's or a proxy's routes to the task, but not a client's connection."""
+        """Whether the tested path could send the request. A pause outlasts routes to a task, but not connections."""
         return failure.sent <= 0 or not self.has_paused or self.path_reuses_connections
 
     def _has_real_client(self, failure: FailedRequest) -> bool:
@@ -327,7 +328,7 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
         return not (needs_keep_alive and self.path_lacks_keep_alive)
 
     def _may_be_health_signal(self, status: int) -> bool:
-        """A health route should return 503 during a shutdown. Once the listener is closed, no other path can tell."""
+        """Whether the status may be a health route's correct 503. With the listener closed, no other path can tell."""
         return self.latency < INSTANT_SECONDS and status == http.HTTPStatus.SERVICE_UNAVAILABLE
 
 
@@ -336,6 +337,6 @@ def _at_dependency(holds: Sequence[HeldRequest]) -> HeldRequest | None:
 
 
 def _deciding(holds: Sequence[HeldRequest]) -> Sequence[HeldRequest]:
-    """A handler in flight overrules the slow clients."""
+    """Return the holds that decide the result: a handler in flight overrules the slow clients."""
     handler = _at_dependency(holds)
     return holds if handler is None else [handler]

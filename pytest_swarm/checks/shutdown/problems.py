@@ -65,10 +65,10 @@ class ShutdownExplainer(Explainer):
         for audit in _audits(run):
             name = _name_in_stack(run, audit.service)
             if audit.not_tested:
-                # With a remedy, the note is a longer one, and stays.
+                # With a remedy, the note is longer than this headline, and is still shown.
                 yield Routine(audit.headline, (f"{name}'s shutdown",))
             elif audit.fault is not None:
-                yield from map(Routine, _advice(audit))  # pytest's own warning has it
+                yield from map(Routine, _advice(audit))  # pytest's own warning includes the advice
             else:
                 headline = structs.replace(audit, service=name).headline
                 yield Routine(audit.headline, short=headline.removesuffix(f": {audit.stops[-1]}"))

@@ -50,9 +50,9 @@ class ProcessTree(Struct, frozen=True, kw_only=True):
     """The processes of a task, parents first."""
 
     processes: tuple[ObservedProcess, ...]
-    """Just before the signal."""
+    """The processes just before the signal."""
     later_processes: tuple[ObservedProcess, ...] = ()
-    """Half a second after it; empty if the task had exited."""
+    """The processes half a second after the signal; empty if the task had exited."""
 
     @property
     def sleep_seconds(self) -> float:

@@ -1,4 +1,4 @@
-"""Finds out which kinds of client reach a service. Where that is unknown, all of them may."""
+"""Determines which kinds of client reach a service. Without evidence, every kind is assumed to."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _KEEP_ALIVE_BY_DEFAULT = (1, 29, 7)
 """The first nginx that keeps connections to the servers of every `upstream` block."""
 _COMMENT = re.compile(r"(?:^|(?<=[;{}]))[ \t]*#.*", re.MULTILINE)
 _MAY_REUSE = re.compile(r"\bkeepalive\s+[1-9]|\bstream\s*\{|_by_lua|\bjs_import\b")
-"""A `stream` block passes its clients' own connections on, and a script may have a pool."""
+"""Matches settings that may reuse connections: `stream` passes on its clients' own, and a script may have a pool."""
 _UPSTREAM = re.compile(r"\bupstream\s+[^\s{]+\s*\{")
 
 

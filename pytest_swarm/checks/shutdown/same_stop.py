@@ -1,4 +1,4 @@
-"""Gives a stop one explanation and one value, where both the load and the shutdown check have met it. Pure."""
+"""Merges the explanations and fixes of a faulty stop that both the load and the shutdown check have found. Pure."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _AT_A_STOP = (Cause.STOPPED_BUSY.code, Cause.ERRORS_WHILE_STOPPING.code)
 
 
 def with_one_explanation(drafts: list[Draft], audit: ShutdownAudit) -> list[Draft]:
-    """The check has watched the processes, so its diagnosis replaces what the load infers from the exit."""
+    """Replace the load's diagnosis, inferred from the exit, with the check's, which has watched the processes."""
     fault = audit.fault
     if fault is None:
         return drafts
@@ -49,11 +49,11 @@ def _with_grace(text: str, fixes: Sequence[Fix], of_load: Draft) -> Advice:
 
 
 def _keep_one_pause(stale: Draft, checked: Draft, repair: str) -> None:
-    """A service has one entrypoint and one grace period. With a `repair`, the check's settings are only a pause."""
+    """Reconcile the check's fix with the proxy's pause: a service has only one entrypoint and one grace period."""
     stale.fixes = preferred(stale.fixes)
     if not _sets(stale.fixes, GRACE_PERIOD):
         return
-    if repair:
+    if repair:  # the check's settings are then only a pause
         checked.fix = f"{repair} The pause for the proxy also lets short requests end first."
         checked.fixes = ()
     elif _sets(checked.fixes, _ENTRYPOINT):

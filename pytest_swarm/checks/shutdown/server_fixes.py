@@ -1,4 +1,4 @@
-"""The fixes for a server's own fault. Its settings come first, then its code, and a delay last. Pure."""
+"""The fixes for a server's own fault. Settings are preferred, then code changes, and a delay last. Pure."""
 
 from __future__ import annotations
 

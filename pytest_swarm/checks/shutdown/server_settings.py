@@ -12,7 +12,7 @@ from pytest_swarm.checks.shutdown.observation import ObservedStop
 
 @dataclasses.dataclass(frozen=True)
 class ServerSetting:
-    """In `text` and `options`, `{seconds}` is the time for in-flight requests, and `{port}` the server's port."""
+    """A setting of a known server. `text` and `options` may use `{seconds}` (for in-flight requests) and `{port}`."""
 
     command: str
     """A pattern for the words by which the server is started, without their folders."""
@@ -25,7 +25,7 @@ class ServerSetting:
     """Whether the server waits without the setting too, only not long enough."""
     replaces_server: bool = False
     product: str = ""
-    """Its name in the header `Server`, which identifies it where a Python script starts it."""
+    """The server's name in the `Server` header, which identifies it when a Python script starts it."""
 
     def is_for(self, stop: ObservedStop) -> bool:
         if self.product and stop.server.program.startswith("python") and stop.server_header.startswith(self.product):

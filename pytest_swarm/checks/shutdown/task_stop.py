@@ -39,7 +39,7 @@ _PROBE_MODULES = (
 )
 _PREPARATION_SECONDS = 30.0
 _WITHOUT_HOLDS_SECONDS = 0.2
-"""On a route of this latency, holds would only add time."""
+"""The latency above which a route needs no holds: they would only add time."""
 _REMEDIES = {
     "port": "Publish the port that the task listens on, or set the port. A slow start needs a healthcheck.",
     "route": "Set the path to a route that the task serves, or expect that status.",
@@ -54,7 +54,7 @@ class RunningTask:
 
     node: Node
     container: Mapping[str, Any]
-    """As `docker inspect` shows it. Its configuration includes that of the image."""
+    """The container as `docker inspect` shows it, with the image's configuration merged in."""
     grace: float
     start_seconds: float
     """How long the task may still need until it serves requests."""
@@ -94,7 +94,7 @@ def stop(task: RunningTask, traffic: CandidateRequests, attempt: StopVariation =
 
 
 def _read_exit(events: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
-    """The probe signals the task directly, so any `kill` event comes from the orchestrator."""
+    """Return the exit code, and whether the orchestrator also signalled the task: the probe causes no `kill` event."""
     seen: dict[str, Any] = {}
     for event in events:
         if event["Action"] == "die":

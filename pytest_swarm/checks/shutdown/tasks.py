@@ -28,7 +28,7 @@ from pytest_swarm.runtime.host.ownership import SERVICE_LABEL
 START_SECONDS = 60.0
 """How long a new task may take to serve requests."""
 _UNNOTICED_SECONDS = 3.0
-"""A longer hold before the signal may fail a task's healthcheck. A copy has none."""
+"""The longest hold before the signal that is safe for a task's healthcheck. A copy has no healthcheck."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -41,15 +41,15 @@ class CheckedVersion:
     may_stop_tasks: bool = True
     """Whether the service's own tasks may be stopped. Otherwise only private copies are."""
     may_begin_with_copy: bool = True
-    """A copy takes seconds to start. One that confirms a finding is always allowed."""
+    """Whether the first stop may use a copy, which takes seconds to start. Later stops always may."""
     start_seconds: float = START_SECONDS
     """How long the service's own tasks may still need until they serve requests."""
     old_spec: Spec | None = None
-    """The version before it, which helps to explain a fault."""
+    """The previous version, which helps to explain a fault."""
 
 
 class TaskStopper:
-    """Prefers the service's own tasks, and starts private copies when none is left."""
+    """Stops tasks of one version: first the service's own tasks, and then private copies when none is left."""
 
     def __init__(self, swarm: Swarm, subject: CheckedVersion, traffic: CandidateRequests) -> None:
         self._swarm = swarm
@@ -57,7 +57,7 @@ class TaskStopper:
         self._uses_own_tasks = subject.may_stop_tasks
         self._node_id = ""
         self.traffic = traffic
-        """After the first stop, it has the port that served the request."""
+        """The candidate requests. After the first stop, they name the port that served the request."""
         self.container_config: dict[str, Any] = {}
         self.stopped_tasks: list[str] = []
         """The IDs of the service's own tasks that were stopped."""

@@ -25,7 +25,7 @@ _MAX_READS = 5
 
 @dataclasses.dataclass(frozen=True)
 class CandidateRequests:
-    """The requests to try, in order. Of those that the task serves, one that waits for a dependency is preferred."""
+    """The requests to try, in order. A served request that waits for a dependency is preferred."""
 
     routes: tuple[Route, ...]
     own: int
@@ -74,7 +74,7 @@ def traffic_of_load(
     """Return the load's request if it is a read, and `GET /` as the fallback: a write would change the data.
 
     `publish` is None if the load did not go straight to the service. `slowest` is the load's longest latency. `reads`
-    are those of a Locust file.
+    are a Locust file's read requests.
     """
     if reads and is_measured:
         reads = _preferred_reads(reads, settings)

@@ -122,7 +122,7 @@ class ShutdownTrial:
         return None
 
     def _output_filter(self, stop: ObservedStop, definitions: Iterable[ServiceDefinition]) -> OutputFilter:
-        """The image and its scripts may give a process secrets that the service's specification does not have."""
+        """Return a mask that also covers the secrets which the image and its scripts give to the processes."""
         containers: list[Spec] = [{"Args": list(process.argv)} for process in stop.processes]
         for definition in definitions:
             config = definition.container_config
@@ -135,5 +135,5 @@ class ShutdownTrial:
 
 
 def check_errors() -> tuple[type[Exception], ...]:
-    """Return what leaves a shutdown untested. An active fault must not turn a passed test into an error."""
+    """Return the exceptions that leave a shutdown untested. An active fault must not make a passed test an error."""
     return (ExpectedError, DeadlineExceeded, RuntimeError, *engine_errors())

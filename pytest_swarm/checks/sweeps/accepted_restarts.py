@@ -17,7 +17,7 @@ _RECONNECT_SECONDS = 5.0
 
 
 class AcceptedRestarts:
-    """`names` are the services of the budget key `downtime`, which also fails a restart that takes too long."""
+    """The restarts of the services `names`, from the budget key `downtime`. That key judges their duration."""
 
     def __init__(self, release: Release, names: Collection[str]) -> None:
         self._release = release
@@ -26,7 +26,7 @@ class AcceptedRestarts:
         """The services that logged a connection error in a period."""
 
     def await_reconnects(self) -> float:
-        """Wait until the clients of a restarted service have had their time, and return when that ended, or 0."""
+        """Give the clients of a restarted service time to reconnect. Return when that time ended, or 0."""
         ended = max((period.until for _, period in self._periods()), default=0.0)
         time.sleep(max(ended - clock.now(), 0.0))
         return ended

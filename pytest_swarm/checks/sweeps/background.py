@@ -28,18 +28,18 @@ from pytest_swarm.stack.release import Release
 from pytest_swarm.verdict.wording import listed
 
 SWEEPS_FOR_A_JOB = 3
-"""A task may enqueue a job only sometimes."""
+"""The number of sweeps to wait for a worker's first job, because a task may enqueue one only sometimes."""
 SWEEPS_BESIDE_PAUSED = 15
-"""A paused worker still gets one job for each connection that blocks without a timeout."""
+"""The limit on sweeps beside a paused worker, which still gets one job per connection that blocks without a timeout."""
 _BACKLOG_SECONDS = 10.0
 _CONSUMER_SECONDS = 30.0
-"""How long a queue may lack its consumer, unless a worker is still busy with its start."""
+"""How long a queue may have no consumer, unless a worker is still starting."""
 _START_SECONDS = 120.0
 _POLL_SECONDS = 0.15
 
 
 class BackgroundWork:
-    """`state_at` returns the state of the stack itself at a time, or None if it has none."""
+    """Observes the jobs and queues of each sweep. `state_at` returns the stack's own state at a time, or None."""
 
     def __init__(
         self, cluster: Cluster, release: Release, brokers: Brokers, state_at: Callable[[float], State | None]
@@ -138,7 +138,7 @@ class BackgroundWork:
             yield from (gap(state, Subject(Aspect.JOB, name), reason) for state in states)
 
     def audit(self, cells: Sequence[Cell]) -> JobsAudit | None:
-        """`cells` are those that have not passed."""
+        """Return the audit of the jobs, or None without any. `cells` are the judge's cells that have not passed."""
         erring = {
             (cell.state, cell.subject.name) for cell in cells if cell.subject.aspect is Aspect.LOG and cell.failures
         }
@@ -207,7 +207,7 @@ class BackgroundWork:
         return Done(None)
 
     def _of_sweep(self, state: State, since: float, ended: float) -> list[Delivery]:
-        """Return the jobs from the time of a sweep, and those that the workers have enqueued soon after it."""
+        """Return the jobs from the time of a sweep, and the jobs that workers enqueued soon after it."""
         own = []
         for each in self.jobs.deliveries:
             follows_job = self.jobs.producer_of(each) in self.roles.workers

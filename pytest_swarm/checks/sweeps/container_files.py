@@ -15,10 +15,7 @@ _MAX_FILES = 10_000
 
 
 class ContainerFiles:
-    """Finds the files that a sweep writes inside the containers.
-
-    Call `begin` and `end` around a sweep of the old version, so that the files of its start do not count.
-    """
+    """Finds the files that the old version writes between `begin` and `end`, ignoring files from its start."""
 
     def __init__(self, containers: Mapping[str, Sequence[WorkerContainer]]) -> None:
         self._containers = containers

@@ -44,7 +44,7 @@ class StepFault(NamedTuple):
 
 
 class ControlSweep:
-    """The `steps` of a file on the old version. `of_load` are the load's requests until then."""
+    """The baseline of a Locust file: its `steps` on the old version, and the load's requests until then."""
 
     def __init__(self, steps: Sequence[Step], of_load: Sequence[ClientRecord], *, status_only: bool) -> None:
         steps = [step for step in steps if not (lacks_account(step) or step.may_need_sleeps)]

@@ -33,13 +33,13 @@ class _Group:
 
 
 def problems_of(failed: Sequence[Cell], suspect: Sequence[Cell]) -> list[SweepProblem]:
-    """Group the failed cells by cause. A suspect one may be the evidence for a cause."""
+    """Group the failed cells by cause. A suspect cell may be the evidence for a cause."""
     groups: dict[SkewCause, _Group] = defaultdict(_Group)
     firsts: dict[State, SkewCause] = {}
     causes: dict[tuple[str, int], SkewCause] = {}
     failures = _task_failures(failed)
     errors = _service_errors(failed, suspect)
-    # A route that fails in one way has one cause, whichever users meet it later.
+    # A route that fails in one way has one cause, whichever users it affects later.
     for failure in sorted(failures, key=lambda failure: _order(failure, failures[failure][0].state)):
         first = failures[failure][0]
         states = [cell.state for cell in failures[failure]]
@@ -149,7 +149,7 @@ def _order(failure: TaskFailure, state: State) -> tuple[int, bool, int]:
 
 
 def _cause_of_failure(failure: TaskFailure, states: Sequence[State], beside: Sequence[TaskFailure]) -> SkewCause:
-    """`beside` are all failures of its first state."""
+    """Infer a failure's cause from its states and its users. `beside` are all failures in its first state."""
     same = [other for other in beside if (other.route, other.status) == (failure.route, failure.status)]
     has_new_users = any(other.visitor is Visitor.NEW for other in same)
     has_returning_users = any(other.visitor in (Visitor.FROM_OLD, Visitor.FROM_NEW) for other in same)

@@ -1,4 +1,4 @@
-"""Decides what an injected fault or a drain leaves of a release's observations. Pure."""
+"""Decides which observations of a release an injected fault or a drain may have disturbed. Pure."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pytest_swarm.analysis.phases import Operation, drained_node
 
 
 def disturbances_between(began: float, ended: float, operations: Iterable[Operation]) -> list[Operation]:
-    """Return the faults and drains of this time, including those from which the stack may still be recovering."""
+    """Return the faults and drains in this period, and earlier ones from which the stack may still be recovering."""
     return [
         operation
         for operation in operations

@@ -17,7 +17,7 @@ from swarm_loadgen.user_file.reports import TaskError
 def without_early_failures(
     output: LoadOutput, early: Sequence[EarlyFailure], operations: Sequence[Operation]
 ) -> LoadOutput:
-    """Between the end of the update and a rollback, only the new version serves, and the same failures count."""
+    """Remove the early failures, except between the update's end and a rollback, when only the new version serves."""
     if not early:
         return output
     updates = [operation.finished for operation in operations if operation.name == "update"]

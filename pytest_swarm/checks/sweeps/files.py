@@ -51,7 +51,7 @@ class _File:
 
 
 class LocustFiles:
-    """Call `learn` first. The methods raise SweepFailed. `confidential` gains the users' cookies and tokens."""
+    """Sweeps both files after `learn`, adding their users' secrets to `confidential`. Methods raise SweepFailed."""
 
     def __init__(self, new: SweepChannel, old: SweepChannel | None, confidential: set[str]) -> None:
         self._new = _File(new, is_old=False)
@@ -81,7 +81,7 @@ class LocustFiles:
         return self._new.own_loops
 
     def why_not_judged(self, task: str) -> str:
-        """A task that needs the new version is judged there."""
+        """Return why a task cannot show a fault, or "". A task that needs the new version is judged on that."""
         file = self._old if task in self._old.tasks else self._new
         reason = file.control.why_not_judged(task)
         return "" if task in self._arriving else reason
@@ -98,7 +98,7 @@ class LocustFiles:
         return self._run([Order(cohorts=[first])] * len(self._files))
 
     def learn(self, first: Sequence[Result], of_load: Sequence[ClientRecord], *, status_only: bool) -> list[Row]:
-        """Run the second half, and return the rows of the whole control."""
+        """Run the second half of the control, and return the rows of both halves."""
         rows = list(observe_load(State.OLD, of_load))
         fresh = next(self._names)
         endless = [[step.task for step in result.steps if step.is_cut] for result in first]

@@ -1,7 +1,7 @@
 """Compares each row of a release's observations with the control, the rows of the state `old`. Pure.
 
 Failures are repeated until their rate is clear, so the test is Wald's sequential probability ratio test, which stays
-valid however often it is consulted. It sets the control's rate against one at which half of the rest fails too.
+valid however often it is consulted. It tests the control's failure rate against the rate midway to 100%.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from pytest_swarm.analysis.responses.significance import Share, is_significant
 _LEVEL_PER_STATE = 0.005
 """The chance of a false failure. Bonferroni's correction divides it among the state's subjects."""
 _MIN_USUAL_RATE = 0.05
-"""A control has few attempts, so it cannot show that a subject fails less often than this."""
+"""The lowest failure rate assumed for the control, which has too few attempts to show a lower one."""
 _SETTLED_RATIO = 0.25  # one failure reaches it after six successes
 _FISHER_LEVEL = 0.01
 _Key = tuple[Aspect, str, str]
@@ -48,7 +48,7 @@ class _Control:
 
 
 def _groups(subject: Subject, *, is_of_old_file: bool) -> list[Hashable]:
-    """Return the control of all users, and that of similar ones: a request may fail only when a user repeats it."""
+    """Return the control groups: all users, and similar users. A request may fail only when a user repeats it."""
     whole = subject.aspect, subject.name, is_of_old_file
     return [whole, (whole, subject.task, subject.visitor in (Visitor.FROM_OLD, Visitor.FROM_NEW))]
 
@@ -69,7 +69,7 @@ class _Trial:
     is_confirmed: bool = False
 
     def add(self, row: Row, attempts: int, subjects: int) -> None:
-        """Add a row. The counts are those up to it, so that no later row revokes a decision."""
+        """Add a row. The counts include only the rows so far, so that no later row revokes a decision."""
         self.failures += row.failures
         if row.weight is Weight.PROOF and not self.control.part:
             self.is_confirmed = True
@@ -80,7 +80,7 @@ class _Trial:
         if self.log_ratio(attempts) >= math.log(subjects / _LEVEL_PER_STATE):
             self.has_risen = True
             part, total = self.control
-            # Wald's test takes the control's rate for exact. Fisher's allows for its few attempts.
+            # Wald's test treats the control's rate as exact. Fisher's allows for its few attempts.
             self.is_confirmed |= not part or is_significant(self.samples, attempts, total, part, _FISHER_LEVEL)
 
     def log_ratio(self, attempts: int) -> float:
@@ -125,10 +125,7 @@ def _key(row: Row) -> _Key:
 
 
 def _judgment(trial: _Trial, confirmed: set[_Key], masked: set[_Key]) -> Judgment:
-    """Judge one trial.
-
-    `confirmed` has the failures of this state and earlier ones, and `masked` those that a mix has inherited.
-    """
+    """Judge one trial. `confirmed` are the failures up to this state; `masked` are failures that a mix inherited."""
     row = trial.first
     if row.weight is Weight.GAP or _key(row) in masked:
         return Judgment.UNTESTED

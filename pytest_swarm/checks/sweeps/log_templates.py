@@ -17,7 +17,7 @@ _ANY = "*"
 _MIN_SIMILARITY = 0.5
 _MAX_WORDS = 80
 _WORD = re.compile(r"""(?<!\w)'[^']{0,80}'|(?<![\w=:])"[^"]{0,80}"|[\w@.+-]+""")
-"""A quoted value is one word, however many it has. The message of `msg="..."` is no value."""
+"""Matches a word. A quoted value counts as one word, except for the message in `msg="..."`."""
 _VARYING = re.compile(r"[\d@]|^(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun)$")
 
 
@@ -45,7 +45,7 @@ def words_in(line: str) -> list[str]:
             words.append(word)
         elif words[-1:] != [_ANY]:
             words.append(_ANY)
-    # The name of a missing column is no value: another name is another fault.
+    # The name of a missing column is not a varying value: another name is another fault.
     return [" ".join(words)] if shows_wrong_schema(line) else words
 
 
@@ -60,7 +60,7 @@ class Templates:
         return best if best and best.similarity(words) >= _MIN_SIMILARITY else None
 
     def add(self, words: list[str]) -> int:
-        """Learn a line, and return the number of its kind. Those beyond `MAX_TEMPLATES` share one."""
+        """Learn a line, and return the number of its kind. Kinds beyond `MAX_TEMPLATES` share the number 0."""
         if template := self.closest(words):
             template.words = [own if own == word else _ANY for own, word in zip(template.words, words, strict=True)]
             return template.number

@@ -22,7 +22,7 @@ from pytest_swarm.stack.release import Release
 
 
 class Mixes:
-    """Call `find_tiers` first. The methods raise CopyFailed, and the engine's errors. The caller closes it."""
+    """Runs the copies of each mix. Call `find_tiers` first, and `close` last. Raises CopyFailed and engine errors."""
 
     def __init__(
         self, cluster: Cluster, release: Release, measured: Service, entrance: Service, workload: LoadSettings
@@ -34,7 +34,7 @@ class Mixes:
         self._workload = workload
         self._path: RequestPath | None = None
         self._specs: dict[str, Spec] = {}
-        """By service, the version that the stack does not run."""
+        """The specification of the version that the stack does not run, by service."""
         self._servers: dict[Mix, SwarmCopy] = {}
         self._spare: SwarmCopy | None = None
         self.left_out: list[str] = []
@@ -89,7 +89,7 @@ class Mixes:
             self._servers[mix].check()
 
     def start_servers(self, mix: Mix) -> None:
-        """Create those copies of a mix that may start early, without waiting. A worker would take jobs at once."""
+        """Create a mix's server copies, without waiting. Workers start later, because they take jobs at once."""
         if mix.servers and mix not in self._servers:
             assert self._path is not None
             path = dataclasses.replace(self._path, new_specs=self._by_full_name(mix.servers))

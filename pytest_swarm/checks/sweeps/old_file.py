@@ -1,4 +1,4 @@
-"""Runs the old version's Locust file for sweeps, in a container of its own: its modules have the new ones' names."""
+"""Runs the old version's Locust file for sweeps, in its own container, because both versions share module names."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ OldTree = Callable[[Path], Path]
 
 
 def old_project(settings: LoadSettings, old_tree: OldTree) -> LocustProject | None:
-    """Return the old version's file; None if that lacks it, or if the release changes nothing that it uses."""
+    """Return the old version's file; None if there is none, or the release changes nothing that it uses."""
     assert settings.locustfile is not None
     new = scan_project(settings.locustfile, settings.options, settings.env)
     pairs = [(path, old_tree(path)) for path in (*new.modules, *new.named_paths)]
@@ -36,7 +36,7 @@ def old_project(settings: LoadSettings, old_tree: OldTree) -> LocustProject | No
 
 
 class OldFile:
-    """`proxied` are the ports of the measured service, if the entrance is a proxy. The caller stops it."""
+    """Runs the old Locust file until `stop`. `proxied` are the measured service's ports, if it is behind a proxy."""
 
     def __init__(
         self,

@@ -27,7 +27,7 @@ class Mix(NamedTuple):
     servers: tuple[str, ...]
     workers: tuple[str, ...]
     has_overlap: bool
-    """If not, the state's old servers meet the new version's data only here, so their failures are warnings."""
+    """Whether the versions really overlap. If not, old servers see new data only here, so their failures only warn."""
 
 
 def plan_mixes(tiers: Tiers, *, is_rolled_back: bool, needs_old_web: bool = False) -> list[Mix]:

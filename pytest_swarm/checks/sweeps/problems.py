@@ -1,4 +1,4 @@
-"""The problems that the sweeps of a Locust file found in the states of a release. Pure."""
+"""Explains the failures that the sweeps of a Locust file found in the states of a release. Pure."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ class SweepExplainer(Explainer):
             drafts = _join_by_exception(own, drafts)
         crashes = {crash for problem in _audit_of(run).problems for crash in problem.crashes}
         for draft in drafts:
-            # Only now: the crash of a copy has caused none of the load's losses, and no failed step.
+            # The key is added after merging, because a copy's crash has caused no loss of the load and no failed step.
             if any(evidence.text in crashes for evidence in draft.evidence):
                 draft.keys.add("services_failed")
         return _with_missing_schema(run, drafts)
@@ -158,7 +158,7 @@ def _name(cell: Cell) -> str:
 
 
 def _join_losses(run: Measured, own: Draft, drafts: Sequence[Draft]) -> list[Draft]:
-    """Make one problem of a route that fails in a steady state, and of the load's same failures."""
+    """Merge the problem of a route that fails in a steady state with the load's losses on that route."""
     kept = list(drafts)
     for draft in drafts:
         same = [entry for entry in draft.losses if route_of_loss(entry) in own.routes]
@@ -198,7 +198,7 @@ def _join_by_exception(own: Draft, drafts: Sequence[Draft]) -> list[Draft]:
 
 
 def _with_missing_schema(run: Measured, drafts: list[Draft]) -> list[Draft]:
-    """Make one problem of those in which the new version has missed a table or a column that no migration removed."""
+    """Merge the problems in which the new version needs a missing table or column that no migration removed."""
     early = []
     for draft in drafts:
         has_missed = any(

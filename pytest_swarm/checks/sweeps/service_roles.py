@@ -1,4 +1,4 @@
-"""Tells workers from servers by what they do."""
+"""Distinguishes workers from servers by what they do."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def listens(cluster: Cluster, service: Service) -> bool:
 
 
 class ServiceRoles:
-    """A worker takes jobs from a broker, whatever ports it has. A service without a port may take them elsewhere."""
+    """The role of each service. A worker takes jobs from a broker, or has no port and may take them elsewhere."""
 
     def __init__(self, cluster: Cluster, release: Release, jobs: JobWatch) -> None:
         self._cluster = cluster
@@ -27,7 +27,7 @@ class ServiceRoles:
         self._jobs = jobs
         self._listening: set[str] = set()
         self.workers: set[str] = set()
-        """Those that get no requests, and so can be paused."""
+        """The workers that get no requests, and so can be paused."""
         self.both: set[str] = set()
         """The servers that also take jobs."""
 

@@ -31,7 +31,7 @@ from pytest_swarm.stack.release import Release, version_of
 
 _RESEMBLANCE = 0.7
 _READ_SECONDS = 20.0
-"""Longer than for a log that is only saved, because an unread log leaves its state untested."""
+"""The deadline for reading the logs. It is longer than for saving them: an unread log leaves its state untested."""
 
 
 class SweepAttempt(NamedTuple):
@@ -41,11 +41,11 @@ class SweepAttempt(NamedTuple):
     since: float
     has_failed_requests: bool = False
     expects_errors: bool = False
-    """Whether we have requested missing pages or assets, for which a server may log errors."""
+    """Whether the sweep has requested missing pages or assets, for which a server may log errors."""
 
 
 class StackLogs:
-    """Reads each line once. `state_at` returns the state at a time outside the sweeps, or None between mixes."""
+    """Turns each log line into rows once. `state_at` returns the state outside the sweeps, or None between mixes."""
 
     def __init__(
         self,
@@ -83,14 +83,14 @@ class StackLogs:
             for service in services.values()
             for lifetime in lifetimes_of(service.transitions)
         }
-        # A worker may go on taking jobs after its signal, and their errors are no noise of the stop.
+        # A worker may go on taking jobs after its signal, and their errors are not noise from the stop.
         for task, taken in self._last_jobs().items():
             path = f"tasks/{task}"
             stops[path] = max(stops.get(path, math.inf), taken + LOG_DELAY_SECONDS)
         rows: dict[object, Row] = {}
         for log in self._release.swarm.log_archive.logs():
             name = names.get(log.source.spec["Name"])
-            # The output of a migration or a seed is not that of a service.
+            # The output of a migration or a seed does not belong to a service.
             if name is not None and log.source.role in ("", "copy"):
                 for row in self._of_task(name, log, attempt, stops.get(log.source.path, math.inf)):
                     rows.setdefault((row.state, row.subject, row.symptom, row.weight), row)

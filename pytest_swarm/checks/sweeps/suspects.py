@@ -11,7 +11,7 @@ from swarm_loadgen.sweep.messages import START
 
 
 def unexplained_suspects(cells: Sequence[Cell], diagnosed: Sequence[SweepProblem]) -> list[Cell]:
-    """Return the suspect cells that are no further symptom of a problem."""
+    """Return the suspect cells that are not further symptoms of a problem."""
     known = _KnownProblems(cells, diagnosed)
     return [cell for cell in cells if cell.judgment is Judgment.SUSPECT and not known.explain(cell)]
 

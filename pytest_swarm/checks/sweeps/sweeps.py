@@ -62,7 +62,7 @@ _GONE = (HTTPStatus.NOT_FOUND, HTTPStatus.GONE)
 
 
 def sweep_errors() -> tuple[type[Exception], ...]:
-    """Return what may end a sweep. The release and its load go on."""
+    """Return the exceptions that may end a sweep. The release and its load continue after them."""
     return api_errors(SweepFailed, CopyFailed, DeadlineExceeded, OperationFailed, RuntimeError)
 
 
@@ -208,7 +208,7 @@ class ReleaseSweeps:
         )
 
     def _read_overload(self) -> str:
-        """The load average covers the last minute, and so the update too."""
+        # The load average covers the last minute, and so the update too.
         node = next((node for node in self._cluster.nodes if not node.is_down), None)
         return read_overload(node) if node else ""
 
@@ -248,7 +248,7 @@ class ReleaseSweeps:
                 self.rows.append(gap(mix.state, Subject(Aspect.QUEUE, earlier.service), reason))
 
     def _on_exit(self, mix: Mix, error: CopyFailed, *, has_started: bool) -> None:
-        """Record the exit of a copied version as a result. Raises the error if it is a failure of our set-up."""
+        """Record the exit of a copied version as a result. Raises the error if it is a failure of the set-up."""
         copied = {self._release.services[name].name: name for name in (*mix.servers, *mix.workers)}
         name = copied.get(error.crashed)
         is_old = self._reached[-1] is not State.ROLLED_BACK
@@ -294,13 +294,13 @@ class ReleaseSweeps:
         for record in records:
             began = self._state_at(record.scheduled)
             ended = self._state_at(record.finished)
-            # A request that has met a step belongs to it, even if it waited beyond its end.
+            # A request that overlaps a step belongs to it, even if it waited beyond its end.
             state = began if began is not State.OLD and not (ended and ended.is_step) else ended
             if state is not None and not (state.has_old_server and (route_of(record), record.status) in early):
                 by_state[state].append(record)
         for state, records in by_state.items():
             self._files.responses.add(state, records)
-            if state is not State.OLD:  # the control has those
+            if state is not State.OLD:  # the control already has these rows
                 yield from observe_load(state, records)
 
     def _state_at(self, moment: float) -> State | None:

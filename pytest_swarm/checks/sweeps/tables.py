@@ -1,4 +1,4 @@
-"""Observes the tables of a stack across the release: those that lose rows, and those that stop gaining any."""
+"""Finds the tables of a stack that lose rows during the release, or stop gaining any."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import STILL
 
 _MIN_LOST_ROWS = 5
-"""A queue, or a table from which tasks delete, varies by a few rows between two counts."""
+"""The smallest loss of rows that counts. A queue, or a table from which tasks delete, varies by a few rows."""
 
 
 class TableGrowth:
-    """Call `begin` before a state's sweep, and `end` when its jobs have run."""
+    """Compares row counts with the control's. Call `begin` before a state's sweep, and `end` after its jobs."""
 
     def __init__(self, count_rows: Callable[[], Mapping[str, int]]) -> None:
         self._count_rows = count_rows

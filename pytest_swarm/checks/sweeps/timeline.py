@@ -22,7 +22,7 @@ def step_of(operation: Operation) -> State | None:
 
 
 def state_at(moment: float, operations: Sequence[Operation]) -> State | None:
-    """Return the state, or None during an operation that is no step of a release, and soon after a fault or drain."""
+    """Return the state; None during an operation that is not a release step, and soon after a fault or drain."""
     if disturbances_between(moment, moment, operations):
         return None
     state = State.OLD

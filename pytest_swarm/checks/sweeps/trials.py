@@ -30,13 +30,13 @@ from pytest_swarm.stack.client.versions import LOG_DELAY_SECONDS
 from swarm_loadgen.record import ClientRecord
 
 MAX_SECONDS = 600.0
-"""No further sweep of a release begins after they have taken this long."""
+"""The total time of a release's sweeps after which no further sweep begins."""
 _MAX_REPETITIONS = 20
 _REPEAT_SECONDS = 45.0
 _ASSURED_REPETITIONS = 4
-"""These confirm a constant failure, so they run however long they take."""
+"""The repetitions that confirm a constant failure, and so run however long they take."""
 _PAUSE_SECONDS = 0.3
-"""Between repetitions, so that one hiccup does not fail them all."""
+"""The pause between repetitions, so that one transient error does not fail them all."""
 _ROUTE_SECONDS = 1.0
 _OF_A_SWEEP = (Aspect.STATUS, Aspect.TASK, Aspect.LOG, Aspect.JOB)
 _OF_A_REVISIT = (Aspect.URL, Aspect.ASSET)
@@ -96,7 +96,7 @@ class Trials:
         """Sweep the stack once more: the `on_stop` of the load's users may have ended sessions, or deleted data."""
         since = clock.now()
         rows = self._files.sweep(state)
-        # A server error or a failed job is no consequence of that, so it excuses nothing in the mixes.
+        # A server error or a failed job does not follow from `on_stop`, so it excuses nothing in the mixes.
         rejected = {row for row in rows if row.failures and row.example.status < 500 and row.symptom != UNSERVED}
         logged = self._logs.observe(SweepAttempt(state, since))
         if rejected:
@@ -124,7 +124,7 @@ class Trials:
     def revisit(self, state: State) -> None:
         """Request the control's URLs and assets again."""
         refused = self._revisit(state)
-        if refused:  # one refusal may be a hiccup
+        if refused:  # one refusal may be transient
             time.sleep(_PAUSE_SECONDS)
             again = self._revisit(state)
             self.refusals = {number: refused[number] for number in refused if number in again} | self.refusals
@@ -189,7 +189,7 @@ class Trials:
 
     def _append(self, rows: Iterable[Row], setting: Setting) -> None:
         for row in rows:
-            # Jobs wait in their queue, so they meet the other version even if the servers never overlap.
+            # Jobs wait in their queue, so they reach the other version even if the servers never overlap.
             if not setting.has_overlap and row.state.is_mix and not row.subject.is_worker:
                 row = replace(row, subject=replace(row.subject, lacks_overlap=True))
             self.rows.append(row)

@@ -19,7 +19,7 @@ from pytest_swarm.stack.release import Release, new_spec_of
 
 _POLL_SECONDS = 0.05
 _FETCH_SECONDS = 1.5
-"""A worker that polls its queue takes a job up to this long after the sweep."""
+"""How long after a sweep a worker that polls its queue may still take a job."""
 
 
 def stop_workers(

@@ -1,4 +1,4 @@
-"""The problems of acknowledged writes that were lost or disturbed. Pure."""
+"""Explains acknowledged writes that were lost or disturbed. Pure."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ class WritesExplainer(Explainer):
 def _replaced_no_worker(run: Measured) -> bool:
     """Whether every new task served requests, which a worker does not."""
     if run.audits.release and len(run.audits.release.services) > 1:
-        return False  # Its operations list the tasks of one service only.
+        return False  # A release's operations list the tasks of one service only.
     started = {replacement.task for operation in run.operations for replacement in operation.replacements}
     serving = {task_id for entry in run.ledger.entries for task_id in entry.task_ids}
     return bool(started) and started <= serving

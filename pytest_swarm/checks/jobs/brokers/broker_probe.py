@@ -24,15 +24,12 @@ class Report(msgspec.Struct):
 
 
 def probe_modules(own: Sequence[str]) -> list[str]:
-    """Return the full names of a probe's modules, after those that all probes share."""
+    """Return the full names of a probe's modules, preceded by the modules that all probes share."""
     return [f"{__package__}.probe.{name}" for name in ("job", "serving", *own)]
 
 
 class BrokerProbe:
-    """Runs the probe of one broker on its node, and collects the jobs that it reports.
-
-    `start` and `request` raise what `read_errors` lists. After a failure, the reports are empty.
-    """
+    """The running probe of one broker. Failures raise what `read_errors` lists, and later reports are empty."""
 
     def __init__(self, container: Container, node: Node, modules: Sequence[str]) -> None:
         self.container = container
@@ -59,14 +56,14 @@ class BrokerProbe:
             if report.problem:
                 raise Unreadable(report.problem)
         except read_errors():
-            self.abandon()  # a late response would pass for that of the next request
+            self.abandon()  # a late response would be mistaken for the response to the next request
             raise
         self.jobs |= {job.number: job for job in report.jobs}
         self.consumers |= report.consumers
         return report
 
     def abandon(self) -> None:
-        """End the probe early, after which the end of its open jobs cannot be seen."""
+        """Close the probe early, and mark the fate of its unfinished jobs as unknown."""
         self.close()
         for number, job in self.jobs.items():
             if job.fate in (Fate.WAITING, Fate.RUNNING):

@@ -57,7 +57,7 @@ class EarlierConsumers:
 
     @contextlib.contextmanager
     def suspended(self) -> Iterator[None]:
-        """Suspend those that share a queue with a later consumer."""
+        """Suspend the earlier consumers that share a queue with a later consumer."""
         if not self.problem:
             self._run(_CANCEL)
         try:

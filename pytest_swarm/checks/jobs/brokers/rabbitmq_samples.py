@@ -20,7 +20,7 @@ QUERY = """
     Get(exclusive) =/= true, Get(auto_delete) =/= true, Get(type) =/= stream],
 sampled.
 """
-"""Exclusive and auto-delete queues carry replies and events. A stream keeps the messages that were delivered."""
+"""The query omits exclusive and auto-delete queues (replies and events), and streams (they keep delivered messages)."""
 _QUEUE = re.compile(r"^queue (\S+) (\S+) (\d+) (\d+)$", re.MULTILINE)
 _END = re.compile(r"^sampled$", re.MULTILINE)
 
@@ -31,11 +31,11 @@ class Depth(NamedTuple):
 
 
 Sample = Mapping[str, Depth]
-"""By the name of the queue."""
+"""The depth of each queue, by name."""
 
 
 def sample_of(output: str) -> Sample | None:
-    """Return None if the output of `QUERY` is incomplete. A queue that is down has no numbers, and is left out."""
+    """Parse the output of `QUERY`; None if it is incomplete. A queue that is down has no numbers, and is omitted."""
     if not _END.search(output):
         return None
     return {_name(host, name): Depth(int(ready), int(count)) for host, name, ready, count in _QUEUE.findall(output)}
@@ -48,7 +48,7 @@ def states_of(samples: Sequence[Sample]) -> list[tuple[str, QueueState]]:
 
 def _state(depths: Sequence[Depth]) -> QueueState:
     waiting = depths[-1].ready
-    # A client that polls with basic.get is no consumer.
+    # A client that polls with basic.get is not listed as a consumer.
     has_shrunk = any(later.ready < earlier.ready for earlier, later in itertools.pairwise(depths))
     return QueueState(
         waiting=waiting,

@@ -28,11 +28,11 @@ _PROCESSES = {
 class BrokerProcess(NamedTuple):
     product: str
     title: str
-    """Its command line."""
+    """The process's command line."""
 
 
 def broker_among(processes: Iterable[tuple[str, str]]) -> BrokerProcess | None:
-    """Takes the name and the command line of each process of a container."""
+    """Return the broker among a container's processes, which are pairs of a name and a command line."""
     for name, title in processes:
         for product, pattern in _PROCESSES.items():
             if re.match(pattern, f"{name} {title}"):

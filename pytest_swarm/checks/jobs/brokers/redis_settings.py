@@ -10,7 +10,7 @@ _DEFAULT_PORT = 6379
 _MAX_FILES = 6
 _MAX_LOGINS = 12
 _TITLE = re.compile(r"\S+ (?:(\d+\.\d+\.\d+\.\d+)|\S*):(\d+)(?: |$)")
-"""A running server replaces its command line with its address, as in `redis-server *:6379`."""
+"""Matches the address with which a running server replaces its command line, as in `redis-server *:6379`."""
 _VALUE = r"""[ \t=]+(?:"([^"\n]*)"|'([^'\n]*)'|([^\s;]+))"""
 _FILE = re.compile(r"(?<![\w./-])(?:/run/secrets/[\w.-]+|[\w./-]+\.(?:conf|acl))\b")
 _VARIABLE = re.compile(r"\$\{?(\w+)\}?")

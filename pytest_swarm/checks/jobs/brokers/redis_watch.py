@@ -63,7 +63,7 @@ class RedisWatch:
 
 
 def _variables(container: Container) -> dict[str, str]:
-    """Return none if the container is gone."""
+    """Return the container's environment variables, or an empty dict if it is gone."""
     try:
         return container.variables
     except read_errors():

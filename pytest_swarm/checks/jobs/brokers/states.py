@@ -10,14 +10,14 @@ class QueueName(NamedTuple):
     service: str
     """The broker's name in the Compose file."""
     name: str
-    """With the queue's database or virtual host, unless that is the default."""
+    """The queue's name, with its database or virtual host unless that is the default."""
 
 
 class QueueState(NamedTuple):
     waiting: int
-    """The number of messages that wait now."""
+    """The number of messages that are waiting now."""
     has_grown: bool
-    """Whether messages have arrived since the watch began, and wait."""
+    """Whether messages have arrived since the watch began, and are still waiting."""
     is_consumed: bool
     """Whether a client has taken, or tried to take, messages since the watch began."""
 

@@ -53,11 +53,11 @@ class Brokers:
         self._secrets: set[str] = set()
         self._watches: dict[str, _BrokerWatch] = {}
         self._probes: list[BrokerProbe] = []
-        """With those of brokers that have been replaced."""
+        """All probes, including the ones for brokers that have been replaced."""
         self.problems: dict[str, str] = {}
         """Why a broker could not be read, by service. The first problem stays: that watch had a gap."""
         self.pushing: dict[str, Container] = {}
-        """The brokers that deliver jobs unasked, and so also to a paused worker."""
+        """The brokers that push jobs to their consumers, and therefore also to a paused worker."""
 
     def begin_period(self) -> None:
         """Watch the brokers' current containers, and forget what has happened to their queues."""
@@ -151,7 +151,7 @@ class Brokers:
         try:
             yield
         except read_errors() as error:
-            # A release replaces containers all the time, and most of them are no brokers.
+            # A release replaces containers all the time, and most of them are not brokers.
             if service in self._watches or getattr(error, "status_code", None) not in _GONE:
                 self._note(service, error)
 

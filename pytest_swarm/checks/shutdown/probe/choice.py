@@ -15,7 +15,7 @@ from pytest_swarm.checks.shutdown.probe.processes import cpu_seconds, processes_
 from pytest_swarm.checks.shutdown.probe.sockets import Address, SocketLookup, listeners_of
 
 Plan = dict[str, Any]
-"""See `_plan` in `shutdown/task_stop.py`."""
+"""The probe's input, built by `_plan` in `checks/shutdown/task_stop.py`."""
 
 _RETRY_SECONDS = 0.2
 _ROUTES_SECONDS = 3.0
@@ -34,11 +34,11 @@ class Choice:
     route: ProbeRoute
     response: ProbeExchange
     cpu_seconds: float
-    """What the task computed for that response."""
+    """The CPU time that the task used for that response."""
 
 
 def wait_until_serving(plan: Plan) -> Choice:
-    """A task that is still starting would look like one that fails during its shutdown."""
+    """Wait until the task serves a planned request. A starting task would look like one that fails as it stops."""
     deadline = time.monotonic() + plan["start_seconds"]
     while True:
         tried: list[Choice] = []
@@ -54,7 +54,7 @@ def wait_until_serving(plan: Plan) -> Choice:
 
 
 def _choose(plan: Plan, tried: list[Choice]) -> Choice | None:
-    """Use the busiest port that speaks HTTP, even if a metrics port would return the expected status."""
+    """Choose a request on the busiest port that speaks HTTP, even if a metrics port returns the expected status."""
     for address in dict.fromkeys(
         (listener.host, listener.port) for listener in listeners_of(plan["pid"], plan["port"])
     ):
@@ -127,7 +127,7 @@ def _not_serving(choices: list[Choice], plan: Plan) -> NotTested:
 
 
 def lowest_latency(choice: Choice) -> float:
-    """The first request may have been slow only because the server was cold. One that merely waited is not repeated."""
+    """Return the route's lowest latency, repeating requests to warm up a server that used the CPU for the first."""
     latency = choice.response.seconds
     cold_requests = _MAX_COLD_REQUESTS if choice.cpu_seconds >= _COLD_CPU_SECONDS else 0
     deadline = choice.response.sent + _WARM_UP_SECONDS

@@ -21,7 +21,7 @@ _IDLE_SECONDS = 0.25
 _LATE_SECONDS = 0.3
 _CONNECT_SECONDS = 0.2
 _OVERDUE_SECONDS = 1.5
-"""A stopping server that has nothing else to wait for closes a keep-alive connection within this time."""
+"""The time within which a stopping server closes a keep-alive connection, if it has nothing else to wait for."""
 _HEAD_SECONDS = 0.2
 _MAX_FAILURES = 2000
 _MAX_RUNS = 12
@@ -48,7 +48,7 @@ class BusyClient(Client):
         """Since when every request on the current connection has got an error response."""
 
     def add_to_runs(self, exchange: ProbeExchange, signalled: float) -> None:
-        """The request that is in flight at the signal gets a run of its own."""
+        """Add a request to the client's streaks. The request in flight at the signal starts a new streak."""
         last = self.runs[-1] if self.runs else None
         is_rejected = exchange.has_failed
         if (
@@ -81,7 +81,7 @@ class BusyClients:
         self.released = math.inf
         """When the last hold ends."""
         self.failures: list[tuple[str, ProbeExchange]] = []
-        """With the client's name. Without the error responses to requests that were sent after the signal."""
+        """The failed requests with their clients' names, except error responses to requests sent after the signal."""
         self.statuses: set[int] = set()
         self.lowest_latency = math.inf
         self.completed = 0
@@ -149,7 +149,7 @@ class BusyClients:
         self.clients.append(client)
         while client.is_connected and not self._has_ended.is_set():
             if time.monotonic() > max(self.first_closed, self.released) + _OVERDUE_SECONDS:
-                # The exit would meet an instant request only by chance.
+                # The exit would interrupt an instant request only by chance.
                 client.head_seconds = _HEAD_SECONDS
             with contextlib.suppress(OSError):
                 self._send(client)

@@ -34,7 +34,7 @@ _RESET_ON_CLOSE = struct.pack("ii", 1, 0)
 
 
 def has_own_network(pid: int) -> bool:
-    """In the node's network namespace, the rule would hold the node's own connections."""
+    """Whether the task has its own network namespace. In the node's, the rule would hold the node's connections."""
     try:
         return not os.path.samefile(f"/proc/{pid}/ns/net", "/proc/1/ns/net")
     except OSError:
@@ -81,7 +81,7 @@ class Dependencies:
         return waiting_clients(self._pid, self._listening, self._only.has if self._only else None)
 
     def hold_only(self, waiting: dict[int, int]) -> None:
-        """Let further connections pass, as beside one slow query."""
+        """Hold only these connections and let all others pass, as if one query were slow."""
         for inode in waiting:
             if (connection := self._copy(inode)) is None:
                 continue

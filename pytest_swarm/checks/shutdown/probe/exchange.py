@@ -14,7 +14,7 @@ from swarm_loadgen.strict_response import CheckedResponse
 UNKNOWN_PATH = "/swarm-rollout-probe"
 """A path that no application has. Its response is quick, and shows whether the server still routes requests."""
 _SAMPLES_UNTIL_READ = 2
-"""A correct server may read a request and close its idle connection in one step. It never holds such a request."""
+"""The samples after which a request counts as read. A correct server may read one and close in a single step."""
 
 
 class NotTested(Exception):
@@ -84,7 +84,7 @@ def _with_tls(connection: socket.socket, name: str) -> socket.socket:
 
 @dataclasses.dataclass
 class ProbeExchange:
-    """One request and its outcome. Times are those of the monotonic clock."""
+    """One request and its outcome. Times are on the monotonic clock."""
 
     client: Address
     previous: float | None
@@ -92,7 +92,7 @@ class ProbeExchange:
     sent: float
     ended: float = math.inf
     status: int = 0
-    """0 until the head of a response has arrived."""
+    """The response's status; 0 until its head has arrived."""
     is_complete: bool = False
     is_close_delimited: bool = False
     server_header: str = ""

@@ -1,7 +1,7 @@
-"""Requests that stay in flight for as long as the probe likes, on a route of any speed.
+"""Holds: requests that stay in flight until the probe releases them, on a route of any speed.
 
-Correct servers cut some kinds: Go cuts a late head, and Node a stuck response. One that finishes any kind waits.
-Only a request that waits for a dependency is inside its handler, so no correct server cuts that.
+Correct servers cut some kinds: Go cuts a late head, and Node a stuck response. A server that finishes any kind waits
+for its requests. Only a request that waits for a dependency is inside its handler, so no correct server cuts that.
 """
 
 from __future__ import annotations
@@ -25,15 +25,15 @@ from pytest_swarm.checks.shutdown.probe.sockets import SocketLookup
 
 _FILLER_BYTES = 256 * 1024
 _BUFFER_BYTES = 16 * 1024
-"""Of both ends. Together they hold far less than the filler, and still carry a large response quickly."""
+"""The buffer size of both sockets. Together they hold far less than the filler, but carry large responses quickly."""
 _PIPELINED_REQUESTS = 1000
 _EXPIRY_SECONDS = 60.0
 """How much longer than planned a dependency stays held if the probe is killed."""
 _POLL_SECONDS = 0.002
 _DRIP_SECONDS = 0.25
-"""Well below the shortest idle timeout of a stopping server, Jetty's 1 s."""
+"""The interval between the bytes of a slow request: well below the shortest idle timeout at a stop, Jetty's 1 s."""
 _BLOCKED_SECONDS = 0.1
-"""A request that takes this much longer than usual waits for what is held."""
+"""The extra latency after which a request counts as waiting for the held dependency."""
 
 ConnectionUser = Callable[[socket.socket, float], None]
 """Gets an open connection, and the time at which its last request was sent."""
@@ -178,7 +178,7 @@ class RequestHold:
         self.close()  # nginx waits for that before it exits
 
     def _discard_filler(self) -> None:
-        """The filler is outside TLS, so it is read from the descriptor."""
+        """Read and discard the filler, directly from the descriptor because the filler is outside TLS."""
         left = self._filler
         while left and select.select([self._connection], [], [], self._route.timeout)[0]:
             if not (data := os.read(self._connection.fileno(), left)):
@@ -193,8 +193,9 @@ class RequestHold:
         return end is None or not end.unsent
 
     def _wait_until_read(self) -> None:
-        """Bytes on their way are not yet unread. With TLS, the tickets that follow them would look like a response."""
+        """Wait until the server has read everything that was sent."""
         if self._route.scheme == "https":
+            # Bytes in transit do not show as unread, and the TLS tickets that follow them would look like a response.
             self._wait_until(lambda: fcntl.ioctl(self._connection, termios.TIOCOUTQ, bytes(4)) == bytes(4))
         self._wait_until(lambda: self.is_read)
 
@@ -245,7 +246,7 @@ class HoldMaker:
         return self._blocked("response", self._route, self._route.whole("close"), timeout)
 
     def pipeline(self, timeout: float) -> RequestHold:
-        """The same with so many responses that they also fill the server's own buffer, and a handler has to wait."""
+        """A slow download of so many responses that they also fill the server's own buffer, and block a handler."""
         route = self._route.to_unknown_path
         return self._blocked("pipeline", route, route.whole("keep-alive") * _PIPELINED_REQUESTS, timeout)
 

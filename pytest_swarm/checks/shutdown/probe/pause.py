@@ -17,14 +17,14 @@ from pytest_swarm.checks.shutdown.probe.holds import RequestHold
 from pytest_swarm.checks.shutdown.probe.placement import HoldPlacement
 
 _GAP_SECONDS = 0.25
-"""A server that has only waited for the first holds stops within this time."""
+"""The time within which a server stops if it has only waited for the first holds."""
 _PAST_SECONDS = 0.8
 """How long the holds last after the server's reaction."""
 _SAMPLE_SECONDS = 0.02
 
 
 class PauseWatch:
-    """Runs beside the samples of a stop, so `placement` needs a `SocketLookup` of its own."""
+    """Holds requests during a pause. It runs in a thread, so `placement` needs a `SocketLookup` of its own."""
 
     def __init__(
         self, placement: HoldPlacement, route: ProbeRoute, clients: BusyClients, has_sleep_ended: Callable[[], bool]
@@ -39,7 +39,7 @@ class PauseWatch:
         self._reacted = math.inf
 
     def start(self, first_holds: list[RequestHold], deadline: float) -> None:
-        """Nothing is held beyond the deadline."""
+        """Start watching for a pause. No request is held beyond the deadline."""
         self._thread = threading.Thread(target=self._run, args=(first_holds, deadline), daemon=True)
         self._thread.start()
 
@@ -66,11 +66,11 @@ class PauseWatch:
                 self._hold_past_reaction(deadline)
 
     def _serves_as_usual(self) -> bool:
-        """A health route may return 503 during a pause, so another path decides."""
+        # A health route may return 503 during a pause, so another path decides.
         return not (self._has_reacted() or Client(self._route.to_unknown_path).send().has_failed)
 
     def _has_reacted(self) -> bool:
-        """A busy worker keeps its copy of the listener open, so the end of a `sleep` counts too."""
+        # A busy worker keeps its copy of the listener open, so the end of a `sleep` counts too.
         return self._has_exited.is_set() or self._clients.first_closed < math.inf or self._has_sleep_ended()
 
     def _hold_past_reaction(self, deadline: float) -> None:

@@ -15,7 +15,7 @@ from pytest_swarm.checks.shutdown.probe.processes import NodeProcess, cpu_second
 _FIRST_SECONDS = 3.0
 """How long an idle server may take to read a request."""
 _BLOCKED_SECONDS = 0.3
-"""A server that takes this much longer than usual has no free worker."""
+"""The extra latency after which a server counts as having no free worker."""
 _SETTLE_SECONDS = 0.02
 _IDLE_SECONDS = 0.15
 _MAX_BUSY_SECONDS = 5.0
@@ -34,10 +34,10 @@ class HoldPlacement:
         self.obstacle = ""
         """Why no response could be held, if the kernel refused that."""
         self.dependency_obstacle = ""
-        """The same for a dependency."""
+        """Why no request could be held at a dependency."""
 
     def place(self, *, is_second_opinion: bool, at_dependency: bool) -> None:
-        """A second opinion tries harder, after a stop that cut every hold."""
+        """Open the holds. A second opinion, after a stop that cut every hold, tries further kinds."""
         if not (at_dependency and self._hold_handler()):
             self._hold_clients(is_second_opinion)
 
@@ -55,7 +55,7 @@ class HoldPlacement:
         return False
 
     def _has_one_worker(self) -> bool:
-        """Unlike an event loop, it serves no other client beside a slow client."""
+        """Whether one slow client blocks all others, which it does not in an event loop."""
         head = self._open(self._maker.head, _FIRST_SECONDS)
         if head is None:
             return False
@@ -64,7 +64,7 @@ class HoldPlacement:
         return is_blocked
 
     def repeat(self, kinds: Iterable[str], deadline: float) -> None:
-        """Open kinds that the server has carried before. None may keep its only worker beyond the deadline."""
+        """Reopen kinds of hold that worked before. No hold may occupy the server's only worker beyond the deadline."""
         makers = {
             "response": self._maker.response,
             "head": self._maker.head,
@@ -81,7 +81,7 @@ class HoldPlacement:
                 return  # the late head alone would prove nothing
 
     def hold_dependency(self, timeout: float = _FIRST_SECONDS) -> RequestHold | None:
-        """Return None if the route does not wait for another service."""
+        """Hold a request at its dependency. Return None if the route does not wait for another service."""
         try:
             self.holds.append(self._maker.dependency(timeout, self._latency))
         except NotHeld:
@@ -148,7 +148,7 @@ class HoldPlacement:
         hold.finish(self._route.timeout)
 
     def _serves_others(self, route: ProbeRoute | None = None) -> bool:
-        """Only time in which nothing runs counts against the server: on overloaded cores, it may merely be late."""
+        """Whether the server responds to another client. Only idle time counts, because the cores may be overloaded."""
         time.sleep(_SETTLE_SECONDS)
         request = threading.Thread(target=self._send_request, args=(route or self._route,), daemon=True)
         request.start()
@@ -168,8 +168,8 @@ class HoldPlacement:
             Client(route).send()
 
     def _add_pipeline(self) -> None:
-        """A server that is still working through the requests would only seem to wait."""
         pipeline = self._open(self._maker.pipeline, _FIRST_SECONDS)
+        # A server that is still working through the requests would only seem to wait.
         if pipeline is not None and not (self._becomes_idle() and self._serves_others()):
             self.holds.remove(pipeline)
             pipeline.close()

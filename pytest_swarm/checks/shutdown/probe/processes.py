@@ -20,7 +20,7 @@ _MAX_PROCESSES = 200
 _PIDFD_GETFD = 438
 """The number of the system call, on every architecture that Docker supports."""
 _CPU_FIELDS = slice(11, 15)
-"""The times in user and kernel mode, with those of ended children, in /proc/PID/stat after the command."""
+"""The times in user and kernel mode, including ended children, in /proc/PID/stat after the command."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -32,7 +32,7 @@ class NodeProcess:
     node_pid: int
     argv: list[str]
     listens: bool
-    """Whether it has the listening socket, or has forked a worker that has it."""
+    """Whether the process has the listening socket, or has forked a worker that has it."""
     handles_signal: bool
     handles_sigint: bool
 

@@ -48,7 +48,7 @@ class ServerEnd:
     unsent: int
     """The bytes that the server has written, and the client's kernel has not acknowledged."""
     inode: int
-    """0 while no process has the socket: before `accept`, and after `close`."""
+    """The socket's inode; 0 while no process has the socket: before `accept`, and after `close`."""
 
 
 class SocketLookup:
@@ -105,7 +105,7 @@ class SocketLookup:
 def listeners_of(pid: int, port: int | None) -> list[Listener]:
     """Return the listeners on a port in a process's network namespace, or else all that other containers can reach.
 
-    Those that had most clients lately come first.
+    The listeners with the most recent clients come first.
     """
     listeners = []
     clients = collections.Counter[int]()

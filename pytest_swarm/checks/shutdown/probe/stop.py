@@ -38,12 +38,12 @@ _SAMPLE_SECONDS = 0.002
 _WARM_UP_SECONDS = 0.2
 _MAX_SPACING_SECONDS = 0.005
 _CONNECT_SECONDS = 1.0
-"""New connections continue this long after the signal, and resume this long before SIGKILL.
+"""How long new connections continue after the signal, and how long before SIGKILL they resume.
 
-The orchestrator sends none in between, and they would keep a server from exiting that waits until it is idle.
+The orchestrator sends none in between, and they would keep a server that waits until it is idle from exiting.
 """
 _REACTION_SECONDS = 0.5
-"""By then, the processes show what they do about the signal."""
+"""The time after the signal by which the processes show their reaction to it."""
 _EXIT_SECONDS = 5.0
 _MAX_PAUSE_SECONDS = 60.0
 
@@ -70,7 +70,7 @@ class ProbedStop:
         self._placement = self._new_placement(sockets, max(self._hold_seconds, plan["control_seconds"]))
 
     def run(self) -> dict[str, Any]:
-        """Return the fields of `shutdown.observation.ObservedStop`. Raises NotTested."""
+        """Return the fields of `checks.shutdown.observation.ObservedStop`. Raises NotTested."""
         shell = shell_of(self._plan["pid"])
         with contextlib.ExitStack() as cleanup:
             task = cleanup.enter_context(opened_process(self._plan["pid"]))
@@ -128,12 +128,10 @@ class ProbedStop:
         return HoldPlacement(maker, self._route, self._latency, self._processes)
 
     def _watch_pause(self, clients: BusyClients, holds: list[RequestHold], sockets: SocketLookup) -> PauseWatch:
-        """Without holds, the route is so slow that the busy clients show what follows a pause.
-
-        Without a handler in PID 1, nothing can follow.
-        """
         seconds = min(self._latest_release, _MAX_PAUSE_SECONDS)
         pause = PauseWatch(self._new_placement(sockets, seconds), self._route, clients, self._has_sleep_ended)
+        # Without holds, the route is so slow that the busy clients show what follows a pause. Without a signal handler
+        # in PID 1, nothing can follow.
         if holds and self._processes[0].handles_signal:
             pause.start(holds, clients.signalled + seconds)
         return pause
@@ -146,7 +144,7 @@ class ProbedStop:
 
     @property
     def _latest_release(self) -> float:
-        """The requests that queue behind a hold still have to finish within the grace period."""
+        """The latest time to release a hold, so that the requests queued behind it finish within the grace period."""
         return self._grace - _CONNECT_SECONDS - min(self._grace / 4, _MAX_CLIENTS * self._latency)
 
     @property
@@ -200,7 +198,7 @@ class ProbedStop:
 
     @property
     def _most_clients(self) -> int:
-        """Even a server that handles one request at a time must be able to finish them well within its grace period."""
+        """The most clients whose requests even a single-threaded server can finish well within its grace period."""
         return max(_MIN_CLIENTS, min(_MAX_CLIENTS, int(self._grace / 4 / self._latency)))
 
     def _busy_clients(self, size: int) -> BusyClients:
@@ -223,7 +221,7 @@ class ProbedStop:
                 if (clients.sample() or relies_on_holds) and time.monotonic() > began + _WARM_UP_SECONDS:
                     break
             failures = [exchange for _, exchange in clients.failures if exchange.was_read]
-            # A rate limiter responds at once, so the signal would meet no real request.
+            # A rate limiter responds at once, so no real request would be in flight at the signal.
             expected = self._choice.response.status
             statuses = [status for status in tuple(clients.statuses) if status >= 400 and status != expected]
             if not (failures or statuses):

@@ -1,4 +1,4 @@
-"""Watches the jobs of RabbitMQ in the packets of its network namespace. Its own statistics have no single jobs."""
+"""Follows RabbitMQ's jobs by capturing packets in its network namespace: its statistics show no individual jobs."""
 
 from __future__ import annotations
 

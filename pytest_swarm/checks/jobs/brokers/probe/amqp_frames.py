@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 METHOD = 1
 HEADER = 2
-_KINDS = (METHOD, HEADER, 3, 8)  # and a body, and a heartbeat
+_KINDS = (METHOD, HEADER, 3, 8)  # 3 is a body, and 8 a heartbeat
 _FRAME = struct.Struct("!BHI")
 _FRAME_END = 0xCE
 _MAX_FRAME_BYTES = 1 << 20
@@ -49,7 +49,7 @@ def segment_of(packet: bytes, port: int) -> Segment | None:
 
 
 class FrameStream:
-    """One direction of a connection. At first, and after a gap, it skips segments until one begins with a frame."""
+    """Reassembles one direction of a connection. At first and after a gap, it waits for a segment to begin a frame."""
 
     def __init__(self) -> None:
         self._buffer = bytearray()
@@ -57,7 +57,7 @@ class FrameStream:
 
     def add(self, segment: Segment) -> Iterator[Frame]:
         repeated = 0 if self._expected is None else (self._expected - segment.sequence) % _SEQUENCE_NUMBERS
-        if repeated > _SEQUENCE_NUMBERS // 2:  # it is ahead
+        if repeated > _SEQUENCE_NUMBERS // 2:  # a segment was missed
             self._buffer.clear()
             repeated = 0
         if repeated >= len(segment.data):

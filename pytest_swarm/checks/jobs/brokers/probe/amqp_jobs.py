@@ -15,7 +15,7 @@ _ACK = (60, 80)
 _REJECT = (60, 90)
 _NACK = (60, 120)
 _PRIVATE_QUEUE = re.compile(rf"^amq\.|^$|@|{ID.pattern}")
-"""Such a queue carries the replies or the events for one client."""
+"""Matches the queues that carry the replies or the events for one client."""
 # Entries of a message's header table, as Celery writes them.
 _CELERY_ID = re.compile(rb"\x02idS\x00\x00\x00\x24(.{36})")
 _RETRIED = re.compile(rb"\x07retriesI(?!\x00{4})")
@@ -25,7 +25,7 @@ _Channel = tuple[str, int]
 
 
 class AmqpJobs:
-    """Derives each job's fate from AMQP frames. A delivery names no queue, so its routing key stands for that."""
+    """Derives each job's fate from AMQP frames. A delivery names no queue, so its routing key is used instead."""
 
     def __init__(self) -> None:
         self._jobs: dict[int, Job] = {}
@@ -67,7 +67,7 @@ class AmqpJobs:
             self._close(channel, moment)
 
     def jobs(self) -> list[Job]:
-        """Return the jobs, without the events, which nothing acknowledges, and whose routing key is no queue."""
+        """Return the jobs, omitting events: unacknowledged deliveries whose routing key is not a queue's name."""
         jobs = []
         for job in self._jobs.values():
             if job.queue in self._acknowledged_keys or job.number in self._of_celery:

@@ -47,9 +47,9 @@ class Job(NamedTuple):
     producer: str = ""
     consumer: str = ""
     fingerprint: str = ""
-    """Of its id, to find it in a log."""
+    """The hash of the job's id, for finding the job in a log."""
     place: str = ""
-    """The key that holds it now, with `*` for each id."""
+    """The key that holds the job now, with `*` for each id."""
     is_delayed: bool = False
 
 
@@ -60,7 +60,7 @@ class JobMessage(NamedTuple):
     attempt: int = 0
     is_delayed: bool = False
     may_ack_early: bool = False
-    """Celery's transport acknowledges a job before it runs, unless the application says otherwise."""
+    """Whether the message is from Celery's transport, which by default acknowledges a job before it runs."""
 
 
 def fingerprint(text: str) -> str:

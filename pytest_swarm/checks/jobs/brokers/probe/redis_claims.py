@@ -1,7 +1,7 @@
 """Learns from all jobs which keys hold a job only while it runs. Pure.
 
 A worker *marks* a job when it puts the job, or its id, into another key. A kind of mark that workers usually remove
-again is a *claim*, such as `rq:wip:default`. Any other is where jobs end, such as `rq:finished:default`.
+again is a *claim*, such as `rq:wip:default`. Other marks are where jobs end, such as `rq:finished:default`.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ class Mark:
     member: str
     host: str
     is_move: bool
-    """Whether the pop itself has made it."""
+    """Whether the pop command itself created the mark."""
     is_late: bool
     """Whether the job had already lost another mark, so that this one is probably its result."""
     removed: float = 0.0

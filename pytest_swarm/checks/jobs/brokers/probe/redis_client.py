@@ -10,7 +10,7 @@ TIMEOUT_SECONDS = 5.0
 
 
 class ErrorReply(OSError):
-    """An error reply of the server."""
+    """An error reply from the server."""
 
 
 class RedisConnection:
@@ -28,7 +28,7 @@ class RedisConnection:
         return reply
 
     def pipeline(self, commands: Sequence[Sequence[object]]) -> list[Any]:
-        """Return the replies, with a `ErrorReply` for each error."""
+        """Return the replies, with an `ErrorReply` for each error."""
         self.socket.sendall(b"".join(map(_encoded, commands)))
         return [self._reply() for _ in commands]
 

@@ -27,7 +27,7 @@ _NUMBER = re.compile(r"\d+(?:\.\d+)?")
 _CELERY_PRIORITY = re.compile("\x06\x16\\d+$")
 
 Key = tuple[int, str]
-"""A database and a key. Here, every text from the server has one character for each byte."""
+"""A database and a key. All text from the server is decoded as Latin-1, with one character for each byte."""
 
 
 @dataclasses.dataclass
@@ -62,7 +62,7 @@ class Command:
 
     @property
     def pops_last(self) -> bool:
-        """Whether it takes from the right end of a list."""
+        """Whether the command pops from the right end of a list."""
         sides = [word.lower() for word in self.arguments[1:] if word.lower() in ("left", "right")]
         return "rpop" in self.name or sides[:1] == ["right"]
 
@@ -87,13 +87,13 @@ class Command:
 
 
 class Parser:
-    """Gives each command of a Lua script the client that has called the script."""
+    """Parses MONITOR's lines, and attributes the commands of a Lua script to the client that called the script."""
 
     def __init__(self) -> None:
         self._caller = ""
 
     def parse(self, line: bytes) -> Command | None:
-        """Return None for a command without arguments."""
+        """Return the line's command, or None if it has no arguments."""
         text = line.decode("latin-1")
         if not (found := _LINE.match(text)):
             return None

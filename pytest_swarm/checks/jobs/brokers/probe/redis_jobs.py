@@ -1,7 +1,7 @@
 """Follows each job through the commands of Redis's MONITOR, without knowing its library. Pure.
 
-MONITOR shows no replies. So this keeps a model of each queue and of its blocked clients, which the workers' marks and
-the real lists correct.
+MONITOR shows no replies, so this module keeps a model of each queue and of its blocked clients. The workers' marks and
+the real lists correct that model.
 """
 
 from __future__ import annotations
@@ -28,17 +28,17 @@ from pytest_swarm.checks.jobs.brokers.probe.redis_commands import (
 )
 
 _MAX_UNCONSUMED = 200
-"""The number of lists that nothing has popped yet, and of elements in each. Most are feeds."""
+"""The limit on lists that nothing has popped yet, and on the elements of each. Most such lists are feeds."""
 _TIMER_SECONDS = 0.1  # Redis ends a blocked command up to this late
 _STREAM_ID_SECONDS = 0.05
 _WAKE_UPS = ("0", "1")
-"""Libraries push these beside a job, only to wake a worker."""
+"""The elements that libraries push beside a job, only to wake a worker."""
 _FAILURE = re.compile(r"fail|dead|error|retry|dlq", re.IGNORECASE)
 
 
 @dataclasses.dataclass(eq=False)
 class _Entry:
-    """An element of a queue. Its number is 0 if it is no job, or is older than the watch."""
+    """An element of a queue. Its number is 0 if it is not a job, or is older than the watch."""
 
     number: int
     queue: Key
@@ -51,7 +51,7 @@ class _Entry:
     consumer: str = ""
     is_consumer_certain: bool = False
     end: tuple[Fate, float, str] | None = None
-    """Its fate, the time and the key, if it was put back or set aside."""
+    """The job's fate, the time and the key, if the job was requeued or set aside."""
 
 
 class RedisJobs:
@@ -61,7 +61,7 @@ class RedisJobs:
         self._by_name: dict[object, _Entry] = {}
         self._waiting: dict[Key, deque[_Entry]] = {}
         self._kinds: dict[Key, str] = {}
-        """Of the queues that a client has tried to pop."""
+        """The kind of each queue that a client has tried to pop."""
         self._blocked: dict[str, Command] = {}
         self._marks = Marks()
         self._stored = ("", JobMessage())
@@ -178,7 +178,7 @@ class RedisJobs:
         self._by_name |= dict.fromkeys(_names(key, element, message), entry)
 
     def _fate_by_successor(self, earlier: _Entry, later: _Entry) -> Fate | None:
-        """Return None if the later entry is another job, although it has the same id or content."""
+        """Return the fate of a job that was enqueued again; None if `later` only shares its id or content."""
         if not earlier.taken:
             return None
         if earlier.end or later.message.attempt > earlier.message.attempt:
@@ -249,7 +249,7 @@ class RedisJobs:
             self._marks.place(entry.number, command.key, member, command.client)
 
     def _confirm(self, entry: _Entry, command: Command) -> None:
-        """Record that this client has the job. It stays in a schedule until it ends."""
+        """Record that this client has the job. A job in a schedule stays there until it ends."""
         if not entry.taken and self._kinds.get(entry.queue) != SCHEDULE:
             self._leave_queue(entry)
         entry.taken = entry.taken or command.time
@@ -341,7 +341,7 @@ def _is_private(key: Key) -> bool:
 
 
 def _failure_in(key: Key, entry: _Entry) -> Fate | None:
-    """Return what it means that a job was put into this key. The queue's own name may have any word."""
+    """Return the failure that this key's name implies, ignoring words that are also in the name of the job's queue."""
     words = Counter(_FAILURE.findall(key[1].lower())) - Counter(_FAILURE.findall(entry.queue[1].lower()))
     if not words:
         return None

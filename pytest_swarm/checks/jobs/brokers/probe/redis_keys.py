@@ -1,4 +1,4 @@
-"""Tells queues from feeds and indexes by what the clients do with them. Pure."""
+"""Distinguishes queues from feeds and indexes by what the clients do with them. Pure."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class Use:
     pushed: int = 0
     is_popped: bool = False
     is_feed: bool = False
-    """It is read, trimmed or removed as a whole, as a feed or a log is."""
+    """Whether the key is read, trimmed or removed as a whole, as a feed or a log is."""
 
     def state(self, waiting: int) -> tuple[int, bool, bool]:
         """Return the fields of a `QueueState`."""
@@ -64,9 +64,9 @@ class KeyUses:
         use.is_feed |= is_capped or command.name.endswith("pushx")
 
     def _use(self, key: Key, kind: str = "", *, is_certain: bool = False) -> Use:
-        """Return the record of a key's use. That of a new key is kept only with a `kind`."""
+        """Return the record of a key's use. A new key's record is kept only if `kind` is given."""
         if kind and key not in self.uses and len(key[1]) <= _MAX_KEY_LENGTH:
-            # A certain queue still finds room among many other keys.
+            # A key that is certainly a queue still finds room among many other keys.
             if len(self.uses) < _MAX_KEYS * (2 if is_certain else 1):
                 self.uses[key] = Use(kind)
             else:

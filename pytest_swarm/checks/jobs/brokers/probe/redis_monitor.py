@@ -43,7 +43,7 @@ class Monitor:
         self._jobs = RedisJobs()
         self._parser = Parser()
         self._lists: dict[Key, list[str]] = {}
-        """The replies to our own LRANGE, until MONITOR shows where that belongs among the other commands."""
+        """The replies to the probe's own LRANGE, kept until MONITOR shows their position among the other commands."""
         self._marker = f"swarm-rollout-{os.getpid()}"
         self._own_client = ""
         self._feed = RedisConnection(plan["host"], plan["port"])
@@ -82,7 +82,7 @@ class Monitor:
     def report(self, request: Mapping[str, Any]) -> dict[str, Any]:
         """Return the queues, the jobs and their consumers.
 
-        If the request has `known`, a new period begins for the queues. Its `paused` are clients that must get no job.
+        In the request, `known` begins a new period for the queues, and `paused` lists the clients that must get no job.
         """
         self._correct(request.get("paused", ()))
         if "known" in request:

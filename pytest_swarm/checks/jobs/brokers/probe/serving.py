@@ -42,7 +42,7 @@ def serve(start: Callable[[Mapping[str, Any]], BrokerFollower]) -> None:
             line = sys.stdin.readline()
     except OSError as error:
         _print({"problem": str(error)})
-        # Until the next request, which would otherwise meet a closed connection instead of this message.
+        # Wait for the next request, which would otherwise get a closed connection instead of this message.
         sys.stdin.readline()
 
 
