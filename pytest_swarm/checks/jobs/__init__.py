@@ -1,1 +1,14 @@
-"""Accounts for the background jobs of a release, and tests the stop of a worker that has one."""
+"""The jobs check: accounts for the background jobs of a release, and finds workers that lose jobs when they stop.
+
+The sweeps cause the jobs, so `checks/sweeps/background.py` drives this package, and `check.py` only connects its
+explainer, `problems.py`, to the measurement. Start at `job_watch.py`, which combines the first three steps.
+
+1. `brokers/watch.py` keeps a probe from `brokers/probe/` beside each broker. Only the probe sees the payloads. It
+   reports one record for each *delivery* of a job.
+2. `stack_tasks.py` finds the task behind each client of a broker, and the jobs in the workers' logs.
+3. `ledger.py` joins that evidence into one *fate* for each delivery, such as finished, failed or lost.
+4. `rows.py` turns the deliveries into rows for the sweeps' judge. `checks/sweeps/service_roles.py` derives from the
+   same evidence which services are workers.
+5. After the load, `checks/sweeps/worker_stops.py` causes jobs for a copy of each new worker. `worker_stop.py` stops
+   the copy with `stop_probe.py`, and `stop_outcome.py` judges the stop.
+"""

@@ -1,1 +1,1 @@
-"""Reads the schemas and statistics of a stack's databases, and finds the changes that can break the old version."""
+"""Finds the databases of a stack, and reads their schemas through the Engine API."""

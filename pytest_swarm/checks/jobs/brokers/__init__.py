@@ -1,1 +1,1 @@
-"""Observes the queues of a stack's brokers, and finds those that only grow."""
+"""Watches a stack's Redis and RabbitMQ brokers: follows their jobs, and finds the queues that only grow."""
