@@ -11,12 +11,15 @@ from pytest_swarm.checks.jobs.ledger import StackTask
 from pytest_swarm.checks.jobs.logged_jobs import Mention, mentions_in
 from pytest_swarm.cluster.inspection_errors import inspection_errors
 from pytest_swarm.cluster.logs.log_lines import parse_lines, split_lines
+from pytest_swarm.cluster.logs.task_logs import LogReader
 from pytest_swarm.cluster.services.conditions import ApiObject, is_live, parse_timestamp, task_addresses
 from pytest_swarm.cluster.services.listening_ports import source_ports
 from pytest_swarm.cluster.services.task_failures import changed_at
 from pytest_swarm.cluster.services.task_ports import socket_tables
 from pytest_swarm.runtime import clock
+from pytest_swarm.runtime.host.engine_client import API_TIMEOUT_SECONDS
 from pytest_swarm.runtime.nested import lookup
+from pytest_swarm.runtime.waiting import DeadlineExceeded
 from pytest_swarm.stack.release import Release, version_of
 
 _MAX_LINES = 20_000
@@ -86,13 +89,14 @@ class ReleaseTasks:
 
     def _read_log(self, task: StackTask, container: str, since: float) -> bool:
         """Return whether all new lines were read."""
-        with contextlib.suppress(*inspection_errors()):
+        with contextlib.suppress(DeadlineExceeded, *inspection_errors()):
             node = self._swarm.node_of(self._latest[task.id])
             if node.is_down or len(self.mentions) > _MAX_MENTIONS:
                 return False
-            output = node.client.api.logs(container, since=since, timestamps=True, tail=_MAX_LINES)
-            lines = parse_lines(split_lines(output.decode(errors="replace")))
-            for fingerprint, mention in mentions_in([line for line in lines if line.time > since], task.id):
+            options = {"timestamps": 1, "tail": _MAX_LINES, "since": int(since)}
+            output = b"".join(LogReader(node.client.api, f"containers/{container}", options, API_TIMEOUT_SECONDS))
+            lines = [line for line in parse_lines(split_lines(output.decode(errors="replace"))) if line.time > since]
+            for fingerprint, mention in mentions_in(lines, task.id):
                 self.mentions[fingerprint].append(mention)
             self._read_until[task.id] = lines[-1].time if lines else since
             return len(lines) < _MAX_LINES
