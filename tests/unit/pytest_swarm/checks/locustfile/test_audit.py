@@ -57,11 +57,8 @@ def judge(requests, errors=(), budget="lost=0", operations=(UPDATE,), **keywords
         causes=find_causes(ledger, TASKS, TWO),
         audits=Audits(locustfile=audit_locustfile(ledger, errors)),
     )
-    return evaluate(
-        observed,
-        MeasureConfig("test", Path(), Budget.parse(budget), explainers=LocustfileCheck.explainers),
-        ChangeOutcome(),
-    )
+    config = MeasureConfig("test", Path(), Budget.parse(budget), explainers=LocustfileCheck.explainers)
+    return evaluate(observed, config, ChangeOutcome())
 
 
 def causes_of(result):
