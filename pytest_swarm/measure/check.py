@@ -19,6 +19,8 @@ from pytest_swarm.measure.result import MeasureConfig, Observation
 from pytest_swarm.verdict.explainer import Explainer
 
 if TYPE_CHECKING:
+    from pytest_swarm.cluster.services.service import Service
+    from pytest_swarm.cluster.swarm import Swarm
     from pytest_swarm.measure.service_load import ServiceLoad
     from pytest_swarm.measure.service_observers import ServiceObservers
 
@@ -63,6 +65,9 @@ class Check:
 
     explainers: Sequence[Explainer] = ()
     """What the check contributes to the verdict's text."""
+
+    def validate(self, config: MeasureConfig, swarm: Swarm, measured: Sequence[Service]) -> None:
+        """Raise BadLoad if the configuration does not fit the swarm. Nothing has started yet."""
 
     def during_load(self, load: ServiceLoad, observers: ServiceObservers) -> contextlib.AbstractContextManager[None]:
         """Return a context that is entered before the first request, and left when the load has ended or failed."""

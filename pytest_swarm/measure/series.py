@@ -87,6 +87,8 @@ class Series:
         config = dataclasses.replace(self._configure(f"load{len(self._targets) + 1}"), expect_change=expect_change)
         prepared = None if self._targets else self._prepared
         checks = self._checks_for(workload)
+        for check in checks:
+            check.validate(config, self.swarm, [service, through or service])
         target = ServiceTarget(self.swarm, service, config.name, through, prepared, checks)
         self._targets.append(target)
         return Measurement(target, workload, config, checks)

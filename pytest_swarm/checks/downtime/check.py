@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.budget import Budget
@@ -20,6 +20,7 @@ from pytest_swarm.measure.check import Check, EndedLoad
 from pytest_swarm.measure.observers.service_inspection import facts_from_spec
 from pytest_swarm.measure.observers.task_spans import name_in_stack
 from pytest_swarm.measure.observers.watched_services import WatchedService
+from pytest_swarm.measure.result import MeasureConfig
 from pytest_swarm.measure.service_load import ServiceLoad
 from pytest_swarm.measure.service_observers import ServiceObservers
 from pytest_swarm.runtime.errors import is_expected
@@ -37,9 +38,11 @@ class DowntimeCheck(Check):
     def __init__(self) -> None:
         self._starts: dict[WatchedService, CheckedStarts] = {}
 
+    def validate(self, config: MeasureConfig, swarm: Swarm, measured: Sequence[Service]) -> None:
+        require_known_services(config.budget, swarm, measured)
+
     @contextlib.contextmanager
     def during_load(self, load: ServiceLoad, observers: ServiceObservers) -> Iterator[None]:
-        require_known_services(load.config.budget, load.swarm, [load.service, load.entrance])
         self._load = load
         self._starts = {watched: CheckedStarts(load.swarm) for watched in observers.watched}
         with contextlib.ExitStack() as listening:

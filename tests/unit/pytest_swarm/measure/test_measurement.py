@@ -195,6 +195,15 @@ def test_a_port_that_is_not_published_is_rejected_by_the_call(stage: Stage) -> N
     assert load.runs == []
 
 
+def test_the_downtime_of_an_unknown_service_is_rejected_by_the_call(stage: Stage) -> None:
+    config = MeasureConfig("test", stage.results, Budget.of({"downtime": {"shopp": 10}}))
+    load = Load(Series(stage.run.cluster, lambda name: config, checks_for))
+
+    with pytest.raises(BadLoad, match="names the unknown service 'shopp'"):
+        load(stage.run.service)
+    assert load.runs == []
+
+
 def test_a_load_expects_a_change_unless_its_call_says_otherwise(stage: Stage) -> None:
     load = Load(Series(stage.run.cluster, lambda name: MeasureConfig("test", stage.results), checks_for))
 
