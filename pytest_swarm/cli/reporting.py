@@ -8,6 +8,7 @@ from pytest_swarm.analysis.audits.release.release import VersionNames
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.checks.registry import checks_for
 from pytest_swarm.checks.shutdown.check import ShutdownCheck
+from pytest_swarm.checks.writes.check import WritesCheck
 from pytest_swarm.cluster.logs.log_archive import LOGS_FOLDER
 from pytest_swarm.measure.check import Check
 from pytest_swarm.measure.result import MeasureConfig, Result, Status
@@ -81,6 +82,9 @@ class Reporter:
 
     def checks_for(self, workload: LoadSettings) -> list[Check]:
         """Return the checks of the command's measurement. Only `check` tests the shutdown."""
+        if self._command == "skew":
+            # This command cannot read writes back, so the warning about responses with status 202 does not apply.
+            return [check for check in checks_for(workload) if not isinstance(check, WritesCheck)]
         shutdown = ShutdownCheck(is_turned_off=self.session.options.no_shutdown_check)
         return checks_for(workload, shutdown if self._command == "check" else None)
 

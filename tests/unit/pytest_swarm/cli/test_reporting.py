@@ -13,7 +13,9 @@ from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.replay import Combination, Outcome, ReplayAudit, RouteFailure, RouteResult
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.ledger import balance
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.phases import split_into_phases
+from pytest_swarm.checks.writes.check import WritesCheck
 from pytest_swarm.cli.main import main
 from pytest_swarm.cli.reporting import UNPROVEN, Reporter, exit_status
 from pytest_swarm.options import Options
@@ -93,3 +95,10 @@ def test_an_early_end_leaves_no_earlier_verdict(tmp_path: Path, monkeypatch: pyt
 
     assert not any(map(Path.exists, earlier))
     assert "UNPROVEN" in (tmp_path / "step").read_text()
+
+
+@pytest.mark.parametrize(("command", "is_checked"), [("check", True), ("watch", True), ("skew", False)])
+def test_only_a_command_with_a_load_generator_checks_the_writes(command: str, is_checked: bool) -> None:
+    checks = Reporter(command, Options(report_dir=None), Console(Progress(None))).checks_for(LoadSettings())
+
+    assert any(isinstance(check, WritesCheck) for check in checks) == is_checked
