@@ -9,8 +9,7 @@ from msgspec import structs
 
 from pytest_swarm.analysis.audits.shutdown import HELD_AT_DEPENDENCY, ShutdownAudit
 from pytest_swarm.analysis.budget import ABANDONED_KEY
-from pytest_swarm.analysis.causes.advice import Cause
-from pytest_swarm.checks.shutdown.same_stop import with_one_explanation
+from pytest_swarm.checks.shutdown.same_stop import FIXED_BY_A_SHUTDOWN, with_one_explanation
 from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.verdict.drafts import Draft, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Routine, Topic
@@ -19,7 +18,6 @@ from pytest_swarm.verdict.outcome import Measured
 from pytest_swarm.verdict.problems import OVER_BUDGET
 from pytest_swarm.verdict.wording import Versions, capitalized
 
-_FIXED_BY_A_SHUTDOWN = (Cause.STOPPED_BUSY.code, Cause.ERRORS_WHILE_STOPPING.code)
 _RELEASE_IS_THE_FIX = (
     "This release is the fix: the new version shuts down correctly, so these losses are the old version's last. Allow "
     "them for this release."
@@ -132,7 +130,7 @@ def shutdown_drafts(run: Measured) -> Iterator[Draft]:
 def credit_new_version(run: Measured, drafts: Sequence[Draft]) -> None:
     """Replace the fix for requests that the old version lost as it stopped, if the new one does not need it."""
     for audit, draft in itertools.product(_audits(run), drafts):
-        if audit.fault_of_old and draft.code in _FIXED_BY_A_SHUTDOWN and draft.service in ("", audit.service):
+        if audit.fault_of_old and draft.code in FIXED_BY_A_SHUTDOWN and draft.service in ("", audit.service):
             draft.add("seen", f"only in the old version, {audit.fault_of_old.title}")
             draft.fix = _RELEASE_IS_THE_FIX
             draft.fixes = ()

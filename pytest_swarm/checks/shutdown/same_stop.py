@@ -11,7 +11,7 @@ from pytest_swarm.verdict.drafts import Draft
 from pytest_swarm.verdict.wording import capitalized
 
 _ENTRYPOINT = "entrypoint"
-_AT_A_STOP = (Cause.STOPPED_BUSY.code, Cause.ERRORS_WHILE_STOPPING.code)
+FIXED_BY_A_SHUTDOWN = (Cause.STOPPED_BUSY.code, Cause.ERRORS_WHILE_STOPPING.code)
 
 
 def with_one_explanation(drafts: list[Draft], audit: ShutdownAudit) -> list[Draft]:
@@ -20,7 +20,7 @@ def with_one_explanation(drafts: list[Draft], audit: ShutdownAudit) -> list[Draf
     if fault is None:
         return drafts
     own = [draft for draft in drafts if draft.service == audit.service]
-    at_stop = [draft for draft in own if draft.code in _AT_A_STOP]
+    at_stop = [draft for draft in own if draft.code in FIXED_BY_A_SHUTDOWN]
     checked = next((draft for draft in drafts if draft.title == capitalized(audit.headline)), None)
     if checked is None:
         for draft in at_stop if fault.is_certain else ():

@@ -15,6 +15,8 @@ from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
 
 NOT_IN_RELEASE = "the release has no such services, or the recording no write"
+WHOLE_COMMAND = "the test command"
+"""The test that stands for the command's exit status. It is the only test of a runner without JUnit XML."""
 _ERRORS_SHOWN = 3
 _NEW_TO_OLD = {Combination.NEW_WRITES, Combination.ALTERNATING_OLD, Combination.ALTERNATING_NEW}
 

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from concurrent.futures import Executor
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
 from pytest_swarm.checks.skew.compose.arrivals import RequestArrivals
 from pytest_swarm.checks.skew.compose.containers import POLL_SECONDS, Task, Template
 from pytest_swarm.checks.skew.compose.stack import ComposeStack
@@ -23,8 +24,6 @@ from pytest_swarm.stack.client.versions import (
     upstream_at,
     wait_until_serving,
 )
-
-_GATEWAY_ERRORS = (502, 503, 504)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -50,7 +49,7 @@ class Site:
         def responds() -> Done[Version] | NotYet:
             require_running()
             status = (version := self.version(name, tasks[0])).send(probe.request).status
-            is_behind_proxy = len(tasks) > 1 and status != probe.status and status in _GATEWAY_ERRORS
+            is_behind_proxy = len(tasks) > 1 and status != probe.status and status in GATEWAY_STATUSES
             return NotYet("it does not respond") if not status or is_behind_proxy else Done(version)
 
         errors: tuple[type[Exception], ...] = (DeadlineExceeded, OperationFailed, *engine_errors())

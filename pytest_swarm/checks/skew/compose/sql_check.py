@@ -13,13 +13,13 @@ from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.combinations import Outcome
 from pytest_swarm.analysis.audits.release.schema import SchemaChange, TableUse
 from pytest_swarm.analysis.audits.release.services import Restart
+from pytest_swarm.analysis.audits.release.skew import WHOLE_COMMAND
 from pytest_swarm.analysis.audits.release.statements import ON_ROWS, FailedStatement, StatementsAudit
 from pytest_swarm.analysis.log_errors import relevant_line
 from pytest_swarm.checks.schema.comparison import breaking_changes
 from pytest_swarm.checks.schema.probes import ServerProbe
 from pytest_swarm.checks.skew.compose.backend import ComposeBackend
 from pytest_swarm.checks.skew.compose.first_run import StatementLogs, SuiteSql, ending_of
-from pytest_swarm.checks.skew.replay.suite import WHOLE
 from pytest_swarm.checks.skew.sql import replay
 from pytest_swarm.checks.skew.sql.judge import SqlBaseline, quoted
 from pytest_swarm.checks.skew.sql.shapes import Shape, bare
@@ -180,7 +180,7 @@ class SqlCheck:
         judged = {shape: tables for baseline in used for shape, tables in baseline.judged.items()}
         rejections = _rejections(used or self._baselines, judged)
         is_elsewhere = self._changed.isdisjoint((baseline.service, baseline.database) for baseline in used)
-        cases = [case for case in run.cases if case.name != WHOLE]
+        cases = [case for case in run.cases if case.name != WHOLE_COMMAND]
         return StatementsAudit(
             sent=sum(recording.sent for recording in recordings),
             of_setup=sum(recording.of_setup for recording in recordings),

@@ -13,11 +13,11 @@ import contextlib
 import secrets
 import select
 import socket
-import struct
 import threading
 from collections.abc import Callable, Collection
 from typing import Any
 
+from pytest_swarm.runtime.host import frames
 from pytest_swarm.runtime.host.engine_client import engine_errors, using_stream
 from pytest_swarm.runtime.host.relay.container import Target
 from pytest_swarm.runtime.host.relay.listeners import Listeners
@@ -27,7 +27,6 @@ _IDLE_SECONDS = 150.0
 _CLOSE_SECONDS = 1.0
 _HOLD_SECONDS = 0.05
 _MAX_CHANNELS = 64
-_FRAME = struct.Struct(">BxxxL")
 # If its channel closes first, the shell ends the connection: it may hold a lock in a database.
 # BusyBox's cat uses sendfile, which locks the pipe against its reader while it waits for the socket.
 _PRELUDE = """
@@ -211,11 +210,11 @@ class _Shell:
             raise ConnectionResetError
         self._received = self._received + data
         payload = b""
-        while len(self._received) >= _FRAME.size:
-            end = _FRAME.size + _FRAME.unpack_from(self._received)[1]
+        while len(self._received) >= frames.HEADER.size:
+            end = frames.HEADER.size + frames.HEADER.unpack_from(self._received)[1]
             if len(self._received) < end:
                 break
-            payload = payload + self._received[_FRAME.size : end]
+            payload = payload + self._received[frames.HEADER.size : end]
             self._received = self._received[end:]
         return payload
 

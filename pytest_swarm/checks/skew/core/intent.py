@@ -7,6 +7,7 @@ import itertools
 from collections.abc import Callable, Collection, Hashable, Mapping
 
 from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
+from pytest_swarm.analysis.audits.release.skew import WHOLE_COMMAND
 from pytest_swarm.checks.skew.core.evidence import (
     Occurrence,
     SkewSymptom,
@@ -24,7 +25,7 @@ from pytest_swarm.checks.skew.core.traffic import RouteBaseline
 from pytest_swarm.checks.skew.core.trials import Selection, Trial
 from pytest_swarm.checks.skew.replay.destructive import is_destructive
 from pytest_swarm.checks.skew.replay.junit_results import Case
-from pytest_swarm.checks.skew.replay.suite import WHOLE, Suite
+from pytest_swarm.checks.skew.replay.suite import Suite
 
 _ALL_OLD = (Combination.OLD, Combination.OLD_RESTARTED, Combination.ROLLED_BACK)
 
@@ -218,7 +219,8 @@ def _old_names(old: Trial, new: Trial, baseline: RouteBaseline) -> dict[str, str
     ]
     for key in keys:
         missing = {key(old, test): test for test in old.cases if test not in new.cases and test not in names.values()}
-        for name in (test for test in new.cases if test not in old.cases and test not in names and test != WHOLE):
+        added = (test for test in new.cases if test not in old.cases and test not in names and test != WHOLE_COMMAND)
+        for name in added:
             if (own := key(new, name)) and own in missing:
                 names[name] = missing.pop(own)
     return names

@@ -7,6 +7,7 @@ import functools
 from collections.abc import Callable, Collection, Sequence
 
 from pytest_swarm.analysis.audits.release.combinations import Outcome
+from pytest_swarm.analysis.audits.release.skew import WHOLE_COMMAND
 from pytest_swarm.analysis.log_errors import shortened, shows_wrong_schema
 from pytest_swarm.checks.skew.core.evidence import Occurrence, SkewSymptom
 from pytest_swarm.checks.skew.core.logged_errors import logged_during, logged_errors
@@ -14,7 +15,6 @@ from pytest_swarm.checks.skew.core.traffic import RouteBaseline, ServedExchange
 from pytest_swarm.checks.skew.core.trials import Trial
 from pytest_swarm.checks.skew.replay.junit_results import Case
 from pytest_swarm.checks.skew.replay.steps import has_password
-from pytest_swarm.checks.skew.replay.suite import WHOLE
 from swarm_loadgen.masking import Mask, printable, redact_text
 
 _SHOWN_REQUESTS = 3
@@ -33,7 +33,7 @@ class Examination:
         """Return the run's symptoms. An `expected` test fails if it is skipped, as it may be if the site is down."""
         trial = self._trial
         failed = [case for case in trial.cases.values() if case.outcome is Outcome.FAILED]
-        if not any(case.name in expected or case.name == WHOLE for case in failed):  # a failure may end the run
+        if not any(case.name in expected or case.name == WHOLE_COMMAND for case in failed):  # a failure may end the run
             missing = set(expected).intersection(trial.only or expected) - trial.having(Outcome.PASSED)
             failed += [Case(name, Outcome.FAILED, "it was skipped or did not run") for name in sorted(missing)]
         tests = {SkewSymptom.test(case.name): self._of_test(case) for case in failed}

@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Collection, Mapping, Sequence, Set
 
 from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
+from pytest_swarm.analysis.audits.release.skew import WHOLE_COMMAND
 from pytest_swarm.checks.skew.core.backend import Backend
 from pytest_swarm.checks.skew.core.leftovers import Leftovers
 from pytest_swarm.checks.skew.core.logged_errors import log_delay
@@ -20,7 +21,7 @@ from pytest_swarm.checks.skew.replay.junit_results import Case
 from pytest_swarm.checks.skew.replay.proxy import serving
 from pytest_swarm.checks.skew.replay.replayer import in_time
 from pytest_swarm.checks.skew.replay.steps import mask_of
-from pytest_swarm.checks.skew.replay.suite import MAX_SECONDS, WHOLE, Suite, SuiteRun
+from pytest_swarm.checks.skew.replay.suite import MAX_SECONDS, Suite, SuiteRun
 from pytest_swarm.runtime import clock
 from pytest_swarm.stack.client.messages import Headers, Request
 from pytest_swarm.stack.client.versions import ServiceLine
@@ -112,7 +113,7 @@ class SuiteTrials:
 
     def run(self, combination: Combination, pair: Pair, only: Selection = None, *, with_logs: bool = False) -> Trial:
         """Run the tests in `only`, or all tests if the runner cannot select them."""
-        if not (self.can_select and only and set(only) < self._known().keys() - {WHOLE}):
+        if not (self.can_select and only and set(only) < self._known().keys() - {WHOLE_COMMAND}):
             only = None
         router = Router(combination, pair, self.before_deletion.get(combination))
         started = clock.now()
@@ -126,7 +127,7 @@ class SuiteTrials:
         # The proxy's port differs in every run, and means nothing to the user.
         cases = [dataclasses.replace(case, message=case.message.replace(f"{base_url}/", "/")) for case in run.cases]
         if not router.requests and only is None:  # a build tool may have returned a cached result
-            cases = [Case(WHOLE, Outcome.FAILED, f"it sent no request, and exited with {run.status}")]
+            cases = [Case(WHOLE_COMMAND, Outcome.FAILED, f"it sent no request, and exited with {run.status}")]
         if with_logs:
             last = max((exchange.response.finished for exchange in served), default=0.0)
             time.sleep(max(0.0, last + log_delay(combination, self.backend.layout) - clock.now()))

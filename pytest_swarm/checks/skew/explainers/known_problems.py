@@ -23,12 +23,10 @@ from pytest_swarm.analysis.audits.release.acceptance import (
 )
 from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
 from pytest_swarm.analysis.audits.release.replay import ReplayAudit, RouteFailure
-from pytest_swarm.analysis.audits.release.skew import LoggedError, SkewAudit, SkewProblem, TestFailure
+from pytest_swarm.analysis.audits.release.skew import WHOLE_COMMAND, LoggedError, SkewAudit, SkewProblem, TestFailure
 from pytest_swarm.analysis.audits.release.statements import StatementsAudit
 from swarm_loadgen.ids import is_id, path_without_ids
 
-WHOLE_COMMAND = "the test command"
-"""The only test of a runner without JUnit XML. Accepting it would accept every test."""
 _FAILED_REQUEST = re.compile(
     r"(?:old|new) (?P<route>.+) (?:(?P<error>[45]\d\d)|(?P<moved>3\d\d) to the login|no response)"
 )
@@ -58,6 +56,7 @@ def accept(audits: Audits, entries: Sequence[KnownProblem]) -> Audits:
         return audits
     failures = _failures(audits.skew, audits.replay)
     covered: dict[_Failure, KnownProblem] = {}
+    # Accepting the whole command would accept every test.
     for failure in (failure for failure in failures if failure.name != WHOLE_COMMAND):
         if entry := next(
             (entry for entry in entries if entry.names(failure.problem.cause, failure.subject, failure.name)), None

@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path, PurePath
 
 from pytest_swarm.analysis.audits.release.combinations import Outcome
+from pytest_swarm.analysis.audits.release.skew import WHOLE_COMMAND
 from pytest_swarm.analysis.log_errors import errors_in
 from pytest_swarm.checks.skew.replay import old_imports, runner_hooks
 from pytest_swarm.checks.skew.replay.junit_results import Case, combined, reported
@@ -21,8 +22,6 @@ from pytest_swarm.measure.process import GRACE_SECONDS, RunningCommand
 from pytest_swarm.runtime.host.folders import scratch_folder
 
 MAX_SECONDS = 900.0
-WHOLE = "the test command"
-"""The name of the test that stands for the command's exit status."""
 # The contents of a run's folder.
 REPORT = "junit.xml"
 HOOKS = "hooks"
@@ -54,7 +53,7 @@ class Suite:
 
 @dataclasses.dataclass(frozen=True)
 class SuiteRun:
-    """The results of one run. `status` is None after a timeout. Without JUnit XML, `cases` has only WHOLE."""
+    """The results of one run. `status` is None after a timeout. Without JUnit XML, `cases` has only WHOLE_COMMAND."""
 
     cases: list[Case]
     status: int | None
@@ -187,11 +186,11 @@ def _time_and_size(file: Path) -> tuple[float, int]:
 
 def _whole(status: int | None, timeout: float, output: Path) -> Case:
     if status == 0:
-        return Case(WHOLE, Outcome.PASSED)
+        return Case(WHOLE_COMMAND, Outcome.PASSED)
     text = ""
     with contextlib.suppress(OSError), output.open("rb") as file:
         file.seek(max(0, output.stat().st_size - _OUTPUT_BYTES))
         text = file.read().decode(errors="replace")
     line = [*errors_in(text.splitlines())][-1:]
     how = f"it did not end within {timeout:.0f} s" if status is None else f"exit status {status}"
-    return Case(WHOLE, Outcome.FAILED, ": ".join([how, *line]), place=place_in(text))
+    return Case(WHOLE_COMMAND, Outcome.FAILED, ": ".join([how, *line]), place=place_in(text))

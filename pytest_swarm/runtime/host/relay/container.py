@@ -7,7 +7,6 @@ import json
 import select
 import socket
 import ssl
-import struct
 import threading
 import time
 from http import HTTPStatus
@@ -15,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.runtime.errors import ExpectedError
+from pytest_swarm.runtime.host import frames
 from pytest_swarm.runtime.host.engine_client import API_TIMEOUT_SECONDS, engine_errors, using_stream
 from pytest_swarm.runtime.host.relay import mirror, multiplexer, program
 from pytest_swarm.runtime.host.relay.multiplexer import CHUNK_BYTES, Multiplexer
@@ -35,8 +35,6 @@ for name, source in json.loads(sys.stdin.buffer.readline()):
     exec(compile(source, name, "exec"), vars(module))
 module.main()
 """
-_FRAME = struct.Struct(">BxxxL")
-_STDOUT = 1
 _MAX_ERROR_BYTES = 4096
 _WOULD_BLOCK = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 
@@ -163,15 +161,15 @@ class _AttachedStream:
             raise EOFError("the connection was closed")
         self._received += data
         output = bytearray()
-        while len(self._received) >= _FRAME.size:
-            source, length = _FRAME.unpack_from(self._received)
-            end = _FRAME.size + length
+        while len(self._received) >= frames.HEADER.size:
+            source, length = frames.HEADER.unpack_from(self._received)
+            end = frames.HEADER.size + length
             if len(self._received) < end:
                 break
-            if source == _STDOUT:
-                output += self._received[_FRAME.size : end]
+            if source == frames.STDOUT:
+                output += self._received[frames.HEADER.size : end]
             else:
-                self._errors = (self._errors + self._received[_FRAME.size : end])[-_MAX_ERROR_BYTES:]
+                self._errors = (self._errors + self._received[frames.HEADER.size : end])[-_MAX_ERROR_BYTES:]
             del self._received[:end]
         return bytes(output)
 

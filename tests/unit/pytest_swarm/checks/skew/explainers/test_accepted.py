@@ -8,9 +8,8 @@ from msgspec.structs import replace
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.acceptance import AcceptedSubject, KnownProblem
 from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
-from pytest_swarm.analysis.audits.release.skew import LoggedError, TestFailure, TestResult
+from pytest_swarm.analysis.audits.release.skew import WHOLE_COMMAND, LoggedError, TestFailure, TestResult
 from pytest_swarm.checks.skew.explainers.known_problems import accept, entries_for
-from pytest_swarm.checks.skew.replay.suite import WHOLE
 from pytest_swarm.cli.main import _parser
 from pytest_swarm.cli.release.settings import _known_problems
 from pytest_swarm.report.junit import write_junit
@@ -79,9 +78,11 @@ def test_another_status_of_the_route_still_fails():
 
 
 def test_a_whole_suite_cannot_be_accepted():
-    audits = failing(tests=[(WHOLE, THROUGH[1])])
+    audits = failing(tests=[(WHOLE_COMMAND, THROUGH[1])])
     assert not entries_for(audits.skew.problems[0], audits.skew, audits.replay)
-    assert release(accept(audits, [NOTES, KnownProblem("migration", AcceptedSubject.TEST, WHOLE, "all")])).broken
+    assert release(
+        accept(audits, [NOTES, KnownProblem("migration", AcceptedSubject.TEST, WHOLE_COMMAND, "all")])
+    ).broken
 
 
 def test_a_runner_that_stops_at_the_accepted_failure_proves_nothing():

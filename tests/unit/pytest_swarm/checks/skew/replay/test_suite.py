@@ -12,8 +12,9 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm.analysis.audits.release.combinations import Outcome
+from pytest_swarm.analysis.audits.release.skew import WHOLE_COMMAND
 from pytest_swarm.checks.skew.replay.junit_results import cases_in
-from pytest_swarm.checks.skew.replay.suite import WHOLE, Suite, run_suite
+from pytest_swarm.checks.skew.replay.suite import Suite, run_suite
 from tests.unit.pytest_swarm.stack.test_git_ref import write
 
 URL = "http://127.0.0.1:1"
@@ -56,14 +57,17 @@ def test_pytest_reports_each_test(options: str, tmp_path: Path, monkeypatch: pyt
 @pytest.mark.parametrize(
     ("command", "cases"),
     [
-        ("false\ntrue", [(WHOLE, "failed", "exit status 1")]),
-        ("false; true\n", [(WHOLE, "passed", "")]),
+        ("false\ntrue", [(WHOLE_COMMAND, "failed", "exit status 1")]),
+        ("false; true\n", [(WHOLE_COMMAND, "passed", "")]),
         ("echo \"<testcase name='a[$BASE_URL/b]'/>\" >$JUNIT_XML", [("a[$BASE_URL/b]", "passed", "")]),
-        ("true", [(WHOLE, "passed", "")]),
-        ("echo 'KeyError: id'; exit 3", [(WHOLE, "failed", "exit status 3: KeyError: id")]),
-        ("echo broken >$JUNIT_XML", [(WHOLE, "passed", "")]),
+        ("true", [(WHOLE_COMMAND, "passed", "")]),
+        ("echo 'KeyError: id'; exit 3", [(WHOLE_COMMAND, "failed", "exit status 3: KeyError: id")]),
+        ("echo broken >$JUNIT_XML", [(WHOLE_COMMAND, "passed", "")]),
         ("echo '<testcase name=\"a\"/>' >$JUNIT_XML", [("a", "passed", "")]),
-        ("echo '<testcase name=\"a\"/>' >$JUNIT_XML; false", [("a", "passed", ""), (WHOLE, "failed", "exit status 1")]),
+        (
+            "echo '<testcase name=\"a\"/>' >$JUNIT_XML; false",
+            [("a", "passed", ""), (WHOLE_COMMAND, "failed", "exit status 1")],
+        ),
     ],
 )
 def test_the_exit_status_counts_where_no_report_explains_it(command: str, cases: list[tuple[str, str, str]]) -> None:
