@@ -126,15 +126,15 @@ class RunningCommand:
         for _ in range(_TERMINATE_ATTEMPTS):
             self.terminate()
             self.wait(math.inf)
-            if self.status is None or not any(map(_is_running, self._processes())):
+            if self.status is None or not any(map(is_running, self._processes())):
                 break
             self._kill_at = math.inf
-        return self.status is not None and not any(map(_is_running, self._processes()))
+        return self.status is not None and not any(map(is_running, self._processes()))
 
     def wait(self, seconds: float) -> bool:
         """Wait up to `seconds`, and return whether the command and its terminated subprocesses have ended."""
         limit = time.monotonic() + seconds
-        while self.status is None or any(map(_is_running, self._terminated)):
+        while self.status is None or any(map(is_running, self._terminated)):
             now = time.monotonic()
             if now >= self._kill_at:
                 _send([*self._terminated, *self._processes()], signal.SIGKILL)
@@ -185,7 +185,7 @@ def _is_in_our_session(process: psutil.Process) -> bool:
         return False
 
 
-def _is_running(process: psutil.Process) -> bool:
+def is_running(process: psutil.Process) -> bool:
     """A zombie does not count as running: a container may have no init process that reaps it."""
     try:
         return bool(process.is_running() and process.status() != psutil.STATUS_ZOMBIE)

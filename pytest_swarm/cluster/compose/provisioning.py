@@ -25,6 +25,7 @@ from pytest_swarm.cluster.compose.mounts import differing_files
 from pytest_swarm.cluster.compose.plan import StackPlan
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.cluster.dns.networks import names_by_key
+from pytest_swarm.cluster.images.sample_service import add_file
 from pytest_swarm.cluster.images.services import Source, has_image
 from pytest_swarm.cluster.lifecycle.leftovers import STACK_LABELS, record_paths, record_stack, with_stack_labels
 from pytest_swarm.cluster.node import Node
@@ -177,7 +178,7 @@ def share_written_files(cluster: StackCluster, plan: StackPlan, previous: StackP
         changed = json.dumps(differing_files(old, new, plan.left_out | previous.left_out)).encode()
         listing = io.BytesIO()
         with tarfile.open(fileobj=listing, mode="w") as archive:
-            _add_file(archive, _CHANGED_FILES, changed)
+            add_file(archive, _CHANGED_FILES, changed)
         command = ["python3", "-ISc", program, str(old), str(new), f"/{_CHANGED_FILES}"]
         for node in _nodes_mounting(cluster, old):
             node.container.put_archive("/", listing.getvalue())
@@ -197,12 +198,6 @@ def _nodes_mounting(cluster: StackCluster, folder: Path) -> list[Node]:
         if mount.get("Source") == str(folder)
     }
     return [node for node in cluster.nodes if node_ids.get(node.name) in used and not node.is_down]
-
-
-def _add_file(archive: tarfile.TarFile, name: str, content: bytes) -> None:
-    member = tarfile.TarInfo(name)
-    member.size = len(content)
-    archive.addfile(member, io.BytesIO(content))
 
 
 def _secret_values(plan: StackPlan) -> Iterator[str]:
@@ -252,7 +247,7 @@ def stack_archive(plan: StackPlan) -> bytes:
                     value["file"] = f"/{_FOLDER}/{plan.payloads.index(Path(value['file']))}"
         contents[f"{_FOLDER}/stack.json"] = _as_yaml(_escaped(configuration)).encode()
         for name, content in contents.items():
-            _add_file(archive, name, content)
+            add_file(archive, name, content)
     return buffer.getvalue()
 
 

@@ -52,6 +52,11 @@ class Candidate:
         return not any_holds(self.refuted_by, loss)
 
 
+def is_of_a_version(loss: Loss) -> bool:
+    """Whether version skew explains the loss. A crash or a missing file is then only a further effect of that."""
+    return bool(loss.skew_cause and loss.skew_cause.skew)
+
+
 def any_holds(conditions: Sequence[Condition], loss: Loss) -> bool:
     # This runs for every loss at every service, and a generator costs more than most conditions.
     for holds in conditions:  # noqa: SIM110

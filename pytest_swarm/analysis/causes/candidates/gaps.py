@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from functools import partial
 
 from pytest_swarm.analysis.causes.advice import Cause
-from pytest_swarm.analysis.causes.candidates.candidate import Basis, Candidate
+from pytest_swarm.analysis.causes.candidates.candidate import Basis, Candidate, is_of_a_version
 from pytest_swarm.analysis.causes.circumstances import MAX_STARTUP_SECONDS, Circumstances, Loss
 from pytest_swarm.analysis.causes.symptoms import Symptom, symptoms_of
 from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS, SIGNAL_SECONDS, Gap, TaskLifetime
@@ -21,7 +21,7 @@ def crashes(run: Circumstances) -> Iterator[Candidate]:
             since = task.finished - _CRASH_LAG_SECONDS
             until = task.finished + NEAR_SECONDS
             yield Candidate(
-                Cause.OWN_FAILURE, Symptom.FAILURE, since, until, basis=Basis.OBSERVATION, refuted_by=[_is_of_a_version]
+                Cause.OWN_FAILURE, Symptom.FAILURE, since, until, basis=Basis.OBSERVATION, refuted_by=[is_of_a_version]
             )
 
 
@@ -83,11 +83,6 @@ def _symptoms_without_a_task(run: Circumstances) -> Symptom:
     if not run.facts.is_proxied:
         return Symptom.NOT_CONNECTED
     return Symptom.FAILURE if run.facts.harm_of_second_task else Symptom.FAILURE & ~Symptom.CUT
-
-
-def _is_of_a_version(loss: Loss) -> bool:
-    """Then the crash is only a further effect of that."""
-    return bool(loss.skew_cause and loss.skew_cause.skew)
 
 
 def _was_cut_by_the_exit(loss: Loss) -> bool:

@@ -18,6 +18,7 @@ import msgspec
 import psutil
 
 from pytest_swarm.checks.skew.replay.explorer.model import BrowserJob, Exploration, Login, Scope, Update
+from pytest_swarm.measure.process import is_running
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.one_line import failure_line
 from pytest_swarm.runtime.signals import defer_interrupts
@@ -64,15 +65,8 @@ def kill_descendants(pid: int) -> None:
             with contextlib.suppress(psutil.Error):
                 process.kill()
         deadline = time.monotonic() + 5
-        while any(map(_is_running, processes)) and time.monotonic() < deadline:
+        while any(map(is_running, processes)) and time.monotonic() < deadline:
             time.sleep(0.01)
-
-
-def _is_running(process: psutil.Process) -> bool:
-    try:
-        return bool(process.status() != psutil.STATUS_ZOMBIE)
-    except psutil.Error:
-        return False
 
 
 def require_browser() -> str:

@@ -175,7 +175,7 @@ def test_nothing_is_left_after_the_caller_is_ended(folder: Path, number: signal.
             wait_until(lambda: "GET /started" in site.lines, 90)
             started = psutil.Process(caller.pid).children(recursive=True)
             caller.send_signal(number)
-        wait_until(lambda: not os.listdir(folder) and not any(map(process._is_running, started)))
+        wait_until(lambda: not os.listdir(folder) and not any(map(process.is_running, started)))
 
 
 @in_browser
