@@ -32,7 +32,7 @@ FAKE_LOAD = """
     class Target:
         run_id, operations = "run", ()
 
-        def __init__(self, swarm, service, name, through, prepared, **settings):
+        def __init__(self, swarm, service, name, through, prepared, checks):
             self.swarm, self.service, self.entrance = swarm, service, service
 
         def start(self, workload, config):
