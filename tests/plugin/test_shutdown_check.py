@@ -45,7 +45,7 @@ FAKE_CHECK = """
         monkeypatch = fake_changes
         monkeypatch.setattr(shutdown, "_versions", lambda service, result: (None, {}))
         monkeypatch.setattr(shutdown, "listens", lambda *_: True)
-        monkeypatch.setattr(shutdown, "clients_of", lambda *_: shutdown.Clients.ANY)
+        monkeypatch.setattr(shutdown, "clients_of", lambda *_: shutdown.ClientKind.ANY)
         check = lambda swarm, subject, traffic: SimpleNamespace(run=subject.service.audit)
         monkeypatch.setattr(shutdown, "ShutdownTrial", check)
 
