@@ -69,6 +69,7 @@ class SwarmAccess(Protocol):
 class ServiceAccess(Protocol):
     """A deployed service. `Service` implements and documents the members."""
 
+    id: str
     name: str
     cluster: SwarmAccess
     has_hold_policy: bool
@@ -76,6 +77,10 @@ class ServiceAccess(Protocol):
     def inspect(self) -> dict[str, Any]: ...
 
     def tasks(self) -> list[dict[str, Any]]: ...
+
+    def last_words(self, lines: int) -> list[str]: ...
+
+    def kept_connections(self, since: float) -> str: ...
 
     def reconfigure(self, change: Callable[[Spec], Spec], *, timeout: float) -> None: ...
 

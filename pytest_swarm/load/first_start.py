@@ -16,10 +16,11 @@ from pytest_swarm.cluster.services.listening_ports import (
     loopback_ports,
 )
 from pytest_swarm.cluster.services.rejected_rules import rejected_rules
-from pytest_swarm.cluster.services.service import Service, with_diagnostics
+from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.services.task_failures import changed_at
 from pytest_swarm.cluster.services.task_ports import socket_tables
+from pytest_swarm.cluster.services.waits import with_diagnostics
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.first_responses import describe_protocol
 from pytest_swarm.load.launcher import has_local_network

@@ -13,10 +13,11 @@ from pytest_swarm.cluster.compose.provisioning import StackCluster, provide, run
 from pytest_swarm.cluster.services.conditions import LIVE_STATES, UPDATED, OperationFailed, describe_tasks, state_of
 from pytest_swarm.cluster.services.convergence import Convergence, PlacementWatch
 from pytest_swarm.cluster.services.one_shot import TaskExit, run_once, with_command
-from pytest_swarm.cluster.services.service import CONVERGE_SECONDS, Service, wait_for_service
+from pytest_swarm.cluster.services.service import CONVERGE_SECONDS, Service
 from pytest_swarm.cluster.services.service_spec import Spec
 from pytest_swarm.cluster.services.task_ports import wait_until_listening
 from pytest_swarm.cluster.services.update_limits import longest_start
+from pytest_swarm.cluster.services.waits import wait_for_service
 from pytest_swarm.cluster.stack_images import HasStackImages
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.runtime.errors import is_expected

@@ -14,8 +14,9 @@ from pytest_swarm.cluster.image_names import version_names
 from pytest_swarm.cluster.services.drains import reporting_drains
 from pytest_swarm.cluster.services.hold import Hold
 from pytest_swarm.cluster.services.observer import replacements
-from pytest_swarm.cluster.services.service import Service, explaining_delays
+from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.service_spec import Spec, pinned_image_of
+from pytest_swarm.cluster.services.waits import explaining_delays
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.errors import is_expected
 

@@ -17,8 +17,9 @@ from pytest_swarm.cluster.compose.provisioning import StackCluster
 from pytest_swarm.cluster.compose.translation import BadStack, note
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.services.conditions import OperationFailed, may_exit, state_of
-from pytest_swarm.cluster.services.service import QUOTED_LINES, Service, removal_steps
+from pytest_swarm.cluster.services.service import Service, removal_steps
 from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
+from pytest_swarm.cluster.services.waits import QUOTED_LINES
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import ExpectedError, is_expected

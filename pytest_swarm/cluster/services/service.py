@@ -4,21 +4,18 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable
 from typing import Any, TypeVar, Unpack
 
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.load_settings.keywords import RequestOptions
-from pytest_swarm.analysis.log_errors import SEARCHED_LINES, excerpt
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.analysis.task_lifetimes import Transition
 from pytest_swarm.cluster.access import SwarmAccess
-from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.image_names import version_names
-from pytest_swarm.cluster.logs.task_logs import LogReader, healthcheck_output, last_lines, plain_log
-from pytest_swarm.cluster.node import Node
+from pytest_swarm.cluster.logs.task_logs import LogReader, last_lines, plain_log
 from pytest_swarm.cluster.services import conditions, service_spec
-from pytest_swarm.cluster.services.conditions import AT_REST, ROLLED_BACK, UPDATED, OperationFailed, is_running
+from pytest_swarm.cluster.services.conditions import AT_REST, ROLLED_BACK, UPDATED, is_running
 from pytest_swarm.cluster.services.convergence import Convergence
 from pytest_swarm.cluster.services.drains import reporting_drains
 from pytest_swarm.cluster.services.hold import Hold
@@ -26,23 +23,19 @@ from pytest_swarm.cluster.services.observer import TaskObserver, replacements
 from pytest_swarm.cluster.services.service_options import ServiceOptions, read_options
 from pytest_swarm.cluster.services.service_spec import Deployment, Replicas, Spec, pinned_image_of, with_image
 from pytest_swarm.cluster.services.submission import api_errors, send_spec, submit
-from pytest_swarm.cluster.services.task_failures import lacks_image
 from pytest_swarm.cluster.services.update_limits import keep_alive_hint, longest_drain, longest_start, longest_update
+from pytest_swarm.cluster.services.waits import explaining_delays, wait_for_service
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import is_expected
-from pytest_swarm.runtime.host.engine_client import API_TIMEOUT_SECONDS, SERVICE_LABEL, engine_errors
+from pytest_swarm.runtime.host.engine_client import API_TIMEOUT_SECONDS, SERVICE_LABEL
 from pytest_swarm.runtime.messages import counted
 from pytest_swarm.runtime.values import BadArgument, Duration
-from pytest_swarm.runtime.waiting import Condition, DeadlineExceeded, Done, NotYet, wait_until
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
 __tracebackhide__ = is_expected
 T = TypeVar("T")
 CONVERGE_SECONDS = 120.0
-QUOTED_LINES = 5
-_POLL_SECONDS = 0.2
-_LOAD_IMAGE = "the nodes cannot pull images: add it to the fixture swarm_images, or call swarm.load_images()"
-_PUSH_IMAGE = "check the image's name, and that the nodes can pull it"
 
 
 @reads_arguments
@@ -470,33 +463,6 @@ class Service:
         return Done(None)
 
 
-def wait_for_service(service: Service, has_converged: Condition[None], timeout: float) -> None:
-    """Wait for the condition, and add the service's diagnostics to a DeadlineExceeded or an OperationFailed."""
-    what = f"service {service.name} to converge"
-    try:
-        wait_until(
-            has_converged, what=what, timeout=timeout, interval=_POLL_SECONDS, obstacle=service.cluster._no_quorum
-        )
-    except (DeadlineExceeded, OperationFailed) as error:
-        raise type(error)(with_diagnostics(service, str(error))) from None
-
-
-def with_diagnostics(service: Service, reason: str) -> str:
-    """Replace the node IDs in a failure message with names, and append advice, the healthcheck output and the log."""
-    health = ""
-    log = []
-    redact = OutputFilter({}, service.cluster.confidential)
-    with contextlib.suppress(*engine_errors()):  # the reason is useful without diagnostics
-        redact = OutputFilter(service.inspect()["Spec"], service.cluster.confidential)
-        reason = conditions.with_node_names(reason, service.cluster.node_ids())
-        health = healthcheck_output(service.cluster.nodes, service.id, redact)
-        log = excerpt(service.last_words(SEARCHED_LINES), QUOTED_LINES, redact)
-    if lacks_image(reason):
-        reason += f"; {_LOAD_IMAGE if isinstance(service.cluster.nodes[0], Node) else _PUSH_IMAGE}"
-    reason = redact.mask_known(reason) + (f"; healthcheck output: {health}" if health else "")
-    return "\n    ".join([f"{reason}\nThe log of {service.name} ends:", *log]) if log else reason
-
-
 def removal_steps(services: Iterable[Service]) -> list[Callable[[], None]]:
     """Return the steps that remove all services, and only then wait for their containers.
 
@@ -505,15 +471,3 @@ def removal_steps(services: Iterable[Service]) -> list[Callable[[], None]]:
     """
     services = list(services)
     return [*(service.request_removal for service in services), *(service.wait_removed for service in services)]
-
-
-@contextlib.contextmanager
-def explaining_delays(service: Service, since: float) -> Iterator[None]:
-    """Add the advice of `kept_connections` to a DeadlineExceeded from the block."""
-    try:
-        yield
-    except DeadlineExceeded as error:
-        if hint := service.kept_connections(since):
-            message, newline, log = str(error).partition("\n")
-            raise type(error)(f"{message}; {hint}{newline}{log}") from None
-        raise

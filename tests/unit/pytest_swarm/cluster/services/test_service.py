@@ -13,7 +13,7 @@ from requests import Response
 
 from pytest_swarm.analysis.phases import images_in_service
 from pytest_swarm.cluster.logs import task_logs
-from pytest_swarm.cluster.services import service as service_module
+from pytest_swarm.cluster.services import waits
 from pytest_swarm.cluster.services.conditions import OperationFailed
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.service_spec import ChangedSince, Deployment, reverted, with_image, with_policy
@@ -345,7 +345,7 @@ def test_the_wait_for_a_new_service_follows_its_healthcheck_unless_a_timeout_is_
             return found
 
     timeouts: list[float] = []
-    monkeypatch.setattr(service_module, "wait_until", lambda *_, timeout, **__: timeouts.append(timeout))
+    monkeypatch.setattr(waits, "wait_until", lambda *_, timeout, **__: timeouts.append(timeout))
 
     service_of(SlowToStart()).wait_converged(timeout=given)
 

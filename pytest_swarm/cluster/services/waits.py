@@ -1,0 +1,63 @@
+"""Waits for a service, and adds advice, the healthcheck output and the log to the error of a failed wait."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+
+from pytest_swarm.analysis.log_errors import SEARCHED_LINES, excerpt
+from pytest_swarm.cluster.access import ServiceAccess
+from pytest_swarm.cluster.confidential import OutputFilter
+from pytest_swarm.cluster.logs.task_logs import healthcheck_output
+from pytest_swarm.cluster.node import Node
+from pytest_swarm.cluster.services import conditions
+from pytest_swarm.cluster.services.conditions import OperationFailed
+from pytest_swarm.cluster.services.task_failures import lacks_image
+from pytest_swarm.runtime.errors import is_expected
+from pytest_swarm.runtime.host.engine_client import engine_errors
+from pytest_swarm.runtime.waiting import Condition, DeadlineExceeded, wait_until
+
+__tracebackhide__ = is_expected
+QUOTED_LINES = 5
+_POLL_SECONDS = 0.2
+_LOAD_IMAGE = "the nodes cannot pull images: add it to the fixture swarm_images, or call swarm.load_images()"
+_PUSH_IMAGE = "check the image's name, and that the nodes can pull it"
+
+
+def wait_for_service(service: ServiceAccess, has_converged: Condition[None], timeout: float) -> None:
+    """Wait for the condition, and add the service's diagnostics to a DeadlineExceeded or an OperationFailed."""
+    what = f"service {service.name} to converge"
+    try:
+        wait_until(
+            has_converged, what=what, timeout=timeout, interval=_POLL_SECONDS, obstacle=service.cluster._no_quorum
+        )
+    except (DeadlineExceeded, OperationFailed) as error:
+        raise type(error)(with_diagnostics(service, str(error))) from None
+
+
+def with_diagnostics(service: ServiceAccess, reason: str) -> str:
+    """Replace the node IDs in a failure message with names, and append advice, the healthcheck output and the log."""
+    health = ""
+    log = []
+    redact = OutputFilter({}, service.cluster.confidential)
+    with contextlib.suppress(*engine_errors()):  # the reason is useful without diagnostics
+        redact = OutputFilter(service.inspect()["Spec"], service.cluster.confidential)
+        reason = conditions.with_node_names(reason, service.cluster.node_ids())
+        health = healthcheck_output(service.cluster.nodes, service.id, redact)
+        log = excerpt(service.last_words(SEARCHED_LINES), QUOTED_LINES, redact)
+    if lacks_image(reason):
+        reason += f"; {_LOAD_IMAGE if isinstance(service.cluster.nodes[0], Node) else _PUSH_IMAGE}"
+    reason = redact.mask_known(reason) + (f"; healthcheck output: {health}" if health else "")
+    return "\n    ".join([f"{reason}\nThe log of {service.name} ends:", *log]) if log else reason
+
+
+@contextlib.contextmanager
+def explaining_delays(service: ServiceAccess, since: float) -> Iterator[None]:
+    """Add the advice of `kept_connections` to a DeadlineExceeded from the block."""
+    try:
+        yield
+    except DeadlineExceeded as error:
+        if hint := service.kept_connections(since):
+            message, newline, log = str(error).partition("\n")
+            raise type(error)(f"{message}; {hint}{newline}{log}") from None
+        raise
