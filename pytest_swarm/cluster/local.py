@@ -283,6 +283,16 @@ class Cluster(Swarm, FaultMethods):
             parallelism: How many tasks an update replaces at once (default: 1; 0 for all).
             delay: The pause between those batches.
             monitor: How long an update monitors a new task for failure (default: the orchestrator's).
+            failure_action: What the swarm does when an update fails: `"pause"` (the default), `"continue"` or
+                `"rollback"`.
+            max_failure_ratio: The fraction of the tasks that may fail before an update does, from 0 (the default) to 1.
+            rollback_order: The `order` of a rollback (default: `"stop-first"`). A rollback has the settings of the
+                version that it restores, so set them before the update.
+            rollback_parallelism: How many tasks a rollback replaces at once (default: 1; 0 for all).
+            rollback_delay: The pause between those batches.
+            rollback_monitor: How long a rollback monitors a new task for failure (default: the orchestrator's).
+            rollback_failure_action: What the swarm does when a rollback fails: `"pause"` (the default) or `"continue"`.
+            rollback_max_failure_ratio: The fraction of the tasks that may fail before a rollback does (default: 0).
 
         Raises:
             BadArgument: A keyword is unknown, or its value is invalid.

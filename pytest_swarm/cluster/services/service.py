@@ -138,7 +138,9 @@ class Service:
             timeout: How long to wait (default: 120 s plus what the tasks may need to start, drain and stop).
             **settings: These keywords of `deploy`: `command`, `args`, `env`, `secrets`, `configs`, `volumes`,
                 `networks`, `healthcheck`, `stop_signal`, `stop_grace_period`, `init`, `user`, `cpus`, `mem_limit`,
-                `mem_reservation`, `pids_limit`, `labels`, `constraints`, `order`, `parallelism`, `delay` and `monitor`.
+                `mem_reservation`, `pids_limit`, `labels`, `constraints`, `order`, `parallelism`, `delay`, `monitor`,
+                `failure_action`, `max_failure_ratio`, `rollback_order`, `rollback_parallelism`, `rollback_delay`,
+                `rollback_monitor`, `rollback_failure_action` and `rollback_max_failure_ratio`.
                 A dict is merged into the old one, and any other value replaces it. `None` removes a key or a setting.
                 New `constraints` replace all tasks.
 

@@ -11,7 +11,7 @@ from typing import Annotated, Any, Literal, TypeAlias, TypedDict
 
 from pytest_swarm.runtime.arguments import Command, annotations_of, read, read_keywords
 from pytest_swarm.runtime.nested import lookup
-from pytest_swarm.runtime.values import Duration, Port, invalid, read_text, unexpected
+from pytest_swarm.runtime.values import Duration, Port, invalid, read_number, read_text, unexpected
 
 Order = Literal["stop-first", "start-first"]
 Spec = dict[str, Any]
@@ -34,6 +34,14 @@ _FIELDS = {
     "parallelism": "UpdateConfig.Parallelism",
     "delay": "UpdateConfig.Delay",
     "monitor": "UpdateConfig.Monitor",
+    "failure_action": "UpdateConfig.FailureAction",
+    "max_failure_ratio": "UpdateConfig.MaxFailureRatio",
+    "rollback_order": "RollbackConfig.Order",
+    "rollback_parallelism": "RollbackConfig.Parallelism",
+    "rollback_delay": "RollbackConfig.Delay",
+    "rollback_monitor": "RollbackConfig.Monitor",
+    "rollback_failure_action": "RollbackConfig.FailureAction",
+    "rollback_max_failure_ratio": "RollbackConfig.MaxFailureRatio",
 }
 """The field of the specification that each keyword sets."""
 COMPOSE_FIELDS = {
@@ -46,7 +54,8 @@ COMPOSE_FIELDS = {
     "mem_reservation": "TaskTemplate.Resources.Reservations.MemoryBytes",
 }
 """The same for the keywords whose values are translated as those of a Compose file are."""
-_DURATIONS = ("stop_grace_period", "delay", "monitor")
+_DURATIONS = ("stop_grace_period", "delay", "monitor", "rollback_delay", "rollback_monitor")
+_POLICIES = ("UpdateConfig", "RollbackConfig")
 _HEALTHCHECK_KINDS = ("CMD", "CMD-SHELL", "NONE")
 _SIGNAL = re.compile(r"(?:SIG)?([A-Z][A-Z0-9+-]{1,9})|([0-9]{1,2})")
 _PORTS = re.compile(r"([0-9]{1,5})(?::([0-9]{1,5}))?(?:/tcp)?")
@@ -111,6 +120,13 @@ def _read_signal(name: str, value: object) -> str:
     return found[2] or f"SIG{found[1]}"
 
 
+def _read_ratio(name: str, value: object) -> float:
+    ratio = read_number(name, value)
+    if not 0 <= ratio <= 1:
+        raise unexpected(name, value, "a number from 0 to 1")
+    return ratio
+
+
 def _read_ports(name: str, value: object) -> dict[int, int]:
     if isinstance(value, Mapping):
         return dict(read(name, value, Mapping[Port, Port]))
@@ -132,6 +148,7 @@ _Texts: TypeAlias = Annotated[
 _Volume: TypeAlias = str | Mapping[str, Any]
 _Volumes: TypeAlias = Annotated[_Volume | Sequence[_Volume], lambda name, value: read(name, value, Sequence[_Volume])]
 _Text: TypeAlias = Annotated[str | int, read_text]
+_Ratio: TypeAlias = Annotated[float, _read_ratio]
 
 
 class ServiceOptions(TypedDict, total=False):
@@ -159,6 +176,14 @@ class ServiceOptions(TypedDict, total=False):
     parallelism: int
     delay: Duration
     monitor: Duration | None
+    failure_action: Literal["pause", "continue", "rollback"]
+    max_failure_ratio: _Ratio
+    rollback_order: Order
+    rollback_parallelism: int
+    rollback_delay: Duration
+    rollback_monitor: Duration | None
+    rollback_failure_action: Literal["pause", "continue"]
+    rollback_max_failure_ratio: _Ratio
 
 
 def read_options(method: str, keywords: Mapping[str, object], own: Sequence[str]) -> dict[str, Any]:
@@ -228,6 +253,8 @@ def _set_field(spec: Spec, path: str, value: object) -> None:
         (parent or {}).pop(last, None)
         return
     for key in parents:
-        spec[key] = spec.get(key) or {}
+        if spec.get(key) is None:
+            # Without a policy, a swarm replaces one task at a time; with one that lacks a parallelism, all at once.
+            spec[key] = {"Parallelism": 1} if key in _POLICIES else {}
         spec = spec[key]
     spec[last] = value

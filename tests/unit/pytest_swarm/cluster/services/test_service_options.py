@@ -86,3 +86,37 @@ def test_an_update_that_completed_after_the_load_was_in_progress_at_its_end() ->
     service = {"UpdateStatus": {"StartedAt": "1970-01-01T00:00:10Z", "CompletedAt": "1970-01-01T00:00:20Z"}}
 
     assert [was_updating_at(service, moment) for moment in (5, 15, 25)] == [False, True, False]
+
+
+@pytest.mark.parametrize(
+    ("keywords", "policy"),
+    [
+        ({"rollback_order": "start-first"}, {"Parallelism": 1, "Order": "start-first"}),
+        ({"rollback_parallelism": 0}, {"Parallelism": 0}),
+        ({"rollback_delay": "2s", "rollback_monitor": 3}, {"Parallelism": 1, "Delay": 2 * 10**9, "Monitor": 3 * 10**9}),
+        ({"rollback_failure_action": "continue"}, {"Parallelism": 1, "FailureAction": "continue"}),
+        ({"rollback_max_failure_ratio": 0.5}, {"Parallelism": 1, "MaxFailureRatio": 0.5}),
+        ({"rollback_monitor": None}, None),
+    ],
+)
+def test_a_rollback_keyword_leaves_the_defaults_of_the_others(keywords: dict, policy: dict | None) -> None:
+    assert changed(**keywords).get("RollbackConfig") == policy
+
+
+def test_a_policy_that_replaces_all_tasks_at_once_stays_so() -> None:
+    assert changed(SPEC | {"RollbackConfig": {}}, rollback_delay=1)["RollbackConfig"] == {"Delay": 10**9}
+
+
+def test_a_service_without_an_update_policy_still_replaces_one_task_at_a_time() -> None:
+    spec = changed(SPEC | {"UpdateConfig": None}, failure_action="rollback", max_failure_ratio=0.25)
+
+    assert spec["UpdateConfig"] == {"Parallelism": 1, "FailureAction": "rollback", "MaxFailureRatio": 0.25}
+
+
+@pytest.mark.parametrize(
+    ("keyword", "value"),
+    [("max_failure_ratio", 25), ("rollback_max_failure_ratio", -0.1), ("rollback_failure_action", "rollback")],
+)
+def test_an_impossible_failure_setting_is_refused(keyword: str, value: object) -> None:
+    with pytest.raises(BadArgument, match=f"^{keyword} is "):
+        changed(**{keyword: value})
