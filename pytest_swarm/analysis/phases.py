@@ -50,6 +50,10 @@ class Operation:
     """The nodes that a fault killed."""
     stranded: tuple[str, ...] = ()
     """The services that ran only on a killed node, or that could not leave a drained one."""
+    is_superseded: bool = False
+    """Whether the `during` function of an update replaced it with another update or a rollback."""
+    missed_moment: str = ""
+    """The `when` of an update that ended before that moment, so that its `during` function was not called."""
 
     @property
     def seconds(self) -> float:
@@ -73,8 +77,9 @@ def describe_moment(moment: float, operations: Iterable[Operation]) -> str:
     begun = [operation for operation in operations if not operation.is_fault and operation.started <= moment]
     if not begun:
         return "under load"
-    last = max(begun, key=lambda operation: operation.started)
-    return f"{'during' if moment <= last.finished else 'after'} the {last.name}"
+    active = [operation for operation in begun if moment <= operation.finished]
+    last = max(active or begun, key=lambda operation: operation.started)
+    return f"{'during' if active else 'after'} the {last.name}"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -88,12 +93,12 @@ class Phase:
 
 
 def images_in_service(operations: Iterable[Operation]) -> frozenset[str]:
-    """Return the images that must have served requests, given these operations."""
+    """Return the images that must have served requests. That of a failed or superseded update may never have run."""
     changes = [operation for operation in operations if operation.images]
     images = {image for change in changes if not change.has_failed for image in change.images}
-    deployed = {change.images[-1] for change in changes if not change.has_failed}
-    failed = {change.images[-1] for change in changes if change.has_failed}
-    return frozenset(images - (failed - deployed))
+    deployed = {change.images[-1] for change in changes if not (change.has_failed or change.is_superseded)}
+    abandoned = {change.images[-1] for change in changes if change.has_failed or change.is_superseded}
+    return frozenset(images - (abandoned - deployed))
 
 
 def split_into_phases(started: float, finished: float, operations: Sequence[Operation]) -> tuple[Phase, ...]:
@@ -178,9 +183,11 @@ def with_first_served(operations: Iterable[Operation], first_served: Mapping[str
 
 def slots_replaced_at(phase: Phase, moment: float) -> list[str]:
     """Return the slots that were being replaced at this time, or whose new task was not serving yet."""
-    return [
+    slots = [
         replacement.slot
         for operation in phase.operations
         for replacement in operation.replacements
         if replacement.started <= moment <= max(replacement.finished, replacement.served or replacement.finished)
     ]
+    # Overlapping operations on one service list the same slots.
+    return list(dict.fromkeys(slots))

@@ -130,6 +130,8 @@ def _settled_periods(operations: Iterable[Operation]) -> list[_Settled]:
     changes = [operation for operation in operations if not operation.is_fault and not is_named(operation, MIGRATION)]
     periods = []
     for change in changes:
+        if any(other.started < change.finished < other.finished for other in changes):
+            continue
         later = (other.started for other in changes if other.started >= change.finished)
         periods.append(_Settled(change.finished, min(later, default=math.inf)))
     return periods

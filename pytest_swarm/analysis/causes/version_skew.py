@@ -160,7 +160,7 @@ def version_changes(ledger: Ledger, tasks: Sequence[TaskLifetime]) -> Iterator[V
             is_rollback = operation.name.endswith("rollback") or not seen.isdisjoint(operation.images[-1:])
             yield VersionChange(operation, since, until, is_rollback, old, new, migrations)
         seen |= set(operation.images)
-        since = operation.finished
+        since = min(operation.finished, until)  # a superseded update ends only with its successor
 
 
 def describe_first_failure(entries: Iterable[Entry], changes: Sequence[VersionChange]) -> str:
