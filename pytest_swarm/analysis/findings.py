@@ -86,6 +86,10 @@ class Code(FindingKind):
         _UNPROVEN,
         "{service} was still updating when the load ended: wait for it inside the with block, as update() does",
     )
+    MOMENT_MISSED = (
+        _UNPROVEN,
+        "the update ended before the moment {moment!r}, so the function of during= was not called: {advice}",
+    )
     SERVICE_NOT_REACHED = _UNPROVEN, "no request reached {service}; {advice}"
     STALE_UPSTREAMS = (
         _UNPROVEN,

@@ -14,6 +14,7 @@ from pytest_swarm.analysis.findings import Code, RunFinding
 from pytest_swarm.analysis.guards import Expectations, LoadOutput
 from pytest_swarm.analysis.ledger import Ledger, balance
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.analysis.missed_moments import missed_moments
 from pytest_swarm.analysis.node_failures import unplanned_failures
 from pytest_swarm.analysis.phases import Operation, images_in_service, split_into_phases, with_first_served
 from pytest_swarm.analysis.reachability import ServiceRoute, route_findings
@@ -70,6 +71,7 @@ def observe(
         ended = check.after_diagnosis(ended)
 
     findings = [*route_findings(ledger, operations, route), *load.findings, *early_cuts, *not_saved]
+    findings += missed_moments(operations)
     findings += load.swarm.stack_facts[load.service.deployment.stack].volumes.findings()
     if ledger.lost == ledger.sent > 0:
         failures = [entry.record for entry in ledger.entries]
