@@ -93,6 +93,14 @@ def half_updated(
     return Done(None)
 
 
+def up_to_date(
+    service: ApiObject, tasks: Sequence[ApiObject], image: str | None, superseded: Collection[str]
+) -> set[str]:
+    """Return the IDs of the tasks that an update to `image` does not replace. It does replace those `superseded`."""
+    image = _as_specified(service, image)
+    return {task["ID"] for task in tasks if _has_image(task, image) and task["ID"] not in superseded}
+
+
 def node_is_empty(tasks: Sequence[ApiObject], node_id: str) -> Done[None] | NotYet:
     if left := [task for task in tasks if task.get("NodeID") == node_id and is_live(task)]:
         return NotYet(f"{len(left)} tasks are still there; {describe_tasks(left, with_nodes=False)}")
