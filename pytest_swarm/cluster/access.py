@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -44,6 +44,7 @@ class SwarmAccess(Protocol):
     engine: Engine
     docker_version: str
     operations: list[Operation]
+    running_loads: list[RunningLoad]
     confidential: set[str]
     progress: Progress
 
@@ -73,6 +74,7 @@ class ServiceAccess(Protocol):
     name: str
     cluster: SwarmAccess
     has_hold_policy: bool
+    changes_sent: int
 
     def inspect(self) -> dict[str, Any]: ...
 
@@ -81,6 +83,10 @@ class ServiceAccess(Protocol):
     def last_words(self, lines: int) -> list[str]: ...
 
     def kept_connections(self, since: float) -> str: ...
+
+    def wait_converged(
+        self, image: str | None, superseded: Collection[str], timeout: float, *, ends: Collection[str]
+    ) -> None: ...
 
     def reconfigure(self, change: Callable[[Spec], Spec], *, timeout: float) -> None: ...
 

@@ -21,6 +21,7 @@ from pytest_swarm.analysis.load_settings.settings import MAX_LOAD_SECONDS
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_log
 from pytest_swarm.cluster.services.conditions import OperationFailed, has_run_once, is_live
+from pytest_swarm.cluster.services.disturbance import Disturbance, warn_of_missed_moment
 from pytest_swarm.cluster.services.one_shot import run_once
 from pytest_swarm.cluster.services.service import CONVERGE_SECONDS, Service
 from pytest_swarm.cluster.services.service_copy import code_of
@@ -32,13 +33,14 @@ from pytest_swarm.cluster.services.service_spec import (
 )
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.services.update_limits import with_short_drain
+from pytest_swarm.cluster.services.update_moments import Moment
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.nested import lookup
 from pytest_swarm.runtime.values import BadArgument, Duration
-from pytest_swarm.stack.rollout import ServiceStep, healing, recorded, roll_out
+from pytest_swarm.stack.rollout import ServiceStep, recorded, roll_out
 from pytest_swarm.stack.under_load import UnderLoad
 
 __tracebackhide__ = is_expected
@@ -155,14 +157,21 @@ class Release:
         return operations
 
     def update(
-        self, hold: Duration = 0.0, *, during: Callable[[], object] | None = None, timeout: Duration | None = None
+        self,
+        hold: Duration = 0.0,
+        *,
+        during: Callable[[], object] | None = None,
+        when: Moment | None = None,
+        timeout: Duration | None = None,
     ) -> Operation | None:
         """Update all changed services at once, start the new ones, and wait for them.
 
         Args:
             hold: How long half of each service's tasks run the new version before the update goes on.
             during: A function without arguments, which is called while the update is in progress. If it returns a
-                fault, that is healed when the update has ended.
+                fault, that is healed when the update has ended. It may also scale, update or roll back.
+            when: The moment of that call, as for `Service.update`: `"submitted"` (the default), `"starting"`,
+                `"between-batches"` or `"monitoring"`. The first changed service to reach it counts, after any `hold`.
             timeout: How long to wait (default: as long as the services' update policies may need).
 
         Returns:
@@ -180,6 +189,7 @@ class Release:
                 assert release.update(during=swarm.kill_leader) is not None
             ```
         """
+        disturbance = Disturbance(during, when)
         if during and not (self.changes or self.added):
             raise BadArgument("during= needs a release that updates a service, and this one only migrates")
         self._join_loads()
@@ -196,11 +206,14 @@ class Release:
             operation = self._update_for_migration
             # If that has changed everything, another update would end before any request, which makes a load invalid.
             if operation is None or during or self.added or self._old_tasks.keys() != self.changes.keys():
-                operation = self._update([*self.changes, *self.added], hold, timeout, during)
+                operation = self._update([*self.changes, *self.added], hold, timeout, disturbance)
             self.under_load.end_step()
         # The stack no longer runs the git ref.
         self.swarm.stack_facts[self.services[self.main].deployment.stack].old_tree = None
-        if operation is not None:
+        if operation is None:
+            return None
+        warn_of_missed_moment(self.swarm, operation)
+        if not operation.is_superseded:
             self.under_load.reach(self, State.NEW)
         return operation
 
@@ -241,8 +254,9 @@ class Release:
         ]
         timeout = timeout or self._longest_update()
         self.swarm.progress(f"rolling back {', '.join([*self._old_tasks, *self._created])}")
-        with recorded(self.swarm, "rollback", steps, self.services[self.main]) as operations:
-            roll_out(steps, 0.0, timeout)
+        undisturbed = Disturbance()
+        with recorded(self.swarm, "rollback", steps, self.services[self.main], undisturbed) as operations:
+            roll_out(steps, 0.0, timeout, undisturbed)
             while self._created:
                 service = self.services.pop(name := self._created.pop())
                 keep_log(self.swarm, LoggedService(service.id, self.added[name]))
@@ -305,7 +319,7 @@ class Release:
         names: Collection[str],
         hold: float = 0.0,
         timeout: float | None = None,
-        during: Callable[[], object] | None = None,
+        disturbance: Disturbance | None = None,
     ) -> Operation | None:
         changes = {name: self.changes[name] for name in names if name in self.changes}
         added = [name for name in names if name in self.added]
@@ -317,12 +331,17 @@ class Release:
         # A store that the migration needed is only checked again.
         pending = [name for name in [*changes, *added] if name not in self._converged]
         self.swarm.progress(f"updating {', '.join(pending or changes)}")
-        with healing(during) as inject, recorded(self.swarm, "update", steps, self.services[self.main]) as operations:
+        disturbance = disturbance or Disturbance()
+        with disturbance, recorded(self.swarm, "update", steps, self.services[self.main], disturbance) as operations:
             # The changed services may call the new ones, and the new ones may not start without the changed ones.
             self._create(added)
-            roll_out(steps, hold, timeout, inject)
-            self._wait_for(added, timeout)
-        self._converged.update(names)
+            roll_out(steps, hold, timeout, disturbance)
+            # A rollback during the update has removed the new services.
+            remaining = [name for name in added if name in self._created]
+            disturbance.is_superseded |= remaining != added
+            self._wait_for(remaining, timeout)
+        if not disturbance.is_superseded:
+            self._converged.update(names)
         return operations[0]
 
     def _step(self, name: str, target: Spec, tasks: Collection[str]) -> ServiceStep:
@@ -381,11 +400,16 @@ class Release:
 
 
 def take_steps(
-    release: Release, hold: float, *, rollback: bool = False, during: Callable[[], object] | None = None
+    release: Release,
+    hold: float,
+    *,
+    rollback: bool = False,
+    during: Callable[[], object] | None = None,
+    when: Moment | None = None,
 ) -> None:
     """Raises OperationFailed and DeadlineExceeded."""
     release.migrate()
-    release.update(hold, during=during)
+    release.update(hold, during=during, when=when)
     if rollback:
         release.rollback()
 

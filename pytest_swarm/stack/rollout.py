@@ -9,8 +9,8 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.access import SwarmAccess
-from pytest_swarm.cluster.faults.fault import Fault
 from pytest_swarm.cluster.image_names import version_names
+from pytest_swarm.cluster.services.disturbance import Disturbance, Goal
 from pytest_swarm.cluster.services.drains import reporting_drains
 from pytest_swarm.cluster.services.hold import Hold
 from pytest_swarm.cluster.services.observer import replacements
@@ -34,7 +34,9 @@ class ServiceStep:
 
 
 @contextlib.contextmanager
-def recorded(swarm: SwarmAccess, name: str, steps: Sequence[ServiceStep], main: Service) -> Iterator[list[Operation]]:
+def recorded(
+    swarm: SwarmAccess, name: str, steps: Sequence[ServiceStep], main: Service, disturbance: Disturbance
+) -> Iterator[list[Operation]]:
     """Record the block as one operation, also if it fails, and add that to the yielded list.
 
     A load compares the versions of one service, so only the `main` service provides the images. It also provides the
@@ -54,25 +56,11 @@ def recorded(swarm: SwarmAccess, name: str, steps: Sequence[ServiceStep], main: 
             finished = clock.now()
             replaced = replacements(followed.transitions, started, finished)
             name = f"failed {name}" if has_failed else name
-            result.append(Operation(name, started, finished, replaced, images, has_failed))
+            result.append(disturbance.noted_in(Operation(name, started, finished, replaced, images, has_failed)))
             swarm.operations += result
 
 
-@contextlib.contextmanager
-def healing(during: Callable[[], object] | None) -> Iterator[Callable[[], None]]:
-    """Yield a function that calls `during`. If that returns a fault, heal it at the end of the block."""
-    with contextlib.ExitStack() as faults:
-
-        def call() -> None:
-            if during is not None and isinstance(fault := during(), Fault):
-                faults.enter_context(fault)
-
-        yield call
-
-
-def roll_out(
-    steps: Sequence[ServiceStep], hold: float, timeout: float, after_submit: Callable[[], None] = lambda: None
-) -> None:
+def roll_out(steps: Sequence[ServiceStep], hold: float, timeout: float, disturbance: Disturbance) -> None:
     """Submit all changes, as `docker stack deploy` does, and wait until every service has converged.
 
     With `hold`, half of each service's tasks are replaced first; a single task keeps the old version until the hold
@@ -97,7 +85,4 @@ def roll_out(
             step.service.spec_before_hold = before[step.service]
         else:
             step.service.reconfigure(step.change, timeout=timeout)
-    after_submit()
-    for step in steps:
-        with explaining_delays(step.service, started):
-            step.service.wait_converged(step.image, step.superseded, timeout)
+    disturbance.wait_for([Goal(step.service, step.image, step.superseded) for step in steps], started, timeout)

@@ -17,8 +17,10 @@ from pytest_swarm.cluster.compose.provisioning import StackCluster
 from pytest_swarm.cluster.compose.translation import BadStack, note
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.services.conditions import OperationFailed, may_exit, state_of
+from pytest_swarm.cluster.services.disturbance import require_function
 from pytest_swarm.cluster.services.service import Service, removal_steps
 from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
+from pytest_swarm.cluster.services.update_moments import Moment
 from pytest_swarm.cluster.services.waits import QUOTED_LINES
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.runtime.arguments import reads_arguments
@@ -186,6 +188,7 @@ class Stack(Mapping[str, Service]):
         service: str = "",
         hold: Duration = 0.0,
         during: Callable[[], object] | None = None,
+        when: Moment | None = None,
     ) -> Release:
         """Release a new version: run its migrations, then update all changed services at once, and wait for them.
 
@@ -206,9 +209,12 @@ class Stack(Mapping[str, Service]):
                 service that publishes a port).
             hold: How long half of each service's tasks run the new version before the update goes on. A service needs
                 two replicas for that.
-            during: A function without arguments, such as `swarm.kill_leader`. It is called once the swarm has accepted
-                the whole update, and while that is in progress. If it returns a fault, that is healed when the update
-                has ended.
+            during: A function without arguments, such as `swarm.kill_leader`. It is called once, while the update is
+                in progress. If it returns a fault, that is healed when the update has ended. It may also scale, update
+                or roll back.
+            when: The moment of that call, as for `Service.update`: `"submitted"` (the default), once the swarm has
+                accepted the whole update, `"starting"`, `"between-batches"` or `"monitoring"`. The first changed
+                service to reach it counts, after any `hold`.
 
         Raises:
             BadStack: The arguments name no valid release of this stack.
@@ -226,6 +232,7 @@ class Stack(Mapping[str, Service]):
                 assert run.lost == 0, run.explain()
             ```
         """
+        require_function(during, when)
         release = self.prepare_release(image, update=update, to=to, migrate=migrate, service=service)
         if self._project is None:
             self._swarm.progress(f"stack {self.name}: {release.summary()}")
@@ -240,7 +247,7 @@ class Stack(Mapping[str, Service]):
                 if finding.kind not in expected:
                     warnings.warn(str(finding), stacklevel=3)
         self._releases.append(release)
-        take_steps(release, hold, during=during)
+        take_steps(release, hold, during=during, when=when)
         if not release.under_load.loads and (unheld := release.audit().unheld):
             warnings.warn(str(ReleaseCode.NOTHING_HELD(services=", ".join(unheld))), stacklevel=3)
         return release

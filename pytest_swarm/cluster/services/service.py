@@ -17,6 +17,7 @@ from pytest_swarm.cluster.logs.task_logs import LogReader, last_lines, plain_log
 from pytest_swarm.cluster.services import conditions, service_spec
 from pytest_swarm.cluster.services.conditions import AT_REST, ROLLED_BACK, UPDATED, is_running
 from pytest_swarm.cluster.services.convergence import Convergence
+from pytest_swarm.cluster.services.disturbance import Disturbance, Goal, warn_of_missed_moment
 from pytest_swarm.cluster.services.drains import reporting_drains
 from pytest_swarm.cluster.services.hold import Hold
 from pytest_swarm.cluster.services.observer import TaskObserver, replacements
@@ -24,6 +25,7 @@ from pytest_swarm.cluster.services.service_options import ServiceOptions, read_o
 from pytest_swarm.cluster.services.service_spec import Deployment, Replicas, Spec, pinned_image_of, with_image
 from pytest_swarm.cluster.services.submission import api_errors, send_spec, submit
 from pytest_swarm.cluster.services.update_limits import keep_alive_hint, longest_drain, longest_start, longest_update
+from pytest_swarm.cluster.services.update_moments import Moment
 from pytest_swarm.cluster.services.waits import explaining_delays, wait_for_service
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.arguments import reads_arguments
@@ -49,6 +51,7 @@ class Service:
         self.deployment = deployment
         self.spec_before_hold: Spec | None = None  # set by an update with a hold, until the next change
         self.has_hold_policy = False  # whether the temporary update policy of a hold may still be in place
+        self.changes_sent = 0  # how many of this object's changes the swarm has accepted
         self.is_declared_one_shot = False  # by its compose file
         self._is_removed = False
         self.observer = TaskObserver(self.tasks)
@@ -126,6 +129,8 @@ class Service:
         *,
         force: bool = False,
         hold: Duration = 0.0,
+        during: Callable[[], object] | None = None,
+        when: Moment | None = None,
         timeout: Duration | None = None,
         **settings: Unpack[ServiceOptions],
     ) -> Operation:
@@ -135,6 +140,14 @@ class Service:
             image: The new image (default: the current one).
             force: Replace the tasks even if nothing changes.
             hold: How long the update pauses halfway, while both versions serve requests. It needs two replicas.
+            during: A function without arguments, which is called once, in the test's thread. A fault that it returns
+                is healed when the update has ended. If it scales the service, the update goes on. If it replaces the
+                tasks with another update or a rollback, this one is superseded, and ends when the function returns.
+            when: The moment of that call, which is awaited after any `hold`: `"submitted"` (the default), once the
+                swarm has accepted the update; `"starting"`, while a replacement is starting, which may be too short
+                without a healthcheck; `"between-batches"`, which needs a `delay`; or `"monitoring"`, when all tasks are
+                replaced and the swarm still monitors them. If the update ends first, the function is not called, and
+                a load is unproven; without a load, there is a warning.
             timeout: How long to wait (default: 120 s plus what the tasks may need to start, drain and stop).
             **settings: These keywords of `deploy`: `command`, `args`, `env`, `secrets`, `configs`, `volumes`,
                 `networks`, `healthcheck`, `stop_signal`, `stop_grace_period`, `init`, `user`, `cpus`, `mem_limit`,
@@ -145,7 +158,7 @@ class Service:
                 New `constraints` replace all tasks.
 
         Raises:
-            BadArgument: Nothing is to change, or a setting is invalid.
+            BadArgument: Nothing is to change, a setting is invalid, or `when` has no `during`.
             OperationFailed: The swarm paused the update or rolled it back.
             DeadlineExceeded: The service has not converged in time.
 
@@ -156,9 +169,16 @@ class Service:
                 with load(web, rate=20) as run:
                     web.update(image="app:2", env={"POOL": "5"}, hold="2s")
                 assert run.versions == {"1", "2"}
+
+
+            def test_scaling_during_an_update(swarm):
+                web = swarm.deploy("app:1", replicas=2, delay="3s")
+                web.update(image="app:2", during=lambda: web.scale(3), when="between-batches")
+                assert sum(task["DesiredState"] == "running" for task in web.tasks()) == 3
             ```
         """
-        options = read_options("update", settings, ("image", "force", "hold", "timeout"))
+        options = read_options("update", settings, ("image", "force", "hold", "during", "when", "timeout"))
+        disturbance = Disturbance(during, when)
         if not (image or options or force):
             raise BadArgument("update needs an image= or another setting, or force=True to replace the tasks unchanged")
         configure: Callable[[Spec], Spec] = dict
@@ -178,9 +198,14 @@ class Service:
             timeout = self._time_limit(change)
         # The image alone does not tell the old tasks from the new ones.
         superseded = [task["ID"] for task in self.tasks()] if replaces_all else []
-        if hold and (image or superseded):
-            return self._update_with_hold(change, image, superseded, hold, timeout)
-        return self._apply("update", change, image or None, timeout, superseded=superseded)
+        goal = Goal(self, image or None, superseded)
+        with disturbance:
+            if hold and (image or superseded):
+                operation = self._update_with_hold(change, goal, hold, timeout, disturbance)
+            else:
+                operation = self._apply("update", change, goal, timeout, disturbance)
+        warn_of_missed_moment(self.cluster, operation)
+        return operation
 
     def rollback(self, *, timeout: Duration | None = None) -> Operation:
         """Roll back the service's last change, and wait until the service has converged.
@@ -203,7 +228,8 @@ class Service:
             ```
         """
         if timeout is None:
-            timeout = self._time_limit(dict)
+            restored = self._submit(self.inspect).get("PreviousSpec") or {}
+            timeout = self._time_limit(lambda spec: {**spec, "UpdateConfig": restored.get("RollbackConfig")})
         current = self.inspect()
         # An update with a hold sends two specifications, so the swarm's PreviousSpec already has the new settings.
         held = self.spec_before_hold
@@ -213,8 +239,8 @@ class Service:
         if previous is not None and image == pinned_image_of(current["Spec"]):
             superseded = conditions.tasks_unlike(previous, current["Spec"], self.tasks())
         if held is not None:
-            return self._apply("rollback", lambda _: held, image, timeout, superseded=superseded)
-        return self._apply("rollback", None, image, timeout, ends=ROLLED_BACK, superseded=superseded)
+            return self._apply("rollback", lambda _: held, Goal(self, image, superseded), timeout)
+        return self._apply("rollback", None, Goal(self, image, superseded, ROLLED_BACK), timeout)
 
     def reconfigure(self, change: Callable[[Spec], Spec], *, timeout: Duration = CONVERGE_SECONDS) -> None:
         """Change any field of the service's specification, and do not wait for its tasks, unlike `update`.
@@ -232,20 +258,19 @@ class Service:
             ```
         """
         self._submit(lambda: self._send(self.inspect(), change), "change", timeout)
+        self.changes_sent += 1
 
     def put_back(self, spec: Spec, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
         """Restore an earlier specification in full, and wait until the service has converged."""
-        return self._apply("restore", lambda _: dict(spec), pinned_image_of(spec), timeout, ends=AT_REST)
+        return self._apply("restore", lambda _: dict(spec), Goal(self, pinned_image_of(spec), ends=AT_REST), timeout)
 
     def take_back(self, before: Spec, changed: Spec, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
         """Revert the change from specification `before` to `changed`, keeping later changes by other clients.
 
         Raises ChangedSince, and changes nothing, if another client has changed the same field.
         """
-        image = pinned_image_of(before)
-        return self._apply(
-            "restore", lambda spec: service_spec.reverted(spec, before, changed), image, timeout, AT_REST
-        )
+        goal = Goal(self, pinned_image_of(before), ends=AT_REST)
+        return self._apply("restore", lambda spec: service_spec.reverted(spec, before, changed), goal, timeout)
 
     def scale(self, replicas: Replicas, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
         """Set the number of replicas, and wait until exactly that many are running.
@@ -268,7 +293,7 @@ class Service:
             ```
         """
         name = f"scale {conditions.replicas_of(self.inspect())} to {replicas}"
-        return self._apply(name, lambda spec: service_spec.with_replicas(spec, replicas), None, timeout)
+        return self._apply(name, lambda spec: service_spec.with_replicas(spec, replicas), Goal(self, None), timeout)
 
     def check_shutdown(self, **request: Unpack[RequestOptions]) -> ShutdownAudit:
         """Stop a task while it has requests in flight, and return how many it abandoned, and why.
@@ -384,15 +409,10 @@ class Service:
         return keep_alive_hint(spec, longest_drain(self.transitions, since, clock.now()))
 
     def _update_with_hold(
-        self,
-        change: Callable[[Spec], Spec],
-        image: str | None,
-        superseded: Collection[str],
-        seconds: float,
-        timeout: float,
+        self, change: Callable[[Spec], Spec], goal: Goal, seconds: float, timeout: float, disturbance: Disturbance
     ) -> Operation:
         before: Spec = self.inspect()["Spec"]
-        hold = Hold(self, change, image or pinned_image_of(before), superseded)
+        hold = Hold(self, change, goal.image or pinned_image_of(before), goal.superseded)
         if not hold.half:
             raise BadArgument(f"hold needs two tasks or more, and {self.name} has {hold.tasks}: add replicas")
 
@@ -400,24 +420,22 @@ class Service:
             hold.wait_halfway(timeout)
             time.sleep(seconds)
             hold.resume(timeout)
+            self.spec_before_hold = before
 
-        begin = hold.begin(seconds + timeout)
-        operation = self._apply("update", begin, image, timeout, superseded=superseded, after_submit=hold_then_resume)
-        self.spec_before_hold = before
-        return operation
+        return self._apply("update", hold.begin(seconds + timeout), goal, timeout, disturbance, hold_then_resume)
 
     def _apply(
         self,
         name: str,
         change: Callable[[Spec], Spec] | None,
-        image: str | None,
+        goal: Goal,
         timeout: float,
-        ends: Collection[str] = UPDATED,
-        superseded: Collection[str] = (),
+        disturbance: Disturbance | None = None,
         after_submit: Callable[[], None] = lambda: None,
     ) -> Operation:
         """Submit a change (None: the API's rollback), wait for convergence, and record the operation."""
         self.spec_before_hold = None
+        disturbance = disturbance or Disturbance()
         old_image = ""
 
         def attempt() -> None:
@@ -433,19 +451,21 @@ class Service:
         with self.observer.follow():
             started = clock.now()
             self._submit(attempt, "change", timeout)
+            self.changes_sent += 1
             has_failed = True
             try:
-                with reporting_drains([self]), explaining_delays(self, started):
-                    after_submit()
-                    self.wait_converged(image, superseded, timeout, ends=ends)
+                with reporting_drains([self]):
+                    with explaining_delays(self, started):
+                        after_submit()
+                    disturbance.wait_for([goal], started, timeout)
                 has_failed = False
             finally:
                 # A failed operation is recorded too: it affected clients.
                 finished = clock.now()
                 replaced = replacements(self.transitions, started, finished)
-                images = () if image is None else version_names(old_image, image)
+                images = () if goal.image is None else version_names(old_image, goal.image)
                 name = f"failed {name}" if has_failed else name
-                operation = Operation(name, started, finished, replaced, images, has_failed)
+                operation = disturbance.noted_in(Operation(name, started, finished, replaced, images, has_failed))
                 self.cluster.operations.append(operation)
         return operation
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator
+from typing import TypeVar
 
 from pytest_swarm.analysis.log_errors import SEARCHED_LINES, excerpt
 from pytest_swarm.cluster.access import ServiceAccess
@@ -18,17 +19,18 @@ from pytest_swarm.runtime.host.engine_client import engine_errors
 from pytest_swarm.runtime.waiting import Condition, DeadlineExceeded, wait_until
 
 __tracebackhide__ = is_expected
+T = TypeVar("T")
 QUOTED_LINES = 5
 _POLL_SECONDS = 0.2
 _LOAD_IMAGE = "the nodes cannot pull images: add it to the fixture swarm_images, or call swarm.load_images()"
 _PUSH_IMAGE = "check the image's name, and that the nodes can pull it"
 
 
-def wait_for_service(service: ServiceAccess, has_converged: Condition[None], timeout: float) -> None:
+def wait_for_service(service: ServiceAccess, has_converged: Condition[T], timeout: float) -> T:
     """Wait for the condition, and add the service's diagnostics to a DeadlineExceeded or an OperationFailed."""
     what = f"service {service.name} to converge"
     try:
-        wait_until(
+        return wait_until(
             has_converged, what=what, timeout=timeout, interval=_POLL_SECONDS, obstacle=service.cluster._no_quorum
         )
     except (DeadlineExceeded, OperationFailed) as error:

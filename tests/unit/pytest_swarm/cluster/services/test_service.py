@@ -194,6 +194,24 @@ def test_the_default_time_limit_allows_for_the_drain_of_each_task() -> None:
     assert limits == [120 + 4 * (60 + 10)] * 2
 
 
+def test_the_default_time_limit_of_a_rollback_allows_for_its_own_delay() -> None:
+    class SlowRollback(FourTasks):
+        def inspect_service(self, identity: str) -> dict[str, Any]:
+            previous = spec_of("web:0", 4, RollbackConfig={"Parallelism": 1, "Delay": 100 * 10**9})
+            return {**super().inspect_service(identity), "PreviousSpec": previous}
+
+        def post(self, *arguments: Any, **more: Any) -> Response:
+            return make_response(200, {})
+
+    service = service_of(SlowRollback())
+    limits = []
+    service.wait_converged = lambda image, superseded, timeout, ends: limits.append(timeout)
+
+    service.rollback()
+
+    assert limits == [120 + 4 * (60 + 10 + 100)]
+
+
 def test_an_update_can_be_held_while_half_of_the_tasks_are_new() -> None:
     manager = FourTasks()
     before = manager.sent
