@@ -144,6 +144,8 @@ def classify(state: ClusterState, update: Update, slot: Slot) -> Progress:
         # Only before there is a new task: a replacement that has begun continues even if the old task may stay.
         old = tuple(task for task in old if not is_current(state, update.service, task))
         is_up_to_date = not old and is_current(state, update.service, slot.latest)
+        if is_up_to_date and slot.latest.is_live and _is_starting(update, slot, slot.latest):
+            return Progress(slot, Phase.STARTING, slot.latest, old)
         return Progress(slot, Phase.CURRENT if is_up_to_date else Phase.OUTDATED, None, old)
     if not old:
         return Progress(slot, Phase.STARTING if _is_starting(update, slot, new) else Phase.CURRENT, new, old)
@@ -317,7 +319,7 @@ def _lacks_resources(context: ReconcileContext, update: Update, item: Progress) 
 
 
 def _delay_ends_at(update: Update, item: Progress) -> float | None:
-    if item.phase is not Phase.CURRENT or item.new is None or not update.has_created(item.new):
+    if item.phase is not Phase.CURRENT or item.new is None or not update.has_rolled_out(item.slot, item.new):
         return None
     return item.new.running_since + update.config.delay
 

@@ -38,6 +38,14 @@ class Update(Struct, frozen=True):
         """Whether the task was created by, or during, this update."""
         return is_created_during(self.status, self.service, task)
 
+    def has_rolled_out(self, slot: Slot, task: Task) -> bool:
+        """Whether the task belongs to this update, even if a scaling has restarted the update since its creation."""
+        if self.has_created(task):
+            return True
+        is_current_version = task.spec_version == self.service.spec_version
+        has_replaced = any(other.spec_version != task.spec_version for other in slot.tasks)
+        return self.status.state is UpdateState.UPDATING and is_current_version and has_replaced
+
 
 def is_created_during(status: UpdateStatus, service: Service, task: Task) -> bool:
     """Whether the task has the service's current spec, and was created after the update with this status started."""
