@@ -57,6 +57,7 @@ nav:
       - reference/findings.md
       - reference/compose-files.md
       - reference/services.md
+      - reference/update-policy.md
       - reference/clusters.md
       - reference/locust-files.md
       - reference/load-generator.md

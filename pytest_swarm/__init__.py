@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from pytest_swarm.analysis.audits.downtime import DowntimeAudit as DowntimeAudit
     from pytest_swarm.analysis.audits.locustfile import LocustfileAudit as LocustfileAudit
     from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit as OrchestrationAudit
+    from pytest_swarm.analysis.audits.policy import PolicyAudit as PolicyAudit
     from pytest_swarm.analysis.audits.release.acceptance import AcceptanceAudit as AcceptanceAudit
     from pytest_swarm.analysis.audits.release.release import ReleaseAudit as ReleaseAudit
     from pytest_swarm.analysis.audits.release.replay import ReplayAudit as ReplayAudit
@@ -95,6 +96,7 @@ _EXPORTS = {
     "analysis.audits.release.sweeps": ("SweepAudit",),
     "analysis.audits.downtime": ("DowntimeAudit",),
     "analysis.audits.locustfile": ("LocustfileAudit",),
+    "analysis.audits.policy": ("PolicyAudit",),
     "analysis.audits.stand_in": ("StandInAudit",),
     "analysis.audits.writes": ("WritesAudit",),
     "analysis.budget": ("BadBudget", "Budget"),

@@ -71,7 +71,12 @@ ABANDONED_KEY = "abandoned"
 QUEUES_KEY = "queues_stalled"
 JOBS_FAILED_KEY = "jobs_failed"
 JOBS_LOST_KEY = "jobs_lost"
+VIOLATIONS_KEY = "policy_violations"
+MIN_REPLICAS_KEY = "min_replicas"
+"""The fewest tasks of the measured service that must serve. It is the only lower limit."""
 AUDIT_KEYS = {
+    VIOLATIONS_KEY: "no update replaced a task during the load, or not every step of it was observed",
+    MIN_REPLICAS_KEY: "only a load on a service in a swarm counts its replicas",
     ABANDONED_KEY: "only the fixture `load` and `check` test the shutdown",
     "routes_failed": "no visit was replayed, and no Locust file swept",
     "assets_missing": "no visit was replayed, and no Locust file swept",
@@ -133,7 +138,9 @@ class Verdict:
 
     @property
     def is_kept(self) -> bool:
-        return self.seen is not None and self.seen <= self.allowed
+        if self.seen is None:
+            return False
+        return self.seen >= self.allowed if self.key == MIN_REPLICAS_KEY else self.seen <= self.allowed
 
     def __str__(self) -> str:
         unit = _metric(self.key).unit
@@ -141,7 +148,8 @@ class Verdict:
             seen = f"not measured: {self.missing}"
         else:
             seen = f"seen {format_figure(_round_up(self.seen) if unit == 'ratio' else self.seen, unit)}"
-        return f"{self.key}: allowed {format_figure(self.allowed, unit)}, {seen}"
+        word = "required" if self.key == MIN_REPLICAS_KEY else "allowed"
+        return f"{self.key}: {word} {format_figure(self.allowed, unit)}, {seen}"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -149,7 +157,7 @@ class Budget:
     """The limits that a run must meet. An empty budget allows everything."""
 
     limits: Mapping[str, float] = dataclasses.field(default_factory=dict)
-    """The maximum for each key: `lost`, `p99`, `downtime.db`, ..."""
+    """The limit for each key: `lost`, `p99`, `downtime.db`, ..."""
 
     @property
     def downtimes(self) -> dict[str, float]:
@@ -273,6 +281,8 @@ def unit_of(name: str) -> Unit:
 
 def require_in_baselines(name: str) -> None:
     """Raise BadBudget for a metric that `figures_of` omits, and that therefore no baseline contains."""
+    if name == MIN_REPLICAS_KEY:
+        raise BadBudget(f"{name} is a lower limit, and cannot have a tolerance: set it in the loss budget")
     if _PERCENTILE.fullmatch(name) and name not in _COMMON_PERCENTILES:
         raise BadBudget(f"{name} is not saved in baselines: use one of {', '.join(_COMMON_PERCENTILES)}")
 

@@ -18,7 +18,7 @@ SIGNAL_SECONDS = 2.0
 
 @dataclasses.dataclass(frozen=True)
 class Transition:
-    """A task was observed in a new state. A running task that the cluster no longer lists has the state "removed"."""
+    """A task was observed in a new state. An unfinished task that is no longer listed has the state "removed"."""
 
     time: float
     task: str
@@ -28,6 +28,12 @@ class Transition:
     desired: str
     unseen_seconds: float = 0.0
     """The time since the previous poll: the transition may have happened that long before `time`."""
+    version: str = dataclasses.field(default="", compare=False)
+    """The fingerprint of the task's specification."""
+    created: float | None = dataclasses.field(default=None, compare=False)
+    """When the task was created, by a manager's clock."""
+    reported: float | None = dataclasses.field(default=None, compare=False)
+    """When the task reached this state, by its node's clock."""
 
 
 @dataclasses.dataclass(frozen=True)

@@ -6,6 +6,7 @@ from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.checks.downtime.check import DowntimeCheck
 from pytest_swarm.checks.jobs.check import JobsCheck
 from pytest_swarm.checks.locustfile.check import LocustfileCheck
+from pytest_swarm.checks.policy.check import PolicyCheck
 from pytest_swarm.checks.safety import ReleaseExplainer
 from pytest_swarm.checks.schema.check import SchemaCheck
 from pytest_swarm.checks.shutdown.check import ShutdownCheck
@@ -24,12 +25,12 @@ class SafetyCheck(Check):
 def checks_for(workload: LoadSettings, shutdown: ShutdownCheck | None = None) -> list[Check]:
     """Return new checks for one measurement. A front end that runs the shutdown check afterwards passes that.
 
-    The order matters in three places. The schema check judges the requests outside the accepted downtime. It reads the
-    databases before the sweeps start an old Locust file, which may write to them. The sweeps rebuild the ledger, which
-    the Locust file's check then marks.
+    The order matters in three places. The later checks judge only the requests outside the accepted downtime. The
+    schema check reads the databases before the sweeps start an old Locust file, which may write to them. The sweeps
+    rebuild the ledger, which the Locust file's check then marks.
     """
     schema = SchemaCheck()
-    checks = [DowntimeCheck(), SafetyCheck(), SkewCheck(), schema]
+    checks = [DowntimeCheck(), PolicyCheck(), SafetyCheck(), SkewCheck(), schema]
     if workload.locustfile is not None:
         from pytest_swarm.checks.sweeps.check import SweepsCheck  # it imports 90 further modules
 

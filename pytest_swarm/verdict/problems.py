@@ -29,6 +29,7 @@ _ORDER = {
     "version": 2,
     "origin": 2,
     "when": 2,
+    "events": 2,
     "down": 3,
     "step": 4,
     "service": 5,

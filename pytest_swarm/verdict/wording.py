@@ -29,7 +29,8 @@ class Versions:
             for service in services
             if service.old_image not in (None, service.new_image)
         ]
-        first_change = next((operation for operation in run.operations if operation.images), None)
+        changes = [operation for operation in run.operations if operation.images]
+        first_change = min(changes, key=lambda operation: operation.started, default=None)
         if not pairs and first_change:
             pairs = [(first_change.images[0], first_change.images[-1])]
         names = run.audits.release.names if run.audits.release else None

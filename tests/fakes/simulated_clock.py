@@ -14,6 +14,9 @@ class SimulatedClock:
         self._order = count()
         self._events: list[tuple[float, int, Callable[[], None]]] = []
 
+    def time(self) -> float:
+        return self.now
+
     def call_at(self, time: float, callback: Callable[[], None]) -> None:
         """Run `callback` at `time`, or next if that time has passed."""
         heapq.heappush(self._events, (max(time, self.now), next(self._order), callback))

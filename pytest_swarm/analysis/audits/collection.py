@@ -10,6 +10,7 @@ from pytest_swarm.analysis.audits.base import Audit
 from pytest_swarm.analysis.audits.downtime import DowntimeAudit
 from pytest_swarm.analysis.audits.locustfile import LocustfileAudit, LocustfileFinding
 from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit
+from pytest_swarm.analysis.audits.policy import PolicyAudit
 from pytest_swarm.analysis.audits.release.acceptance import AcceptanceAudit
 from pytest_swarm.analysis.audits.release.observations import Aspect
 from pytest_swarm.analysis.audits.release.proof import hidden_code, missing_evidence, missing_of_release
@@ -44,6 +45,7 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
     sweeps: SweepAudit | None = None
     stand_in: StandInAudit | None = None
     downtime: DowntimeAudit | None = None
+    policy: PolicyAudit | None = None
 
     def present(self) -> dict[str, Audit]:
         """Return the audits that ran, by name."""

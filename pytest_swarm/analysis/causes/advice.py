@@ -136,6 +136,12 @@ class Cause(Enum):
         "the test injected a fault",
         "Repeat the change without the fault to see what the service alone loses.",
     )
+    POLICY_BROKEN = (
+        "the orchestrator broke the update policy",
+        "policy-broken",
+        "the orchestrator broke the service's update policy",
+        "The policy is right, so do not change it. More replicas limit the outage.",
+    )
     ONE_REPLICA = (
         "the only replica was stopped before the next one served",
         "only-replica-stopped",

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.downtime import DowntimeAudit, ServiceDowntime, longest_by_service
 from pytest_swarm.analysis.budget import is_broken_by_downtime
-from pytest_swarm.analysis.causes.advice import DOWN_CAUSES, VAGUE_CAUSES
+from pytest_swarm.analysis.causes.advice import DOWN_CAUSES, VAGUE_CAUSES, Cause
 from pytest_swarm.analysis.causes.fixes import Fix
 from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict.downtime_budget import line_that_accepts
@@ -83,6 +83,8 @@ def _other_effect(drafts: Sequence[Draft], restarts: Sequence[ServiceDowntime], 
     losing = {restart.full_name for restart in restarts if restart.lost}
     has_waited = any(is_broken_by_downtime(verdict.key) for verdict in run.broken)
     for draft in drafts:
+        if draft.code == Cause.POLICY_BROKEN.code:  # the user's policy has no such downtime to accept
+            continue
         is_loss = draft.service in losing or (bool(losing) and draft.code in _UNEXPLAINED)
         is_wait = has_waited and draft.code == OVER_BUDGET and not draft.keys
         # A problem has room for two choices.

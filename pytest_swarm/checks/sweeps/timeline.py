@@ -26,7 +26,7 @@ def state_at(moment: float, operations: Sequence[Operation]) -> State | None:
     if disturbances_between(moment, moment, operations):
         return None
     state = State.OLD
-    for operation in operations:
+    for operation in sorted(operations, key=lambda operation: operation.started):
         if moment < operation.started:
             continue
         is_running = moment <= operation.finished

@@ -14,10 +14,13 @@ from typing import Any
 
 from pytest_swarm.analysis.phases import Replacement
 from pytest_swarm.analysis.task_lifetimes import Transition
+from pytest_swarm.cluster.services.conditions import parse_timestamp
+from pytest_swarm.cluster.services.service_spec import version_of_tasks
 from pytest_swarm.runtime import clock
 
 _FAST_POLL_SECONDS = 0.2
 _IDLE_POLL_SECONDS = 1.0
+_FINAL_STATES = ("complete", "shutdown", "failed", "rejected", "orphaned", "removed")
 
 Tasks = Sequence[Mapping[str, Any]]
 Follower = Callable[[Tasks], None]
@@ -33,6 +36,8 @@ class TaskObserver:
         self._is_changing = False
         self._latest: dict[str, Transition] = {}
         self._last_poll = math.inf  # when the last successful poll began
+        self.polled = 0.0
+        """When the last successful poll ended, which is the time of its transitions."""
         self._transitions: list[Transition] = []
         self._stopped = False
         self._wake = threading.Event()
@@ -77,26 +82,31 @@ class TaskObserver:
     def transitions(self) -> tuple[Transition, ...]:
         return tuple(self._transitions)
 
-    def _run(self) -> None:
+    def poll(self) -> None:
+        """Read the tasks once, record their changes, and call the followers."""
         from docker.errors import DockerException, NotFound
 
+        began = clock.now()
+        try:
+            tasks = self._list_tasks()
+        except NotFound:
+            tasks = ()  # the service was removed, and its tasks with it
+        except (DockerException, OSError):
+            return  # the leader may be changing; the next poll sees what this one missed
+        self.polled = clock.now()
+        self._record(tasks, self.polled)
+        self._last_poll = began
+        for follower in filter(None, (*self._followers, *self._listeners)):
+            follower(tasks)
+
+    def _run(self) -> None:
         while True:
             is_fast = self._followers or (self._listeners and self._is_changing)
             self._wake.wait(_FAST_POLL_SECONDS if is_fast else _IDLE_POLL_SECONDS)
             self._wake.clear()
             if self._stopped:
                 return
-            began = clock.now()
-            try:
-                tasks = self._list_tasks()
-            except NotFound:
-                tasks = ()  # the service was removed, and its tasks with it
-            except (DockerException, OSError):
-                continue  # the leader may be changing; the next poll sees what this one missed
-            self._record(tasks, clock.now())
-            self._last_poll = began
-            for follower in filter(None, (*self._followers, *self._listeners)):
-                follower(tasks)
+            self.poll()
 
     def _record(self, tasks: Tasks, now: float) -> None:
         unseen = max(0.0, now - self._last_poll)
@@ -104,20 +114,36 @@ class TaskObserver:
             states = (str(task["Status"]["State"]), str(task["DesiredState"]))
             last = self._latest.get(task["ID"])
             if last is None or (last.state, last.desired) != states:
-                slot = int(task.get("Slot") or 0)
-                node = task.get("NodeID") or ""
-                self._add(Transition(now, task["ID"], slot, node, *states, unseen_seconds=unseen))
+                self._add(_transition_of(task, now, unseen))
         self._is_changing = any(
             (task["Status"]["State"] == "running") != (task["DesiredState"] == "running") for task in tasks
         )
         listed = {task["ID"] for task in tasks}
         for last in tuple(self._latest.values()):
-            if last.state == "running" and last.task not in listed:
-                self._add(dataclasses.replace(last, time=now, state="removed", desired="remove", unseen_seconds=unseen))
+            if last.state not in _FINAL_STATES and last.task not in listed:
+                removed = dataclasses.replace(last, state="removed", desired="remove", reported=None)
+                self._add(dataclasses.replace(removed, time=now, unseen_seconds=unseen))
 
     def _add(self, transition: Transition) -> None:
         self._latest[transition.task] = transition
         self._transitions.append(transition)
+
+
+def _transition_of(task: Mapping[str, Any], now: float, unseen: float) -> Transition:
+    created = task.get("CreatedAt")
+    reported = task["Status"].get("Timestamp")
+    return Transition(
+        now,
+        task["ID"],
+        int(task.get("Slot") or 0),
+        task.get("NodeID") or "",
+        str(task["Status"]["State"]),
+        str(task["DesiredState"]),
+        unseen_seconds=unseen,
+        version=version_of_tasks(task.get("Spec") or {}),
+        created=parse_timestamp(created) if created else None,
+        reported=parse_timestamp(reported) if reported else None,
+    )
 
 
 def replacements(transitions: Sequence[Transition], started: float, finished: float) -> tuple[Replacement, ...]:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import dataclasses
+import hashlib
+import json
 from collections.abc import Mapping, Sequence
 from typing import Annotated, Any, Literal, TypeAlias
 
@@ -163,6 +165,15 @@ def differ(template: Mapping[str, Any], other: Mapping[str, Any]) -> bool:
         if lookup(template, path) != lookup(other, path):
             return True
     return bool(without_empty({**template, "Placement": None}) != without_empty({**other, "Placement": None}))
+
+
+def version_of_tasks(template: Mapping[str, Any]) -> str:
+    """Return the fingerprint of a task template, which a service and its up-to-date tasks have in common."""
+    return fingerprint(without_empty({**template, "Placement": None, "Runtime": None}))
+
+
+def fingerprint(value: object) -> str:
+    return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()[:16]
 
 
 def constraints_of(spec: Mapping[str, Any]) -> list[str]:

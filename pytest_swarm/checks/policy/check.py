@@ -1,0 +1,55 @@
+"""Records the services of a load, judges their updates, and blames a violation for the requests that it lost."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+from collections.abc import Iterator
+
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.policy import PolicyAudit, ServicePolicy
+from pytest_swarm.analysis.budget import MIN_REPLICAS_KEY
+from pytest_swarm.checks.policy.checker import check_history
+from pytest_swarm.checks.policy.outages import blame_violations
+from pytest_swarm.checks.policy.problems import PolicyExplainer
+from pytest_swarm.checks.policy.recorder import HistoryRecorder
+from pytest_swarm.cluster.services.submission import api_errors
+from pytest_swarm.measure.check import Check, EndedLoad
+from pytest_swarm.measure.service_load import ServiceLoad
+from pytest_swarm.measure.service_observers import ServiceObservers
+
+
+class PolicyCheck(Check):
+    explainers = (PolicyExplainer(),)
+
+    def __init__(self) -> None:
+        self._recorders: dict[str, HistoryRecorder] = {}  # by the service's name in the swarm; the measured one first
+        self._counts_replicas = False
+
+    @contextlib.contextmanager
+    def during_load(self, load: ServiceLoad, observers: ServiceObservers) -> Iterator[None]:
+        self._counts_replicas = MIN_REPLICAS_KEY in load.config.budget.limits
+        nodes = []
+        with contextlib.suppress(*api_errors()):  # a fault may keep the managers from responding
+            nodes = load.swarm.api.nodes()
+        with contextlib.ExitStack() as listening:
+            for watched in observers.watched:
+                recorder = self._recorders[watched.service.name] = HistoryRecorder(load.swarm, watched, nodes)
+                listening.enter_context(watched.service.observer.listen(recorder.on_tasks))
+            yield
+
+    def after_diagnosis(self, ended: EndedLoad) -> EndedLoad:
+        on_path = {facts.full_name for _, facts in ended.diagnosed}
+        causes = ended.causes
+        policies: list[ServicePolicy] = []
+        for name, recorder in self._recorders.items():
+            judged = check_history(recorder.history(), ended.operations)
+            policy = judged.policy
+            if name in on_path:
+                policy, causes = blame_violations(judged, name, causes)
+            if not policies or policy.replacements or policy.violations:
+                policies.append(policy)
+        audit = PolicyAudit(services=tuple(policies))
+        if not (audit.result or self._counts_replicas):
+            return ended
+        return dataclasses.replace(ended.with_audits(Audits(policy=audit)), causes=causes)

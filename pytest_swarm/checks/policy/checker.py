@@ -1,0 +1,66 @@
+"""Judges the history of one service by its update policy. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from pytest_swarm.analysis.audits.policy import PolicyRule, PolicyViolation, ServicePolicy
+from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.checks.policy.history import History
+from pytest_swarm.checks.policy.rollouts import Revisions, rollouts_of
+from pytest_swarm.checks.policy.rules import CERTAINLY, POSSIBLY, Breach, breaches_of, overlaps
+from pytest_swarm.checks.policy.serving import ServingCount, serving_counts
+from pytest_swarm.checks.policy.tasks import lives_by_slot
+
+_MAX_VIOLATIONS = 20
+
+
+class JudgedHistory(NamedTuple):
+    policy: ServicePolicy
+    serving: Sequence[ServingCount]
+
+
+def check_history(history: History, operations: Sequence[Operation]) -> JudgedHistory:
+    """Return the violations, the rules that the history cannot decide, and the serving tasks."""
+    slots = lives_by_slot(history, operations)
+    rollouts, unknown = rollouts_of(history, slots)
+    updates = [update for rollout in rollouts for update in rollout.updates]
+    breaches = breaches_of(history, slots, rollouts, CERTAINLY)
+    doubtful = (
+        set(PolicyRule) - {PolicyRule.HEALTH}
+        if unknown
+        else {each.rule for each in breaches_of(history, slots, rollouts, POSSIBLY)}
+    )
+    broken = {breach.rule for breach in breaches}
+    serving = serving_counts((task for tasks in slots for task in tasks), history.began)
+    fewest = min(serving, key=lambda count: count.tasks)
+    replicas = Revisions(history.revisions).at(fewest.since).replicas
+    may_start_early = (each for each in updates if each.revision.allows_early_start)
+    policy = ServicePolicy(
+        service=history.service,
+        replacements=len(updates) + unknown,
+        fewest_serving=fewest.tasks,
+        replicas=serving[0].tasks if replicas is None else replicas,
+        violations=tuple(_violation(breach, operations) for breach in breaches[:_MAX_VIOLATIONS]),
+        violation_count=len(breaches),
+        untested=tuple(rule for rule in PolicyRule if rule in doubtful - broken),
+        early_starts=sum(
+            each.revision.policy.order == "stop-first" and overlaps(each, CERTAINLY) for each in may_start_early
+        ),
+    )
+    return JudgedHistory(policy, serving)
+
+
+def _violation(breach: Breach, operations: Sequence[Operation]) -> PolicyViolation:
+    """Return the witness of a breach. Its disturbance is the last operation that began during the interrupted step."""
+    between = [operation for operation in operations if breach.since < operation.started <= breach.time]
+    active = [each for each in operations if each.is_fault and each.started <= breach.time <= each.finished]
+    disturbance = max(between or active, key=lambda operation: operation.started, default=None)
+    return PolicyViolation(
+        rule=breach.rule,
+        message=breach.message,
+        time=breach.time,
+        events=tuple(sorted(breach.events, key=lambda event: event.time)),
+        disturbance=disturbance.name.removeprefix("failed ") if disturbance else "",
+    )

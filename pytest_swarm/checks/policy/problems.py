@@ -1,0 +1,161 @@
+"""States in one line whether the update policy was kept, and shows the witness of each violation. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from pytest_swarm.analysis.audits.policy import PolicyAudit, PolicyRule, PolicyViolation, ServicePolicy
+from pytest_swarm.analysis.budget import VIOLATIONS_KEY
+from pytest_swarm.analysis.causes.advice import Cause
+from pytest_swarm.analysis.moments import time_origin
+from pytest_swarm.runtime.messages import Dialect, counted
+from pytest_swarm.verdict.drafts import Draft, Rank
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Routine, Topic
+from pytest_swarm.verdict.model import Step
+from pytest_swarm.verdict.outcome import Measured
+from pytest_swarm.verdict.wording import capitalized, listed
+
+_VIOLATIONS_SHOWN = 3
+_AFTER_A_CHANGE = (
+    "Docker's swarm mode forgets which slots it is replacing whenever the service changes. Wait until an update has "
+    "completed before you change the service again, or make both changes in one update."
+)
+_AFTER_A_FAULT = (
+    "A new leader of Docker's swarm mode does not know which slots were being replaced, and no setting changes that. "
+    "With stop-first, run more replicas than twice the parallelism. Or use swarmd, which keeps the policy."
+)
+_REPLACE_UNREADY = " Docker sends no requests to a task that it has counted as running too early: force an update."
+_OF_SWARMD = "This is a bug in swarmd: please report it with this run's summary.json."
+
+
+class PolicyExplainer(Explainer):
+    topic = Topic.TASKS
+
+    def applies_to(self, run: Measured) -> bool:
+        return run.audits.policy is not None
+
+    def diagnose(self, run: ExplainedRun, drafts: list[Draft]) -> list[Draft]:
+        """Describe the violations that lost requests. The others are a problem only if the budget limits them."""
+        added = []
+        for service in _audit_of(run).services:
+            draft = next((draft for draft in drafts if _is_of(service, draft)), None)
+            if draft is None and service.violations and _is_limited(run):
+                draft = Draft(Rank.LOSSES, Cause.POLICY_BROKEN.code, "", steps={Step.ROLLOUT})
+                added.append(draft)
+            if draft is not None:
+                _describe(draft, service, run)
+        return [*drafts, *added]
+
+    def facts(self, run: ExplainedRun) -> Iterator[str]:
+        yield _line(_audit_of(run))
+        for service in _audit_of(run).services:
+            yield _early_starts(service)
+
+    def warnings(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
+        for service in () if _is_limited(run) else _audit_of(run).services:
+            if service.violations and not any(violation.lost for violation in service.violations):
+                first = service.violations[0]
+                others = service.violation_count - 1
+                more = f", and {counted(others, 'more violation')}" if others else ""
+                found = f"{_title(service, first, run)} ({_when(first, run)}){more}"
+                yield f"{found}; the budget {VIOLATIONS_KEY}=0 fails on this"
+
+    def notes(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
+        for service in _audit_of(run).services:
+            if service.untested:
+                rules = listed(rule.value for rule in service.untested)
+                yield f"the update policy of {service.service} was not tested for {rules}: not every step was observed"
+
+    def routine(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Routine]:
+        for service in _audit_of(run).services:
+            yield Routine(_early_starts(service))
+
+
+def _audit_of(run: Measured) -> PolicyAudit:
+    assert run.audits.policy is not None
+    return run.audits.policy
+
+
+def _is_limited(run: Measured) -> bool:
+    return VIOLATIONS_KEY in run.budget.limits
+
+
+def _is_of(service: ServicePolicy, draft: Draft) -> bool:
+    is_named = draft.service == service.service or draft.service.endswith(f"_{service.service}")
+    return draft.code == Cause.POLICY_BROKEN.code and is_named and bool(service.violations)
+
+
+def _line(audit: PolicyAudit) -> str:
+    """Return a line such as "policy kept; at least 2 of 3 replicas served"."""
+    measured = audit.services[0]
+    of_service = f" of {measured.service}" if len(audit.services) > 1 else ""
+    wanted = f"{counted(measured.replicas, 'replica')}{of_service}"
+    if measured.fewest_serving:
+        served = f"at least {measured.fewest_serving} of {wanted} served"
+    else:
+        served = f"at times, 0 of {wanted} served"
+    return f"policy {audit.result}; {served}" if audit.result else served
+
+
+def _early_starts(service: ServicePolicy) -> str:
+    if not service.early_starts:
+        return ""
+    tasks = counted(service.early_starts, "new task")
+    return f"{tasks} of {service.service} started beside a draining one, which swarm.early-start=off prevents"
+
+
+def _describe(draft: Draft, service: ServicePolicy, run: Measured) -> None:
+    violations = sorted(service.violations, key=lambda violation: -violation.lost)
+    first = violations[0]
+    draft.title = capitalized(_title(service, first, run))
+    draft.fix = _fix(first, run)
+    if any(violation.rule is PolicyRule.HEALTH for violation in violations):
+        draft.fix += _REPLACE_UNREADY
+    if _is_limited(run):
+        draft.keys.add(VIOLATIONS_KEY)
+    draft.add("events", _witness(first, run))
+    draft.add("also", *_others(violations[1:], service.violation_count - 1, run))
+
+
+def _others(violations: Sequence[PolicyViolation], count: int, run: Measured) -> Iterator[str]:
+    for violation in violations[:_VIOLATIONS_SHOWN]:
+        yield f"{violation.message} ({_when(violation, run)})"
+    if count > _VIOLATIONS_SHOWN:
+        yield counted(count - _VIOLATIONS_SHOWN, "more violation")
+
+
+def _title(service: ServicePolicy, violation: PolicyViolation, run: Measured) -> str:
+    engine = "Docker" if _is_docker(run) else "the orchestrator"
+    return f"{engine} broke the update policy of {service.service}: {violation.message}"
+
+
+def _is_docker(run: Measured) -> bool:
+    return run.service is not None and run.service.engine == "docker"
+
+
+def _origin(run: Measured) -> float:
+    return time_origin(run.operations, run.ledger.began)
+
+
+def _when(violation: PolicyViolation, run: Measured) -> str:
+    after = f", after {violation.disturbance}" if violation.disturbance else ""
+    return f"at {violation.time - _origin(run):.1f} s{after}"
+
+
+def _witness(violation: PolicyViolation, run: Measured) -> str:
+    """Return the events and the disturbance in the order of time. They are one text, so that none is cut off."""
+    names = (violation.disturbance, f"failed {violation.disturbance}")
+    starts = [each.started for each in run.operations if each.name in names and each.started <= violation.time]
+    events = [(event.time, event.text) for event in violation.events]
+    if starts:
+        events.append((max(starts), violation.disturbance))
+    began = _origin(run)
+    return "; ".join(f"{text} at {time - began:.1f} s" for time, text in sorted(events))
+
+
+def _fix(violation: PolicyViolation, run: Measured) -> str:
+    if not _is_docker(run):
+        return _OF_SWARMD
+    if violation.disturbance.partition(" ")[0] in ("scale", "update", "rollback"):
+        return _AFTER_A_CHANGE
+    return _AFTER_A_FAULT if violation.disturbance else str(Cause.POLICY_BROKEN.advice)

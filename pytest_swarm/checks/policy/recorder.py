@@ -1,0 +1,105 @@
+"""Records the specification and the update status of a service, and the state of its nodes, beside its tasks."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+from collections.abc import Collection, Sequence
+
+from pytest_swarm.analysis.task_lifetimes import Transition
+from pytest_swarm.checks.policy.history import History, revision_of
+from pytest_swarm.cluster.inspection_errors import inspection_errors
+from pytest_swarm.cluster.services.conditions import ApiObject, is_live, is_running
+from pytest_swarm.cluster.services.submission import api_errors
+from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.load.launcher import has_local_network
+from pytest_swarm.measure.observers.watched_services import WatchedService
+from pytest_swarm.runtime import clock
+
+
+class HistoryRecorder:
+    """Records one service. `on_tasks` listens to its observer, and calls the API only while the service changes."""
+
+    def __init__(self, swarm: Swarm, watched: WatchedService, nodes: Sequence[ApiObject]) -> None:
+        self._swarm = swarm
+        self._watched = watched
+        self._observer = watched.service.observer
+        self._is_swarmd = swarm.engine.name != "docker"
+        self._began = clock.now()
+        self._revisions = [revision_of(watched.before, self._began, is_swarmd=self._is_swarmd)]
+        self._labels = {node["ID"]: node["Spec"].get("Labels") or {} for node in nodes}
+        self._node_names = {node["ID"]: _name_of(node) for node in nodes}
+        self._relabelled: set[str] = set()  # the tasks whose node has got other labels since they began
+        self._evicted: set[str] = set()
+        self._unready: dict[str, float] = {}
+        self._known = {transition.task for transition in watched.service.transitions}
+        self._seen = len(watched.service.transitions)
+
+    def on_tasks(self, tasks: Sequence[ApiObject]) -> None:
+        transitions = self._observer.transitions
+        new = transitions[self._seen :]
+        if not self._is_swarmd and has_local_network(self._swarm):
+            self._note_health(tasks, {each.task for each in new if each.state == each.desired == "running"})
+        if not (new or self._revisions[-1].is_in_progress):
+            return
+        with contextlib.suppress(*api_errors()):  # the next poll tries again
+            # The revision belongs to the poll that has shown its effect on the tasks.
+            time = new[0].time if new else self._observer.polled
+            revision = revision_of(self._watched.service.inspect(), time, is_swarmd=self._is_swarmd)
+            if revision != self._revisions[-1]:
+                self._revisions.append(revision)
+            self._note_evictions(tasks, new)
+            self._seen = len(transitions)
+
+    def history(self) -> History:
+        return History(
+            service=self._watched.name,
+            revisions=tuple(self._revisions),
+            transitions=self._watched.service.transitions,
+            began=self._began,
+            ended=self._observer.polled,
+            evicted=frozenset(self._evicted),
+            unready=dict(self._unready),
+            node_names=dict(self._node_names),
+        )
+
+    def _note_health(self, tasks: Sequence[ApiObject], newly_running: Collection[str]) -> None:
+        """Ask the node whether a running task is healthy. A reconnecting agent of Docker no longer waits for that."""
+        for task in filter(is_running, tasks):
+            is_waiting = self._unready.get(task["ID"]) == math.inf
+            if not (is_waiting or task["ID"] in newly_running):
+                continue
+            with contextlib.suppress(*inspection_errors()):  # its node is down, or it has exited
+                node = self._swarm.node_of(task)
+                container = task["Status"]["ContainerStatus"]["ContainerID"]
+                health = None if node.is_down else node.client.api.inspect_container(container)["State"].get("Health")
+                if health and health["Status"] == "starting":
+                    self._unready[task["ID"]] = math.inf
+                elif health and health["Status"] == "healthy" and is_waiting:
+                    self._unready[task["ID"]] = clock.now()
+
+    def _note_evictions(self, tasks: Sequence[ApiObject], new: Sequence[Transition]) -> None:
+        """Read the nodes if a slot has got a new task or stops one, because its node may be the reason."""
+        slots = {each.slot or each.node for each in new if each.task not in self._known or each.desired == "shutdown"}
+        if not slots:
+            return
+        available = set()
+        for node in self._swarm.api.nodes():
+            self._node_names[node["ID"]] = _name_of(node)
+            labels = node["Spec"].get("Labels") or {}
+            if labels != self._labels.get(node["ID"], labels):
+                self._relabelled.update(task["ID"] for task in tasks if task.get("NodeID") == node["ID"])
+            self._labels[node["ID"]] = labels
+            if node["Status"]["State"] != "down" and node["Spec"].get("Availability") != "drain":
+                available.add(node["ID"])
+        stopped = {each.task for each in new if each.desired == "shutdown"}
+        for task in tasks:
+            node_id = task.get("NodeID")
+            is_affected = (task.get("Slot") or node_id) in slots and (is_live(task) or task["ID"] in stopped)
+            if is_affected and node_id and (node_id not in available or task["ID"] in self._relabelled):
+                self._evicted.add(task["ID"])
+        self._known.update(each.task for each in new)
+
+
+def _name_of(node: ApiObject) -> str:
+    return str((node.get("Description") or {}).get("Hostname") or node["ID"])

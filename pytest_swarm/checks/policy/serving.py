@@ -1,0 +1,42 @@
+"""Counts the tasks that served a service over time. Pure."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
+
+from pytest_swarm.checks.policy.tasks import TaskLife
+
+
+class ServingCount(NamedTuple):
+    since: float
+    tasks: int
+
+
+def serving_counts(tasks: Iterable[TaskLife], began: float) -> list[ServingCount]:
+    """Return the number of serving tasks at `began`, and each later change of it.
+
+    A task serves from when it runs until it is told to stop, exits, or its node is killed. Changes that one poll has
+    shown together count as simultaneous.
+    """
+    changes = Counter({began: 0})
+    for task in tasks:
+        if task.has_served:
+            changes[max(task.running.latest, began)] += 1
+            changes[max(min(task.left.latest, task.killed), began)] -= 1
+    counts: list[ServingCount] = []
+    serving = 0
+    for time in sorted(changes):
+        serving += changes[time]
+        if time < math.inf and (not counts or counts[-1].tasks != serving):
+            counts.append(ServingCount(time, serving))
+    return counts
+
+
+def outages_in(counts: Sequence[ServingCount]) -> Iterator[tuple[float, float]]:
+    """Yield the start and the end of each period without a serving task."""
+    for number, count in enumerate(counts):
+        if count.tasks == 0:
+            yield count.since, counts[number + 1].since if number + 1 < len(counts) else math.inf

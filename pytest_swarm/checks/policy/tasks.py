@@ -1,0 +1,161 @@
+"""Derives the life of each task from its transitions, with the uncertainty of each time. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+import math
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+from pytest_swarm.analysis.phases import Operation, drained_node
+from pytest_swarm.analysis.task_lifetimes import Transition
+from pytest_swarm.checks.policy.history import History
+
+BLIND_SECONDS = 2.0
+"""After a longer time without a poll, the tasks' own timestamps say when something happened."""
+_ENDED = frozenset({"complete", "shutdown", "failed", "rejected", "remove", "orphaned", "removed"})
+_FAILED = frozenset({"complete", "failed", "rejected"})
+_WANTED = frozenset({"ready", "running", "accepted"})
+
+
+class Moment(NamedTuple):
+    """Something happened between these two times."""
+
+    earliest: float
+    latest: float
+
+    @property
+    def has_come(self) -> bool:
+        return self.latest < math.inf
+
+    def plus(self, seconds: float) -> Moment:
+        return Moment(self.earliest + seconds, self.latest + seconds)
+
+
+def first_of(*moments: Moment) -> Moment:
+    return Moment(min(moment.earliest for moment in moments), min(moment.latest for moment in moments))
+
+
+@dataclasses.dataclass(frozen=True, eq=False)
+class TaskLife:
+    """One task. A moment that has not come lies between the last poll and infinity."""
+
+    id: str
+    slot: str
+    """Such as `slot 2`, or for a global service `node n2`."""
+    version: str
+    created: Moment
+    started: Moment
+    """When its container started. With a healthcheck, that is before it runs."""
+    running: Moment
+    withdrawn: Moment
+    """When the orchestrator decided to stop it."""
+    ended: Moment
+    has_failed: bool
+    """Whether it exited or was rejected by itself."""
+    is_excused: bool
+    """Whether it was scaled away, or stopped because of its node."""
+    killed: float
+    """When a fault killed its node, or infinity."""
+    reported_early: Moment
+    """When the swarm reported it as running before it was healthy. Docker then never adds it to the balancer."""
+
+    @property
+    def left(self) -> Moment:
+        """When it left the service."""
+        return first_of(self.withdrawn, self.ended)
+
+    @property
+    def has_served(self) -> bool:
+        return self.running.latest < min(self.left.latest, self.killed) and not self.reported_early.has_come
+
+    def was_lost_by(self, time: float) -> bool:
+        """Whether the task had crashed or died with its node at this time."""
+        return self.killed <= time or (self.has_failed and self.ended.earliest <= time)
+
+
+def lives_by_slot(history: History, operations: Sequence[Operation]) -> list[list[TaskLife]]:
+    """Return the tasks of each slot, in the order of their creation."""
+    by_task = defaultdict(list)
+    for transition in history.transitions:
+        by_task[transition.task].append(transition)
+    by_node = defaultdict(list)
+    for operation in operations:
+        for node in filter(None, (*operation.killed, drained_node(operation))):
+            by_node[node].append(operation)
+    by_slot = defaultdict(list)
+    for transitions in sorted(by_task.values(), key=lambda own: (own[0].time, own[0].created or 0.0)):
+        life = _life_of(transitions, history, by_node)
+        by_slot[life.slot].append(life)
+    return list(by_slot.values())
+
+
+def _life_of(
+    transitions: Sequence[Transition], history: History, by_node: Mapping[str, Sequence[Operation]]
+) -> TaskLife:
+    """Return the life of one task. `by_node` has the kills and drains of each node."""
+    never = Moment(history.ended, math.inf)
+    last = transitions[-1]
+    node = history.node_names.get(last.node, last.node)
+    start = next((each for each in transitions if each.state in ("starting", "running")), None)
+    run = next((each for each in transitions if each.state == "running"), None)
+    withdrawal = next((each for each in transitions if each.desired not in _WANTED), None)
+    end = next((each for each in transitions if each.state in _ENDED), None)
+    created = _reported(transitions[0], transitions[0].created)
+    ended = _reported(end, end.reported) if end else never
+    was_told_first = withdrawal is not None and end is not None and withdrawal.time < end.time
+    # A node that was dead when it got the task, or died later, may never report the task's end.
+    of_node = [
+        each for each in by_node.get(node, ()) if each.finished >= created.earliest and each.started < ended.latest
+    ]
+    killed = min((each.started for each in of_node if each.killed), default=math.inf)
+    withdrawn = _polled(withdrawal) if withdrawal else never
+    was_drained = any(not each.killed and each.started <= withdrawn.latest for each in of_node)
+    was_scaled_away = withdrawal is not None and withdrawal.desired == "remove"
+    running = _reported(run, run.reported) if run else never
+    reported_early = never
+    if (healthy := history.unready.get(last.task)) is not None:
+        reported_early = running
+        running = Moment(max(healthy - BLIND_SECONDS, running.latest), healthy) if healthy < math.inf else never
+    return TaskLife(
+        id=last.task,
+        slot=f"slot {last.slot}" if last.slot else f"node {node}",
+        version=last.version,
+        created=Moment(created.earliest, transitions[0].time),
+        started=_start(start, created) if start else never,
+        running=running,
+        withdrawn=withdrawn,
+        ended=ended,
+        has_failed=end is not None and end.state in _FAILED and not was_told_first and killed == math.inf,
+        is_excused=last.task in history.evicted or was_drained or was_scaled_away,
+        killed=killed,
+        reported_early=reported_early,
+    )
+
+
+def _start(transition: Transition, created: Moment) -> Moment:
+    """Return when a container started. The timestamp of a task that already runs is only the latest time for that."""
+    seen = _reported(transition, transition.reported)
+    if transition.state == "starting":
+        return seen
+    return Moment(max(created.earliest, min(seen.earliest, _polled(transition).earliest)), seen.latest)
+
+
+def _polled(transition: Transition) -> Moment:
+    return Moment(transition.time - transition.unseen_seconds, transition.time)
+
+
+def _reported(transition: Transition, timestamp: float | None) -> Moment:
+    """Return the time of a change that has a timestamp.
+
+    The clocks of other machines may be wrong, so the timestamp only widens the interval between two regular polls. It
+    does so if a node's report has waited for a leader.
+    """
+    polled = _polled(transition)
+    if timestamp is None:
+        return polled
+    timestamp = min(timestamp, polled.latest)
+    if transition.unseen_seconds > BLIND_SECONDS:
+        return Moment(timestamp, timestamp)
+    return Moment(min(timestamp, polled.earliest), polled.latest)
