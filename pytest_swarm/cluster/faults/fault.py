@@ -28,6 +28,7 @@ class Kind(enum.Enum):
     PROCESS = enum.auto()
     DISK = enum.auto()
     CLOCK = enum.auto()
+    DEMOTED = enum.auto()
 
 
 class NodeIsDown(SwarmError, ValueError):

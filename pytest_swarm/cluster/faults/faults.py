@@ -12,6 +12,7 @@ from pytest_swarm.cluster.access import ClusterAccess
 from pytest_swarm.cluster.faults.fault import STOPPED, Fault, Kind, NodeIsDown
 from pytest_swarm.cluster.faults.inside_node import Process, process_id
 from pytest_swarm.cluster.faults.network_rules import Cut, has_quorum, rule_set, usable_managers
+from pytest_swarm.cluster.faults.roles import set_role
 from pytest_swarm.cluster.lifecycle.boot import prepare_node
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services.conditions import no_stale_tasks
@@ -84,8 +85,9 @@ class Faults:
         nodes = self.cluster.nodes
         with self._lock:
             cuts = [cut for fault in self._active for cut in fault.cuts]
+            demoted = {fault.node.name for fault in self._active if fault.kind is Kind.DEMOTED}
         down = {node.name for node in nodes if node.is_down}
-        managers = [node.name for node in nodes[: self.cluster.managers]]
+        managers = [node.name for node in nodes[: self.cluster.managers] if node.name not in demoted]
         return [self.cluster.node(name) for name in usable_managers(managers, down, cuts)]
 
     def quorum_obstacle(self, seconds: float) -> str:
@@ -156,6 +158,12 @@ class Faults:
 
         undo = functools.partial(self._start, target)
         return self.begin(Kind.KILLED, name, [target], inject, undo, limit, stranded=self._only_on(target))
+
+    def demote(self, target: Node, limit: float) -> Fault:
+        """Make one of several managers a worker. Healing promotes it."""
+        inject = functools.partial(set_role, self.cluster, target, "worker")
+        undo = functools.partial(set_role, self.cluster, target, "manager")
+        return self.begin(Kind.DEMOTED, f"{target.name} demoted", [target], inject, undo, limit)
 
     def _only_on(self, target: Node) -> list[str]:
         """Return the services that run on no other node. The nodes know that even without a leader."""
