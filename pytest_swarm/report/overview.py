@@ -11,3 +11,5 @@ class Overview(Struct):
     title: str
     rows: list[dict[str, str]]
     notes: list[str]
+    rare_columns: tuple[str, ...] = ()
+    """The terminal shows these in a second table, with the first two columns of the rows that have such a value."""

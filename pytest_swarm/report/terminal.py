@@ -67,8 +67,19 @@ def stand_in_footnote(runs: Iterable[RunSummary]) -> list[str]:
 
 
 def overview_lines(overview: Overview) -> list[str]:
-    table = _align(overview.rows, without=()) if overview.rows else []
-    return [_wrap(overview.title), "", *table, "", *"\n".join(map(_wrap, overview.notes)).splitlines()]
+    tables = [line for rows in _overview_tables(overview) if rows for line in (*_align(rows, without=()), "")]
+    return [_wrap(overview.title), "", *tables, *"\n".join(map(_wrap, overview.notes)).splitlines()]
+
+
+def _overview_tables(overview: Overview) -> Iterator[list[dict[str, str]]]:
+    """Split the table, and give each word of a heading and each item of a list a line, to fit the width."""
+    rare = overview.rare_columns
+    yield [
+        {key.replace(" ", "\n"): cell.replace(", ", ",\n") for key, cell in row.items() if key not in rare}
+        for row in overview.rows
+    ]
+    filled = [row for row in overview.rows if any(row[key] != "-" for key in rare)]
+    yield [{key: row[key] for key in (*list(row)[:2], *rare)} for row in filled]
 
 
 def boot_line(cluster: ClusterSummary) -> str:
