@@ -1,29 +1,35 @@
-"""Deploys the sample service for a scenario, and applies the scenario's event to it."""
+"""Deploys the service of a scenario, and applies the scenario's event to it."""
 
 from __future__ import annotations
 
 import contextlib
 import dataclasses
+import math
 import time
 from collections.abc import Mapping
 
 from pytest_swarm.analysis.load_settings.keywords import LoadOptions
 from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.bench.disturbed import DisturbedUpdate
+from pytest_swarm.bench.images import NEW_NAME, OLD_NAME
 from pytest_swarm.bench.scenarios import Event, Scenario, TrafficKind
 from pytest_swarm.cluster.images.sample_service import COMMAND, NAME
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.services.conditions import is_running
 from pytest_swarm.cluster.services.listening_ports import listening_ports
 from pytest_swarm.cluster.services.service import Service
-from pytest_swarm.cluster.services.service_options import Healthcheck, Spec
+from pytest_swarm.cluster.services.service_options import Healthcheck, ServiceOptions, Spec
 from pytest_swarm.cluster.services.submission import api_errors
-from pytest_swarm.cluster.services.task_ports import socket_tables
+from pytest_swarm.cluster.services.task_ports import DEFAULT_PORT, socket_tables
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
 _OLD_IMAGE = f"{NAME}:1"
 _NEW_IMAGE = f"{NAME}:2"
 _HEALTHCHECK = Healthcheck(test=["CMD", COMMAND, "--check"], interval=0.5, retries=3, start_period=30.0)
+_SPARE_CHECKS = 30
+_OWN_LOAD: LoadOptions = {"rate": 20.0, "expect": "200-399"}
+"""As in `check`. Users that wait only for their responses would saturate the machine with a fast service."""
 _NETWORK = "bench"
 _WAIT_SECONDS = 90.0
 _FAULT_SECONDS = 300.0
@@ -43,25 +49,28 @@ class PreparedScenario:
     scenario: Scenario
     service: Service
     victim: str
-    """The node that the event kills, if any. The load avoids it, as a load balancer would."""
+    """The node that the event kills or disturbs, if any. The load avoids it, as a load balancer would."""
 
     @property
     def load_options(self) -> LoadOptions:
         scenario = self.scenario
         survivors = tuple(node.name for node in self.cluster.nodes if node.name != self.victim)
-        return {
-            "users": scenario.users,
-            "requests": None,
-            "targets": "one-node" if scenario.uses_one_node else survivors,
-            "connect_timeout": 2.0,
-            **_TRAFFIC[scenario.traffic],
-        }
+        route: LoadOptions = {"targets": "one-node" if scenario.uses_one_node else survivors, "connect_timeout": 2.0}
+        if scenario.images is not None:
+            return {**route, **_OWN_LOAD, **_TRAFFIC[scenario.traffic], "path": scenario.images.path}
+        return {**route, "users": scenario.users, "requests": None, **_TRAFFIC[scenario.traffic]}
+
+    @property
+    def _new_image(self) -> str:
+        return _NEW_IMAGE if self.scenario.images is None else NEW_NAME
 
     def apply(self) -> None:
         """Apply the event, and wait until the service has recovered."""
         with contextlib.ExitStack() as watches:
             if self.scenario.watches_dns:
-                watches.enter_context(self.cluster.dns(self.service, f"tasks.{self.service.name}", network=_NETWORK))
+                # The queries need Python, which a user's image may lack.
+                watch = self.cluster.dns(self.service, f"tasks.{self.service.name}", network=_NETWORK, image=_OLD_IMAGE)
+                watches.enter_context(watch)
             self._apply_event()
 
     def _apply_event(self) -> None:
@@ -69,8 +78,10 @@ class PreparedScenario:
         web = self.service
         scenario = self.scenario
         match scenario.event:
+            case Event.UPDATE if scenario.disturbance is not None:
+                DisturbedUpdate(cluster, scenario, web, self.victim).run(self._new_image)
             case Event.UPDATE:
-                web.update(image=_NEW_IMAGE)
+                web.update(image=self._new_image)
             case Event.SCALE:
                 web.scale(scenario.peak_replicas)
                 # Scaling down removes the newest tasks, which must have in-flight requests by then.
@@ -90,7 +101,7 @@ class PreparedScenario:
                 web.scale(scenario.peak_replicas)
             case Event.LEADER_KILLED:
                 self._kill_leader()
-                web.update(image=_NEW_IMAGE)
+                web.update(image=self._new_image)
             case Event.TASK_KILLED:
                 cluster.kill_task(next(filter(is_running, web.tasks())))
             case Event.WORKER_KILLED:
@@ -135,31 +146,62 @@ def prepare_stage(cluster: Cluster, scenario: Scenario, labels: Mapping[str, str
         _ensure_network(cluster)
     leader = cluster.leader.name
     drain_timeout = {"swarm.drain-timeout": f"{scenario.drain_timeout:g}s"} if scenario.drain_timeout else {}
+    images = scenario.images
+    settings: ServiceOptions = {
+        "order": scenario.order,
+        "parallelism": scenario.parallelism,
+        "delay": scenario.delay,
+        "stop_grace_period": scenario.grace,
+        "labels": {**drain_timeout, **(labels or {})},
+        "constraints": [f"node.hostname!={name}" for name in _nodes_without_tasks(cluster, scenario, leader)],
+        "networks": [_NETWORK] if scenario.watches_dns else [],
+    }
+    if scenario.disturbance is not None:
+        settings["rollback_order"] = scenario.order
+    if images is None:
+        settings.update(_sample_settings(scenario))
     web = cluster.deploy(
-        _OLD_IMAGE,
+        _OLD_IMAGE if images is None else OLD_NAME,
         name="web",
-        command=[COMMAND],
         replicas=scenario.replicas,
-        order=scenario.order,
-        parallelism=scenario.parallelism,
-        delay=scenario.delay,
-        stop_grace_period=scenario.grace,
-        healthcheck=_HEALTHCHECK if scenario.healthcheck else None,
-        labels={**drain_timeout, **(labels or {})},
-        constraints=[f"node.hostname!={leader}"] if scenario.event is Event.FAILOVER else [],
-        networks=[_NETWORK] if scenario.watches_dns else [],
+        publish={DEFAULT_PORT: images.port} if images and images.port else None,
         # A baseline in host mode had no virtual IPs.
         endpoint_mode="dnsrr" if scenario.watches_dns and cluster.engine.publish_mode() == "host" else "vip",
-        env={
+        **settings,
+    )
+    wait_listening(cluster, web)
+    victim = leader if scenario.replaces_leader else _worker(cluster, web, scenario)
+    return PreparedScenario(cluster, scenario, web, victim)
+
+
+def _sample_settings(scenario: Scenario) -> ServiceOptions:
+    return {
+        "command": [COMMAND],
+        "healthcheck": _healthcheck(scenario),
+        "env": {
             "BOOT_SECONDS": str(scenario.listens_after),
             "BLOCK_SECONDS": str(scenario.responds_after),
             "GRACEFUL": "1" if scenario.graceful else "",
         },
-    )
-    wait_listening(cluster, web)
-    return PreparedScenario(
-        cluster, scenario, web, leader if scenario.event.kills_leader else _worker(cluster, web, scenario)
-    )
+    }
+
+
+def _healthcheck(scenario: Scenario) -> Healthcheck | None:
+    if scenario.disturbance is None:
+        return _HEALTHCHECK if scenario.healthcheck else None
+    # The retries cover the start, because Docker 25 and later check only every 5 s during a start period.
+    retries = math.ceil(scenario.start_seconds) + (_SPARE_CHECKS if scenario.gets_healthy else 1)
+    return Healthcheck(_HEALTHCHECK.test, interval=1.0, retries=retries)
+
+
+def _nodes_without_tasks(cluster: Cluster, scenario: Scenario, leader: str) -> list[str]:
+    """A leader must take no request with it. A worker must have a task, so each replica gets one of the last nodes."""
+    if scenario.event is Event.FAILOVER or (scenario.disturbance is not None and scenario.replaces_leader):
+        return [leader]
+    # In host mode, a replacement needs a free node.
+    if scenario.disturbance is not None and scenario.needs_worker and cluster.engine.publish_mode() != "host":
+        return [node.name for node in cluster.nodes[: -scenario.replicas]]
+    return []
 
 
 def wait_listening(cluster: Cluster, service: Service) -> None:
@@ -175,8 +217,8 @@ def wait_listening(cluster: Cluster, service: Service) -> None:
 
 
 def _worker(cluster: Cluster, service: Service, scenario: Scenario) -> str:
-    """Return the worker that the scenario kills, preferably one with a task."""
-    if scenario.event is not Event.WORKER_KILLED:
+    """Return the worker that the scenario kills or drains, preferably one with a task."""
+    if not scenario.needs_worker:
         return ""
     workers = [node.name for node in cluster.nodes[cluster.managers :]]
     used = service.nodes()

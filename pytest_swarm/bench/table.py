@@ -2,19 +2,26 @@
 
 from __future__ import annotations
 
+import dataclasses
 import statistics
+from collections import Counter
 from collections.abc import Iterable, Sequence
 
 from msgspec import Struct
 
-from pytest_swarm.analysis.findings import Severity
+from pytest_swarm.analysis.audits.policy import PolicyAudit
+from pytest_swarm.analysis.budget import MIN_REPLICAS_KEY
+from pytest_swarm.analysis.findings import Code, Severity
 from pytest_swarm.measure.result import Result
 from pytest_swarm.options import ENGINE_TITLES
 from pytest_swarm.runtime.messages import Dialect
 
+RARE_COLUMNS = ("wrong DNS", "stale DNS", "failover")
+"""The columns that few scenarios have."""
+
 
 class RunFigures(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The metrics of one run. Those of DNS and failover are None in a scenario that does not measure them."""
+    """The metrics of one run. Those of DNS, failover and policy are None in a scenario that does not measure them."""
 
     sent: int
     lost: int
@@ -24,6 +31,10 @@ class RunFigures(Struct, frozen=True, kw_only=True, omit_defaults=True):
     dns_wrong: int | None = None
     dns_stale: int | None = None
     failover_seconds: float | None = None
+    policy: str | None = None
+    """`kept`, `untested` or `broken`."""
+    broken_rules: tuple[str, ...] = ()
+    fewest_replicas: int | None = None
 
 
 class ScenarioRow(Struct, kw_only=True):
@@ -50,11 +61,18 @@ class ScenarioRow(Struct, kw_only=True):
         self.over_budget += map(str, result.broken)
 
 
+def with_expected_failure(result: Result) -> Result:
+    """An update that cannot succeed may never end either, which does not make its run unproven."""
+    findings = tuple(finding for finding in result.findings if finding.kind is not Code.STILL_UPDATING)
+    return dataclasses.replace(result, findings=findings)
+
+
 def figures_of(result: Result) -> RunFigures:
     ledger = result.ledger
     metrics = result.audits.metrics()
     orchestration = result.audits.orchestration
     watches = orchestration.dns if orchestration else ()
+    policy = result.audits.policy
     return RunFigures(
         sent=ledger.sent,
         lost=ledger.lost,
@@ -64,19 +82,29 @@ def figures_of(result: Result) -> RunFigures:
         dns_wrong=_total(watch.wrong for watch in watches),
         dns_stale=_total(watch.stale for watch in watches),
         failover_seconds=metrics.get("failover"),
+        policy=policy.result if policy and policy.result else None,
+        broken_rules=_broken_rules(policy) if policy else (),
+        fewest_replicas=int(metrics[MIN_REPLICAS_KEY]) if MIN_REPLICAS_KEY in metrics else None,
     )
 
 
+def _broken_rules(policy: PolicyAudit) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(each.rule.value for service in policy.services for each in service.violations))
+
+
 def cells(row: ScenarioRow) -> dict[str, str]:
-    """Return the row's line of the table: counts are totals, and times are medians."""
+    """Return the row's line of the table: counts are totals, times are medians, and replicas the minimum."""
     runs = row.runs
     queries = _total(run.dns_queries for run in runs)
+    replicas = [run.fewest_replicas for run in runs if run.fewest_replicas is not None]
     return {
         "scenario": row.scenario,
         "orchestrator": ENGINE_TITLES[row.engine],
         "lost": _lost_cell(row),
         "p99": _median(run.p99_seconds for run in runs),
         "duration": _median(run.duration_seconds for run in runs),
+        "policy": _policy_cell(runs),
+        "fewest replicas": str(min(replicas, default="-")),
         "wrong DNS": f"{_total(run.dns_wrong for run in runs)} of {queries}" if queries else "-",
         "stale DNS": str(_total(run.dns_stale for run in runs)) if queries else "-",
         "failover": _median(run.failover_seconds for run in runs),
@@ -88,6 +116,15 @@ def _lost_cell(row: ScenarioRow) -> str:
         return "FAILED"
     lost = f"{sum(run.lost for run in row.runs)} of {sum(run.sent for run in row.runs)}"
     return f"{lost}, {len(row.errors)} FAILED" if row.errors else lost
+
+
+def _policy_cell(runs: Sequence[RunFigures]) -> str:
+    """Return the broken rules, or else `untested` or `kept`. With repeats, a count says in how many runs."""
+    counts = Counter(rule for run in runs for rule in run.broken_rules)
+    counts = counts or Counter(run.policy for run in runs if run.policy == "untested")
+    if not counts:
+        return "kept" if any(run.policy for run in runs) else "-"
+    return ", ".join(word if len(runs) == 1 else f"{word} {count}/{len(runs)}" for word, count in counts.items())
 
 
 def failures(rows: Sequence[ScenarioRow]) -> list[str]:

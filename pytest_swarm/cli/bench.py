@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import fcntl
 import itertools
 import os
@@ -18,8 +19,9 @@ from pytest_swarm.analysis.load_settings.settings import parse_settings
 from pytest_swarm.bench.plan import Plan
 from pytest_swarm.bench.scenarios import Scenario
 from pytest_swarm.bench.stage import prepare_stage
-from pytest_swarm.bench.table import ScenarioRow, cells, failures
+from pytest_swarm.bench.table import RARE_COLUMNS, ScenarioRow, cells, failures, with_expected_failure
 from pytest_swarm.checks.registry import checks_for
+from pytest_swarm.cli.bench_images import find_own_images
 from pytest_swarm.cli.reporting import FAILED, PASSED, add_result
 from pytest_swarm.cluster.engines import STAND_IN, docker_named
 from pytest_swarm.cluster.images.node import ensure_service_images
@@ -80,11 +82,15 @@ def _exclusive(folder: Path) -> Iterator[None]:
 def _run(plan: Plan, session: Session, console: Console) -> int:
     with contextlib.closing(connect_host()) as host:
         console.notes(docker_host_warning(host))
+        images: dict[str, Found] = {}
+        if plan.images is not None:
+            inspected, images = find_own_images(plan.images, host)
+            plan = dataclasses.replace(plan, images=inspected)
         node_image = usable_node_image(
             host, console.progress, plan.options.docker_version, plan.options.engines, console.notes
         )
         benchmark = Benchmark(plan, session, console, _machine_of(host))
-        images = find_images(ensure_service_images(host, progress=console.progress), host, console.progress)
+        images |= find_images(ensure_service_images(host, progress=console.progress), host, console.progress)
         _remove_reports(benchmark.folder)
         try:
             for engine in plan.options.engines:
@@ -164,6 +170,8 @@ class Benchmark:
             row.errors.append(self._describe(error))
             self._console.note(f"  failed: {row.errors[-1]}")
             return
+        if scenario.is_expected_to_fail:
+            result = with_expected_failure(result)
         row.add(result, self._session.dialect)
         self._scenario_of[add_result(self._session, result)] = scenario
         self._console.note(f"  {result.verdict(self._session.dialect)}")
@@ -177,7 +185,7 @@ class Benchmark:
         rows = [row for row in self._rows if row.runs or row.errors]
         problems = [*failures(rows), *self._errors]
         session.has_failed = has_regressed(session, self._measures) or bool(problems) or not is_complete
-        overview = Overview(self._setup(), list(map(cells, rows)), [*self._plan.notes(), *problems])
+        overview = Overview(self._setup(), list(map(cells, rows)), [*self._plan.notes(), *problems], RARE_COLUMNS)
         self._console.result(["", *overview_lines(overview), ""])
         self._write_json(rows, overview, is_complete)
         self._console.result(write_reports(session, has_figures=False, overview=overview))
@@ -200,6 +208,8 @@ class Benchmark:
         if self._plan.has_mesh and self._has_stand_in:
             ports += f" (Docker's with {STAND_IN})"
         parts = [f"{options.nodes} nodes", *map(docker_named, versions), ports, self._machine]
+        if images := self._plan.images:
+            parts.insert(0, f"{images.old} to {images.new}")
         return ", ".join(parts)
 
     def _write_json(self, rows: list[ScenarioRow], overview: Overview, is_complete: bool) -> None:
@@ -214,6 +224,9 @@ class Benchmark:
             "notes": list(self._plan.notes()),
             "rows": rows,
         }
+        if images := self._plan.images:
+            content["images"] = {"old": images.old, "new": images.new}
+            content["not_run"] = self._plan.not_run
         self.folder.mkdir(parents=True, exist_ok=True)
         write_atomically(self.folder / FILE_NAME, msgspec.json.format(msgspec.json.encode(content)).decode() + "\n")
         self._console.result([f"written: {self._session.options.report_dir}/{FILE_NAME}"])

@@ -4,12 +4,24 @@ from __future__ import annotations
 
 import argparse
 
-from pytest_swarm.bench.scenarios import DEFAULT, SCENARIOS
-from pytest_swarm.cli.arguments import Commands, add_examples, add_option, add_options, argument, options_from
+from pytest_swarm.bench.images import OwnImages
+from pytest_swarm.bench.selection import GROUPS, listing, names_of, select
+from pytest_swarm.cli.arguments import (
+    Commands,
+    add_examples,
+    add_option,
+    add_options,
+    argument,
+    not_empty,
+    options_from,
+)
 from pytest_swarm.cli.dialects import FlagDialect
 from pytest_swarm.options import ENGINE_NAMES
+from pytest_swarm.runtime.errors import message_of
+from pytest_swarm.runtime.host.entry_point import UsageError
 from pytest_swarm.runtime.progress import Progress
 
+_MAX_PORT = 65535
 _DESCRIPTION = (
     "Run rolling updates, scaling, DNS and a leader failover under load on swarmd and on Docker's swarm mode, and "
     "compare them in one table. The exit status is 1 if a scenario fails to run, exceeds the budget or regresses; "
@@ -22,17 +34,24 @@ def add_bench_command(commands: Commands) -> None:
         "bench", help="compare swarmd and Docker's swarm mode in the built-in scenarios", description=_DESCRIPTION
     )
     group = command.add_argument_group("scenarios")
+    text = f"scenarios to run: names, patterns such as 'leader-*', or the groups {', '.join(GROUPS)} (default: default)"
     group.add_argument(
         "--scenario",
         dest="scenarios",
         action="extend",
         type=argument(_scenario_names),
         metavar="NAME,...",
-        help=f"scenarios to run (default: {','.join(DEFAULT)})",
+        help=text,
     )
     group.add_argument("--list", action="store_true", help="describe all scenarios, and run none")
     add_option(group, "repeat", text="number of runs of each scenario")
     group.add_argument("--no-drain", action="store_true", help="turn off swarmd's draining, to see what it prevents")
+    group = command.add_argument_group("your own images")
+    text = "local image to run instead of the sample service; give it twice, the old version first"
+    group.add_argument("--image", action="append", default=[], type=not_empty, metavar="IMAGE", help=text)
+    text = "port on which the images serve HTTP (default: 8080, or the exposed one that speaks HTTP)"
+    group.add_argument("--port", type=argument(_port), metavar="N", help=text)
+    group.add_argument("--path", help="path of the requests (default: /)")
     group = command.add_argument_group("cluster")
     add_option(group, "engines", ",".join(ENGINE_NAMES.values()))
     for field in ("nodes", "managers", "docker_version"):
@@ -45,15 +64,39 @@ def add_bench_command(commands: Commands) -> None:
         command,
         "swarm-rollout bench",
         "swarm-rollout bench --engine swarmd --scenario article,dns --repeat 5 --loss-budget lost=0",
+        "swarm-rollout bench --scenario disturbed --image shop:1 --image shop:2 --port 8000 --path /orders",
     )
     command.set_defaults(run=_run, dialect=FlagDialect(command))
 
 
 def _scenario_names(text: str) -> list[str]:
     names = [name.strip() for name in text.split(",")]
-    if not SCENARIOS.keys() >= set(names):
+    if not all(map(names_of, names)):
         raise ValueError("expected names that --list shows, separated by commas")
     return names
+
+
+def _port(text: str) -> int:
+    if not (text.isdecimal() and 1 <= int(text) <= _MAX_PORT):
+        raise ValueError(f"expected a port from 1 to {_MAX_PORT}")
+    return int(text)
+
+
+def _own_images(args: argparse.Namespace) -> OwnImages | None:
+    """Return None for the sample service. Raises UsageError."""
+    from pytest_swarm.analysis.load_settings.validation import check_path  # late, to keep --help fast
+
+    if not args.image and args.port is None and args.path is None:
+        return None
+    if len(args.image) != 2:
+        raise UsageError("your own service needs two images: pass --image OLD --image NEW")
+    old, new = args.image
+    path = "/" if args.path is None else args.path
+    try:
+        check_path(path)
+    except ValueError as error:
+        raise UsageError(message_of(error, args.dialect)) from None
+    return OwnImages(old, new, args.port, path)
 
 
 def _run(args: argparse.Namespace, progress: Progress) -> int:
@@ -64,9 +107,10 @@ def _run(args: argparse.Namespace, progress: Progress) -> int:
 
     console = Console(progress)
     if args.list:
-        width = max(map(len, SCENARIOS))
-        console.result(f"{name:{width}}  {scenario.description}" for name, scenario in SCENARIOS.items())
+        console.result(listing())
         return 0
-    options = options_from(args)
-    scenarios = {name: SCENARIOS[name] for name in args.scenarios or DEFAULT}
-    return bench(Plan(scenarios, options, drains=not args.no_drain), console, args.dialect)
+    words = args.scenarios or ["default"]
+    plan = Plan(select(words), options_from(args), drains=not args.no_drain)
+    if images := _own_images(args):
+        plan = plan.on_images(images, named=words)
+    return bench(plan, console, args.dialect)

@@ -17,7 +17,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.usefixtures("swarm_host")]
 def bench(folder: Path, *arguments: str, status: int) -> dict[tuple[str, str], dict]:
     """Return the only run of each scenario and orchestrator."""
     command = [sys.executable, "-m", "pytest_swarm", "bench", *arguments]
-    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=900, check=False)
+    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=1200, check=False)
     assert done.returncode == status, done.stdout + done.stderr
     rows = json.loads((folder / "bench-report/bench.json").read_text())["rows"]
     assert len(list(folder.glob("bench-report/*/load1/locust.html"))) == len(rows)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_swarm.bench.scenarios import DEFAULT, MATRIX, SCENARIOS, Event, Scenario, obstacle
+from pytest_swarm.bench.scenarios import DEFAULT, DISTURBED, MATRIX, SCENARIOS, Event, Scenario, obstacle
 from tests.benchmarks.pairs import DIMENSIONS
 
 
@@ -14,7 +14,8 @@ def test_every_value_of_a_dimension_occurs(field: str) -> None:
 
 
 def test_names_and_descriptions_are_unique() -> None:
-    assert len({each.description for each in SCENARIOS.values()}) == len(DEFAULT) + len(MATRIX)
+    assert len({each.description for each in SCENARIOS.values()}) == len(SCENARIOS)
+    assert len(SCENARIOS) == len(DEFAULT.keys() - DISTURBED.keys()) + len(MATRIX) + len(DISTURBED)
 
 
 def test_a_description_names_what_differs_from_the_article() -> None:

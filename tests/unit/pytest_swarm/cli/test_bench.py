@@ -9,11 +9,13 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+from docker.errors import ImageNotFound
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.orchestration import DnsCounts, OrchestrationAudit
+from pytest_swarm.analysis.audits.policy import PolicyAudit, PolicyRule, PolicyViolation, ServicePolicy
 from pytest_swarm.analysis.findings import Code
-from pytest_swarm.bench.scenarios import DEFAULT, SCENARIOS
+from pytest_swarm.bench.scenarios import DEFAULT, DISTURBED, MATRIX
 from pytest_swarm.cli import bench
 from pytest_swarm.cli.main import main
 from pytest_swarm.cluster import engines
@@ -23,6 +25,13 @@ from tests.support.printed import unwrapped
 from tests.unit.pytest_swarm.rollouts import books, cluster_of, load_run
 
 DNS = DnsCounts(name="tasks.web", queries=800, changes=8, ttl_seconds=1, wrong=2, stale=5, incomplete=0, gaps=0)
+OWN = ("--image", "shop:1", "--image", "shop:2")
+
+
+def policy_of(*rules: str, fewest: int = 1, untested: tuple[PolicyRule, ...] = ()) -> PolicyAudit:
+    violations = tuple(PolicyViolation(rule=PolicyRule(rule), message="", time=0, events=()) for rule in rules)
+    counts = {"replacements": 2, "fewest_serving": fewest, "replicas": 2, "violation_count": len(rules)}
+    return PolicyAudit(services=(ServicePolicy(service="web", violations=violations, untested=untested, **counts),))
 
 
 class Machine:
@@ -33,6 +42,13 @@ class Machine:
         self.failovers = [0.5]
         self.actions = []
         self.has_ipvs = True
+        self.policies = []
+        self.images = {"shop:1": {}, "shop:2": {}, "shop:3": {}}
+
+    def get(self, name):
+        if name not in self.images:
+            raise ImageNotFound(name)
+        return SimpleNamespace(id=name, attrs={"Config": self.images[name]})
 
     @contextlib.contextmanager
     def boot(self, session, engine, *_):
@@ -45,17 +61,19 @@ class Machine:
 
     def measure(self, cluster, scenario, labels, configure):
         engine, config = cluster.engine, configure("load1")
-        name = config.scenario.removeprefix("bench::").partition("[")[0]
+        name = config.scenario.rpartition("::")[2].partition("[")[0]
         self.actions.append((name, engine.name, engine.publish_mode(), labels.get("swarm.drain")))
         event = self.events.get((name, engine.name), 0)
         if isinstance(event, BaseException):
             raise event
         lost, findings = (event, ()) if isinstance(event, int) else (0, [event])
         ledger, update = books(30, dict.fromkeys(range(12, 12 + lost), "reset"))
-        if scenario.event.kills_leader:
+        if scenario.measures("failover"):
             self.failovers.append(self.failovers.pop(0))
-        failovers = (self.failovers[0],) * scenario.event.kills_leader
+        failovers = (self.failovers[0],) * scenario.measures("failover")
         audits = Audits(orchestration=OrchestrationAudit(dns=(DNS,) * scenario.watches_dns, failover_seconds=failovers))
+        if self.policies:
+            audits = audits.merged(Audits(policy=self.policies.pop(0)))
         verdicts = tuple(config.budget.judge(ledger, audits.metrics()))
         (config.results / "locust.html").touch()
         run = load_run(ledger, [update], findings=findings)
@@ -66,9 +84,11 @@ class Machine:
 def machine(monkeypatch: pytest.MonkeyPatch) -> Machine:
     machine = Machine()
     info = {"KernelVersion": "6.12.54-linuxkit", "NCPU": 4}
-    monkeypatch.setattr(bench, "connect_host", lambda: SimpleNamespace(close=lambda: None, info=lambda: info))
-    for name in ("docker_host_warning", "usable_node_image", "ensure_service_images", "find_images"):
+    host = SimpleNamespace(close=lambda: None, info=lambda: info, images=machine)
+    monkeypatch.setattr(bench, "connect_host", lambda: host)
+    for name in ("docker_host_warning", "usable_node_image", "ensure_service_images"):
         monkeypatch.setattr(bench, name, lambda *_, **__: "")
+    monkeypatch.setattr(bench, "find_images", lambda *_: {})
     monkeypatch.setattr(bench, "session_cluster", machine.boot)
     monkeypatch.setattr(bench, "measure", machine.measure)
     return machine
@@ -94,8 +114,8 @@ def test_losses_are_reported_and_fail_nothing_without_a_budget(machine: Machine,
 
     out = run()
 
-    assert "article swarmd 0 of 30 0.95s 1.00s - - - article Docker 3 of 30 0.95s" in out
-    assert "dns Docker 0 of 30 0.95s 1.00s 2 of 800 5 - failover swarmd 0 of 30 0.95s 1.00s - - 0.50s" in out
+    assert "article swarmd 0 of 30 0.95s 1.00s - - article Docker 3 of 30 0.95s" in out
+    assert "dns Docker 2 of 800 5 - failover swarmd - - 0.50s" in out
     assert [(row["scenario"], row["engine"]) for row in saved()["rows"]] == [
         (name, engine) for name in DEFAULT for engine in ("orchestrator", "docker")
     ]
@@ -145,7 +165,7 @@ def test_a_scenario_that_fails_to_run_fails_the_command_but_not_the_others(
 
     out = run("--scenario", "article,scaling", "--save", "main", status=1)
 
-    assert "article swarmd FAILED - - - - - article Docker 0 of 30" in out
+    assert "article swarmd FAILED - - - - article Docker 0 of 30" in out
     assert "scaling swarmd 0 of 30" in out
     assert f"FAILED article on swarmd: {reason}" in out
     assert not Path(".swarm/main.json").exists()
@@ -177,14 +197,15 @@ def test_repeats_give_totals_and_medians(machine: Machine, run) -> None:
 
     out = run("--scenario", "failover", "--engine", "docker", "--repeat", "3")
 
-    assert "failover Docker 3 of 90 0.95s 1.00s - - 2.00s" in out
+    assert "failover Docker 3 of 90 0.95s 1.00s - -" in out
+    assert "failover Docker - - 2.00s" in out
 
 
 def test_a_limit_applies_to_the_scenarios_that_measure_it(run) -> None:
     run("--loss-budget", "lost=0,dns_wrong=2,failover=500ms")
     out = run("--engine", "docker", "--loss-budget", "dns_wrong=1,failover=0.4", status=1)
 
-    assert out.count("OVER BUDGET") == 2
+    assert out.count("OVER BUDGET") == 3
     assert "OVER BUDGET dns on Docker: dns_wrong: allowed 1, seen 2" in out
     assert "OVER BUDGET failover on Docker: failover: allowed 0.4 s, seen 0.5 s" in out
 
@@ -214,6 +235,14 @@ def test_no_drain_labels_the_service_and_says_so(machine: Machine, run) -> None:
         ("--loss-budget writes_lost=0", "no selected scenario measures writes_lost"),
         ("--no-drain --engine docker", "--no-drain applies only to swarmd"),
         ("--compare absent", "there is no .swarm/absent.json"),
+        ("--scenario scaling --loss-budget policy_violations=0", "no selected scenario measures policy_violations"),
+        ("--image shop:1", "pass --image OLD --image NEW"),
+        ("--port 80", "pass --image OLD --image NEW"),
+        ("--image shop:1 --image shop:9", "the local engine has no image 'shop:9'"),
+        ("--image shop:1 --image shop:1", "are the same image"),
+        ("--image shop:1 --image shop:2 --path orders", "--path"),
+        ("--image shop:1 --image shop:2 --scenario default,scaling", "scaling needs the sample service, for a slow"),
+        ("--image shop:1 --image shop:2 --scenario *.bad", "every selected scenario needs the sample service"),
     ],
 )
 def test_what_cannot_run_is_refused_before_a_cluster_boots(machine: Machine, run, arguments, message) -> None:
@@ -224,8 +253,72 @@ def test_what_cannot_run_is_refused_before_a_cluster_boots(machine: Machine, run
 def test_list_describes_every_scenario(machine: Machine, run) -> None:
     out = run("--list")
 
-    assert [name for name, each in SCENARIOS.items() if f"{name} {each.description}" not in out] == []
+    unmarked = out.replace(" * ", " ")
+    assert [name for name, each in {**DEFAULT, **MATRIX}.items() if f"{name} {each.description}" not in unmarked] == []
+    assert [part for name in DISTURBED for part in name.split(".") if part not in out] == []
+    assert "streaming * update" in out
     assert machine.actions == []
+
+
+@pytest.mark.parametrize(
+    ("policies", "cells"),
+    [
+        ([policy_of()], "kept 1"),
+        ([policy_of(untested=(PolicyRule.DELAY,)), policy_of()], "untested 1/2 1"),
+        ([policy_of("order", "order", fewest=0)], "order 0"),
+        ([policy_of("order"), policy_of(fewest=2), policy_of("order", fewest=0)], "order 2/3 0"),
+    ],
+)
+def test_the_table_has_the_policy_and_the_fewest_replicas(machine: Machine, run, policies, cells) -> None:
+    machine.policies = list(policies)
+
+    out = run("--scenario", "scaled-up.stop.good", "--engine", "docker", "--repeat", str(len(policies)))
+
+    assert f"0.95s 1.00s {cells} " in out
+    assert saved()["rows"][0]["runs"][0]["policy"] == policies[0].result
+
+
+def test_the_widest_rows_fit_the_terminal(machine: Machine, capfd) -> None:
+    machine.policies = [policy_of("parallelism", "completion")] * 2
+
+    main(["bench", "--scenario", "leader-isolated.start.good", "--engine", "docker", "--repeat", "2"])
+
+    table = [line for line in capfd.readouterr().out.splitlines() if line.startswith(("--", "leader-isolated"))]
+    assert 0 < max(map(len, table)) <= 100
+
+
+def test_only_an_update_that_cannot_succeed_may_never_end(machine: Machine, run) -> None:
+    for version in ("good", "bad"):
+        machine.events[f"scaled-up.stop.{version}", "docker"] = Code.STILL_UPDATING(service="web")
+
+    out = run("--scenario", "scaled-up.stop.*", "--engine", "docker", status=1)
+
+    assert "scaled-up.stop.good Docker FAILED" in out
+    assert "scaled-up.stop.bad Docker 0 of 30" in out
+
+
+@pytest.mark.parametrize(("test", "moment"), [("CMD", "while a replacement is starting"), ("NONE", "two batches")])
+def test_own_images_run_what_needs_no_sample_service(machine: Machine, run, test, moment) -> None:
+    machine.images["shop:2"] = {"Healthcheck": {"Test": [test]}}
+
+    out = run(*OWN, "--engine", "docker")
+
+    assert "shop:1 to shop:2, 4 nodes" in out
+    assert "Not run without the sample service, which provides a slow start: scaling." in out
+    assert [*saved()["not_run"]] == ["graceful", "scaling"]
+    assert len(saved()["rows"]) == len(DEFAULT) - 2
+    assert moment in saved()["rows"][-1]["description"]
+
+
+def test_a_baseline_applies_only_to_images_of_its_repository(run) -> None:
+    options = ["--engine", "docker", "--scenario", "article"]
+    compare = [*options, "--compare-fail", "lost:0", "--compare"]
+    run(*options, "--save", "sample")
+    run(*options, *OWN, "--save", "shop")
+
+    run(*compare, "shop", "--image", "shop:2", "--image", "shop:3")
+    assert "nothing was compared" in run(*compare, "sample", *OWN, status=1)
+    assert "nothing was compared" in run(*compare, "shop", status=1)
 
 
 def test_a_second_benchmark_in_the_same_folder_is_refused_at_once(machine: Machine, run, monkeypatch) -> None:
