@@ -1,4 +1,4 @@
-"""The leader is isolated under load. The cluster is healed afterwards, so other tests can share it."""
+"""The leader is isolated or killed under load. The cluster is healed afterwards, so other tests can share it."""
 
 from __future__ import annotations
 
@@ -26,3 +26,22 @@ def test_leader_failover(swarm: Cluster, load: Load, request: pytest.FixtureRequ
         swarm.failover_seconds(fault)
         assert swarm.leader is not leader
         web.scale(3)
+
+
+@pytest.mark.loss_budget(lost=0, policy_violations=0, min_replicas=1)
+def test_an_update_outlives_its_leader(swarm: Cluster, load: Load, request: pytest.FixtureRequest) -> None:
+    if swarm.engine.name == "docker":
+        request.applymarker(pytest.mark.xfail(reason="Docker's new leader may stop the last old replica too early"))
+    leader = swarm.leader
+    web = swarm.deploy(
+        "docker-swarm-test:1",
+        name="web",
+        command=COMMAND,
+        replicas=2,
+        healthcheck={"test": [COMMAND, "--check"], "retries": 30},
+        constraints=[f"node.hostname!={leader.name}"],
+    )
+    others = [node.name for node in swarm.nodes if node is not leader]
+
+    with load(web, requests=None, targets=others):
+        web.update(image="docker-swarm-test:2", env={"BOOT_SECONDS": "4"}, during=swarm.kill_leader, when="starting")
