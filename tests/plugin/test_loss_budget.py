@@ -16,8 +16,9 @@ FAKE_LOAD = """
     from pytest_swarm.analysis.ledger import balance
     from pytest_swarm.analysis.phases import split_into_phases
     from pytest_swarm.cluster.logs.log_archive import LogArchive
-    from pytest_swarm.measure import series
-    from pytest_swarm.checks.shutdown import after_loads as shutdown
+    # pytester unloads a run's modules, but leaves them as attributes of packages that were loaded before.
+    import pytest_swarm.checks.shutdown.after_loads as shutdown
+    import pytest_swarm.measure.series as series
     from pytest_swarm.measure.result import Observation
 
 
