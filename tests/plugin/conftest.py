@@ -8,7 +8,6 @@ from collections.abc import Callable
 from importlib import metadata
 
 # pytester unloads the modules of each inner run. Re-importing only some of these would mix incompatible copies.
-import docker  # noqa: F401
 import pytest
 
 # Inner runs patch these modules. If only the first run imported them, later ones would patch a stale copy.
@@ -35,6 +34,20 @@ def lean_inner_pytest(request: pytest.FixtureRequest, monkeypatch: pytest.Monkey
         request.getfixturevalue("pytester")  # clears the variable during its setup, so it must come first
         monkeypatch.setenv("PYTEST_ADDOPTS", " ".join(f"-p no:{plugin}" for plugin in NOT_NEEDED))
         monkeypatch.setattr(metadata, "distributions", lambda: WITH_PLUGINS)
+        _forget_unloaded_modules()
+
+
+def _forget_unloaded_modules() -> None:
+    """pytester unloads a run's modules, but leaves them as attributes of the packages that were loaded before.
+
+    `from package import module` would return such a module, and a patch of it would have no effect.
+    """
+    packages = [module for name, module in sys.modules.items() if name.partition(".")[0] == "pytest_swarm"]
+    for package in packages:
+        for name, value in list(vars(package).items()):
+            is_submodule = isinstance(value, ModuleType) and value.__name__ == f"{package.__name__}.{name}"
+            if is_submodule and value.__name__ not in sys.modules:
+                delattr(package, name)
 
 
 @pytest.fixture

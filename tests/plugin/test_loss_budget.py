@@ -16,7 +16,6 @@ FAKE_LOAD = """
     from pytest_swarm.analysis.ledger import balance
     from pytest_swarm.analysis.phases import split_into_phases
     from pytest_swarm.cluster.logs.log_archive import LogArchive
-    # pytester unloads a run's modules, but leaves them as attributes of packages that were loaded before.
     import pytest_swarm.checks.shutdown.after_loads as shutdown
     import pytest_swarm.measure.series as series
     from pytest_swarm.measure.result import Observation
