@@ -6,6 +6,7 @@ import json
 import sys
 from collections.abc import Callable
 from importlib import metadata
+from types import ModuleType
 
 # pytester unloads the modules of each inner run. Re-importing only some of these would mix incompatible copies.
 import pytest
