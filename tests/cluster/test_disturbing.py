@@ -47,7 +47,7 @@ def test_the_service_is_scaled_while_a_replacement_is_starting(deploy: Deploy) -
 def test_a_rollback_between_two_batches_supersedes_the_update(deploy: Deploy, load: Load) -> None:
     web = deploy(replicas=2, env=ENV, order="start-first", delay="5s")
 
-    with load(web, rate=10, requests=None) as run:
+    with load(web, rate=10) as run:
         update = web.update(image=NEXT_IMAGE, during=web.rollback, when="between-batches")
 
     assert update.is_superseded
@@ -68,7 +68,7 @@ def test_a_second_update_while_the_last_task_is_monitored(deploy: Deploy) -> Non
 def test_a_moment_that_never_comes_makes_the_run_unproven(deploy: Deploy, load: Load) -> None:
     web = deploy(replicas=1, env=ENV, order="start-first")
 
-    with pytest.raises(InvalidRun, match="between-batches"), load(web, rate=10, requests=None) as run:
+    with pytest.raises(InvalidRun, match="between-batches"), load(web, rate=10) as run:
         web.update(image=NEXT_IMAGE, during=lambda: pytest.fail("one replica has one batch"), when="between-batches")
 
     assert "moment-missed" in [finding.code for finding in run.result.findings]

@@ -61,15 +61,15 @@ def _env(spec) -> list[str]:
 
 @pytest.mark.loss_budget(lost=0, min_replicas=1)
 def test_more_replicas_outlast_a_new_leader(swarm: Cluster, deploy_on_worker, load: Load) -> None:
-    web = deploy_on_worker(replicas=4)
+    web = deploy_on_worker(replicas=3)
 
-    with load(web, rate=10, targets=[swarm.nodes[-1].name]) as run:
-        web.update(NEXT_IMAGE, env=starting_in(30), during=swarm.kill_leader, when="starting", timeout=400)
-    served_before = len(run.ledger.tasks)
+    with load(web, rate=10, targets=[swarm.nodes[-1].name]):
+        web.update(
+            NEXT_IMAGE, env=starting_in(30), during=lambda: swarm.kill_leader(limit="5m"), when="starting", timeout=280
+        )
 
     # Docker sends nothing to a task that it has counted as running too early, until an update replaces that.
     web.update(env=starting_in(0), force=True)
     with load(web, rate=20, duration=5, targets=[swarm.nodes[-1].name], expect_change=False) as after:
         pass
-    print(run.explain(), served_before, after.ledger.tasks)  # noqa: T201
-    assert len(after.ledger.tasks) == 4
+    assert len(after.ledger.tasks) == 3

@@ -15,6 +15,7 @@ from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.observers.watched_services import WatchedService
 from pytest_swarm.runtime import clock
+from pytest_swarm.runtime.nested import lookup
 
 
 class HistoryRecorder:
@@ -27,7 +28,7 @@ class HistoryRecorder:
         self._is_swarmd = swarm.engine.name != "docker"
         self._began = clock.now()
         self._revisions = [revision_of(watched.before, self._began, is_swarmd=self._is_swarmd)]
-        self._labels = {node["ID"]: node["Spec"].get("Labels") or {} for node in nodes}
+        self._labels = {node["ID"]: lookup(node, "Spec.Labels") or {} for node in nodes}
         self._node_names = {node["ID"]: _name_of(node) for node in nodes}
         self._relabelled: set[str] = set()  # the tasks whose node has got other labels since they began
         self._evicted: set[str] = set()
@@ -86,11 +87,11 @@ class HistoryRecorder:
         available = set()
         for node in self._swarm.api.nodes():
             self._node_names[node["ID"]] = _name_of(node)
-            labels = node["Spec"].get("Labels") or {}
+            labels = lookup(node, "Spec.Labels") or {}
             if labels != self._labels.get(node["ID"], labels):
                 self._relabelled.update(task["ID"] for task in tasks if task.get("NodeID") == node["ID"])
             self._labels[node["ID"]] = labels
-            if node["Status"]["State"] != "down" and node["Spec"].get("Availability") != "drain":
+            if node["Status"]["State"] != "down" and lookup(node, "Spec.Availability") != "drain":
                 available.add(node["ID"])
         stopped = {each.task for each in new if each.desired == "shutdown"}
         for task in tasks:

@@ -156,7 +156,7 @@ class Stage:
             stack_facts=defaultdict(StackFacts),
             services=(),
             node_ids=lambda: {"n1": "id1"},
-            api=SimpleNamespace(services=list, events=lambda **_: (event for event in self.node_events)),
+            api=SimpleNamespace(services=list, nodes=list, events=lambda **_: (event for event in self.node_events)),
         )
         service: Any = SimpleNamespace(
             id="service",
@@ -167,7 +167,7 @@ class Stage:
                 "UpdatedAt": "2020-01-01T00:00:00Z",
             },
             transitions=(),
-            observer=SimpleNamespace(follow=contextlib.nullcontext, listen=contextlib.nullcontext),
+            observer=SimpleNamespace(follow=contextlib.nullcontext, listen=contextlib.nullcontext, polled=0.0),
             deployment=Deployment("shop:1", "shop"),
         )
         mirror = SimpleNamespace(failure=None, fetch_all=lambda timeout: None, close=lambda: None)
@@ -220,7 +220,7 @@ def behind_a_proxy(stage: Stage) -> LoadRun:
     )
     proxy.inspect, proxy.tasks = stage.run.service.inspect, list
     proxy.transitions = ()
-    proxy.observer = SimpleNamespace(listen=contextlib.nullcontext)
+    proxy.observer = SimpleNamespace(listen=contextlib.nullcontext, polled=0.0)
     whole = stage.run
     target = ServiceTarget(whole.cluster, whole.service, "load2", proxy)
     return LoadRun(Measurement(target, whole.settings, MeasureConfig("test", stage.results, name="load2")))
