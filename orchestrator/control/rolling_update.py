@@ -24,6 +24,7 @@ from orchestrator.control.slots import (
     is_lost,
     is_replicated,
     is_serving,
+    missed_readiness_timeout,
     new_task,
     retry_at,
     slots_of,
@@ -144,7 +145,7 @@ def classify(state: ClusterState, update: Update, slot: Slot) -> Progress:
         # Only before there is a new task: a replacement that has begun continues even if the old task may stay.
         old = tuple(task for task in old if not is_current(state, update.service, task))
         is_up_to_date = not old and is_current(state, update.service, slot.latest)
-        if is_up_to_date and slot.latest.is_live and _is_starting(update, slot, slot.latest):
+        if is_up_to_date and _is_still_replacing(slot) and _is_starting(update, slot, slot.latest):
             return Progress(slot, Phase.STARTING, slot.latest, old)
         return Progress(slot, Phase.CURRENT if is_up_to_date else Phase.OUTDATED, None, old)
     if not old:
@@ -153,6 +154,14 @@ def classify(state: ClusterState, update: Update, slot: Slot) -> Progress:
         is_ready = new.status.state >= TaskState.READY
         return Progress(slot, Phase.PREPARED if is_ready else Phase.PREPARING, new, old)
     return Progress(slot, Phase.STARTED if is_serving(new) else Phase.STARTING, new, old)
+
+
+def _is_still_replacing(slot: Slot) -> bool:
+    """Whether an earlier update has begun to replace the slot's task, and its new task may still get ready."""
+    new = slot.latest
+    served = next((task for task in reversed(slot.tasks) if task.running_since), None)
+    is_other_version = served is not None and served.spec.container != new.spec.container
+    return is_other_version and new.is_live and not missed_readiness_timeout(new)
 
 
 def _is_starting(update: Update, slot: Slot, new: Task) -> bool:

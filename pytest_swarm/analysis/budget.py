@@ -202,7 +202,7 @@ class Budget:
     def allows(self, audited: Mapping[str, float], covered: Container[str]) -> bool:
         """Whether the metrics of some audits are within their limits, as `judge` will find them."""
         limits = self._limits_for(audited, covered)
-        return all(audited[key] <= limit for key, limit in limits.items() if key in audited)
+        return all(Verdict(key, limit, audited[key]).is_kept for key, limit in limits.items() if key in audited)
 
     def _limits_for(self, audited: Mapping[str, float], covered: Container[str]) -> dict[str, float]:
         """Return the budget's own limits, followed by the implied ones that these metrics exceed."""

@@ -43,7 +43,7 @@ class PolicyCheck(Check):
         causes = ended.causes
         policies: list[ServicePolicy] = []
         for name, recorder in self._recorders.items():
-            judged = check_history(recorder.history(), ended.operations)
+            judged = check_history(recorder.history(ended.ledger.phases[-1].finished), ended.operations)
             policy = judged.policy
             if name in on_path:
                 policy, causes = blame_violations(judged, name, causes)

@@ -11,7 +11,7 @@ from pytest_swarm.checks.policy.history import History
 from pytest_swarm.checks.policy.rollouts import Revisions, rollouts_of
 from pytest_swarm.checks.policy.rules import CERTAINLY, POSSIBLY, Breach, breaches_of, overlaps
 from pytest_swarm.checks.policy.serving import ServingCount, serving_counts
-from pytest_swarm.checks.policy.tasks import lives_by_slot
+from pytest_swarm.checks.policy.tasks import BLIND_SECONDS, lives_by_slot
 
 _MAX_VIOLATIONS = 20
 
@@ -27,13 +27,13 @@ def check_history(history: History, operations: Sequence[Operation]) -> JudgedHi
     rollouts, unknown = rollouts_of(history, slots)
     updates = [update for rollout in rollouts for update in rollout.updates]
     breaches = breaches_of(history, slots, rollouts, CERTAINLY)
-    doubtful = (
-        set(PolicyRule) - {PolicyRule.HEALTH}
-        if unknown
-        else {each.rule for each in breaches_of(history, slots, rollouts, POSSIBLY)}
-    )
+    doubtful = {breach.rule for breach in breaches_of(history, slots, rollouts, POSSIBLY)}
+    if unknown or (history.revisions[-1].is_in_progress and history.unobserved_seconds > BLIND_SECONDS):
+        doubtful = set(PolicyRule) - {PolicyRule.HEALTH}
     broken = {breach.rule for breach in breaches}
-    serving = serving_counts((task for tasks in slots for task in tasks), history.began)
+    withdrawals = {update.old.id: update.old.withdrawn for update in updates if update.old.withdrawn.has_come}
+    unseen = {task: when.earliest for task, when in withdrawals.items() if when.latest - when.earliest > BLIND_SECONDS}
+    serving = serving_counts((task for tasks in slots for task in tasks), _first_count(history), unseen)
     fewest = min(serving, key=lambda count: count.tasks)
     replicas = Revisions(history.revisions).at(fewest.since).replicas
     may_start_early = (each for each in updates if each.revision.allows_early_start)
@@ -50,6 +50,12 @@ def check_history(history: History, operations: Sequence[Operation]) -> JudgedHi
         ),
     )
     return JudgedHistory(policy, serving)
+
+
+def _first_count(history: History) -> float:
+    """Return when the load began, or the service's very first poll if that came later."""
+    first_poll = [each.time for each in history.transitions[:1] if not each.unseen_seconds]
+    return max([history.began, *first_poll])
 
 
 def _violation(breach: Breach, operations: Sequence[Operation]) -> PolicyViolation:

@@ -28,6 +28,11 @@ class Revision:
     """Changes whenever a client changes the service. That resumes a paused update."""
     surroundings: str = ""
     """The fingerprint of the ports and the placement, whose change replaces a task with one of the same version."""
+    spec: str = ""
+    previous_spec: str = ""
+    """The fingerprints of the specification and of the one before it, if the swarm has kept that."""
+    read: float = dataclasses.field(default=0.0, compare=False)
+    """When the response arrived. That is long after `time` if the managers did not respond at first."""
     allows_early_start: bool = False
     """Whether a stop-first update may start a task beside one that only drains, as `swarmd` does by default."""
 
@@ -39,6 +44,10 @@ class Revision:
     def is_in_progress(self) -> bool:
         return self.state in ("updating", "rollback_started")
 
+    def skips_one_after(self, earlier: Revision) -> bool:
+        """Whether the service had yet another specification between two polls of an update."""
+        return earlier.is_in_progress and self.spec != earlier.spec and self.previous_spec not in ("", earlier.spec)
+
 
 @dataclasses.dataclass(frozen=True)
 class History:
@@ -49,6 +58,8 @@ class History:
     transitions: Sequence[Transition]
     began: float
     ended: float
+    unobserved_seconds: float = 0.0
+    """How long the load went on after the last poll."""
     evicted: Collection[str] = ()
     """The tasks whose node was down, drained or relabelled when they were replaced."""
     unready: Mapping[str, float] = dataclasses.field(default_factory=dict)
@@ -57,7 +68,7 @@ class History:
     """By node id."""
 
 
-def revision_of(service: Mapping[str, Any], time: float, *, is_swarmd: bool) -> Revision:
+def revision_of(service: Mapping[str, Any], time: float, read: float, *, is_swarmd: bool) -> Revision:
     """Read a service's JSON."""
     spec = service["Spec"]
     status = service.get("UpdateStatus") or {}
@@ -65,11 +76,14 @@ def revision_of(service: Mapping[str, Any], time: float, *, is_swarmd: bool) -> 
     config = spec.get("RollbackConfig" if state.startswith("rollback") else "UpdateConfig")
     return Revision(
         time=time,
+        read=read,
         version=version_of_tasks(spec["TaskTemplate"]),
         policy=update_policy({"UpdateConfig": config}),
         replicas=lookup(spec, "Mode.Replicated.Replicas"),
         state=state,
         request=fingerprint([spec, status.get("StartedAt")]),
+        spec=fingerprint(spec),
+        previous_spec=fingerprint(service["PreviousSpec"]) if service.get("PreviousSpec") else "",
         surroundings=fingerprint([spec.get("EndpointSpec"), spec["TaskTemplate"].get("Placement")]),
         allows_early_start=is_swarmd and (spec.get("Labels") or {}).get("swarm.early-start") != "off",
     )

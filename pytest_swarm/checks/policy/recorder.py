@@ -10,11 +10,11 @@ from pytest_swarm.analysis.task_lifetimes import Transition
 from pytest_swarm.checks.policy.history import History, revision_of
 from pytest_swarm.cluster.inspection_errors import inspection_errors
 from pytest_swarm.cluster.services.conditions import ApiObject, is_live, is_running
-from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.observers.watched_services import WatchedService
 from pytest_swarm.runtime import clock
+from pytest_swarm.runtime.host.engine_client import engine_errors
 from pytest_swarm.runtime.nested import lookup
 
 
@@ -27,7 +27,7 @@ class HistoryRecorder:
         self._observer = watched.service.observer
         self._is_swarmd = swarm.engine.name != "docker"
         self._began = clock.now()
-        self._revisions = [revision_of(watched.before, self._began, is_swarmd=self._is_swarmd)]
+        self._revisions = [revision_of(watched.before, self._began, self._began, is_swarmd=self._is_swarmd)]
         self._labels = {node["ID"]: lookup(node, "Spec.Labels") or {} for node in nodes}
         self._node_names = {node["ID"]: _name_of(node) for node in nodes}
         self._relabelled: set[str] = set()  # the tasks whose node has got other labels since they began
@@ -43,22 +43,25 @@ class HistoryRecorder:
             self._note_health(tasks, {each.task for each in new if each.state == each.desired == "running"})
         if not (new or self._revisions[-1].is_in_progress):
             return
-        with contextlib.suppress(*api_errors()):  # the next poll tries again
+        with contextlib.suppress(*engine_errors()):  # the next poll tries again
             # The revision belongs to the poll that has shown its effect on the tasks.
             time = new[0].time if new else self._observer.polled
-            revision = revision_of(self._watched.service.inspect(), time, is_swarmd=self._is_swarmd)
+            service = self._watched.service.inspect()
+            revision = revision_of(service, time, clock.now(), is_swarmd=self._is_swarmd)
             if revision != self._revisions[-1]:
                 self._revisions.append(revision)
             self._note_evictions(tasks, new)
             self._seen = len(transitions)
 
-    def history(self) -> History:
+    def history(self, until: float) -> History:
+        """Return what has been recorded of a load that lasted until this time."""
         return History(
             service=self._watched.name,
             revisions=tuple(self._revisions),
             transitions=self._watched.service.transitions,
             began=self._began,
             ended=self._observer.polled,
+            unobserved_seconds=until - self._observer.polled,
             evicted=frozenset(self._evicted),
             unready=dict(self._unready),
             node_names=dict(self._node_names),
@@ -71,7 +74,7 @@ class HistoryRecorder:
             if not (is_waiting or task["ID"] in newly_running):
                 continue
             with contextlib.suppress(*inspection_errors()):  # its node is down, or it has exited
-                node = self._swarm.node_of(task)
+                node = self._swarm.node(self._node_names.get(task["NodeID"], ""))
                 container = task["Status"]["ContainerStatus"]["ContainerID"]
                 health = None if node.is_down else node.client.api.inspect_container(container)["State"].get("Health")
                 if health and health["Status"] == "starting":

@@ -74,7 +74,7 @@ class Revisions:
 
 
 def rollouts_of(history: History, slots: Sequence[Sequence[TaskLife]]) -> tuple[list[Rollout], int]:
-    """Return the rollouts, and the number of replacements for a version that no poll of the service has shown."""
+    """Return the rollouts, and the number of replacements whose policy no poll of the service has shown."""
     revisions = Revisions(history.revisions)
     rollouts = [Rollout(list(own)) for _, own in itertools.groupby(history.revisions, lambda each: each.version)]
     by_revision = {id(revision): rollout for rollout in rollouts for revision in rollout.revisions}
@@ -88,7 +88,7 @@ def rollouts_of(history: History, slots: Sequence[Sequence[TaskLife]]) -> tuple[
             is_updating = any(each.is_in_progress for each in candidates)
             if seen < history.began or (new.version == old.version and not is_updating):
                 continue
-            if revision is None:
+            if revision is None or candidates[0].skips_one_after(candidates[1]):
                 unknown += 1
             elif update := _slot_update(old, later, revision):
                 by_revision[id(revision)].updates.append(update)

@@ -22,7 +22,7 @@ from pytest_swarm.cluster.services.service_spec import UpdatePolicy
 from pytest_swarm.runtime.messages import counted
 
 _REACTION_SECONDS = 1.0
-"""How long the orchestrator may take to learn of a failure while it updates other slots."""
+"""How long the orchestrator may take to learn of a task's new state."""
 _SLOTS_SHOWN = 3
 _COMPLETED = ("completed", "rollback_completed")
 
@@ -60,10 +60,10 @@ def breaches_of(
 ) -> list[Breach]:
     """Return what breaks the rules, in the order of time."""
     changing = [(rollout, rollout.policy) for rollout in rollouts if rollout.updates]
-    found = list(_parallelism(changing, order))
+    found = list(_parallelism(rollouts, order))
     for rollout, policy in changing:
         found += _failure_action(history, len(slots), rollout, policy, order)
-        found += _delay(rollout, policy, order)
+        found += _delay(rollout, order)
         found += _order(history, rollout, policy, order)
         found += _once(history, rollout)
     found += _completion(history, slots, rollouts, order)
@@ -74,32 +74,35 @@ def breaches_of(
     return sorted(distinct.values(), key=lambda breach: breach.time)
 
 
-def _parallelism(rollouts: Sequence[tuple[Rollout, UpdatePolicy]], order: Order) -> Iterator[Breach]:
+def _parallelism(rollouts: Sequence[Rollout], order: Order) -> Iterator[Breach]:
     """Find the slots whose replacement began while `Parallelism` others were in progress, even of an earlier update.
 
     The API: "Maximum number of tasks to be updated in one iteration (0 means unlimited parallelism)."
     """
-    limits = {update: policy.parallelism for rollout, policy in rollouts for update in rollout.updates}
+    limits = {update: update.revision.policy.parallelism for rollout in rollouts for update in rollout.updates}
     for update, others, count in _crowded(limits, order, 0.0):
         message = f"{_setting(update, 'parallelism')} is {limits[update]}, but {count + 1} slots were replaced at once"
         events = [*map(_began, others), _began(update), *map(_ended, others)]
         yield _breach(PolicyRule.PARALLELISM, message, update, events, others[0])
 
 
-def _delay(rollout: Rollout, policy: UpdatePolicy, order: Order) -> Iterator[Breach]:
+def _delay(rollout: Rollout, order: Order) -> Iterator[Breach]:
     """Find the slots whose replacement began within `Delay` of an earlier one.
 
     The tutorial: "If the update to a task returns RUNNING, wait for the specified delay period then start the next
     task." With a parallelism of n, Docker has n workers, each of which waits on its own.
     """
-    if not policy.delay_seconds:
-        return
-    limits = dict.fromkeys(rollout.updates, policy.parallelism)
-    for update, others, _ in _crowded(limits, order, policy.delay_seconds):
-        waited = max(update.began.latest - others[0].ended.latest, 0.0)
-        setting = f"{_setting(update, 'delay')} is {policy.delay_seconds:g} s"
-        message = f"{setting}, but the next slot began after {waited:.1f} s"
-        yield _breach(PolicyRule.DELAY, message, update, [*map(_ended, others), _began(update)], others[0])
+    # A client that changes the policy, as `hold` does, ends the wait.
+    by_policy: dict[UpdatePolicy, dict[SlotUpdate, int]] = defaultdict(dict)
+    for update in rollout.updates:
+        if update.revision.policy.delay_seconds:
+            by_policy[update.revision.policy][update] = update.revision.policy.parallelism
+    for policy, limits in by_policy.items():
+        for update, others, _ in _crowded(limits, order, policy.delay_seconds):
+            waited = max(update.began.latest - others[0].ended.latest, 0.0)
+            setting = f"{_setting(update, 'delay')} is {policy.delay_seconds:g} s"
+            message = f"{setting}, but the next slot began after {waited:.1f} s"
+            yield _breach(PolicyRule.DELAY, message, update, [*map(_ended, others), _began(update)], others[0])
 
 
 def _crowded(
@@ -135,8 +138,10 @@ def _order(history: History, rollout: Rollout, policy: UpdatePolicy, order: Orde
             # A later update or a rollback may have another order.
             is_still_asked = revisions.at(old.withdrawn.latest).policy.order == policy.order
             replaced = first_of(*(task.running for task in update.later))
+            # A task that has only just begun to run may have been withdrawn while it was still starting.
+            was_serving = old.running.latest + _REACTION_SECONDS < old.withdrawn.latest
             was_lost = old.was_lost_by(old.withdrawn.latest)
-            if is_still_asked and not was_lost and order.is_before(old.withdrawn, replaced):
+            if is_still_asked and was_serving and not was_lost and order.is_before(old.withdrawn, replaced):
                 message = f"{setting}, but the old task was stopped before the new one ran"
                 events = [_stopped(old), _ended(update)]
                 time = old.withdrawn.latest
@@ -161,17 +166,19 @@ def overlaps(update: SlotUpdate, order: Order) -> bool:
 
 
 def _once(history: History, rollout: Rollout) -> Iterator[Breach]:
-    """Find the tasks that were replaced with their own version.
+    """Find the slots that one update or rollback replaced twice.
 
-    The tutorial lists the steps of a slot once, and an update without a change replaces no task.
+    The tutorial lists the steps of a slot once.
     """
-    if len({revision.surroundings for revision in history.revisions}) > 1:
+    has_moved = len({revision.surroundings for revision in history.revisions}) > 1
+    if has_moved or history.revisions[0].is_in_progress:  # the load may have missed that change
         return
     for update in rollout.updates:
-        if update.old.version == update.new.version:
-            message = f"the task of {update.slot} was replaced although it had the wanted version"
-            events = [_event(update.old.running, update.old, "the task", "ran that version"), _began(update)]
-            since = max(update.old.created.latest, rollout.revisions[0].time)
+        old = update.old
+        if old.version == update.new.version and old.created.latest >= rollout.revisions[0].time:
+            message = f"the task of {update.slot} was replaced twice"
+            events = [_event(old.running, old, "the first new task", "ran"), _began(update)]
+            since = old.created.latest
             yield Breach(PolicyRule.ONCE, message, update.began.latest, events, since, (update, "once"))
 
 
@@ -243,7 +250,7 @@ def _completion(
         if revision.state not in _COMPLETED or is_same_report:
             continue
         # The service is read just after the tasks.
-        now = Moment(revision.time, revision.time + _REACTION_SECONDS)
+        now = Moment(revision.time, max(revision.time, revision.read) + _REACTION_SECONDS)
         unfinished = [
             each for each in updates if each.began.latest <= revision.time and order.is_before(now, each.ended)
         ]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from pytest_swarm.checks.policy.tasks import TaskLife
@@ -15,17 +15,18 @@ class ServingCount(NamedTuple):
     tasks: int
 
 
-def serving_counts(tasks: Iterable[TaskLife], began: float) -> list[ServingCount]:
+def serving_counts(tasks: Iterable[TaskLife], began: float, left: Mapping[str, float]) -> list[ServingCount]:
     """Return the number of serving tasks at `began`, and each later change of it.
 
     A task serves from when it runs until it is told to stop, exits, or its node is killed. Changes that one poll has
-    shown together count as simultaneous.
+    shown together count as simultaneous. `left` has the earliest time for a task that was withdrawn without a poll.
     """
     changes = Counter({began: 0})
     for task in tasks:
         if task.has_served:
             changes[max(task.running.latest, began)] += 1
-            changes[max(min(task.left.latest, task.killed), began)] -= 1
+            until = min(left.get(task.id, task.left.latest), task.killed)
+            changes[max(until, task.running.latest, began)] -= 1
     counts: list[ServingCount] = []
     serving = 0
     for time in sorted(changes):

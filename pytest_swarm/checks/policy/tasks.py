@@ -102,8 +102,8 @@ def _life_of(
     run = next((each for each in transitions if each.state == "running"), None)
     withdrawal = next((each for each in transitions if each.desired not in _WANTED), None)
     end = next((each for each in transitions if each.state in _ENDED), None)
-    created = _reported(transitions[0], transitions[0].created)
-    ended = _reported(end, end.reported) if end else never
+    created = _dated(transitions[0], transitions[0].created)
+    ended = _reported(end) if end else never
     was_told_first = withdrawal is not None and end is not None and withdrawal.time < end.time
     # A node that was dead when it got the task, or died later, may never report the task's end.
     of_node = [
@@ -113,7 +113,7 @@ def _life_of(
     withdrawn = _polled(withdrawal) if withdrawal else never
     was_drained = any(not each.killed and each.started <= withdrawn.latest for each in of_node)
     was_scaled_away = withdrawal is not None and withdrawal.desired == "remove"
-    running = _reported(run, run.reported) if run else never
+    running = _reported(run) if run else never
     reported_early = never
     if (healthy := history.unready.get(last.task)) is not None:
         reported_early = running
@@ -136,7 +136,7 @@ def _life_of(
 
 def _start(transition: Transition, created: Moment) -> Moment:
     """Return when a container started. The timestamp of a task that already runs is only the latest time for that."""
-    seen = _reported(transition, transition.reported)
+    seen = _dated(transition, transition.reported)
     if transition.state == "starting":
         return seen
     return Moment(max(created.earliest, min(seen.earliest, _polled(transition).earliest)), seen.latest)
@@ -146,16 +146,15 @@ def _polled(transition: Transition) -> Moment:
     return Moment(transition.time - transition.unseen_seconds, transition.time)
 
 
-def _reported(transition: Transition, timestamp: float | None) -> Moment:
-    """Return the time of a change that has a timestamp.
-
-    The clocks of other machines may be wrong, so the timestamp only widens the interval between two regular polls. It
-    does so if a node's report has waited for a leader.
-    """
+def _dated(transition: Transition, timestamp: float | None) -> Moment:
+    """Return the time of a change. Another machine's clock may be wrong, so a timestamp counts only without polls."""
     polled = _polled(transition)
-    if timestamp is None:
+    if timestamp is None or transition.unseen_seconds <= BLIND_SECONDS:
         return polled
-    timestamp = min(timestamp, polled.latest)
-    if transition.unseen_seconds > BLIND_SECONDS:
-        return Moment(timestamp, timestamp)
-    return Moment(min(timestamp, polled.earliest), polled.latest)
+    return Moment(timestamp, timestamp) if polled.earliest <= timestamp <= polled.latest else polled
+
+
+def _reported(transition: Transition) -> Moment:
+    """Return when a task reached its state. That is before the previous poll if its report has waited for a leader."""
+    dated = _dated(transition, transition.reported)
+    return Moment(min(dated.earliest, transition.reported or math.inf), dated.latest)

@@ -49,7 +49,7 @@ def history(*tasks, revisions=(), replicas=2, ended=100.0, evicted=(), **policy)
     """The update from a to b begins at 10 s. `revisions` follow that."""
     first = [revision(0.0, "a", "", "", replicas, **policy), revision(10.0, "b", replicas=replicas, **policy)]
     transitions = sorted((transition for own in tasks for transition in own), key=lambda transition: transition.time)
-    return History("web", [*first, *revisions], transitions, 0.0, ended, evicted)
+    return History("web", [*first, *revisions], transitions, 0.0, ended, evicted=evicted)
 
 
 def in_batches(replicas, parallelism):

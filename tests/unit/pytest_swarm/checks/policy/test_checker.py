@@ -228,6 +228,7 @@ def test_what_the_times_do_not_decide_is_untested():
     policy = judged(history(*tasks, order="start-first"))
 
     assert (policy.violations, policy.untested) == ((), ("order",))
+    assert policy.fewest_serving == 0
 
 
 def test_a_version_that_no_poll_of_the_service_has_shown_is_untested():
@@ -250,3 +251,33 @@ def test_a_task_that_counts_as_running_too_early_neither_runs_nor_serves():
 
     assert {violation.rule for violation in policy.violations} == {"order", "health"}
     assert (judged(observed).fewest_serving, policy.fewest_serving) == (1, 0)
+
+
+def test_a_new_policy_ends_the_delay_as_after_a_hold():
+    resumed = revision(23.0, "b", request="resumed", delay_seconds=10.0)
+
+    assert rules(history(*FIRST, *second(23.0), revisions=[resumed], delay_seconds=600.0)) == []
+
+
+def test_a_completion_counts_from_when_it_was_read():
+    late = dataclasses.replace(revision(14.0, "b", "completed", replicas=1), read=30.0)
+
+    assert judged(history(*FIRST, revisions=[late], replicas=1)).violations == ()
+
+
+def test_an_update_whose_polls_ended_early_is_untested():
+    observed = history(old("a1", 10.0), new("b1", 10.0, 11.0), ended=12.0)
+
+    assert judged(observed).untested == ()
+    assert "parallelism" in judged(dataclasses.replace(observed, unobserved_seconds=20.0)).untested
+
+
+@pytest.mark.parametrize("offset", [-30.0, 30.0])
+def test_wrong_clocks_change_nothing_while_the_polls_succeed(offset):
+    observed = in_batches(3, 1)
+    shifted = [
+        dataclasses.replace(each, created=each.created + offset, reported=each.reported + offset)
+        for each in observed.transitions
+    ]
+
+    assert judged(dataclasses.replace(observed, transitions=shifted)) == judged(observed)
