@@ -24,8 +24,10 @@ EXAMPLES = {
     "docs/guide/test-a-release.md": ("test_release_and_rollback_lose_nothing",),
     "docs/guide/what-a-pass-means.md": ("test_an_export_survives_a_stop",),
     "docs/reference/shutdown.md": ("test_the_new_version_shuts_down_gracefully",),
+    "docs/reference/update-policy.md": ("test_the_policy_survives_a_scaling",),
     "docs/reference/services.md": (
         "test_a_new_setting_loses_nothing",
+        "test_a_rollback_between_two_batches",
         "test_names_during_an_update",
         "test_a_worker_dies",
         "test_failover",
