@@ -82,7 +82,7 @@ class PolicyWatch:
     def policies(self) -> list[ServicePolicy]:
         operations = [*self._operations, *(self._kill(node, since, math.inf) for node, since in self._dead.items())]
         histories = [service.recorder.history(self._cluster.clock.now) for service in self.services.values()]
-        return [check_history(history, operations).policy for history in histories]
+        return [check_history(history, operations) for history in histories]
 
     def record_drain(self, node, spec) -> None:
         """A test knows its drains, even one that ends between two polls."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Mapping
-from typing import Annotated
+from typing import Annotated, NamedTuple
 
 from msgspec import Meta, Struct
 
@@ -43,6 +43,13 @@ class PolicyViolation(Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     lost: Annotated[int, Meta(description="The requests that were lost in the outage that it caused.")] = 0
 
 
+class ServingCount(NamedTuple):
+    """The number of serving tasks from a time on, in seconds since the epoch."""
+
+    since: float
+    tasks: int
+
+
 class ServicePolicy(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The updates and rollbacks of one service during a load."""
 
@@ -58,6 +65,11 @@ class ServicePolicy(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     early_starts: Annotated[
         int, Meta(description="The new tasks that swarmd started beside a draining one, as its default allows.")
     ] = 0
+    full_name: Annotated[str, Meta(description="Its name in the swarm.")] = ""
+    serving: Annotated[tuple[ServingCount, ...], Meta(description="Each change of the number of serving tasks.")] = ()
+    minimum: Annotated[
+        int | None, Meta(description="How many tasks the policy keeps serving if none fails; null without an update.")
+    ] = None
 
 
 class PolicyAudit(Audit, frozen=True, kw_only=True):

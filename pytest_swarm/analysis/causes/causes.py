@@ -83,6 +83,11 @@ class LossCause:
     preexisting: str = ""
     """The evidence that the old version has this fault too; empty if there is none."""
 
+    def with_losses(self, losses: Sequence[Entry]) -> LossCause:
+        """Return this cause for other lost requests, with their count and a few of their ids."""
+        examples = tuple(entry.record.request_id for entry in losses[:_EXAMPLES])
+        return dataclasses.replace(self, count=len(losses), requests=examples, losses=losses)
+
     @property
     def code(self) -> str:
         """A stable identifier of the cause, such as `only-replica-stopped`."""

@@ -16,7 +16,6 @@ from pytest_swarm.analysis.task_lifetimes import TaskLifetime
 from pytest_swarm.checks.downtime.restarts import ServiceRestart
 
 _MIN_WAIT_SECONDS = 2.0  # a shorter wait is the delay of the observations
-_EXAMPLES = 3
 
 
 class CheckedStart(NamedTuple):
@@ -99,5 +98,4 @@ def _remaining(causes: Sequence[LossCause], requests: Collection[str], names: Co
         losses = [entry for entry in finding.losses if entry.record.request_id not in requests]
         hidden = tuple(each for each in finding.hidden if not (each.cause in DOWN_CAUSES and each.full_name in names))
         if losses:
-            examples = tuple(entry.record.request_id for entry in losses[:_EXAMPLES])
-            yield dataclasses.replace(finding, count=len(losses), requests=examples, losses=losses, hidden=hidden)
+            yield dataclasses.replace(finding.with_losses(losses), hidden=hidden)

@@ -43,10 +43,9 @@ class PolicyCheck(Check):
         causes = ended.causes
         policies: list[ServicePolicy] = []
         for name, recorder in self._recorders.items():
-            judged = check_history(recorder.history(ended.ledger.phases[-1].finished), ended.operations)
-            policy = judged.policy
+            policy = check_history(recorder.history(ended.ledger.phases[-1].finished), ended.operations)
             if name in on_path:
-                policy, causes = blame_violations(judged, name, causes)
+                policy, causes = blame_violations(policy, causes)
             if not policies or policy.replacements or policy.violations:
                 policies.append(policy)
         audit = PolicyAudit(services=tuple(policies))

@@ -3,25 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import NamedTuple
 
 from pytest_swarm.analysis.audits.policy import PolicyRule, PolicyViolation, ServicePolicy
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.checks.policy.history import History
-from pytest_swarm.checks.policy.rollouts import Revisions, rollouts_of
+from pytest_swarm.checks.policy.rollouts import Revisions, SlotUpdate, rollouts_of
 from pytest_swarm.checks.policy.rules import CERTAINLY, POSSIBLY, Breach, breaches_of, overlaps
-from pytest_swarm.checks.policy.serving import ServingCount, serving_counts
+from pytest_swarm.checks.policy.serving import serving_counts
 from pytest_swarm.checks.policy.tasks import BLIND_SECONDS, lives_by_slot
 
 _MAX_VIOLATIONS = 20
 
 
-class JudgedHistory(NamedTuple):
-    policy: ServicePolicy
-    serving: Sequence[ServingCount]
-
-
-def check_history(history: History, operations: Sequence[Operation]) -> JudgedHistory:
+def check_history(history: History, operations: Sequence[Operation]) -> ServicePolicy:
     """Return the violations, the rules that the history cannot decide, and the serving tasks."""
     slots = lives_by_slot(history, operations)
     rollouts, unknown = rollouts_of(history, slots)
@@ -37,7 +31,7 @@ def check_history(history: History, operations: Sequence[Operation]) -> JudgedHi
     fewest = min(serving, key=lambda count: count.tasks)
     replicas = Revisions(history.revisions).at(fewest.since).replicas
     may_start_early = (each for each in updates if each.revision.allows_early_start)
-    policy = ServicePolicy(
+    return ServicePolicy(
         service=history.service,
         replacements=len(updates) + unknown,
         fewest_serving=fewest.tasks,
@@ -48,8 +42,20 @@ def check_history(history: History, operations: Sequence[Operation]) -> JudgedHi
         early_starts=sum(
             each.revision.policy.order == "stop-first" and overlaps(each, CERTAINLY) for each in may_start_early
         ),
+        full_name=history.full_name,
+        serving=tuple(serving),
+        minimum=_minimum(history, updates, serving[0].tasks),
     )
-    return JudgedHistory(policy, serving)
+
+
+def _minimum(history: History, updates: Sequence[SlotUpdate], at_first: int) -> int | None:
+    """Return the fewest replicas that the service had or wanted, less those that its policy may stop at once."""
+    if not updates:
+        return None
+    replicas = min([at_first, *(each.replicas for each in history.revisions if each.replicas is not None)])
+    policies = {update.revision.policy for update in updates}
+    stopped = [policy.parallelism or replicas for policy in policies if policy.order == "stop-first"]
+    return max(replicas - max(stopped, default=0), 0)
 
 
 def _first_count(history: History) -> float:

@@ -66,6 +66,8 @@ class History:
     """The tasks that were reported as running before they were healthy, each with when it was, or infinity."""
     node_names: Mapping[str, str] = dataclasses.field(default_factory=dict)
     """By node id."""
+    full_name: str = ""
+    """The service's name in the swarm."""
 
 
 def revision_of(service: Mapping[str, Any], time: float, read: float, *, is_swarmd: bool) -> Revision:

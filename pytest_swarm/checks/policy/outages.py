@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Iterator, Sequence
 
 from msgspec import structs
@@ -13,23 +12,19 @@ from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.causes.traffic import sent_at
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS
-from pytest_swarm.checks.policy.checker import JudgedHistory
 from pytest_swarm.checks.policy.serving import outages_in
 from pytest_swarm.checks.policy.tasks import BLIND_SECONDS
 
 _STOPPING_RULES = (PolicyRule.PARALLELISM, PolicyRule.ORDER, PolicyRule.FAILURE_ACTION, PolicyRule.DELAY)
 _LOST_ANYWAY = VERSION_SKEW_CAUSES | STOP_CAUSES | START_CAUSES | {Cause.FAILS_ANYWAY, Cause.POLICY_BROKEN}
 """The causes that would have lost their requests in a correct update too."""
-_EXAMPLES = 3
 
 
-def blame_violations(
-    judged: JudgedHistory, full_name: str, causes: Sequence[LossCause]
-) -> tuple[ServicePolicy, tuple[LossCause, ...]]:
+def blame_violations(policy: ServicePolicy, causes: Sequence[LossCause]) -> tuple[ServicePolicy, tuple[LossCause, ...]]:
     """Return the policy with the losses of each violation, and the causes with those losses in a cause of their own."""
-    violations = list(judged.policy.violations)
+    violations = list(policy.violations)
     losses: list[Entry] = []
-    for since, until in outages_in(judged.serving):
+    for since, until in outages_in(policy.serving):
         beginning = [number for number, violation in enumerate(violations) if _begins(violation, since)]
         if not beginning:
             continue
@@ -43,11 +38,11 @@ def blame_violations(
         violations[beginning[0]] = structs.replace(violations[beginning[0]], lost=len(lost))
         causes = list(_without(causes, lost))
         losses += lost
-    policy = structs.replace(judged.policy, violations=tuple(violations))
+    policy = structs.replace(policy, violations=tuple(violations))
     if not losses:
         return policy, tuple(causes)
-    broken = LossCause(Cause.POLICY_BROKEN, 0, (), str(Cause.POLICY_BROKEN.advice), full_name=full_name)
-    return policy, (_with_losses(broken, losses), *causes)
+    broken = LossCause(Cause.POLICY_BROKEN, 0, (), str(Cause.POLICY_BROKEN.advice), full_name=policy.full_name)
+    return policy, (broken.with_losses(losses), *causes)
 
 
 def _begins(violation: PolicyViolation, outage: float) -> bool:
@@ -62,9 +57,4 @@ def _without(causes: Sequence[LossCause], lost: Sequence[Entry]) -> Iterator[Los
         if len(rest) == len(cause.losses):
             yield cause
         elif rest:
-            yield _with_losses(cause, rest)
-
-
-def _with_losses(cause: LossCause, losses: Sequence[Entry]) -> LossCause:
-    examples = tuple(entry.record.request_id for entry in losses[:_EXAMPLES])
-    return dataclasses.replace(cause, count=len(losses), requests=examples, losses=losses)
+            yield cause.with_losses(rest)

@@ -81,7 +81,7 @@ def _is_limited(run: Measured) -> bool:
 
 
 def _is_of(service: ServicePolicy, draft: Draft) -> bool:
-    is_named = draft.service == service.service or draft.service.endswith(f"_{service.service}")
+    is_named = draft.service in (service.service, service.full_name)
     return draft.code == Cause.POLICY_BROKEN.code and is_named and bool(service.violations)
 
 
@@ -125,7 +125,7 @@ def _others(violations: Sequence[PolicyViolation], count: int, run: Measured) ->
 
 
 def _title(service: ServicePolicy, violation: PolicyViolation, run: Measured) -> str:
-    engine = "Docker" if _is_docker(run) else "the orchestrator"
+    engine = "Docker" if _is_docker(run) else "swarmd"
     return f"{engine} broke the update policy of {service.service}: {violation.message}"
 
 

@@ -65,6 +65,7 @@ class HistoryRecorder:
             evicted=frozenset(self._evicted),
             unready=dict(self._unready),
             node_names=dict(self._node_names),
+            full_name=self._watched.service.name,
         )
 
     def _note_health(self, tasks: Sequence[ApiObject], newly_running: Collection[str]) -> None:

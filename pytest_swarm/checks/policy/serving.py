@@ -5,20 +5,15 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import NamedTuple
 
+from pytest_swarm.analysis.audits.policy import ServingCount
 from pytest_swarm.checks.policy.tasks import TaskLife
-
-
-class ServingCount(NamedTuple):
-    since: float
-    tasks: int
 
 
 def serving_counts(tasks: Iterable[TaskLife], began: float, left: Mapping[str, float]) -> list[ServingCount]:
     """Return the number of serving tasks at `began`, and each later change of it.
 
-    A task serves from when it runs until it is told to stop, exits, or its node is killed. Changes that one poll has
+    A task serves from when it runs until it is withdrawn, exits, or its node is killed. Changes that one poll has
     shown together count as simultaneous. `left` has the earliest time for a task that was withdrawn without a poll.
     """
     changes = Counter({began: 0})

@@ -27,7 +27,7 @@ def second(began, **keywords):
 
 
 def judged(observed, *operations):
-    return check_history(observed, operations).policy
+    return check_history(observed, operations)
 
 
 def rules(observed, *operations):

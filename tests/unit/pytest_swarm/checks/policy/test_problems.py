@@ -39,7 +39,7 @@ def result(observed, *operations, budget="lost=0", lost=(), cause=Cause.ALL_REPL
     causes = (
         [LossCause(cause, len(lost), (), "Use start-first.", losses=ledger.losses, full_name="web")] if lost else []
     )
-    policy, causes = blame_violations(check_history(observed, operations), "web", causes)
+    policy, causes = blame_violations(check_history(dataclasses.replace(observed, full_name="web"), operations), causes)
     service = ServiceInfo("docker", "web:1", 2, POLICY)
     audits = Audits(policy=PolicyAudit(services=(policy,)))
     observation = Observation(LoadSettings(), ledger, operations, None, causes=causes, service=service, audits=audits)
