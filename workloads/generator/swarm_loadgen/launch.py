@@ -44,7 +44,7 @@ def main() -> None:
         _preload()
     from locust import main as locust
 
-    from swarm_loadgen import dead_node, patches
+    from swarm_loadgen import dead_node, html_report, patches
 
     gc.freeze()
     gc.set_threshold(_OBJECTS_PER_COLLECTION)
@@ -61,6 +61,7 @@ def main() -> None:
     patches.require_names(has_user_file=bool(locustfiles.USER_FILE))
     # By default, Locust's charts have a point every 5 s, and may begin after the change. This is a documented setting.
     patches.HISTORY_INTERVAL.replace(lambda _: _HISTORY_SECONDS)
+    html_report.correct_report(config)
     dead_node.watch(config.targets_file)
     if isinstance(config.workload, UserLocustfile) and config.workload.ports.is_isolated:
         _open_local_ports(config.workload, config.targets_file)

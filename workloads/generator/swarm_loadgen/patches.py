@@ -74,7 +74,7 @@ LOG_REQUEST = Patch("stats.RequestStats", "log_request", "remove credentials and
 LOG_ERROR = Patch("stats.RequestStats", "log_error", "mask failures, and leave out accepted statuses")
 LOG_EXCEPTION = Patch("runners.Runner", "log_exception", "mask exceptions")
 SEND_MESSAGE = Patch("rpc.zmqrpc.Client", "send", "mask an exception on the worker, which knows the request")
-RENDER_REPORT = Patch("html", "render_template_from", "remove the host's password from the HTML report")
+RENDER_REPORT = _for_any_load("html", "render_template_from", "correct the HTML report, and mask its host")
 
 # Sweeps.
 FIRE_EVENT = Patch("event.EventHook", "fire", "keep a sweep's requests from the listeners")
