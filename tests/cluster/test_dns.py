@@ -26,7 +26,7 @@ def test_dns_during_an_update(swarm: Cluster, load: Load, request: pytest.Fixtur
 
 
 @pytest.mark.parametrize("order", ["stop-first", "start-first"])
-def test_no_response_is_stale_during_a_rolling_update_of_ten_tasks(swarm: Cluster, order: str) -> None:
+def test_dns_of_ten_tasks(swarm: Cluster, order: str) -> None:
     webnet = swarm.create_network("webnet")
     web = swarm.deploy(
         "docker-swarm-test:1",
@@ -43,7 +43,6 @@ def test_no_response_is_stale_during_a_rolling_update_of_ten_tasks(swarm: Cluste
         web.update(image="docker-swarm-test:2")
 
     ledger = watch.ledger
-    print(ledger.explain())  # noqa: T201
     assert ledger.changes >= len(swarm.nodes) * 2, "the watchers must have seen the tasks change"
     assert ledger.stale_seconds == 0, ledger.explain()
     assert ledger.wrong_answers == 0, ledger.explain()
@@ -51,7 +50,7 @@ def test_no_response_is_stale_during_a_rolling_update_of_ten_tasks(swarm: Cluste
     assert ledger.gaps == 0, ledger.explain()
 
 
-def test_responses_are_correct_while_a_service_scales_down(swarm: Cluster) -> None:
+def test_dns_while_scaling_down(swarm: Cluster) -> None:
     """The watch can verify them although the containers are removed before it ends."""
     webnet = swarm.create_network("webnet")
     web = swarm.deploy(
@@ -73,7 +72,7 @@ def test_responses_are_correct_while_a_service_scales_down(swarm: Cluster) -> No
     assert ledger.shortest_warning is not None, "the watch must have seen the containers end"
 
 
-def test_without_withdrawal_the_watch_sees_stale_responses(swarm: Cluster) -> None:
+def test_dns_is_stale_without_withdrawal(swarm: Cluster) -> None:
     """Negative control for the other tests: with withdrawal disabled, the same watch finds stale responses."""
     labels = {"swarm.withdraw": "off", "swarm.drain": "off"}
     webnet = swarm.create_network("webnet")
@@ -87,7 +86,7 @@ def test_without_withdrawal_the_watch_sees_stale_responses(swarm: Cluster) -> No
     assert watch.ledger.stale_seconds > 0, watch.ledger.explain()
 
 
-def test_a_service_name_resolves_to_its_virtual_ip_throughout(swarm: Cluster) -> None:
+def test_dns_keeps_the_virtual_ip(swarm: Cluster) -> None:
     webnet = swarm.create_network("webnet")
     web = swarm.deploy(
         "docker-swarm-test:1",

@@ -13,7 +13,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.loss_budget(lost=0, duplicates=0,
 COMMAND = "/docker-swarm-test"
 
 
-def test_update_under_an_open_loop_load_meets_its_budget(swarm: Cluster, load: Load) -> None:
+def test_an_open_load_meets_its_budget(swarm: Cluster, load: Load) -> None:
     web = swarm.deploy("docker-swarm-test:1", name="web", command=COMMAND, replicas=3, order="start-first")
 
     with load(web, rate=10, late_after=2, targets="all-nodes", minimum_rate=5) as run:
@@ -24,7 +24,7 @@ def test_update_under_an_open_loop_load_meets_its_budget(swarm: Cluster, load: L
     assert run.control.asked > 20
 
 
-def test_update_without_drain_exceeds_its_budget(swarm: Cluster, load: Load) -> None:
+def test_no_drain_exceeds_the_budget(swarm: Cluster, load: Load) -> None:
     web = swarm.deploy(
         "docker-swarm-test:1",
         name="web",

@@ -16,7 +16,7 @@ SLOW_TO_LISTEN = {"BOOT_SECONDS": "2"}
 def test_scaling_up_and_down_loses_nothing(swarm: Cluster, load: Load) -> None:
     web = swarm.deploy("docker-swarm-test:1", name="web", command=COMMAND, replicas=3, env=SLOW_TO_LISTEN)
 
-    with load(web, targets="all-nodes") as run:
+    with load(web, requests=None, targets="all-nodes") as run:
         web.scale(6)
         web.scale(2)
 
@@ -26,10 +26,10 @@ def test_scaling_up_and_down_loses_nothing(swarm: Cluster, load: Load) -> None:
 
 def test_draining_a_node_loses_nothing(swarm: Cluster, load: Load) -> None:
     web = swarm.deploy("docker-swarm-test:1", name="web", command=COMMAND, replicas=3, env=SLOW_TO_LISTEN)
-    # It goes on taking requests in, and passes them to the others.
+    # The node still receives requests, and forwards them to the others.
     node = web.nodes()[-1]
 
-    with load(web, targets="all-nodes") as run:
+    with load(web, requests=None, targets="all-nodes") as run:
         swarm.drain(node)
 
     assert node not in web.nodes()
@@ -37,7 +37,7 @@ def test_draining_a_node_loses_nothing(swarm: Cluster, load: Load) -> None:
     assert run.duplicates == 0, run.explain()
 
 
-def test_updating_a_service_slow_to_listen_loses_nothing(swarm: Cluster, load: Load) -> None:
+def test_a_slow_start_loses_nothing(swarm: Cluster, load: Load) -> None:
     web = swarm.deploy("docker-swarm-test:1", name="web", command=COMMAND, replicas=3, env=SLOW_TO_LISTEN)
 
     with load(web, requests=None, targets="all-nodes") as run:
