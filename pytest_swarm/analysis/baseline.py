@@ -13,13 +13,14 @@ from collections.abc import Callable, Iterable, Mapping
 from pytest_swarm.analysis.budget import (
     BadBudget,
     format_figure,
+    format_measured,
     is_figure,
     normalized_key,
     read_limit,
     require_in_baselines,
     unit_of,
 )
-from pytest_swarm.analysis.scenario_names import name_of_format_1
+from pytest_swarm.analysis.scenario_names import name_of_format_1, run_title
 
 Figures = Mapping[str, float | None]
 """The metrics of one run by budget key; None if the run did not measure one."""
@@ -59,7 +60,7 @@ class Row:
 
     def cells(self) -> dict[str, str]:
         return {
-            "scenario": self.run,
+            "scenario": run_title(self.run),
             "figure": self.key,
             "baseline": self._format(self.baseline),
             "now": self._format(self.now),
@@ -82,7 +83,7 @@ class Row:
             return format_figure(0, unit_of(self.key))
         sign = "+" if difference > 0 else "-"
         percent = f" ({difference / self.baseline:+.1%})" if self.baseline else ""
-        return f"{sign}{format_figure(abs(difference), unit_of(self.key))}{percent}"
+        return f"{sign}{format_measured(abs(difference), unit_of(self.key))}{percent}"
 
     def _allowed(self) -> str:
         if self.tolerance is None:
@@ -92,7 +93,7 @@ class Row:
         return format_figure(self.tolerance.amount, unit_of(self.key))
 
     def _format(self, value: float | None) -> str:
-        return "-" if value is None else format_figure(value, unit_of(self.key))
+        return "-" if value is None else format_measured(value, unit_of(self.key))
 
 
 @dataclasses.dataclass(frozen=True)
@@ -112,7 +113,7 @@ class Comparison:
     @property
     def regressions(self) -> list[str]:
         """One message for each regression, and for each run that a gate could not compare."""
-        worse = [f"{row.run}: {row.describe(self.baseline)}" for row in self.rows if row.is_regression]
+        worse = [f"{run_title(row.run)}: {row.describe(self.baseline)}" for row in self.rows if row.is_regression]
         return [*worse, *self.obstacles]
 
     def regressions_of(self, run: str) -> list[str]:

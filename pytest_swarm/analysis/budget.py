@@ -142,12 +142,20 @@ class Verdict:
             return False
         return self.seen >= self.allowed if self.key == MIN_REPLICAS_KEY else self.seen <= self.allowed
 
+    @property
+    def seen_text(self) -> str:
+        """The measured value, rounded up, but never from within its limit to beyond it."""
+        if self.seen is None:
+            return "not measured"
+        unit = _metric(self.key).unit
+        if unit == "count":
+            return format_figure(self.seen, unit)
+        rounded = _round_up(round(self.seen, 6) if unit == "seconds" else self.seen)
+        return format_figure(min(rounded, self.allowed) if self.is_kept else rounded, unit)
+
     def __str__(self) -> str:
         unit = _metric(self.key).unit
-        if self.seen is None:
-            seen = f"not measured: {self.missing}"
-        else:
-            seen = f"seen {format_figure(_round_up(self.seen) if unit == 'ratio' else self.seen, unit)}"
+        seen = f"not measured: {self.missing}" if self.seen is None else f"seen {self.seen_text}"
         word = "required" if self.key == MIN_REPLICAS_KEY else "allowed"
         return f"{self.key}: {word} {format_figure(self.allowed, unit)}, {seen}"
 
@@ -343,10 +351,15 @@ def _parse_ratio(value: object) -> float:
     return ratio
 
 
-def _round_up(ratio: float) -> float:
-    return float(_THREE_DIGITS.create_decimal(repr(ratio)))
+def _round_up(value: float) -> float:
+    return float(_THREE_DIGITS.create_decimal(repr(value)))
 
 
 def format_figure(value: float, unit: Unit) -> str:
     """Format a value with enough digits that it never looks smaller than it is."""
     return f"{round(value, 6):.12g} s" if unit == "seconds" else f"{value:.12g}"
+
+
+def format_measured(value: float, unit: Unit) -> str:
+    """Format a measured value that no limit applies to. A time or a ratio gets four digits."""
+    return format_figure(value if unit == "count" else float(f"{value:.4g}"), unit)

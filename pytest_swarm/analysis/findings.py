@@ -68,7 +68,8 @@ class Code(FindingKind):
     USERS_MISSED_PHASE = _INVALID, "no request in phase {phase!r}: add users, or shorten their waits"
     USERS_ENDED_EARLY = (
         _INVALID,
-        "no request in phase {phase!r}: the locustfile's users had already ended; let their tasks and the duration "
+        "no request in phase {phase!r}: the locustfile's users had already ended; let their Locust tasks and the "
+        "duration "
         "outlast the change, or begin it sooner with {use.before:0}",
     )
     LOAD_MISSED_PHASE = (
@@ -141,7 +142,7 @@ class Code(FindingKind):
     )
     ALL_FAILED = _NOTE, "no request succeeded: {reason}"
     REDIRECT_FOLLOWED = _NOTE, "/ redirects, so the requests went to {path}: choose another page with {use.path}"
-    LOCUSTFILE_ERROR = _NOTE, "a task of the locustfile failed, so its later requests were not sent: {error}"
+    LOCUSTFILE_ERROR = _NOTE, "a Locust task failed, so its later requests were not sent: {error}"
     # tests/benchmarks/test_ruler.py measures what Locust's clients hide.
     CLIENT_RETRIES = (
         _NOTE,

@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 # File systems allow 255 bytes, and the extension must fit too.
 _READABLE_MAX = 120
 _DIGEST_LENGTH = 10
+_OF_BENCHMARK = re.compile(r"bench::(?:.*::)?([^:]+)\[(orchestrator|docker)-(?:mesh|host)-run(\d+)\](?: load1)?")
 
 
 def split_node_id(test: str) -> tuple[str, str, str]:
@@ -44,6 +45,15 @@ def short_names(
         times = Counter(map(shorten, distinct))
         names |= {test: shorten(test) for test in distinct if times[shorten(test)] == 1}
     return names
+
+
+def run_title(name: str) -> str:
+    """Return a benchmark's run as `article on swarmd, run 1`, and any other name as it is. Baselines keep the name."""
+    match = _OF_BENCHMARK.fullmatch(name)
+    if match is None:
+        return name
+    scenario, engine, number = match.groups()
+    return f"{scenario} on {'Docker' if engine == 'docker' else 'swarmd'}, run {number}"
 
 
 def folder_name(test: str) -> str:

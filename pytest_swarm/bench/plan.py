@@ -79,7 +79,7 @@ class Plan:
             if not any(scenario.measures(key) for scenario in self.scenarios.values()):
                 yield f"no selected scenario measures {key}: remove that limit, or change --scenario"
         if not self.drains and "orchestrator" not in options.engines:
-            yield "--no-drain applies only to swarmd: remove it, or add orchestrator to --engine"
+            yield "--no-drain applies only to swarmd: remove it, or add swarmd to --engine"
 
     def notes(self) -> Iterator[str]:
         options = self.options

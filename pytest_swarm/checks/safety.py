@@ -25,7 +25,7 @@ _UNTIMED = (OVER_BUDGET, WRITES_LOST, WRITES_DISTURBED)
 """The problems that count against the rollout, although a rollback in the same run may have caused them."""
 _NO_SKEW_TEST = (
     "version skew was not tested, because the load repeats one request: with load(stack, locustfile=...), each of "
-    "your tasks runs in each mix of the old and the new version"
+    "your Locust tasks runs in each mix of the old and the new version"
 )
 
 
@@ -47,11 +47,7 @@ class ReleaseExplainer(Explainer):
     def facts(self, run: ExplainedRun) -> Iterator[str]:
         if run.audits.release is None or run.service is None:
             return
-        durations: dict[str, float] = {}
-        for operation in run.operations:
-            durations[operation.name] = durations.get(operation.name, 0.0) + operation.seconds
-        steps = ", ".join(f"{name} {seconds:.1f} s" for name, seconds in durations.items())
-        yield f"on {run.service.engine_title}: {steps}".removesuffix(": ")
+        yield _durations(run)
         if services := _changed_services(run):
             yield f"the release changes {services}"
 
@@ -62,6 +58,16 @@ class ReleaseExplainer(Explainer):
     def routine(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Routine]:
         # The note stays whole, because it says how to test that.
         yield Routine(_NO_SKEW_TEST, ("version skew",), short=_NO_SKEW_TEST)
+        yield Routine(_durations(run))
+
+
+def _durations(run: Measured) -> str:
+    """Return the orchestrator, and how long each step of the release took."""
+    durations: dict[str, float] = {}
+    for operation in run.operations:
+        durations[operation.name] = durations.get(operation.name, 0.0) + operation.seconds
+    steps = ", ".join(f"{name} {seconds:.1f} s" for name, seconds in durations.items())
+    return f"on {run.service.engine_title}: {steps}".removesuffix(": ") if run.service else ""
 
 
 def _lacks_skew_test(run: Measured) -> bool:

@@ -32,7 +32,7 @@ from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Result
 from pytest_swarm.measure.results_folder import results_directory
 from pytest_swarm.measure.series import Series
 from pytest_swarm.options import ENGINE_TITLES
-from pytest_swarm.report.overview import Overview
+from pytest_swarm.report.overview import EngineResults, Overview, ScenarioResults
 from pytest_swarm.report.terminal import overview_lines
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.host.engine_client import connect_host, docker_host_warning
@@ -185,13 +185,33 @@ class Benchmark:
         rows = [row for row in self._rows if row.runs or row.errors]
         problems = [*failures(rows), *self._errors]
         session.has_failed = has_regressed(session, self._measures) or bool(problems) or not is_complete
-        overview = Overview(self._setup(), list(map(cells, rows)), [*self._plan.notes(), *problems], RARE_COLUMNS)
+        overview = Overview(self._setup(), self._by_scenario(rows), [*self._plan.notes(), *problems], RARE_COLUMNS)
         self._console.result(["", *overview_lines(overview), ""])
         self._write_json(rows, overview, is_complete)
         self._console.result(write_reports(session, has_figures=False, overview=overview))
         if session.runs:
             self._console.result([f"Locust's reports: {session.options.report_dir}/*/load1/locust.html"])
         return FAILED if session.has_failed else PASSED
+
+    def _by_scenario(self, rows: list[ScenarioRow]) -> list[ScenarioResults]:
+        scenarios: dict[str, ScenarioResults] = {}
+        for row in rows:
+            new = ScenarioResults(name=row.scenario, description=row.description, engines=[])
+            scenarios.setdefault(row.scenario, new).engines.append(self._results_of(row))
+        return list(scenarios.values())
+
+    def _results_of(self, row: ScenarioRow) -> EngineResults:
+        numbers = range(1, self._plan.options.repeat + 1)
+        return EngineResults(
+            title=ENGINE_TITLES[row.engine],
+            cells=cells(row),
+            is_good=not row.errors and not any(run.lost or run.broken_rules or run.dns_wrong for run in row.runs),
+            has_broken_policy=any(run.broken_rules for run in row.runs),
+            tests=[self._plan.run_name(row.scenario, row.engine, number) for number in numbers],
+            lost_percent=[100 * run.lost / run.sent for run in row.runs if run.sent],
+            duration_seconds=[run.duration_seconds for run in row.runs],
+            failover_seconds=[run.failover_seconds for run in row.runs if run.failover_seconds is not None],
+        )
 
     def _measures(self, run: str, key: str) -> bool:
         """A tolerance for DNS or failover applies only to the scenarios that measure them."""

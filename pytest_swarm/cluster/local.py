@@ -11,9 +11,6 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Unpack, cast
 
-from msgspec import structs
-
-from pytest_swarm.analysis.audits.orchestration import DnsCounts
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.cluster.access import SwarmNode
 from pytest_swarm.cluster.compose.service_keywords import Translation, translate_options
@@ -23,10 +20,12 @@ from pytest_swarm.cluster.faults.faults import Faults
 from pytest_swarm.cluster.faults.methods import FaultMethods
 from pytest_swarm.cluster.images.distribution import Distribution
 from pytest_swarm.cluster.images.services import Archive, Source, as_archives, load_into_all
+from pytest_swarm.cluster.leader import poll_leader
 from pytest_swarm.cluster.lifecycle.boot import Booted, BootPlan, wait_until_ready
 from pytest_swarm.cluster.lifecycle.created import CreatedResources
 from pytest_swarm.cluster.lifecycle.unreachable import guard_addresses
 from pytest_swarm.cluster.node import Node
+from pytest_swarm.cluster.orchestration_log import OrchestrationRecord
 from pytest_swarm.cluster.services.exposed_ports import exposed_ports
 from pytest_swarm.cluster.services.service import CONVERGE_SECONDS, Service, removal_steps
 from pytest_swarm.cluster.services.service_options import (
@@ -154,10 +153,9 @@ class Cluster(Swarm, FaultMethods):
             ```
         """
         self.wait_for_leader(timeout)
-        seconds = clock.now() - fault.started
-        record = self.orchestration
-        self.orchestration = structs.replace(record, failover_seconds=(*record.failover_seconds, seconds))
-        return seconds
+        failover = OrchestrationRecord(fault.started, clock.now())
+        self.orchestration.records.append(failover)
+        return failover.finished - failover.started
 
     def node(self, name: str | SwarmNode) -> Node:
         """Return the node with this name.
@@ -471,10 +469,7 @@ class Cluster(Swarm, FaultMethods):
         image = image or service.deployment.image
         stack = service.deployment.stack
         network = self.network_names.get(stack, {}).get(network, network)
-        return DnsWatch(self, service, name or service.name, network, image, self._record_dns)
-
-    def _record_dns(self, counts: DnsCounts) -> None:
-        self.orchestration = structs.replace(self.orchestration, dns=(*self.orchestration.dns, counts))
+        return DnsWatch(self, service, name or service.name, network, image, self.orchestration.records.append)
 
     def activate_all(self) -> None:
         """Activate every drained or paused node. Failures are raised together as an ExceptionGroup."""
@@ -517,12 +512,8 @@ class Cluster(Swarm, FaultMethods):
         return Done(None)
 
     def _find_leader(self) -> Done[Node] | NotYet:
-        for manager in self.faults.usable_managers():
-            with contextlib.suppress(*api_errors()):
-                for node in manager.client.api.nodes():
-                    if (node.get("ManagerStatus") or {}).get("Leader"):
-                        return Done(self.node(node["Description"]["Hostname"]))
-        return NotYet("no manager reports a leader")
+        leader = poll_leader(self)
+        return Done(self.node(leader)) if leader else NotYet("no manager reports a leader")
 
 
 @contextlib.contextmanager

@@ -10,7 +10,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, TypeAlias, TypeVar
 
-from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit
 from pytest_swarm.analysis.audits.release.commits import Commits
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.phases import Operation, Replacement
@@ -19,6 +18,7 @@ from pytest_swarm.cluster.engines import Engine
 from pytest_swarm.cluster.faults.killed_nodes import KilledNodes
 from pytest_swarm.cluster.inspection_errors import NoSuchNode
 from pytest_swarm.cluster.logs.log_archive import LogArchive
+from pytest_swarm.cluster.orchestration_log import OrchestrationLog
 from pytest_swarm.cluster.services.conditions import AT_REST, is_running, node_is_empty, slot_of
 from pytest_swarm.cluster.services.evacuation import wait_evacuated
 from pytest_swarm.cluster.services.service import CONVERGE_SECONDS, Service
@@ -104,8 +104,7 @@ class Swarm(abc.ABC):
         self.confidential: set[str] = set()
         """Values supplied by the user that are masked in messages and archives."""
         self.log_archive = LogArchive()
-        self.orchestration = OrchestrationAudit()
-        """The DNS watches and the leader failovers so far."""
+        self.orchestration = OrchestrationLog()
         self.shutdown_checks: list[ShutdownAudit] = []
         """The results of `Service.check_shutdown` that no report has taken yet."""
         self.stack_facts: defaultdict[str, StackFacts] = defaultdict(StackFacts)

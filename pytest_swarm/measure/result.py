@@ -11,6 +11,7 @@ from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.release import VersionNames
 from pytest_swarm.analysis.budget import Budget, Verdict
 from pytest_swarm.analysis.causes.causes import LossCause
+from pytest_swarm.analysis.cluster_lanes import ClusterLanes
 from pytest_swarm.analysis.findings import Code, RunFinding, Severity
 from pytest_swarm.analysis.guards import Control, Expectations, blind_spots, not_judged, verdict, violations
 from pytest_swarm.analysis.ledger import Ledger
@@ -72,6 +73,7 @@ class Observation:
     address: str = ""
     audits: Audits = dataclasses.field(default_factory=Audits)
     task_spans: Sequence[TaskSpan] = ()
+    lanes: ClusterLanes = dataclasses.field(default_factory=ClusterLanes)
     outside_downtime: Ledger | None = None
     """The ledger without the accepted downtime, if there was any."""
     deferred_keys: tuple[str, ...] = ()
@@ -108,6 +110,8 @@ class Result:
     """Which task of each service ran on which node, and when."""
     outside_downtime: Ledger | None = None
     """The ledger without the accepted downtime, if there was any."""
+    lanes: ClusterLanes = dataclasses.field(default_factory=ClusterLanes)
+    """The leaders and the DNS responses, for the report's chart."""
 
     @property
     def judged(self) -> Ledger:
@@ -224,6 +228,7 @@ def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome
         audits=audits,
         task_spans=tuple(observed.task_spans),
         outside_downtime=observed.outside_downtime,
+        lanes=observed.lanes,
     )
 
 

@@ -18,6 +18,7 @@ from pytest_swarm.analysis.missed_moments import missed_moments
 from pytest_swarm.analysis.node_failures import unplanned_failures
 from pytest_swarm.analysis.phases import Operation, images_in_service, split_into_phases, with_first_served
 from pytest_swarm.analysis.reachability import ServiceRoute, route_findings
+from pytest_swarm.cluster.orchestration_log import audit_of
 from pytest_swarm.load.first_responses import diagnose
 from pytest_swarm.measure.check import Check, EndedLoad
 from pytest_swarm.measure.loss_causes import LossInspection
@@ -89,7 +90,8 @@ def observe(
     judged = ended.outside_downtime or ledger
     audits = ended.audits.merged(observers.stack.audits(judged, collected.warmed_up, operations, observers.logs))
     findings += migration_stalls(ledger, audits.metrics())
-    orchestration = load.swarm.orchestration.since(observers.earlier_orchestration)
+    records = load.swarm.orchestration.take(observers.earlier_orchestration)
+    fault_starts = [operation.started for operation in operations if operation.is_fault]
     # The load's first and last request bound the decisions that can have affected it.
     stand_in = audit_stand_in(load.swarm, ledger.phases[0].started, ledger.phases[-1].finished, operations)
     findings += unplanned_failures(observers.nodes.failures, load.swarm.operations)
@@ -101,8 +103,9 @@ def observe(
         findings,
         causes=ended.causes,
         service=service,
-        audits=audits.merged(Audits(orchestration=orchestration, stand_in=stand_in)),
+        audits=audits.merged(Audits(orchestration=audit_of(records) if records else None, stand_in=stand_in)),
         task_spans=task_spans(load.swarm, observers.watched, operations),
+        lanes=load.swarm.orchestration.lanes(records, fault_starts),
         outside_downtime=ended.outside_downtime,
     )
 

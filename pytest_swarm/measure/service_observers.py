@@ -13,6 +13,7 @@ from pytest_swarm.cluster.services.service_spec import update_policy
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.observers.connections import ConnectionFollower
 from pytest_swarm.measure.observers.held_connections import STREAMS, WEBSOCKETS, HeldConnections
+from pytest_swarm.measure.observers.leaders import watching_leader
 from pytest_swarm.measure.observers.machine_load import CpuSampler
 from pytest_swarm.measure.observers.node_states import NodeStates
 from pytest_swarm.measure.observers.server_log import LogCollector
@@ -37,7 +38,7 @@ class ServiceObservers:
         self.policy = update_policy(spec)
         facts = facts_from_spec(spec, swarm.engine, is_proxied=load.is_proxied)
         self.facts = dataclasses.replace(facts, form=form_of(swarm, spec))
-        self.earlier_orchestration = swarm.orchestration
+        self.earlier_orchestration = len(swarm.orchestration.records)
         self.held = [HeldConnections(kind, self._results) for kind in (WEBSOCKETS, STREAMS)]
         self.measured = WatchedService(swarm, service, before)
         self.others = watch_others(swarm, service, load.entrance)
@@ -60,6 +61,7 @@ class ServiceObservers:
         # On an existing swarm, a test may inject faults that the plugin does not know of.
         if has_local_network(self._swarm):
             self._running.enter_context(self.nodes.watching())
+            self._running.enter_context(watching_leader(self._swarm))
             self._running.enter_context(self.cpu.watching(self._swarm._link))
         with ThreadPoolExecutor(2, "observers") as threads:
             starts = [threads.submit(self.logs.start)]

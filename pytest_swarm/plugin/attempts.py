@@ -27,6 +27,7 @@ def begin_attempt(item: pytest.Item) -> None:
     session.explained_runs = {run for run in session.explained_runs if run[0] != test}
     session.runs = [run for run in session.runs if run.config.scenario != test]
     session.shutdowns = [check for check in session.shutdowns if check.test != test]
+    session.without_load = [entry for entry in session.without_load if entry[0].test != test]
     item.user_properties[:] = [(name, value) for name, value in item.user_properties if not is_own_property(name)]
     item.stash[markers.LOADS_KEY] = []
     item.stash[markers.HAS_PASSED_KEY] = False

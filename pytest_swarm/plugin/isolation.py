@@ -13,6 +13,7 @@ from pytest_swarm.plugin.errors import as_failure
 from pytest_swarm.plugin.markers import SHUTDOWN_KEY, budget_of, completed_runs
 from pytest_swarm.plugin.shutdown import ShutdownAfterTest
 from pytest_swarm.plugin.stash import session_of
+from pytest_swarm.report.without_load import observed_without_load
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 
 if TYPE_CHECKING:
@@ -40,6 +41,7 @@ def isolate(request: pytest.FixtureRequest) -> Iterator[None]:
             with contextlib.suppress(DeadlineExceeded):
                 cluster.wait_answering()
         item = request.node
+        earlier_records = len(cluster.orchestration.records) if is_local(cluster) else 0
         shutdown = ShutdownAfterTest(item, cluster, before, lambda: completed_runs(item), lambda: budget_of(item))
         item.stash[SHUTDOWN_KEY] = shutdown
         try:
@@ -47,6 +49,8 @@ def isolate(request: pytest.FixtureRequest) -> Iterator[None]:
                 yield
                 shutdown.after_teardown()
         finally:
+            if is_local(cluster):
+                session.without_load += observed_without_load(item.nodeid, cluster, earlier_records)
             with session.progress.durations.of("cleanup"):
                 _restore(item, cluster, before)
 

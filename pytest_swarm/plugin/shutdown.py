@@ -16,11 +16,15 @@ from pytest_swarm.checks.shutdown.after_loads import ShutdownAfterLoads, StopTar
 from pytest_swarm.checks.shutdown.check import add_audit
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.measure.result import Location
 from pytest_swarm.plugin.load import LoadRun, warn
 from pytest_swarm.plugin.run import Run
 from pytest_swarm.plugin.stash import session_of
 from pytest_swarm.report.junit import shutdown_properties
 from pytest_swarm.report.model import ShutdownSummary
+
+_WARNINGS_KEY = pytest.StashKey[dict[str, tuple[str, Location]]]()
+"""The first warning of each fault, by its headline."""
 
 
 class ShutdownAfterTest:
@@ -81,10 +85,16 @@ class ShutdownAfterTest:
             checked = run.result.audits.shutdown
             for audit in checked.of_each_service() if checked else ():
                 if audit.fault is not None and ABANDONED_KEY not in run.budget.limits:
-                    warn(f"{audit.explain()}\nThe budget key abandoned=0 makes this a failure.", run.location)
+                    self._warn(audit, run.location)
         self._report_explicit_checks()
         if self._has_passed:
             _require_kept(runs)
+
+    def _warn(self, audit: ShutdownAudit, location: Location) -> None:
+        """Repeat an earlier test's warning of the same fault: pytest prints equal warnings once, with their tests."""
+        message = f"{audit.explain()}\nThe budget key abandoned=0 makes this a failure."
+        earlier = self._item.config.stash.setdefault(_WARNINGS_KEY, {})
+        warn(*earlier.setdefault(audit.headline, (message, location)))
 
     def _obstacle_after_teardown(self) -> str:
         if not self._has_passed:

@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 
 from pytest_swarm.analysis.entry import Entry
-from pytest_swarm.report.timeline import FAULT, OPERATION, PART, Bar, Bin, Lane, NodeLane, Timeline
+from pytest_swarm.report.timeline import Bar, Bin, Lane, NodeLane, Timeline
 from swarm_loadgen import record as classes
 
 HELD = "held"
@@ -31,11 +31,21 @@ COLOURS: Mapping[str, str] = {
 }
 """Losses have warm colours and the rest cold ones. All are distinguishable on white and on black."""
 
-_BANDS: Mapping[str, str] = {OPERATION: "#8a8f98", PART: "#c08a2d", FAULT: "#e5383b"}
-_EARLIER_TASK = "#8a8f98"
-_NEW_TASK = "#2f9e6e"
+SYMBOLS: Mapping[str, str] = {
+    classes.HTTP_ERROR: "■",
+    classes.REFUSED: "●",
+    classes.RESET: "◆",
+    classes.CLOSED_EARLY: "▲",
+    classes.TRUNCATED: "▼",
+    classes.TIMED_OUT: "►",
+    classes.DUPLICATE: "◄",
+    classes.UNSENT: "○",
+}
+"""The mark at the end of a request that did not succeed once, which needs no colour vision."""
+
 _LATENCY_COLOURS: Mapping[str, str] = {"p50": "#8a8f98", "p99": COLOURS[classes.ANSWERED]}
-_NAME_LENGTH = 22
+_NAME_LENGTH = 80
+"""More than the name of a service or a node can have. The page wraps a long label."""
 _ID_LENGTH = 5
 # Losses are stacked at the bottom, where they stay visible at any request rate.
 _STACKED = (*classes.LOST_CLASSES, classes.DUPLICATE, classes.ANSWERED)
@@ -59,12 +69,13 @@ def figure_of(timeline: Timeline) -> dict[str, Any]:
         "lanes": [
             {"label": lane_label(lane), "first_row": lane.first_row, "rows": lane.rows} for lane in timeline.lanes
         ],
-        "bands": [{**vars(band), "is_part": band.kind == PART, "colour": _BANDS[band.kind]} for band in timeline.bands],
+        "bands": [vars(band) for band in timeline.bands],
         "nodes": [_node(lane) for lane in timeline.nodes],
         "bars": bars,
         "texts": list(details.texts),
         "bins": [_bin(interval, timeline.finished) for interval in timeline.bins],
         "colours": {**{name: COLOURS[name] for name in bars}, **_LATENCY_COLOURS},
+        "symbols": {name: SYMBOLS[name] for name in bars if name in SYMBOLS},
     }
 
 
@@ -87,7 +98,7 @@ def _json_parts(item: object) -> Iterator[bytes]:
 
 
 def lane_label(lane: Lane) -> str:
-    """Return a label that fits the margin: `n1 web.1.k3id8` is slot 1 of service web on node n1."""
+    """Return a lane's label: `n1 web.1.k3id8` is slot 1 of service web on node n1."""
     return f"{lane.node} {_task_label(lane.task)}" if lane.node else _shortened(lane.task)
 
 
@@ -101,11 +112,8 @@ def _shortened(name: str) -> str:
 
 
 def _node(lane: NodeLane) -> dict[str, Any]:
-    tasks = [
-        {**vars(bar), "label": _task_label(bar.task), "colour": _NEW_TASK if bar.is_new else _EARLIER_TASK}
-        for bar in lane.tasks
-    ]
-    return {**vars(lane), "label": _shortened(lane.node), "tasks": tasks, "dead_colour": _BANDS[FAULT]}
+    tasks = [{**vars(bar), "label": _task_label(bar.task)} for bar in lane.tasks]
+    return {**vars(lane), "label": _shortened(lane.node), "tasks": tasks}
 
 
 def _positions(bars: Sequence[Bar]) -> dict[str, Any]:

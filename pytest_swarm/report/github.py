@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from pytest_swarm.analysis.baseline import Comparison
 from pytest_swarm.analysis.findings import Severity
+from pytest_swarm.analysis.scenario_names import run_title
 from pytest_swarm.report import run_text
 from pytest_swarm.report.headline import (
     Headline,
@@ -55,10 +56,13 @@ def step_summary(summary: Summary, comparison: Comparison | None, note: str = ""
     for run in runs:
         is_open = len(runs) == 1 or is_failure(run)
         target = lines if is_open else folded
-        target += _details(f"{run.scenario} {run.load}", _verdict(run), is_open=is_open)
+        target += _details(run_title(f"{run.scenario} {run.load}"), _verdict(run), is_open=is_open)
     for check in summary.shutdowns or ():
         explanation = _preformatted(check.result.explain().splitlines())
         lines += _details(f"{check.test} check_shutdown", explanation, is_open=not has_passed(check))
+    for observed in summary.without_load or ():
+        facts = _preformatted(observed.result.facts())
+        lines += _details(f"{observed.test} without a load", facts, is_open=observed.test_failed)
     if runs:
         rows = [_row(run) for run in runs]
         lines += ["### Requests lost", "", tabulate(rows, headers="keys", tablefmt="github", disable_numparse=True), ""]
@@ -172,7 +176,7 @@ def _error_command(path: str, line: int, title: str, message: str) -> str:
 def _row(run: RunSummary) -> dict[str, str]:
     return {
         "": _symbol(is_failure=is_failure(run), is_good=is_good(run)),
-        "test": _cell(f"{run.scenario} {run.load}"),
+        "test": _cell(run_title(f"{run.scenario} {run.load}")),
         **run_text.request_figures(run),
         "steps": _cell(", ".join(f"{name} {duration}" for name, duration in run_text.durations(run))),
         "verdict": _cell(run.verdict),

@@ -17,7 +17,7 @@ from pytest_swarm.runtime.messages import counted
 from pytest_swarm.verdict.model import Conclusion, Word
 
 _NO_BUDGET = "no budget"
-_EXPECTED = "expected failure"
+EXPECTED = "expected failure"
 _FAILURES = (Word.FAILED, Word.INVALID, Word.INTERRUPTED)
 _ERRORS_OF_A_RUN = ("BudgetBroken: ", "InvalidRun: ")
 
@@ -44,10 +44,11 @@ def headline(summary: Summary) -> Headline:
         return Headline(result_word(runs[0]), conclusion.subject, is_good(runs[0]), conclusion)
     checks = summary.shutdowns or []
     bad = sum(not is_good(run) for run in runs) + sum(not has_passed(check) for check in checks)
+    bad += sum(observed.test_failed for observed in summary.without_load or ())
     sentences = [f"{counted(len(summary.failed_tests), 'test')} failed"] if summary.failed_tests else []
     if summary.session_failure:
         sentences.append(summary.session_failure)
-    if runs or checks:
+    if runs or checks or summary.without_load:
         sentences.append(f"{_measured(summary)}: {f'{bad} with problems' if bad else 'all passed'}")
     else:
         sentences.append("No load completed")
@@ -58,14 +59,19 @@ def headline(summary: Summary) -> Headline:
 
 def _has_one_verdict(summary: Summary) -> bool:
     """Whether the session's only run says all that there is to say about its result."""
-    if len(summary.runs) != 1 or summary.shutdowns or summary.session_failure or unexplained_failures(summary):
+    has_others = summary.shutdowns or summary.without_load
+    if len(summary.runs) != 1 or has_others or summary.session_failure or unexplained_failures(summary):
         return False
     word = result_word(summary.runs[0])
-    return word in _FAILURES if summary.failed_tests else word != _EXPECTED
+    return word in _FAILURES if summary.failed_tests else word != EXPECTED
 
 
 def _measured(summary: Summary) -> str:
-    counts = {"load": len(summary.runs), "shutdown check": len(summary.shutdowns or ())}
+    counts = {
+        "load": len(summary.runs),
+        "shutdown check": len(summary.shutdowns or ()),
+        "DNS or failover test": len(summary.without_load or ()),
+    }
     return " and ".join(counted(count, noun) for noun, count in counts.items() if count)
 
 
@@ -111,7 +117,7 @@ def result_word(run: RunSummary) -> str:
     if is_failure(run):
         return Word.FAILED if result is Word.PASSED else result
     if _has_fault(run):
-        return _EXPECTED
+        return EXPECTED
     return _NO_BUDGET if result is Word.PASSED and not is_good(run) else result
 
 
@@ -132,6 +138,11 @@ def _remarks(run: RunSummary) -> Iterator[str]:
         yield "The test did not pass."
     if run.regressions and run.concluded.result is Word.PASSED:
         yield "The run is worse than its baseline."
+
+
+def failed_limits(run: RunSummary) -> list[str]:
+    """Return the limits of its budget and of its baseline that the run has exceeded."""
+    return [*run.broken, *(run.regressions or ())]
 
 
 def has_passed(check: ShutdownSummary) -> bool:

@@ -11,6 +11,7 @@ from typing import Annotated, Any
 from msgspec import UNSET, Meta, Struct, UnsetType, field
 
 from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.ledger import TaskCounts
 from pytest_swarm.verdict.model import Conclusion, Problem
@@ -378,6 +379,16 @@ class ShutdownSummary(_Part):
     result: ShutdownAudit
 
 
+class OrchestrationSummary(_Part):
+    """The DNS watches and leader failovers of one test that belong to none of its loads."""
+
+    test: Annotated[str, about("The full node id.")]
+    engine: Engine
+    result: OrchestrationAudit
+    operations: Annotated[list[OperationSummary], about("The operations and faults during them.")]
+    test_failed: bool = False
+
+
 class StepSummary(_Part):
     """One timed step, such as the boot, a deploy or a load's warm-up. Steps may overlap."""
 
@@ -403,6 +414,7 @@ class Summary(_Part):
     shutdowns: Annotated[list[ShutdownSummary] | UnsetType, about("Omitted if there are none.")] = UNSET
     steps: Annotated[list[StepSummary] | UnsetType, about("Where the time went; omitted if there are none.")] = UNSET
     failed_tests: Annotated[list[FailedTest] | UnsetType, about("Omitted if there are none.")] = UNSET
+    without_load: Annotated[list[OrchestrationSummary] | UnsetType, about("Omitted if there are none.")] = UNSET
     session_failure: Annotated[str | UnsetType, about("Why the exit status is not 0, if no test or run failed.")] = (
         UNSET
     )

@@ -9,37 +9,35 @@ import glob
 import hashlib
 import re
 import time
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from jinja2 import Environment, PackageLoader, StrictUndefined, Template
 
 from pytest_swarm.analysis.baseline import Comparison, Row
 from pytest_swarm.analysis.loss_groups import when_lost
+from pytest_swarm.analysis.scenario_names import name_with_file, run_title
 from pytest_swarm.cluster.engines import docker_named
 from pytest_swarm.cluster.logs.log_archive import LOGS_FOLDER
 from pytest_swarm.load.locust_report import REPORT_FILE
 from pytest_swarm.report import headline, run_text
-from pytest_swarm.report.figure import COLOURS, figure_of, packed
+from pytest_swarm.report.figure import COLOURS, SYMBOLS
+from pytest_swarm.report.limits import KeyRow, chart_lines, key_rows
 from pytest_swarm.report.model import LossGroupSummary, RunSummary, Summary
 from pytest_swarm.report.overview import Overview
 from pytest_swarm.report.process_outcome import Drawing
 from pytest_swarm.report.stop_chart import stop_chart
-from pytest_swarm.report.timeline import MOST_SUCCESS_BARS, build_timeline
+from pytest_swarm.report.timeline import MOST_SUCCESS_BARS
 from pytest_swarm.runtime.host.writable import write_atomically
 from pytest_swarm.runtime.messages import counted
 from pytest_swarm.verdict.model import Conclusion, Problem
 from pytest_swarm.verdict.text import split_config
 from swarm_loadgen.record import CLASSES
 
-if TYPE_CHECKING:
-    from pytest_swarm.measure.result import Result
-
 FILE_NAME = "report.html"
 _FOLDER = Path(__file__).with_name("page")
-_SCRIPTS = ("uPlot/uPlot.iife.min.js", "figure.js", "report.js")
+_SCRIPTS = ("uPlot/uPlot.iife.min.js", "marks.js", "cluster_plots.js", "request_plots.js", "figure.js", "report.js")
 _CODE_SPAN = re.compile(r"`([^`\n]+)`")
 
 
@@ -53,6 +51,26 @@ class Chapter:
     """The saved logs, as paths relative to the page."""
     locust_report: str = ""
     """Locust's own report, relative to the page; empty for a run without a load."""
+    keys: Sequence[KeyRow] = ()
+    """The keys of its budget and its baseline."""
+    number: int = 0
+    """Its position among the runs."""
+
+    @property
+    def title(self) -> str:
+        """Only a benchmark's run has another title than its test."""
+        title = run_title(self.summary.test)
+        return self.summary.scenario if title == self.summary.test else title
+
+    @property
+    def severity(self) -> tuple[int, int]:
+        """Orders the repeated runs of a scenario."""
+        audits = self.summary.audits
+        return self.summary.lost, audits.policy.violation_count if audits and audits.policy else 0
+
+    @property
+    def failed_limits(self) -> list[str]:
+        return headline.failed_limits(self.summary)
 
     @property
     def word(self) -> str:
@@ -91,16 +109,25 @@ def write_page(
     drawings: Sequence[Drawing],
     overview: Overview | None = None,
     comparison: Comparison | None = None,
+    drawings_without_load: Sequence[Drawing] = (),
 ) -> Path:
     """Write the page and return its path. `drawings` must be in the order of the summary's runs."""
+    compared = defaultdict(list)
+    for row in comparison.rows if comparison else ():
+        compared[row.run].append(row)
     chapters = [
         Chapter(
-            run, drawing, _find(directory, run, f"{LOGS_FOLDER}/*.log"), "".join(_find(directory, run, REPORT_FILE))
+            run,
+            drawing,
+            logs=_find(directory, run, f"{LOGS_FOLDER}/*.log"),
+            locust_report="".join(_find(directory, run, REPORT_FILE)),
+            keys=key_rows(run.budget, compared[f"{run.test} {run.load}"]),
+            number=number,
         )
-        for run, drawing in zip(summary.runs, drawings, strict=True)
+        for number, (run, drawing) in enumerate(zip(summary.runs, drawings, strict=True))
     ]
     directory.mkdir(parents=True, exist_ok=True)
-    write_atomically(directory / FILE_NAME, render(summary, chapters, overview, comparison))
+    write_atomically(directory / FILE_NAME, render(summary, chapters, overview, comparison, drawings_without_load))
     return directory / FILE_NAME
 
 
@@ -108,16 +135,12 @@ def _find(directory: Path, run: RunSummary, pattern: str) -> list[str]:
     return [str(path.relative_to(directory)) for path in sorted(directory.glob(f"{glob.escape(run.folder)}/{pattern}"))]
 
 
-def draw(run: Result) -> Drawing:
-    timeline = build_timeline(run.ledger, run.operations, run.task_spans)
-    return Drawing(origin=timeline.origin, figure=packed(figure_of(timeline)))
-
-
 def render(
     summary: Summary,
     chapters: Sequence[Chapter],
     overview: Overview | None = None,
     comparison: Comparison | None = None,
+    drawings_without_load: Sequence[Drawing] = (),
 ) -> str:
     """Render the page. Text from tests, services and the network is escaped."""
     script = "\n".join((_FOLDER / name).read_text(encoding="utf-8") for name in _SCRIPTS)
@@ -130,7 +153,9 @@ def render(
         unexplained_failures=headline.unexplained_failures(summary),
         classes=CLASSES,
         loads_of=Counter(chapter.summary.test for chapter in chapters),
+        without_load=list(zip(summary.without_load or (), drawings_without_load, strict=True)),
         colours=COLOURS,
+        symbols=SYMBOLS,
         most_success_bars=MOST_SUCCESS_BARS,
         script=script,
         script_digest=base64.b64encode(hashlib.sha256(script.encode()).digest()).decode(),
@@ -155,6 +180,8 @@ def _template() -> Template:
     environment.filters["split_at_code"] = _CODE_SPAN.split
     environment.filters["split_config"] = split_config
     environment.filters["cells"] = Row.cells
+    environment.filters["chart_lines"] = chart_lines
+    environment.filters["name_with_file"] = name_with_file
     environment.filters["stop_chart"] = stop_chart
     environment.tests["passed_check"] = headline.has_passed
     environment.globals["run_text"] = run_text

@@ -30,6 +30,8 @@ class ProcessOutcome(Struct):
     summary: Summary
     drawings: list[Drawing]
     """One for each run of the summary; empty if no page is written."""
+    drawings_without_load: list[Drawing]
+    """One for each entry of the summary's `without_load`."""
     verdicts: list[TerminalVerdict]
     """One for each run of the summary."""
     progress: list[str]

@@ -95,7 +95,7 @@ def summarize_run(
         p50_seconds=ledger.percentile(50),
         p99_seconds=ledger.percentile(99),
         operations_seconds=ledger.operations_seconds,
-        operations=[_operation(operation) for operation in run.operations],
+        operations=[summarize_operation(operation) for operation in run.operations],
         phases=[_phase(ledger, phase) for phase in ledger.phases],
         valid=not violations,
         violations=violations,
@@ -193,7 +193,7 @@ def _limit(verdict: Verdict) -> LimitSummary:
     )
 
 
-def _operation(operation: Operation) -> OperationSummary:
+def summarize_operation(operation: Operation) -> OperationSummary:
     return OperationSummary(
         name=operation.name,
         started=operation.started,

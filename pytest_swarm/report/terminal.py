@@ -6,23 +6,26 @@ import re
 import statistics
 import textwrap
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from pytest_swarm.analysis.baseline import Comparison, Row
 from pytest_swarm.analysis.budget import unit_of
 from pytest_swarm.analysis.ledger import format_sum, share_bound
-from pytest_swarm.analysis.scenario_names import short_names
+from pytest_swarm.analysis.scenario_names import run_title, short_names
 from pytest_swarm.cluster.engines import STAND_IN, docker_named, engine_named
 from pytest_swarm.options import ENGINE_NAMES
-from pytest_swarm.report.headline import result_word, shown_conclusion
+from pytest_swarm.report.headline import EXPECTED, result_word, shown_conclusion
 from pytest_swarm.report.model import ClusterSummary, FailureSummary, RunSummary, Summary
 from pytest_swarm.report.overview import Overview
 from pytest_swarm.report.process_outcome import TerminalVerdict
+from pytest_swarm.report.remarks import Remarks, SharedRemarks
+from pytest_swarm.report.results_table import duration, names_of_runs, names_of_tests, run_table
+from pytest_swarm.report.tables import aligned, table
 from pytest_swarm.runtime.messages import counted
-from pytest_swarm.verdict.model import Conclusion
+from pytest_swarm.verdict.model import Conclusion, Word
 from pytest_swarm.verdict.text import WIDTH, of_a_test
-from swarm_loadgen.record import CLASSES, DUPLICATE, LOST_CLASSES
+from swarm_loadgen.record import CLASSES, DUPLICATE
 
 if TYPE_CHECKING:
     from pytest_swarm.cluster.local import Cluster
@@ -32,32 +35,78 @@ _DOWNTIME = "downtime: the longest time without a successful response, which is 
 # The repetition number that the plugin adds to the parameters in a test id.
 _REPETITION = re.compile(r"(?<=[\[-])run\d+(-|(?=\]))")
 _NODE_ID = re.compile(r"\S*\.py::\S*")
-_NUMBER = re.compile(r"-|<?[\d.]+[s%]?|\d+ of \d+")
 
 
 def summary_lines(summary: Summary, verdicts: Sequence[TerminalVerdict], *, is_verbose: bool = True) -> Iterator[str]:
-    """Yield the boot times, the tables and the `verdicts` of the runs. A single run needs only its verdict."""
-    is_alone = len(summary.runs) == 1 and not is_verbose
-    if not is_alone:
-        yield from _figures(summary)
-    for run, verdict in zip(summary.runs, verdicts, strict=True):
-        if not is_alone:
-            yield "\n" + _wrap(f"{run.scenario} {run.load}" + (f" ({run.policy.order})" if run.policy else ""))
-        yield from run_lines(run, verdict.brief, is_explained=verdict.is_explained)
+    """Yield the boot times, the table and the `verdicts` of the runs. A single run needs only its verdict."""
+    if is_verbose:
+        yield from _figures(summary, is_verbose=True)
+        yield from _every_verdict(summary, verdicts)
+    elif len(summary.runs) == 1 and not summary.without_load:
+        run = summary.runs[0]
+        if result_word(run) == EXPECTED:
+            yield _expected_failure(run, names_of_runs(summary)[0])
+        else:
+            yield from run_lines(run, verdicts[0].brief, is_explained=verdicts[0].is_explained)
+    else:
+        yield from _figures(summary, is_verbose=False)
+        yield from _beyond_the_table(summary, verdicts)
     for check in summary.shutdowns or ():
         yield "\n" + _wrap(f"{check.test} check_shutdown")
         yield check.result.explain()
 
 
-def _figures(summary: Summary) -> Iterator[str]:
-    yield from map(boot_line, summary.clusters)
-    if summary.runs:
-        yield run_table(summary)
+def _figures(summary: Summary, *, is_verbose: bool) -> Iterator[str]:
+    yield from (boot_line(cluster, has_steps=is_verbose) for cluster in summary.clusters)
+    if summary.runs or summary.without_load:
+        figures = run_table(summary, is_verbose=is_verbose)
+        yield figures
+        if "downtime" in figures.partition("\n")[0] and any(not run.lost for run in summary.runs):
+            yield _DOWNTIME
     yield from stand_in_footnote(summary.runs)
-    if any(run.longest_gap_seconds and not run.lost for run in summary.runs):
-        yield _DOWNTIME
     if repeated := repetition_table(summary.runs):
         yield f"\nrepeated tests (downtime and p99 of the worst run, median update time):\n{repeated}"
+
+
+def _every_verdict(summary: Summary, verdicts: Sequence[TerminalVerdict]) -> Iterator[str]:
+    for run, verdict in zip(summary.runs, verdicts, strict=True):
+        yield _title(run)
+        yield from run_lines(run, verdict.brief, is_explained=verdict.is_explained)
+    for observed in summary.without_load or ():
+        yield "\n" + _wrap(f"{names_of_tests(summary)[observed.test]} without a load")
+        yield from map(_wrap, observed.result.facts())
+
+
+def _beyond_the_table(summary: Summary, verdicts: Sequence[TerminalVerdict]) -> Iterator[str]:
+    """Yield the verdicts of the runs that need attention, and then each remaining warning and note once."""
+    unexpected = []
+    for name, run, verdict in zip(names_of_runs(summary), summary.runs, verdicts, strict=True):
+        if result_word(run) == EXPECTED:
+            yield _expected_failure(run, name)
+        else:
+            conclusion, untested = verdict.brief or (run.concluded, ())
+            # A problem of a pass is one that its budget allows.
+            has_verdict = result_word(run) != Word.PASSED or bool(run.problems)
+            unexpected.append((run, verdict, Remarks(name, conclusion, untested, has_verdict)))
+    shared = SharedRemarks([remarks for _, _, remarks in unexpected])
+    yield from shared.lines()
+    if omitted := shared.omitted():
+        yield f"-v shows each verdict, with {counted(omitted, 'more note')}."
+    for run, verdict, remarks in unexpected:
+        if remarks.has_verdict:
+            yield _title(run)
+            yield from run_lines(run, shared.own(remarks), is_explained=verdict.is_explained)
+
+
+def _title(run: RunSummary) -> str:
+    return "\n" + _wrap(f"{run.scenario} {run.load}" + (f" ({run.policy.order})" if run.policy else ""))
+
+
+def _expected_failure(run: RunSummary, name: str) -> str:
+    """Return one line with the first reason of a failure that the test has caught, or is marked for."""
+    reasons = [*(limit.text for limit in run.budget if not limit.kept), *(problem.title for problem in run.problems)]
+    line = f"{EXPECTED.upper()}  {name}: {next(iter(reasons), run.verdict)}"
+    return textwrap.shorten(line, WIDTH, placeholder=" ...") if len(line) > WIDTH else line
 
 
 def stand_in_footnote(runs: Iterable[RunSummary]) -> list[str]:
@@ -67,7 +116,7 @@ def stand_in_footnote(runs: Iterable[RunSummary]) -> list[str]:
 
 
 def overview_lines(overview: Overview) -> list[str]:
-    tables = [line for rows in _overview_tables(overview) if rows for line in (*_align(rows, without=()), "")]
+    tables = [line for rows in _overview_tables(overview) if rows for line in (*aligned(rows), "")]
     return [_wrap(overview.title), "", *tables, *"\n".join(map(_wrap, overview.notes)).splitlines()]
 
 
@@ -82,21 +131,17 @@ def _overview_tables(overview: Overview) -> Iterator[list[dict[str, str]]]:
     yield [{key: row[key] for key in (*list(row)[:2], *rare)} for row in filled]
 
 
-def boot_line(cluster: ClusterSummary) -> str:
+def boot_line(cluster: ClusterSummary, *, has_steps: bool = True) -> str:
     times = cluster.boot_seconds
-    steps = f"containers {times.containers:.2f}, API {times.answering:.2f}, join {times.joined:.2f}"
-    engine = ENGINE_NAMES[cluster.engine]
-    nodes = counted(cluster.nodes, "node")
-    return f"{engine}: {nodes} Ready in {times.total:.2f} s ({steps}, Ready {times.ready:.2f})"
-
-
-def run_table(summary: Summary) -> str:
-    names = short_names(run.test for run in summary.runs)
-    classes = [name for name in (*LOST_CLASSES, DUPLICATE) if any(run.classes[name] for run in summary.runs)]
-    rows = [_run_row(run, names[run.test], classes) for run in summary.runs]
-    if len({run.engine for run in summary.runs}) == 1:
-        rows = [{key: cell for key, cell in row.items() if key != "engine"} for row in rows]
-    return _table(rows, "test", optional=classes)
+    nodes = f"{ENGINE_NAMES[cluster.engine]}: {counted(cluster.nodes, 'node')}"
+    if not times.total:
+        return f"{nodes}, reused"
+    steps = [
+        f"{times.containers:.1f} s to start",
+        f"{times.answering:.1f} s to respond",
+        f"{times.joined + times.ready:.1f} s to join the swarm",
+    ]
+    return f"{nodes} booted in {times.total:.1f} s" + (f" ({', '.join(steps)})" if has_steps else "")
 
 
 def repetition_table(runs: Iterable[RunSummary]) -> str:
@@ -107,7 +152,7 @@ def repetition_table(runs: Iterable[RunSummary]) -> str:
     names = short_names(test for _, test, _ in groups)
     repeated = [(names[test], group) for (_, test, _), group in groups.items() if len(group) > 1]
     has_duplicates = any(run.classes.duplicate for _, group in repeated for run in group)
-    return _table(
+    return table(
         [_repetition_row(name, group, has_duplicates) for name, group in repeated], "test", ["max lost", "update"]
     )
 
@@ -137,8 +182,8 @@ def failure_lines(failures: Sequence[FailureSummary], missing: Sequence[str]) ->
 def comparison_lines(comparison: Comparison) -> list[str]:
     lines = [f"compared with baseline {comparison.baseline}:"]
     if rows := [row.cells() for row in comparison.rows if not _is_zero_class(row)]:
-        lines.append(_table(rows, name_column=next(iter(rows[0]))))
-    lines += [_wrap(f"not in the baseline: {run}") for run in comparison.only_now]
+        lines.append(table(rows, name_column=next(iter(rows[0]))))
+    lines += [_wrap(f"not in the baseline: {run_title(run)}") for run in comparison.only_now]
     if comparison.only_then:
         lines.append(f"runs of the baseline that are not in this session: {len(comparison.only_then)}")
     return lines
@@ -178,27 +223,6 @@ def _is_zero_class(row: Row) -> bool:
     return row.key != "lost" and unit_of(row.key) == "count" and row.baseline == row.now == 0
 
 
-def _run_row(run: RunSummary, name: str, classes: Iterable[str]) -> dict[str, object]:
-    return {
-        "engine": ENGINE_NAMES.get(run.engine or "", "-"),
-        "test": name,
-        "sent": run.sent,
-        "lost": run.lost,
-        **{request_class: run.classes[request_class] for request_class in classes},
-        "downtime": _seconds(run.longest_gap_seconds),
-        "p50": _seconds(run.p50_seconds),
-        "p99": _seconds(run.p99_seconds),
-        "update": _seconds(run.operations_seconds),
-        "valid": _validity(run),
-    }
-
-
-def _validity(run: RunSummary) -> str:
-    if run.is_unproven:
-        return "unproven"
-    return "yes" if run.valid else "NO"
-
-
 def _repetition_row(name: str, runs: Sequence[RunSummary], has_duplicates: bool) -> dict[str, object]:
     lost = sum(run.lost for run in runs)
     conclusive = sum(run.valid and not run.is_unproven for run in runs)
@@ -212,41 +236,11 @@ def _repetition_row(name: str, runs: Sequence[RunSummary], has_duplicates: bool)
         # The upper bound of the share of runs that lose requests.
         "risk": f"<{share_bound(conclusive)}" if conclusive and not lost else "-",
         **({DUPLICATE: sum(run.classes.duplicate for run in runs)} if has_duplicates else {}),
-        "downtime": _seconds(max(run.longest_gap_seconds for run in runs)),
-        "p99": _seconds(max((run.p99_seconds for run in runs if run.p99_seconds is not None), default=None)),
-        "update": _seconds(statistics.median(run.operations_seconds for run in runs)),
+        "downtime": duration(max(run.longest_gap_seconds for run in runs)),
+        "p99": duration(max((run.p99_seconds for run in runs if run.p99_seconds is not None), default=None)),
+        "update": duration(statistics.median(run.operations_seconds for run in runs)),
         "invalid": sum(not run.valid for run in runs),
     }
-
-
-def _seconds(value: float | None) -> str:
-    return "-" if value is None else f"{value:.3f}s"
-
-
-def _table(rows: Sequence[Mapping[str, object]], name_column: str, optional: Collection[str] = ()) -> str:
-    """Lay out a table. If it is too wide, put each name above its rows; if it still is, omit the optional columns."""
-    if not rows:
-        return ""
-    lines = _align(rows, without=())
-    if max(map(len, lines)) <= WIDTH:
-        return "\n".join(lines)
-    header, rule, *body = (f"  {line}" for line in _align(rows, without=[name_column]))
-    if optional and len(rule) > WIDTH:
-        return _table([{key: row[key] for key in row if key not in optional} for row in rows], name_column)
-    lines = [header, rule]
-    names = [str(row[name_column]) for row in rows]
-    for previous, name, line in zip(["", *names], names, body, strict=False):
-        lines += [line] if name == previous else [*textwrap.wrap(name, WIDTH, break_on_hyphens=False), line]
-    return "\n".join(lines)
-
-
-def _align(rows: Sequence[Mapping[str, object]], without: Collection[str]) -> list[str]:
-    """Return the header, a rule and the rows. Columns of numbers are right-aligned."""
-    from tabulate import tabulate
-
-    columns = {key: [str(row[key]) for row in rows] for key in rows[0] if key not in without}
-    alignment = ["right" if all(map(_NUMBER.fullmatch, cells)) else "left" for cells in columns.values()]
-    return tabulate(columns, headers="keys", colalign=alignment, disable_numparse=True).splitlines()
 
 
 def _wrap(text: str) -> str:

@@ -94,7 +94,6 @@ class Band:
     name: str
     started: float
     finished: float
-    row: int
     kind: str
 
 
@@ -160,6 +159,12 @@ def build_timeline(ledger: Ledger, operations: Sequence[Operation], tasks: Seque
     )
 
 
+def timeline_without_load(began: float, ended: float, operations: Sequence[Operation]) -> Timeline:
+    """Lay out only the operations between these times."""
+    run = _Window(time_origin(operations, began), began, ended)
+    return Timeline(run.origin, began - run.origin, ended - run.origin, (), (), _bands(operations, run), (), ())
+
+
 def pack(spans: Sequence[Span]) -> list[int]:
     """Return the lowest free row for each span, in the given order, so that no two spans overlap."""
     rows = [0] * len(spans)
@@ -217,7 +222,7 @@ def _lane_of(entry: Entry) -> tuple[str, str]:
         return "", entry.record.task
     address = entry.record.target.rpartition("://")[2]
     host = address.rpartition(":")[0] or address
-    return "", f"reached no task, {host}" if entry.is_logged else f"sent to {host}"
+    return "", f"no task, via {host}" if entry.is_logged else f"sent to {host}"
 
 
 def _node_lanes(tasks: Sequence[TaskSpan], operations: Sequence[Operation], run: _Window) -> tuple[NodeLane, ...]:
@@ -244,16 +249,13 @@ def _task_bar(task: TaskSpan, span: Span, row: int, run: _Window) -> TaskBar:
 def _bands(operations: Sequence[Operation], run: _Window) -> tuple[Band, ...]:
     within = [(operation, span) for operation in operations if (span := run.clip(operation))]
     wholes = [(operation.name, span, FAULT if operation.is_fault else OPERATION) for operation, span in within]
-    rows = pack([span for _, span in within])
     parts = [
         (part.slot, span, PART)
         for operation, _ in within
         for part in operation.replacements
         if (span := run.clip(part))
     ]
-    first_row = max(rows, default=-1) + 1
-    rows += [first_row + row for row in pack([span for _, span, _ in parts])]
-    return tuple(Band(name, *span, row, kind) for (name, span, kind), row in zip([*wholes, *parts], rows, strict=True))
+    return tuple(Band(name, *span, kind) for name, span, kind in (*wholes, *parts))
 
 
 def _bins(entries: Iterable[Entry], run: _Window) -> tuple[Bin, ...]:

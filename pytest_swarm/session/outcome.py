@@ -12,6 +12,7 @@ import msgspec
 
 from pytest_swarm.analysis.scenario_names import name_with_file, short_names
 from pytest_swarm.measure.result import Result
+from pytest_swarm.report.drawing import draw
 from pytest_swarm.report.github import run_annotation
 from pytest_swarm.report.model import SCHEMA_VERSION, RunSummary, StepSummary, Summary
 from pytest_swarm.report.process_outcome import ProcessOutcome, TerminalVerdict
@@ -35,20 +36,17 @@ def summarize(session: Session) -> Summary:
         shutdowns=list(session.shutdowns) or msgspec.UNSET,
         steps=[StepSummary(**dataclasses.asdict(step)) for step in session.progress.durations.steps] or msgspec.UNSET,
         failed_tests=list(session.failed_tests) or msgspec.UNSET,
+        without_load=[observed for observed, _ in session.without_load] or msgspec.UNSET,
     )
 
 
 def outcome_of(session: Session) -> ProcessOutcome:
-    drawings = []
-    if session.options.report_dir is not None and session.runs:
-        # Jinja is imported only if there is a page to write.
-        from pytest_swarm.report.page import draw
-
-        drawings = [draw(run) for run in session.runs]
+    has_page = session.options.report_dir is not None
     summary = summarize(session)
     return ProcessOutcome(
         summary=summary,
-        drawings=drawings,
+        drawings=[draw(run) for run in session.runs] if has_page else [],
+        drawings_without_load=[drawing for _, drawing in session.without_load],
         verdicts=[_verdict(session, *run) for run in zip(session.runs, summary.runs, strict=True)],
         progress=[] if session.dialect.is_command else list(session.progress.history),
         annotations=[run_annotation(run) for run in session.runs],
@@ -101,6 +99,7 @@ def joined(outcomes: Sequence[ProcessOutcome]) -> ProcessOutcome:
         shutdowns=[check for outcome in outcomes for check in outcome.summary.shutdowns or ()] or msgspec.UNSET,
         steps=[step for outcome in outcomes for step in outcome.summary.steps or ()] or msgspec.UNSET,
         failed_tests=[test for outcome in outcomes for test in outcome.summary.failed_tests or ()] or msgspec.UNSET,
+        without_load=[each for outcome in outcomes for each in outcome.summary.without_load or ()] or msgspec.UNSET,
     )
     lists = [name for name in ProcessOutcome.__struct_fields__ if name != "summary"]
     return ProcessOutcome(

@@ -91,8 +91,14 @@ def _with_result(summary: Summary, session: Session) -> Summary:
             run = structs.replace(run, test_failed=was_interrupted or run.test in failed_tests)
         regressions = session.comparison.regressions_of(f"{run.test} {run.load}") if session.comparison else []
         runs.append(structs.replace(run, regressions=regressions or UNSET))
-    failure = _session_failure(session, runs)
-    return structs.replace(summary, runs=runs, conclusion=session.early_pass or UNSET, session_failure=failure or UNSET)
+    without_load = [structs.replace(each, test_failed=each.test in failed_tests) for each in summary.without_load or ()]
+    return structs.replace(
+        summary,
+        runs=runs,
+        without_load=without_load or UNSET,
+        conclusion=session.early_pass or UNSET,
+        session_failure=_session_failure(session, runs) or UNSET,
+    )
 
 
 def _with_errors(summary: Summary, errors: Sequence[OSError]) -> Summary:
@@ -126,7 +132,7 @@ def _write_step_summary(session: Session, summary: Summary, note: str) -> None:
 
 def _has_results(summary: Summary) -> bool:
     has_failure = summary.failed_tests or summary.session_failure
-    return bool(summary.runs or summary.shutdowns or summary.conclusion or has_failure)
+    return bool(summary.runs or summary.shutdowns or summary.without_load or summary.conclusion or has_failure)
 
 
 def remove_reports(directory: Path) -> None:
@@ -170,7 +176,9 @@ def _write_files(
         # Jinja is imported only if there is a page to write.
         from pytest_swarm.report.page import write_page
 
-        yield write_page(directory, outcome.summary, outcome.drawings, overview, comparison)
+        yield write_page(
+            directory, outcome.summary, outcome.drawings, overview, comparison, outcome.drawings_without_load
+        )
 
 
 def _save(session: Session, name: str, docker_version: str, *, has_failed: bool) -> str:

@@ -17,8 +17,8 @@ if TYPE_CHECKING:
     from pytest_swarm.cluster.local import Cluster
     from pytest_swarm.measure.result import Result
     from pytest_swarm.report.failure_archive import FailureArchive
-    from pytest_swarm.report.model import FailedTest, ShutdownSummary
-    from pytest_swarm.report.process_outcome import ProcessOutcome
+    from pytest_swarm.report.model import FailedTest, OrchestrationSummary, ShutdownSummary
+    from pytest_swarm.report.process_outcome import Drawing, ProcessOutcome
     from pytest_swarm.verdict.model import Conclusion, Problem
 
 
@@ -35,6 +35,8 @@ class Session:
     runs: list[Result] = dataclasses.field(default_factory=list)
     shutdowns: list[ShutdownSummary] = dataclasses.field(default_factory=list)
     """The results of `Service.check_shutdown`."""
+    without_load: list[tuple[OrchestrationSummary, Drawing]] = dataclasses.field(default_factory=list)
+    """The DNS watches and failovers that belong to no load, with their charts."""
     figures: dict[str, Figures] = dataclasses.field(default_factory=dict)
     """The metrics of each valid run, by its test and its name."""
     tests_with_loads: set[str] = dataclasses.field(default_factory=set)

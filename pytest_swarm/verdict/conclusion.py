@@ -55,7 +55,7 @@ def conclude(run: ExplainedRun, problems: Sequence[Problem], dialect: Dialect) -
         result=Word.INTERRUPTED if run.change.was_interrupted else _WORDS.get(run.status, Word.FAILED),
         subject=subject or str(versions) or image,
         safety=safety,
-        totals=f"{_lost(run)} {coverage}".lstrip(),
+        totals=" ".join(filter(None, [_lost(run), scope.injected_faults(run), coverage])),
         override=override.how_to_try(run.results, dialect) if override else "",
         facts=distinct(fact for explainer in explainers for fact in explainer.facts(run)),
         acceptance=tuple(line for explainer in explainers for line in explainer.acceptance(run)),

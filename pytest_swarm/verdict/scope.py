@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pytest_swarm.runtime.messages import counted
 from pytest_swarm.verdict.outcome import Measured
+from pytest_swarm.verdict.wording import listed
 from swarm_loadgen.config import SAFE_METHODS
 from swarm_loadgen.ids import path_without_ids
 from swarm_loadgen.masking import is_secret_name
@@ -11,11 +12,19 @@ from swarm_loadgen.record import ACCEPTED, ANONYMOUS, UNSENT, WITH_COOKIES, WITH
 
 
 def tested_by_load(run: Measured) -> str:
+    """Return nothing for a load on one page of a service that was not released: its test has asked for just that."""
+    if run.service is not None and run.audits.release is None and reads_one_page(run):
+        return ""
     routes, writes, is_logged_in = _of_load(run)
     if is_logged_in is None and WITH_COOKIES in _credentials(run):
         # A cookie may hold a login, or only a cart.
         return f"Tested {counted(routes, 'route')}, {counted(writes, 'write')}, with cookies."
     return f"Tested {format_coverage(routes, writes, is_logged_in)}."
+
+
+def injected_faults(run: Measured) -> str:
+    faults = [operation.name for operation in run.operations if operation.is_fault]
+    return f"{'Fault' if len(faults) == 1 else 'Faults'}: {listed(faults)}." if faults else ""
 
 
 def reads_one_page(run: Measured) -> bool:

@@ -58,7 +58,9 @@ class Versions:
         if images := [
             re.escape(image) for image in (*self.old, *self.new) if self.age(image) and set(image) & set(":@ ")
         ]:
-            text = re.sub(rf"(?<![\w/.-])({'|'.join(images)})(?![\w-]|\.\w)", lambda found: self.age(found[0]), text)
+            image = rf"({'|'.join(images)})(?![\w-]|\.\w)"
+            text = re.sub(rf"(?<= of ){image}", lambda found: f"the {self.age(found[0])} version", text)
+            text = re.sub(rf"(?<![\w/.-]){image}", lambda found: self.age(found[0]), text)
         return self.names.apply(text) if self.names else text
 
     def __str__(self) -> str:

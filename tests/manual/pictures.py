@@ -28,7 +28,8 @@ return run;
 """
 ONLY_REQUESTS = """
 const { plots } = figures.get(arguments[0]);
-for (const name of ["rates", "latency"]) plots[name].root.style.display = "none";
+for (const name of ["rates", "latency"]) plots[name].root.hidden = plots[name].root.previousSibling.hidden = true;
+for (const each of arguments[0].querySelectorAll(".plots > [hidden]")) each.style.display = "none";
 return arguments[0].querySelector(".plots");
 """
 UP_TO_CHART = """

@@ -117,7 +117,7 @@ def test_a_pass_says_what_it_did_not_test(run, pytester: pytest.Pytester) -> Non
     result = run(UPDATE.format(marker=LIMITED, abandoned=0))
 
     result.assert_outcomes(passed=1)
-    verdict = ["*= swarm =*", "PASSED", "* Tested *", "the shutdown of app:2 abandoned no request to GET /"]
+    verdict = ["*= swarm =*", "PASSED", "* Tested *", "the shutdown of app:2 was graceful for GET /"]
     result.stdout.fnmatch_lines([*verdict, "not tested: *background work*"], consecutive=True)
     result.stdout.no_fnmatch_line("note: *")
     assert "longest_request=" in str(summary_of(pytester)["runs"][0]["conclusion"]["notes"])

@@ -25,7 +25,7 @@ class LocustfileFinding(FindingKind):
     )
     ONLY_AT_START = (
         Severity.NOTE,
-        "only on_start requested {routes}, before the change: add a task for that to test it on the new version",
+        "only on_start requested {routes}, before the change: add a Locust task to test it on the new version",
     )
 
 

@@ -38,11 +38,10 @@ class OrchestrationAudit(Audit, frozen=True, kw_only=True):
         counts = {f"dns_{name}": sum(getattr(watch, name) for watch in self.dns) for name in fields}
         return {**counts, "failover": max(self.failover_seconds)} if self.failover_seconds else counts
 
+    def dns_faults(self) -> list[str]:
+        """Return each kind of fault that the watches found, with its count, such as `3 stale`."""
+        counts = {name: self.metrics().get(f"dns_{name}", 0) for name in ("wrong", "stale", "incomplete", "gaps")}
+        return [f"{count} {name.removesuffix('s') if count == 1 else name}" for name, count in counts.items() if count]
+
     def facts(self) -> list[str]:
         return [*map(str, self.dns), *(f"leader failover: {seconds:.2f} s" for seconds in self.failover_seconds)]
-
-    def since(self, earlier: OrchestrationAudit) -> OrchestrationAudit | None:
-        """Return what a cluster has added to its `earlier` record, if anything."""
-        dns = self.dns[len(earlier.dns) :]
-        failovers = self.failover_seconds[len(earlier.failover_seconds) :]
-        return OrchestrationAudit(dns=dns, failover_seconds=failovers) if dns or failovers else None

@@ -173,7 +173,7 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
         if self.fault is not None:
             return f"{subject} {self.fault.verb} requests: {self.fault.title}"
         which = " in two of three stops" if self.stops[0].abandoned else ""
-        return f"{subject} abandoned no request to {self.request}{which}: {self.stops[-1]}"
+        return f"{subject} was graceful for {self.request}{which}: {self.stops[-1]}"
 
     def evidence(self) -> list[tuple[str, str]]:
         """Return the observations behind a fault, each with a label."""

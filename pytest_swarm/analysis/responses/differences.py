@@ -26,6 +26,8 @@ class DifferenceCode(Enum):
     """The types of differences. Each value is a message template whose subject is the response."""
 
     STATUS_OR_TYPE = "returns {} instead of {}"
+    REDIRECT = "redirects to {}{}"
+    NO_REDIRECT = "no longer redirects to {}"
     EMPTY = "is empty"
     COOKIE = 'replaces the cookie "{}"'
     PASSWORD = "prompts for a password"
@@ -118,14 +120,12 @@ def difference(record: ClientRecord, baseline: ResponseBaseline) -> Difference |
     if is_partial and (errors := _error_keys(shape.keys or ()) - baseline.error_keys):
         return Difference(DifferenceCode.ERROR_KEYS, (_outermost(errors),), ERROR_PAGE)
     if is_out or status not in baseline.statuses or baseline.location not in (None, shape.location):
-        now = _format_status([status], shape.location)
-        before = _format_status(baseline.statuses, baseline.location)
         error = ""
         if is_out:
             error = SIGNED_OUT
         elif record.request_class == ANSWERED and patterns.ERROR_LOCATION in _signs_of(shape):
             error = ERROR_PAGE
-        return Difference(DifferenceCode.STATUS_OR_TYPE, (now, before), error)
+        return _status_or_redirect(status, shape.location, baseline, error)
     if record.request_class != ANSWERED:
         return None
     if 300 <= status < 400:
@@ -145,6 +145,18 @@ def _shape_difference(shape: Shape, baseline: ResponseBaseline, resized: Differe
 
 def _format_status(statuses: Collection[int], location: str | None) -> str:
     return " or ".join(map(str, sorted(statuses))) + (f" to {location}" if location else "")
+
+
+def _status_or_redirect(status: int, location: str, baseline: ResponseBaseline, error: str) -> Difference:
+    """A response with the status 200 has a location if the client has followed a redirect to it."""
+    if status == HTTPStatus.OK and location:
+        usual = f" instead of {baseline.location}" if baseline.location else ""
+        return Difference(DifferenceCode.REDIRECT, (location, usual), error)
+    if status == HTTPStatus.OK and status in baseline.statuses and baseline.location:
+        return Difference(DifferenceCode.NO_REDIRECT, (baseline.location,), error)
+    now = _format_status([status], location)
+    before = _format_status(baseline.statuses, None if HTTPStatus.OK in baseline.statuses else baseline.location)
+    return Difference(DifferenceCode.STATUS_OR_TYPE, (now, before), error)
 
 
 @functools.lru_cache(maxsize=1024)

@@ -22,7 +22,8 @@ from swarm_loadgen.user_file.accepted import Accepted, has_error_status, route_o
 
 _TASK_ERROR = "task-error"
 _TASK_FIX = Message(
-    "Keep the response compatible with this client, or correct that line. If the task is rare, or late in a flow, "
+    "Keep the response compatible with this client, or correct that line. If the Locust task is rare, or late in a "
+    "flow, "
     "check whether the old version fails too, with {use.before:'30s'}."
 )
 _IF_RARE = Message(" If the status is normal but rare, {use.before:'30s'} may show it before the change.")

@@ -161,7 +161,7 @@ class BackgroundWork:
             reason = f"{names} took no job from Redis or RabbitMQ: jobs in a database or another broker are not counted"
             yield names, swept, reason
         if names := listed(sorted(self.jobs.workers.difference(self.active_workers(), self.roles.both))):
-            yield names, swept, f"the Locust file caused no job for {names}: add a task that does"
+            yield names, swept, f"the Locust file caused no job for {names}: add a Locust task that does"
         idle = defaultdict(list)
         for state in swept[1:] if not self.queues.stalled else ():
             for name in self._idle_in(state):

@@ -194,7 +194,7 @@ def _loss(record: ClientRecord) -> StepFault | None:
         return StepFault(UNSERVED, f"fails: {describe_kind(kind_of(record, was_finished=False))}")
     if has_error_status(record):
         return StepFault(str(record.status), f"returns {record.status}", record.status in _DENIALS)
-    return StepFault("rejected", f"fails the task's own check: {record.detail}")
+    return StepFault("rejected", f"fails the Locust task's own check: {record.detail}")
 
 
 def _first_failure(steps: Sequence[Step]) -> str:

@@ -86,7 +86,7 @@ class SweepExplainer(Explainer):
         return _with_missing_schema(run, drafts)
 
     def coverage(self, run: ExplainedRun) -> str:
-        sentences = [tested_by_load(run), f"Swept {_audit_of(run).coverage()}."]
+        sentences = [tested_by_load(run), f"Ran {_audit_of(run).coverage()} of the release."]
         if run.status is Status.PASSED:
             for label, find in (("Suspect", suspect_cells), ("Not tested", untested_cells)):
                 if names := dict.fromkeys(_name(cell) for step in Step for cell in find(run, step)):
@@ -240,7 +240,7 @@ def _of_problem(problem: SweepProblem, jobs: JobsAudit | None) -> Draft:
     draft.add("when", first.description + (f", and in {counted(len(later), 'later state')}" if later else ""))
     if failures:
         of_old_file = ", in the old Locust file" if all(failure.is_of_old_file for failure in failures) else ""
-        draft.add("tasks", f"{listed(failure.task for failure in failures)}{of_old_file}, for {_users_of(failures)}")
+        draft.add("Locust", f"{listed(failure.task for failure in failures)}{of_old_file}, for {_users_of(failures)}")
     draft.steps = {Step.ROLLBACK if first is State.ROLLED_BACK else Step.ROLLOUT}
     if problem.version != "new" and any(state in _OF_A_ROLLBACK for state in problem.states):
         draft.steps.add(Step.ROLLBACK)

@@ -313,7 +313,9 @@ class ReleaseSweeps:
         if self._files.lacks_accounts:
             yield "not every state was tested with new users, because the Locust file ran out of accounts"
         if routes := list(dict.fromkeys(row.subject.name for row in self._trials.refusals.values())):
-            gone = f"URLs of {format_paths(routes)} from before the release are gone, but a task may have deleted them"
+            gone = (
+                f"URLs of {format_paths(routes)} from before the release are gone, but the load may have deleted them"
+            )
             folders = self._redact(format_paths(self._written.folders))
             yield f"{gone}; the update has also deleted files outside any volume, in {folders}" if folders else gone
 
@@ -347,8 +349,8 @@ class ReleaseSweeps:
     @contextlib.contextmanager
     def _step(self, where: str) -> Iterator[None]:
         progress = self._cluster.progress
-        progress.detail(f"sweeping the tasks {where}")
-        with self._trials.timed(), progress.durations.of(f"sweeping the tasks {where}"):
+        progress.detail(f"running each Locust task {where}")
+        with self._trials.timed(), progress.durations.of(f"running each Locust task {where}"):
             yield
 
     @contextlib.contextmanager
@@ -372,5 +374,5 @@ class ReleaseSweeps:
 
 def _own_loops(files: LocustFiles) -> str:
     if not files.own_loops:
-        return "the Locust file has no tasks"
-    return f"{format_paths(files.own_loops)} overrides User.run, so it has no tasks to sweep"
+        return "the file defines no Locust task"
+    return f"{format_paths(files.own_loops)} overrides User.run, so it has no Locust tasks to run one by one"

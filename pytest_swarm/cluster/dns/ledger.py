@@ -16,6 +16,8 @@ import itertools
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
+from pytest_swarm.analysis.cluster_lanes import DnsFault
+
 MAX_PAUSE_SECONDS = 2.0
 """A longer pause between queries is a gap. A watcher sends 20 queries per second, fewer on a busy machine."""
 PROPAGATION_SECONDS = 1.0
@@ -75,6 +77,7 @@ class BadAnswer:
     sample: Sample
     address: str
     story: str
+    kind: DnsFault = DnsFault.WRONG
 
     def __str__(self) -> str:
         return f"{self.sample.watcher} at {self.sample.asked:.3f}: {self.address} {self.story}"
@@ -234,7 +237,7 @@ def _stale(sample: Sample, lives: Mapping[str, Sequence[Life]]) -> Iterator[tupl
             ended = until if following is None else min(following.started, until)
             if start < ended:
                 story = f"cacheable until {until:.3f}, but {life.owner} stopped at {life.stopped:.3f}"
-                yield (start, ended), BadAnswer(sample, address, story)
+                yield (start, ended), BadAnswer(sample, address, story, DnsFault.STALE)
 
 
 def _wrong(sample: Sample, lives: Mapping[str, Sequence[Life]]) -> Iterator[BadAnswer]:
@@ -255,11 +258,13 @@ def _incomplete(
             present = [index for index, sample in enumerate(during) if address in sample.addresses]
             for sample in during[present[0] : present[-1]] if present else ():
                 if address not in sample.addresses:
-                    yield BadAnswer(sample, address, f"is missing, but {life.owner} was returned before and after")
+                    story = f"is missing, but {life.owner} was returned before and after"
+                    yield BadAnswer(sample, address, story, DnsFault.INCOMPLETE)
     for last in usable[-1:]:
         for expected in serving:
             if expected.since + PROPAGATION_SECONDS <= last.asked and expected.address not in last.addresses:
-                yield BadAnswer(last, expected.address, f"is missing at the end, but {expected.owner} is running")
+                story = f"is missing at the end, but {expected.owner} is running"
+                yield BadAnswer(last, expected.address, story, DnsFault.INCOMPLETE)
 
 
 def _gaps(samples: Sequence[Sample], span: Span) -> Iterator[float]:

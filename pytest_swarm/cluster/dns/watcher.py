@@ -20,10 +20,12 @@ from typing import Any
 from pytest_swarm.analysis.audits.orchestration import DnsCounts
 from pytest_swarm.cluster.access import ClusterAccess
 from pytest_swarm.cluster.dns.container_lifetimes import LifetimeRecorder, live_nodes
+from pytest_swarm.cluster.dns.lanes import dns_lanes
 from pytest_swarm.cluster.dns.ledger import DnsLedger, Life, Sample, Serving, Span, check_responses, read_samples
 from pytest_swarm.cluster.dns.networks import choose_network
 from pytest_swarm.cluster.dns.obstacles import watcher_obstacle
 from pytest_swarm.cluster.faults.fault import NodeIsDown
+from pytest_swarm.cluster.orchestration_log import OrchestrationRecord
 from pytest_swarm.cluster.services.conditions import is_running, parse_timestamp
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.service_spec import stack_of
@@ -50,7 +52,7 @@ class DnsWatch:
         name: str,
         network: str,
         image: str,
-        on_end: Callable[[DnsCounts], None] = lambda _: None,
+        on_end: Callable[[OrchestrationRecord], None] = lambda _: None,
     ) -> None:
         self.cluster = cluster
         self.service = service
@@ -96,7 +98,8 @@ class DnsWatch:
         with self._cleanup:
             if kind is None:
                 time.sleep(LINGER_SECONDS)
-                span = Span(tuple(node.name for node in self.cluster.nodes), self._began, clock.now())
+                ended = clock.now()
+                span = Span(tuple(node.name for node in self.cluster.nodes), self._began, ended)
                 self.samples = tuple(self._read_samples())
                 network = self.cluster.api.inspect_network(self.network)
                 virtual = self._virtual_addresses()
@@ -104,7 +107,8 @@ class DnsWatch:
                 lives = (*vips, *self._containers.finish(self.cluster.operations))
                 self.lives = tuple(life for life in lives if is_within(network, life.address))
                 self._ledger = check_responses(self.samples, self.lives, self._serving(network["Id"]), span)
-                self._on_end(self._counts())
+                lanes = dns_lanes(self.name, self.samples, self._ledger.faults, span)
+                self._on_end(OrchestrationRecord(self._began, ended, self._counts(), lanes))
 
     def _counts(self) -> DnsCounts:
         ledger = self.ledger

@@ -190,6 +190,6 @@ def repeat_removal(what: str, remove: Callable[[], Sized], timeout: float = REMO
             found = remove()
         except APIError as error:
             return NotYet(str(error.explanation))
-        return NotYet(f"{len(found)} are left") if found else Done(None)
+        return NotYet(f"{len(found)} still to remove") if found else Done(None)
 
     wait_until(attempt, what=f"the removal of the {what}", timeout=timeout)

@@ -1,31 +1,26 @@
 "use strict";
 
-// Draws one run on a shared time axis: operations, tasks, requests, request rates and latency.
-// uPlot provides the axes, the cursor and the zoom. It has no chart type for request bars, so they are painted here.
+// Draws the plots of one run on a shared time axis, each below its legend.
+// uPlot provides the axes, the cursor and the zoom. It has no chart type for bars in lanes, so the plots paint their own.
 
-const FONT = "11px system-ui, sans-serif";
-const END_PIXELS = 9;
-const REACH_PIXELS = 3;
-const NUMBER_PIXELS = 42;
+const NUMBER_PIXELS = 48;
+const AXIS_PIXELS = 24;
 const MIN_ZOOM_SECONDS = 0.002;
 
 class Figure {
-  constructor(root, data, isHidden) {
-    this.root = root;
-    this.data = data;
-    this.isHidden = isHidden;
+  // `limits` are the run's limits and baselines. Figures with the same `group` share their time axis, and have only the
+  // plots that compare orchestrators.
+  constructor(root, data, { isHidden = () => false, limits = [], group = null }) {
+    Object.assign(this, { root, data, isHidden, lines: limits, group });
+    const all = group?.runs ?? [data];
+    const [started, finished] = [Math.min(...all.map((run) => run.started)), Math.max(...all.map((run) => run.finished))];
     // Keep the first and the last bar off the edges.
-    const margin = Math.max(data.finished - data.started, 0.001) * 0.01;
-    this.whole = [data.started - margin, data.finished + margin];
+    const margin = Math.max(finished - started, 0.001) * 0.01;
+    this.whole = [started - margin, finished + margin];
     this.plotArea = root.querySelector(".plots");
-    this.labelWidth = Math.max(70, ...[...data.lanes, ...data.nodes].map((lane) => widthOf(lane.label) + 14));
     this.tooltip = root.querySelector(".tooltip");
     this.plots = {};
-    if (data.bands.length > 0) this.plots.bands = this.bandsPlot();
-    if (data.nodes.length > 0) this.plots.tasks = this.tasksPlot();
-    this.plots.requests = this.requestsPlot();
-    this.plots.rates = this.ratesPlot();
-    this.plots.latency = this.latencyPlot();
+    this.draw();
     new ResizeObserver(() => this.fit()).observe(this.plotArea);
     root.addEventListener("wheel", (event) => this.onWheel(event), { passive: false });
     for (const button of root.querySelectorAll(".tools button")) {
@@ -33,18 +28,58 @@ class Figure {
     }
   }
 
-  // Repaint with the current colour scheme and filter.
-  refresh() {
-    this.plots.rates.setData(this.rateColumns(), false);
-    const { min, max } = this.plots.requests.scales.x;
-    this.show(min, max);
+  // The labels and the rows depend on the width, and the legends on the colour scheme.
+  draw() {
+    const shown = Object.values(this.plots)[0]?.scales.x;
+    for (const plot of Object.values(this.plots)) plot.destroy();
+    this.plotArea.replaceChildren();
+    this.width = this.plotArea.clientWidth;
+    const labelled = [...this.data.dns.flatMap((watch) => watch.nodes), ...this.data.lanes, ...this.data.nodes];
+    const widest = this.group ? 0 : Math.max(0, ...labelled.map((lane) => widthOf(lane.label) + 10));
+    this.labelWidth = Math.max(NUMBER_PIXELS, Math.min(widest, this.width * 0.3));
+    this.plotWidth = this.width - this.labelWidth - 8;
+    const parts = Object.entries(this.parts());
+    this.plots = Object.fromEntries(parts.map(([name, part], index) => [name, this.plot(part, index === parts.length - 1)]));
+    if (shown?.min != null) this.show(shown.min, shown.max);
+  }
+
+  parts() {
+    const { bands, leaders, dns, replicas, nodes, bins } = this.data;
+    const parts = {};
+    if (bands.length) parts.bands = bandsPlot(this);
+    if (leaders.length) parts.leader = leaderPlot(this);
+    dns.forEach((watch, index) => (parts[`dns${index}`] = dnsPlot(this, watch)));
+    replicas.forEach((service, index) => (parts[`replicas${index}`] = replicasPlot(this, service, index === 0)));
+    if (nodes.length && !this.group) parts.tasks = tasksPlot(this);
+    if (bins.length && !this.group) parts.requests = requestsPlot(this);
+    if (bins.length) parts.rates = ratesPlot(this);
+    if (bins.length && !this.group) parts.latency = latencyPlot(this);
+    return parts;
   }
 
   fit() {
     const width = this.plotArea.clientWidth;
-    for (const plot of Object.values(this.plots)) {
-      if (width > 0 && plot.width !== width) plot.setSize({ width, height: plot.height });
-    }
+    if (width > 0 && width !== this.width) this.draw();
+  }
+
+  // The limits and baselines of these budget keys, as marks with a `value`.
+  limits(keys) {
+    const lines = this.lines.filter((line) => keys.test(line.key));
+    return lines.map((line) => ({ ...line, ...MARKS[line.kind], name: `${line.kind} of ${line.key}: ${line.text}` }));
+  }
+
+  // A count has no position in a plot, so the legend only states it.
+  countLimits(keys) {
+    return this.limits(keys).map(({ name }) => ({ name }));
+  }
+
+  // The limits of a duration, each with the `moments` at which that duration would have reached it.
+  durationLimits(key, momentsOf, kind = "") {
+    const limits = this.limits(new RegExp(`^${key}$`)).filter((limit) => !kind || limit.kind === kind);
+    return limits.map((limit) => {
+      const moments = momentsOf(limit.value).filter((moment) => this.whole[0] <= moment && moment <= this.whole[1]);
+      return moments.length ? { ...limit, moments } : { name: `${limit.name}, beyond the run`, moments };
+    });
   }
 
   show(from, to) {
@@ -55,7 +90,7 @@ class Figure {
   }
 
   move(how) {
-    const { min, max } = this.plots.requests.scales.x;
+    const { min, max } = Object.values(this.plots)[0].scales.x;
     const half = (max - min) / 2;
     const spans = {
       earlier: [min - half, max - half],
@@ -78,217 +113,71 @@ class Figure {
     this.show(at - (at - min) * factor, at + (max - at) * factor);
   }
 
-  bandsPlot() {
-    const { bands } = this.data;
-    const rows = Math.max(...bands.map((band) => band.row)) + 1;
-    return this.plot({
-      height: 22 * rows + 6,
-      xAxis: { show: false },
-      yAxis: { splits: [], values: [] },
-      yScale: { dir: -1, range: [-0.5, rows - 0.5] },
-      paint: (plot, context) => {
-        for (const band of bands) {
-          const [left, right] = toPixels(plot, "x", band.started, band.finished);
-          const [top, bottom] = toPixels(plot, "y", band.row - 0.4, band.row + 0.4);
-          context.globalAlpha = 0.6;
-          context.fillStyle = band.colour;
-          // A one-pixel gap separates consecutive slots.
-          context.fillRect(left, top, Math.max(right - left - uPlot.pxRatio, 1), bottom - top);
-          context.globalAlpha = 1;
-          if (band.is_part) continue;
-          context.fillStyle = this.colour("--text");
-          context.textAlign = "left";
-          context.textBaseline = "middle";
-          context.fillText(band.name, Math.max(left, plot.bbox.left) + 4 * uPlot.pxRatio, (top + bottom) / 2);
-        }
-      },
-      describe: (plot, second, y) => {
-        const band = bands.find((each) => each.row === Math.round(y) && each.started <= second && second <= each.finished);
-        return band && [["", `${band.name}: from ${seconds(band.started)}, for ${seconds(band.finished - band.started)}`]];
-      },
-    });
-  }
-
-  tasksPlot() {
-    const { nodes } = this.data;
-    const rows = nodes.at(-1).first_row + nodes.at(-1).rows;
-    return this.plot({
-      height: 18 * rows + 8,
-      xAxis: { show: false },
-      yAxis: laneAxis(nodes),
-      yScale: { dir: -1, range: [-0.5, rows - 0.5] },
-      paint: (plot, context) => {
-        for (const node of nodes) {
-          const [top, bottom] = toPixels(plot, "y", node.first_row - 0.5, node.first_row + node.rows - 0.5);
-          for (const span of node.dead) this.paintSpan(plot, context, span, [top, bottom], node.dead_colour, "down");
-          for (const task of node.tasks) {
-            const edges = toPixels(plot, "y", task.row - 0.42, task.row + 0.42);
-            this.paintSpan(plot, context, [task.started, task.finished], edges, task.colour, task.label);
-          }
-        }
-        this.paintBorders(plot, context, nodes);
-      },
-      describe: (plot, second, y) => {
-        const isAt = (task) => task.row === Math.round(y) && task.started <= second && second <= task.finished;
-        const node = nodes.find((each) => each.tasks.some(isAt));
-        return node && taskDetailsOf(node, node.tasks.find(isAt));
-      },
-    });
-  }
-
-  // A labelled box. The label is cut off at its end, where the next one may begin.
-  paintSpan(plot, context, span, [top, bottom], colour, label) {
-    const [left, right] = toPixels(plot, "x", ...span);
-    context.save();
-    context.beginPath();
-    context.rect(left, top, Math.max(right - left - uPlot.pxRatio, 1), bottom - top);
-    context.clip();
-    context.globalAlpha = 0.4;
-    context.fillStyle = colour;
-    context.fill();
-    context.globalAlpha = 1;
-    context.fillStyle = this.colour("--text");
-    context.textAlign = "left";
-    context.textBaseline = "middle";
-    context.fillText(label, Math.max(left, plot.bbox.left) + 4 * uPlot.pxRatio, (top + bottom) / 2);
-    context.restore();
-  }
-
-  paintBorders(plot, context, lanes) {
-    context.fillStyle = this.colour("--line");
-    for (const lane of lanes.slice(1)) {
-      const border = plot.valToPos(lane.first_row - 0.5, "y", true);
-      context.fillRect(plot.bbox.left, Math.round(border), plot.bbox.width, uPlot.pxRatio);
-    }
-  }
-
-  requestsPlot() {
-    const { lanes, rows } = this.data;
-    return this.plot({
-      height: Math.max(150, 18 * lanes.length, Math.min(9 * rows, 700)) + 28,
-      xAxis: {},
-      yAxis: laneAxis(lanes),
-      yScale: { dir: -1, range: [-0.5, Math.max(rows, 1) - 0.5] },
-      shade: true,
-      paint: (plot, context) => {
-        this.paintBorders(plot, context, lanes);
-        for (const [name, bars] of this.shownBars()) paintBars(plot, context, bars, this.data.colours[name], rows);
-        for (const [name, bars] of this.shownBars()) {
-          // A short bar among many would be thinner than a pixel.
-          if (name !== "answered" && name !== "held") paintEnds(plot, context, bars, this.data.colours[name], rows);
-        }
-      },
-      describe: (plot, second, row) => {
-        const found = this.requestAt(plot, second, row);
-        return found && detailsOf(found.bars, found.index, this.data.texts);
-      },
-    });
-  }
-
-  ratesPlot() {
-    return this.plot({
-      height: 110,
-      xAxis: { show: false },
-      yAxis: { label: "requests/s" },
-      columns: this.rateColumns(),
-      shade: true,
-      paint: (plot, context) => {
-        this.data.bins.forEach((bin) => {
-          let below = 0;
-          for (const [name, rate] of this.shownRates(bin)) {
-            const [left, right] = toPixels(plot, "x", bin.started, bin.finished);
-            const [top, bottom] = toPixels(plot, "y", below + rate, below);
-            context.fillStyle = this.data.colours[name];
-            context.fillRect(left + (right - left) * 0.05, top, (right - left) * 0.9, bottom - top);
-            below += rate;
-          }
-        });
-      },
-      describe: (plot, second) => {
-        const bin = this.binAt(second);
-        return bin && [spanOf(bin), ...this.shownRates(bin).reverse().map(([name, rate]) => [name, `${rate.toFixed(1)}/s`])];
-      },
-    });
-  }
-
-  latencyPlot() {
-    // The thin line is drawn over the thick one, because p50 and p99 are often equal.
-    const lines = [["p99", this.data.colours.p99, 4], ["p50", this.data.colours.p50, 1.5]];
-    const ofBins = (name) => [null, ...this.data.bins.map((bin) => bin[name]), null];
-    return this.plot({
-      height: 166,
-      xAxis: { label: `seconds since ${this.root.dataset.origin}`, labelSize: 18, labelFont: FONT },
-      yAxis: { label: "latency, s" },
-      columns: [this.rateColumns()[0], ...lines.map(([name]) => ofBins(name))],
-      // A value between two gaps has no line.
-      series: lines.map(([, stroke, width]) => ({ stroke, width, points: { show: true, size: width + 1, fill: stroke } })),
-      shade: true,
-      paint: (plot, context) => {
-        context.textAlign = "right";
-        let right = plot.bbox.left + plot.bbox.width - 6 * uPlot.pxRatio;
-        for (const [name, colour] of lines) {
-          context.fillStyle = colour;
-          context.fillText(`● ${name}`, right, plot.bbox.top + plot.bbox.height - 8 * uPlot.pxRatio);
-          right -= 45 * uPlot.pxRatio;
-        }
-      },
-      describe: (plot, second) => {
-        const bin = this.binAt(second);
-        return bin && bin.p50 !== null && [spanOf(bin), ["p50", seconds(bin.p50)], ["p99", seconds(bin.p99)]];
-      },
-    });
-  }
-
-  plot({ height, xAxis, yAxis, yScale, columns, series, shade, paint, describe }) {
-    const text = () => this.colour("--text");
-    const line = () => this.colour("--line");
-    const axis = { stroke: text, font: FONT, border: { show: true, stroke: line, width: 1 } };
-    // Align the left edges of all plots.
-    const label = yAxis.label ? { labelSize: this.labelWidth - NUMBER_PIXELS, labelFont: FONT } : {};
-    const invisible = { paths: () => null, points: { show: false } };
+  // A part has `lanes` with labels, `rows` without, or else its own `yScale`. `levels` and `moments` are lines across it.
+  plot(part, isLast) {
+    const { lanes = [], levels = [], moments = [], hasEdges = true } = part;
+    const rows = part.rows ?? (lanes.length ? lanes.at(-1).first_row + lanes.at(-1).rows : 1);
+    const labels = lanes.map((lane) => wrapped(lane.label, this.labelWidth - 8));
+    const rowPixels = Math.max(0, ...lanes.map((lane, index) => (labels[index].length * LINE_PIXELS + 2) / lane.rows));
+    const hasAxis = isLast || part.hasAxis;
+    const caption = isLast ? { label: `seconds since ${this.root.dataset.origin}`, labelSize: 18, labelFont: FONT } : {};
+    const below = (hasAxis ? AXIS_PIXELS : 4) + (caption.labelSize ?? 0);
+    const line = () => pageColour("--line");
+    const axis = { stroke: () => pageColour("--text"), font: FONT, border: { show: true, stroke: line, width: 1 } };
+    const paint = (plot, context) => {
+      if (hasEdges) this.paintEdges(plot, context);
+      paintBorders(plot, context, lanes);
+      part.paint(plot, context);
+      for (const level of levels) paintLevel(plot, context, level, level.value);
+      for (const limit of moments) limit.moments.forEach((moment) => paintMoment(plot, context, limit, moment));
+    };
+    this.plotArea.append(legendOf(part.title, part.marks));
     const plot = new uPlot(
       {
-        width: this.plotArea.clientWidth,
-        height,
-        padding: [4, 8, xAxis.show === false ? 4 : 0, 0],
+        width: this.width,
+        height: Math.max(part.height ?? ROW_PIXELS * rows, rowPixels * rows) + 4 + below,
+        padding: [4, 8, hasAxis ? 0 : 4, 0],
         legend: { show: false },
-        cursor: { y: false, points: { show: false }, sync: { key: this.root.id, scales: ["x", null] } },
-        scales: { x: { time: false }, y: yScale ?? { range: (_, __, max) => [0, (max || 1) * 1.05] } },
+        cursor: { y: false, points: { show: false }, sync: { key: this.group?.key ?? this.root.id, scales: ["x", null] } },
+        scales: { x: { time: false }, y: part.yScale ?? { dir: -1, range: [-0.5, rows - 0.5] } },
         axes: [
-          { ...axis, size: 24, gap: 2, grid: { show: false }, ticks: { stroke: line, width: 1, size: 4 }, ...xAxis },
           {
             ...axis,
-            size: this.labelWidth - (label.labelSize ?? 0),
-            grid: { stroke: line, width: 1 },
+            ...caption,
+            show: Boolean(hasAxis),
+            size: AXIS_PIXELS,
+            gap: 2,
+            grid: { show: false },
+            ticks: { stroke: line, width: 1, size: 4 },
+          },
+          {
+            ...axis,
+            size: this.labelWidth,
+            space: 22,
+            grid: { show: Boolean(part.yScale), stroke: line, width: 1 },
             ticks: { show: false },
-            ...label,
-            ...yAxis,
+            ...(part.yScale ? part.yAxis : { splits: [], values: [] }),
           },
         ],
-        series: [{}, ...(series ?? [invisible])],
-        hooks: {
-          drawClear: [(each) => shade && clipped(each, (context) => this.shadeBands(each, context))],
-          draw: [(each) => clipped(each, (context) => paint(each, context))],
-        },
+        series: [{}, ...(part.series ?? [{ paths: () => null, points: { show: false } }])],
+        hooks: { draw: [(each) => clipped(each, paint), (each) => paintLabels(each, lanes, labels)] },
       },
-      columns ?? [this.whole, [null, null]],
+      part.columns ?? [this.whole, [null, null]],
       this.plotArea,
     );
     plot.over.addEventListener("mousemove", (event) => {
       const box = plot.over.getBoundingClientRect();
       const [x, y] = [event.clientX - box.left, event.clientY - box.top];
-      this.showTooltip(event, describe(plot, plot.posToVal(x, "x"), plot.posToVal(y, "y")));
+      this.showTooltip(event, part.describe(plot, plot.posToVal(x, "x"), plot.posToVal(y, "y")));
     });
     plot.over.addEventListener("mouseleave", (event) => this.showTooltip(event, null));
     return plot;
   }
 
-  shadeBands(plot, context) {
-    context.globalAlpha = 0.12;
-    for (const band of this.data.bands) {
-      const [left, right] = toPixels(plot, "x", band.started, band.finished);
-      context.fillStyle = band.colour;
-      context.fillRect(left, plot.bbox.top, right - left, plot.bbox.height);
+  // Lines, because shaded bands would add up where they overlap.
+  paintEdges(plot, context) {
+    for (const band of this.data.bands.filter((each) => each.kind !== "part")) {
+      for (const second of [band.started, band.finished]) paintMoment(plot, context, MARKS.edge, second);
     }
   }
 
@@ -312,102 +201,33 @@ class Figure {
     this.tooltip.style.left = `${Math.max(0, isLeft ? x - 14 - width : x + 14)}px`;
     this.tooltip.style.top = `${event.clientY + 14 + height > innerHeight ? y - 14 - height : y + 14}px`;
   }
+}
 
-  shownBars() {
-    return Object.entries(this.data.bars).filter(([name]) => !this.isHidden(name));
-  }
-
-  shownRates(bin) {
-    return Object.entries(bin.rates).filter(([name]) => !this.isHidden(name));
-  }
-
-  rateColumns() {
-    const [first, last] = this.whole;
-    const { bins } = this.data;
-    const totals = bins.map((bin) => this.shownRates(bin).reduce((sum, [, rate]) => sum + rate, 0));
-    return [[first, ...bins.map((bin) => (bin.started + bin.finished) / 2), last], [null, ...totals, null]];
-  }
-
-  binAt(second) {
-    return this.data.bins.find((bin) => bin.started <= second && second < bin.finished);
-  }
-
-  // The request nearest to this position. A dot takes precedence over the bars behind it.
-  requestAt(plot, second, row) {
-    const wide = plot.over.clientWidth / (plot.scales.x.max - plot.scales.x.min);
-    const high = plot.over.clientHeight / (plot.scales.y.max - plot.scales.y.min);
-    let found = null;
-    let nearest = REACH_PIXELS;
-    for (const [name, bars] of this.shownBars()) {
-      if (name === "held") continue;
-      const rows = bars.row;
-      for (let index = 0; index < rows.length; index++) {
-        const besideRow = Math.abs(rows[index] - row);
-        if (besideRow > 1) continue;
-        const right = bars.right[index];
-        const isOnEnd =
-          name !== "answered" && Math.hypot((right - second) * wide, besideRow * high) <= END_PIXELS / 2 + 1;
-        const beside = besideRow > 0.5 ? Infinity : Math.max(bars.left[index] - second, second - right, 0) * wide;
-        const distance = isOnEnd ? -1 : beside;
-        if (distance < nearest || (distance === nearest && distance <= 0)) {
-          nearest = distance;
-          found = { bars, index };
-        }
-      }
-    }
-    return found;
-  }
-
-  colour(name) {
-    return getComputedStyle(this.root).getPropertyValue(name).trim();
+function paintBorders(plot, context, lanes) {
+  context.fillStyle = pageColour("--line");
+  for (const lane of lanes.slice(1)) {
+    const [border] = toPixels(plot, "y", lane.first_row - 0.5);
+    context.fillRect(plot.bbox.left, Math.round(border), plot.bbox.width, uPlot.pxRatio);
   }
 }
 
-function laneAxis(lanes) {
-  return {
-    splits: lanes.map((lane) => lane.first_row + (lane.rows - 1) / 2),
-    values: lanes.map((lane) => lane.label),
-    grid: { show: false },
-  };
+// Each label is a list of lines, centred beside its lane.
+function paintLabels(plot, lanes, labels) {
+  const context = plot.ctx;
+  context.save();
+  Object.assign(context, { font: scaledFont(), fillStyle: pageColour("--text"), textAlign: "right", textBaseline: "middle" });
+  lanes.forEach((lane, index) => {
+    const [middle] = toPixels(plot, "y", lane.first_row + (lane.rows - 1) / 2);
+    labels[index].forEach((line, number) => {
+      const offset = (number - (labels[index].length - 1) / 2) * LINE_PIXELS;
+      context.fillText(line, plot.bbox.left - 5 * uPlot.pxRatio, middle + offset * uPlot.pxRatio);
+    });
+  });
+  context.restore();
 }
 
-function paintBars(plot, context, bars, colour, rows) {
-  context.fillStyle = colour;
-  const { start, scale } = scaleOf(plot);
-  // Among 100,000 requests most bars lie within the pixels of another one.
-  const painted = Array.from({ length: rows }, () => [Infinity, -Infinity]);
-  for (let index = 0; index < bars.row.length; index++) {
-    const row = bars.row[index];
-    const left = Math.floor(start + bars.left[index] * scale);
-    const right = Math.max(Math.ceil(start + bars.right[index] * scale), left + 1);
-    if (painted[row][0] <= left && right <= painted[row][1]) continue;
-    painted[row] = [left, right];
-    const [top, bottom] = toPixels(plot, "y", row - 0.4, row + 0.4);
-    context.fillRect(left, top, right - left, bottom - top);
-  }
-}
-
-function paintEnds(plot, context, bars, colour, rows) {
-  context.fillStyle = colour;
-  const { start, scale } = scaleOf(plot);
-  const painted = new Array(rows).fill(-Infinity);
-  for (let index = 0; index < bars.row.length; index++) {
-    const x = start + bars.right[index] * scale;
-    if (Math.abs(x - painted[bars.row[index]]) < 0.5) continue;
-    painted[bars.row[index]] = x;
-    context.beginPath();
-    context.arc(x, plot.valToPos(bars.row[index], "y", true), (END_PIXELS / 2) * uPlot.pxRatio, 0, 2 * Math.PI);
-    context.fill();
-  }
-}
-
-function scaleOf(plot) {
-  const [start, next] = toPixels(plot, "x", 0, 1);
-  return { start, scale: next - start };
-}
-
-function toPixels(plot, axis, ...values) {
-  return values.map((value) => plot.valToPos(value, axis, true));
+function scaledFont() {
+  return FONT.replace("11px", `${11 * uPlot.pxRatio}px`);
 }
 
 // Clip the painting to the plot's frame.
@@ -418,41 +238,7 @@ function clipped(plot, paint) {
   context.beginPath();
   context.rect(left, top, width, height);
   context.clip();
-  context.font = FONT.replace("11px", `${11 * uPlot.pxRatio}px`);
-  paint(context);
+  context.font = scaledFont();
+  paint(plot, context);
   context.restore();
-}
-
-function widthOf(text) {
-  const context = document.createElement("canvas").getContext("2d");
-  context.font = FONT;
-  return context.measureText(text).width;
-}
-
-function detailsOf(bars, index, texts) {
-  const text = (column) => texts[bars[column][index]];
-  const moment = (value) => (value === null ? "never" : seconds(value));
-  const [left, right, age] = [bars.left[index], bars.right[index], bars.age[index]];
-  return [
-    ["request", `${bars.id[index]}: ${text("outcome")}`],
-    ["client", `from ${seconds(left)} to ${seconds(right)}, ${seconds(right - left)} in total`],
-    ["", text("client") + (age === null ? "" : ` ${seconds(age)} old`)],
-    ["response", text("response")],
-    ["service", text("server")],
-    ["", `received ${moment(bars.received[index])}, finished ${moment(bars.served[index])}`],
-  ];
-}
-
-function taskDetailsOf(node, task) {
-  const start = task.is_new ? `running from ${seconds(task.started)}` : "running before the change";
-  const end = task.ending ? `${task.ending} at ${seconds(task.finished)}` : "outlasted the load";
-  return [["task", `${task.task} on ${node.node}`], ["", `${start}; ${end}`]];
-}
-
-function spanOf(bin) {
-  return ["", `from ${seconds(bin.started)} to ${seconds(bin.finished)}`];
-}
-
-function seconds(value) {
-  return `${value.toFixed(3)} s`;
 }

@@ -6,7 +6,8 @@ import functools
 from typing import Any
 
 from pytest_swarm import Result
-from pytest_swarm.report.page import Drawing, draw
+from pytest_swarm.report.drawing import draw
+from pytest_swarm.report.page import Drawing
 from tests.unit.pytest_swarm.rollouts import books, load_run
 
 

@@ -51,12 +51,12 @@ _CAUSE_IN = {
 
 
 class SweepFinding(FindingKind):
-    NOT_SWEPT = Severity.CAVEAT, "the tasks were not swept, so only the load tested the release: {reason}"
+    NOT_SWEPT = Severity.CAVEAT, "the Locust tasks were not swept, so only the load tested the release: {reason}"
     SWEEPS_MISSING = (
         Severity.UNPROVEN,
         "the sweeps did not run to their end: {reason}; correct that, or use {use.sweep:False}",
     )
-    STATE_NOT_SWEPT = Severity.CAVEAT, "the tasks were not swept {states}: {reason}"
+    STATE_NOT_SWEPT = Severity.CAVEAT, "the Locust tasks were not swept {states}: {reason}"
     TASKS_NOT_SWEPT = Severity.NOTE, "the sweeps did not test {tasks}: {reason}"
     SWEEP_LIMITED = Severity.NOTE, "{limit}"
     NEEDS_NEW_VERSION = (
@@ -84,7 +84,8 @@ class SweepFinding(FindingKind):
     QUEUE_NOT_CONSUMED = Severity.CAVEAT, "nothing consumes the new queue {queue}"
     TABLES_STOPPED_GROWING = (
         Severity.CAVEAT,
-        "the tasks added rows to {tables} on the old version, but none on the new one: check that this is intended",
+        "the Locust file added rows to {tables} on the old version, but none on the new one: check that this is "
+        "intended",
     )
 
 
@@ -319,7 +320,7 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
         """Return a text such as "5 of 5 tasks in 6 states"."""
         tasks = [task for task in self.tasks if not task.is_start]
         judged = [task for task in tasks if not task.not_judged]
-        return f"{len(judged)} of {counted(len(tasks), 'task')} in {counted(len(self.states), 'state')}"
+        return f"{len(judged)} of {counted(len(tasks), 'Locust task')} in {counted(len(self.states), 'state')}"
 
     def doubts(self) -> list[RunFinding]:
         """Return why a run that would pass is unproven."""
@@ -327,7 +328,7 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
 
     def findings(self) -> Sequence[RunFinding]:
         if self.not_swept == NO_BUDGET:
-            return [SweepFinding.SWEEP_LIMITED(limit=f"the tasks were not swept, because {NO_BUDGET}")]
+            return [SweepFinding.SWEEP_LIMITED(limit=f"the Locust tasks were not swept, because {NO_BUDGET}")]
         if self.not_swept:
             return [SweepFinding.NOT_SWEPT(reason=self.not_swept)]
         return [*self._warnings(), *self._gaps()]

@@ -28,7 +28,13 @@ _MISSING_FIELD = re.compile(
 )
 _NOT_UNDERSTOOD = (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED, HTTPStatus.UNSUPPORTED_MEDIA_TYPE)
 _INVALID = (HTTPStatus.OK, HTTPStatus.BAD_REQUEST, HTTPStatus.UNPROCESSABLE_ENTITY)
-_REPORTED_CHANGES = (DifferenceCode.STATUS_OR_TYPE, DifferenceCode.MISSING_KEYS, DifferenceCode.VALUE_TYPE)
+_REPORTED_CHANGES = (
+    DifferenceCode.STATUS_OR_TYPE,
+    DifferenceCode.REDIRECT,
+    DifferenceCode.NO_REDIRECT,
+    DifferenceCode.MISSING_KEYS,
+    DifferenceCode.VALUE_TYPE,
+)
 """The differences that are reported. Others, such as the title or the size, depend on what earlier replays wrote."""
 
 

@@ -145,7 +145,7 @@ def test_one_budget_overrides_another_key_by_key() -> None:
 
 
 def test_a_value_just_over_a_limit_is_not_rounded_down_to_it() -> None:
-    assert broken("p99=2s", ledger_of("answered", seconds=2.0004)) == ["p99: allowed 2 s, seen 2.0004 s"]
+    assert broken("p99=2s", ledger_of("answered", seconds=2.0004)) == ["p99: allowed 2 s, seen 2.01 s"]
 
 
 def test_the_report_of_a_breach_is_one_message() -> None:

@@ -17,13 +17,13 @@ import pytest_swarm.load.launcher
 import pytest_swarm.measure.service_load
 import pytest_swarm.measure.service_observers
 from pytest_swarm import LoadRun
-from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.checks.registry import checks_for
 from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.cluster.faults.killed_nodes import KilledNodes
 from pytest_swarm.cluster.logs.log_archive import LogArchive
+from pytest_swarm.cluster.orchestration_log import OrchestrationLog
 from pytest_swarm.cluster.services.service_spec import Deployment
 from pytest_swarm.cluster.stack_facts import StackFacts
 from pytest_swarm.measure.check import Check
@@ -151,7 +151,8 @@ class Stage:
             engine=engine_named("orchestrator"),
             docker_version="26.1.5",
             log_archive=LogArchive(),
-            orchestration=OrchestrationAudit(),
+            orchestration=OrchestrationLog(),
+            faults=SimpleNamespace(usable_managers=list),
             confidential=set(),
             stack_facts=defaultdict(StackFacts),
             services=(),

@@ -14,8 +14,9 @@ import pytest
 from pytest_swarm import Result
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
+from pytest_swarm.report.drawing import draw
 from pytest_swarm.report.figure import COLOURS, HELD, figure_of
-from pytest_swarm.report.page import draw, write_page
+from pytest_swarm.report.page import write_page
 from pytest_swarm.report.summary import SCHEMA_FILE, summarize_run, write_summary
 from pytest_swarm.report.terminal import run_lines
 from pytest_swarm.report.timeline import build_timeline

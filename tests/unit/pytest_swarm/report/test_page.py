@@ -20,10 +20,11 @@ import pytest
 from pytest_swarm import Result
 from pytest_swarm.analysis.findings import Code
 from pytest_swarm.analysis.phases import Operation
-from pytest_swarm.report import page
+from pytest_swarm.report.drawing import draw
 from pytest_swarm.report.figure import lane_label
-from pytest_swarm.report.page import Drawing, draw, write_page
+from pytest_swarm.report.page import Drawing, write_page
 from pytest_swarm.report.timeline import Lane
+from pytest_swarm.session import outcome
 from pytest_swarm.session.outcome import from_message, joined, outcome_of, summarize, to_message
 from pytest_swarm.session.reports import write_reports
 from pytest_swarm.verdict.problems import problems_of
@@ -81,7 +82,7 @@ def test_the_verdict_and_the_counts_are_shown(tmp_path: Path) -> None:
     text = words_of(tmp_path / "new", a_loss()).text
 
     assert text[1:3] == ["FAILED", "web:1 -> web:2"]
-    assert "1 of 60 lost. Tested 1 route, no writes, not logged in." in text
+    assert text[5:7] == ["lost: allowed 0, seen 1", "1 of 60 lost."]
     assert any(line.startswith("sent 60 = 59 answered + 1 reset") for line in text)
     assert any(line.startswith("run-000030: connection reset after 0.950 s in phase update") for line in text)
 
@@ -93,7 +94,7 @@ def test_the_problems_come_before_the_matrix_and_the_chart(tmp_path: Path) -> No
 
     page = words_of(tmp_path, run)
 
-    order = [*(each.heading for each in problems_of(run)), "50 routes in 12 combinations", "Requests", "Details"]
+    order = [*(each.heading for each in problems_of(run)), "50 routes in 12 combinations", "Timeline", "Details"]
     assert [each for each in page.text if each in order] == order
     (link,) = [attributes["href"] for tag, attributes in page.tags if tag == "a"]
     assert (tmp_path / unquote(link)).samefile(logs / "web.log")
@@ -182,16 +183,16 @@ def test_a_fault_without_an_end_is_said_to_have_none(tmp_path: Path) -> None:
     ("lane", "label"),
     [
         (Lane("n1", "web.1.k3id8cs7epkf7pm1wfsp41ea3", 0, 2), "n1 web.1.k3id8"),
-        (Lane("n1", "a-service-with-quite-a-long-name.12.k3id8cs7epkf7", 0, 2), "n1 a-service-with-quite-….12.k3id8"),
+        (Lane("n1", f"{'a' * 63}.12.k3id8cs7epkf7", 0, 2), f"n1 {'a' * 63}.12.k3id8"),
         (Lane("", "no task, 198.18.0.2", 0, 2), "no task, 198.18.0.2"),
     ],
 )
-def test_a_lane_is_named_for_a_narrow_margin(lane: Lane, label: str) -> None:
+def test_a_lane_has_the_whole_name_of_its_service(lane: Lane, label: str) -> None:
     assert lane_label(lane) == label
 
 
 def test_the_page_is_written_where_the_summary_is(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(page, "draw", lambda run: any_drawing())
+    monkeypatch.setattr(outcome, "draw", lambda run: any_drawing())
     session = session_of(a_loss())
     session.options = dataclasses.replace(session.options, report_dir=tmp_path)
 
@@ -204,7 +205,7 @@ def test_the_page_is_written_where_the_summary_is(tmp_path: Path, monkeypatch: p
 def test_a_command_prints_everything_but_the_figures(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr(page, "draw", lambda run: any_drawing())
+    monkeypatch.setattr(outcome, "draw", lambda run: any_drawing())
     monkeypatch.setenv("GITHUB_ACTIONS", "true")
     monkeypatch.delenv("GITHUB_STEP_SUMMARY", raising=False)
     run = dataclasses.replace(a_loss(), findings=(Code.CUT_SHORT(reason="too thin"),))

@@ -61,7 +61,7 @@ def test_a_scenario_is_the_test_without_its_repetition(test: str, scenario: str)
 def test_runs_of_a_scenario_are_added_up() -> None:
     runs = [run("t.py::test_update[run1]"), run("t.py::test_update[run2]", seconds=6.0, p99=None)]
 
-    assert cells(runs) == [["swarmd", "test_update", "2", "1000", "0", "0", "<78%", "0.200s", "1.000s", "5.000s", "0"]]
+    assert cells(runs) == [["swarmd", "test_update", "2", "1000", "0", "0", "<78%", "200ms", "1.00s", "5.00s", "0"]]
 
 
 def test_runs_that_show_nothing_are_no_samples() -> None:

@@ -117,7 +117,7 @@ def test_a_failed_shutdown_has_its_chart_in_the_problem_and_the_load_folded(tmp_
 
     (chart,) = page.find_class("stop-chart")
     assert chart.getparent().getparent().get("class") == "problems"
-    assert page.findtext(".//summary/strong").startswith("The shutdown abandons requests. 0 of 60 lost")
+    assert page.findtext(".//summary/strong").startswith("The shutdown abandons requests. abandoned: allowed 0")
     assert page.xpath("//details[@class='more'][not(@open)]/div[@class='figure']")
 
 

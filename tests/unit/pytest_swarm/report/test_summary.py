@@ -91,8 +91,8 @@ def test_the_schema_is_that_of_the_types() -> None:
 def test_the_table_has_a_row_for_each_run(session: Session) -> None:
     header, _, row = run_table(summarize(session)).splitlines()
 
-    assert header.split()[:4] == ["test", "sent", "lost", "reset"]
-    assert row.split()[:4] == ["test_update[stop-first]", "3", "1", "1"]
+    assert header.split()[:4] == ["test", "result", "lost", "reset"]
+    assert row.split()[2:6] == ["1", "of", "3", "1"]
 
 
 def test_a_limit_is_listed_with_what_was_seen(session: Session) -> None:
@@ -107,4 +107,5 @@ def test_a_limit_is_listed_with_what_was_seen(session: Session) -> None:
 def test_the_boot_is_told_step_by_step(session: Session) -> None:
     (cluster,) = summarize(session).clusters
 
-    assert boot_line(cluster) == "swarmd: 4 nodes Ready in 4.50 s (containers 1.00, API 2.00, join 1.00, Ready 0.50)"
+    steps = "1.0 s to start, 2.0 s to respond, 1.5 s to join the swarm"
+    assert boot_line(cluster) == f"swarmd: 4 nodes booted in 4.5 s ({steps})"

@@ -73,8 +73,8 @@ def test_the_summary_fits_the_width(name: str, count: int) -> None:
 def test_the_table_has_only_the_classes_that_occurred() -> None:
     header, _, row = run_table(summary_of("test_shop.py::test_it")).splitlines()
 
-    assert header.split() == ["test", "sent", "lost", "reset", "downtime", "p50", "p99", "update", "valid"]
-    assert row.split()[:4] == ["test_it", "60", "1", "1"]
+    assert header.split() == ["test", "result", "lost", "reset", "downtime", "p50", "p99", "update"]
+    assert row.split()[:6] == ["test_it", "FAILED", "1", "of", "60", "1"]
 
 
 def test_the_details_omit_zero_classes_and_name_the_test_once() -> None:
@@ -85,13 +85,13 @@ def test_the_details_omit_zero_classes_and_name_the_test_once() -> None:
     assert not any(name in text for name in ("refused", "duplicate", "unsent"))
 
 
-def test_a_long_name_is_above_its_row() -> None:
+def test_with_v_a_long_name_is_above_its_row() -> None:
     name = "test_" + "long_" * 12
 
-    _, _, heading, row = run_table(summary_of(f"test_shop.py::{name}")).splitlines()
+    _, _, heading, row = run_table(summary_of(f"test_shop.py::{name}"), is_verbose=True).splitlines()
 
     assert heading == name
-    assert row.split()[:2] == ["60", "1"]
+    assert row.split()[:4] == ["FAILED", "1", "of", "60"]
 
 
 def test_paths_are_not_wrapped() -> None:

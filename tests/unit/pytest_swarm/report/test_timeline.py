@@ -34,7 +34,7 @@ def test_a_request_lies_in_the_lane_of_the_task_that_had_it_first() -> None:
 
     assert [(lane.node, lane.task) for lane in timeline.lanes] == [
         ("n1", "web.1.abc"),
-        ("", "reached no task, 198.18.0.2"),
+        ("", "no task, via 198.18.0.2"),
     ]
     assert {bar.entry.record.request_id: bar.row for bar in timeline.bars} == {
         "run-000001": 0,
@@ -92,7 +92,7 @@ def test_packed_spans_never_overlap_and_take_no_more_rows_than_needed(spans: lis
     assert max(rows, default=-1) + 1 <= most_at_once + 1
 
 
-def test_operations_are_bands_cut_to_the_run_with_their_parts_below() -> None:
+def test_operations_are_bands_cut_to_the_run_and_so_are_their_parts() -> None:
     update = Operation("update", 2.0, 8.0, (Replacement("slot 1", 2.5, 4.0), Replacement("slot 2", 4.0, 6.0)))
     fault = Operation("n2 killed", 3.0, math.inf, is_fault=True)
     records = [record(number, at=float(number)) for number in range(10)]
@@ -100,11 +100,11 @@ def test_operations_are_bands_cut_to_the_run_with_their_parts_below() -> None:
     bands = drawn(records, [], []).bands, build_timeline(_ledger(records), [update, fault]).bands
 
     assert bands[0] == ()
-    assert [(band.name, band.started, band.finished, band.row, band.kind) for band in bands[1]] == [
-        ("update", 0.0, 6.0, 0, OPERATION),
-        ("n2 killed", 1.0, 8.0, 1, FAULT),
-        ("slot 1", 0.5, 2.0, 2, PART),
-        ("slot 2", 2.0, 4.0, 2, PART),
+    assert [(band.name, band.started, band.finished, band.kind) for band in bands[1]] == [
+        ("update", 0.0, 6.0, OPERATION),
+        ("n2 killed", 1.0, 8.0, FAULT),
+        ("slot 1", 0.5, 2.0, PART),
+        ("slot 2", 2.0, 4.0, PART),
     ]
 
 

@@ -9,14 +9,6 @@ from tests.unit.pytest_swarm.verdicts import audited, conclusion_of
 DNS = DnsCounts(name="tasks.web", queries=800, changes=8, ttl_seconds=1, wrong=1, stale=2, incomplete=3, gaps=4)
 
 
-def test_a_load_has_only_what_the_cluster_recorded_since_it_began() -> None:
-    earlier = OrchestrationAudit(dns=(DNS,), failover_seconds=(9.0,))
-    now = OrchestrationAudit(dns=(DNS,), failover_seconds=(9.0, 0.5))
-
-    assert now.since(earlier) == OrchestrationAudit(failover_seconds=(0.5,))
-    assert now.since(now) is None
-
-
 def test_watches_add_up_and_the_slowest_failover_counts() -> None:
     metrics = OrchestrationAudit(dns=(DNS, DNS), failover_seconds=(0.7, 0.5)).metrics()
 

@@ -49,7 +49,7 @@ def reported(records: Sequence[ClientRecord]) -> tuple[list[str], list[str]]:
         (ACCOUNT, dataclasses.replace(ACCOUNT, keys=("id",)), 'lacks "owner" in its JSON'),
         (PAGE, ACCOUNT, "returns application/json instead of text/html"),
         (PAGE, dataclasses.replace(PAGE, title="Market"), 'has the title "Market" instead of "Shop"'),
-        (dataclasses.replace(LOGIN, location="/en"), dataclasses.replace(LOGIN, location="/de"), "returns 200 to /de"),
+        (dataclasses.replace(LOGIN, location="/en"), dataclasses.replace(LOGIN, location="/de"), "redirects to /de"),
     ],
     ids=["a name less", "another type", "another title", "another place"],
 )

@@ -121,7 +121,7 @@ def test_the_verdict_says_what_was_covered_and_what_was_not():
     tasks.append(SweptTask(name="Agent.idle", cells={}, not_judged="no request was sent"))
     run = swept(tasks=tuple(tasks), untested={State.OLD_WEB: "a copy has exited"})
 
-    assert verdict_of(run, KEYWORDS)[0].totals.endswith("Swept 1 of 2 tasks in 2 states.")
+    assert verdict_of(run, KEYWORDS)[0].totals.endswith("Ran 1 of 2 Locust tasks in 2 states of the release.")
     assert list(map(str, run.audits.sweeps.findings())) == [
         "the tasks were not swept on the old web service beside the new version: a copy has exited",
         "the sweeps did not test Agent.idle: no request was sent",
