@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+import re
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from msgspec import structs
@@ -12,6 +13,7 @@ from pytest_swarm.verdict.model import Conclusion, Word
 from pytest_swarm.verdict.text import footnotes, split_config, with_config
 
 _NAMES_SHOWN = 4
+_DURATION = re.compile(r"\d+(\.\d+)? m?s\b")
 
 
 class Remarks(NamedTuple):
@@ -24,72 +26,97 @@ class Remarks(NamedTuple):
     """Whether the terminal prints its verdict. Otherwise the run has only its row."""
 
 
+class _Group(NamedTuple):
+    """A remark in the words of the first run that has it, and all runs that do."""
+
+    text: str
+    names: list[str]
+
+
+class _Groups:
+    """Groups remarks that differ at most in their measured durations, and in the lines to paste."""
+
+    def __init__(self, texts_of_runs: Iterable[tuple[str, Sequence[str]]]) -> None:
+        self._groups: dict[str, _Group] = {}
+        self._varying: set[str] = set()
+        for name, texts in texts_of_runs:
+            for text in texts:
+                group = self._groups.setdefault(_key(text), _Group(text, []))
+                if text != group.text:
+                    self._varying.add(group.text)
+                if name not in group.names:
+                    group.names.append(name)
+
+    def __iter__(self) -> Iterator[_Group]:
+        return iter(self._groups.values())
+
+    def unshared(self, texts: Sequence[str]) -> tuple[str, ...]:
+        return tuple(text for text in texts if len(self._groups[_key(text)].names) == 1)
+
+    def varies(self, group: _Group) -> bool:
+        return group.text in self._varying
+
+
 class SharedRemarks:
     """A remark of several runs leaves their verdicts. A run without a verdict has its warnings printed here too."""
 
     def __init__(self, runs: Sequence[Remarks]) -> None:
         self._runs = runs
-        self._warnings = _names_by_text([(run.name, run.conclusion.warnings) for run in runs])
-        self._acceptance = _names_by_text([(run.name, run.conclusion.acceptance) for run in runs])
-        self._notes = _names_by_text([(run.name, run.conclusion.notes) for run in runs])
-        self._untested = _names_by_text([(run.name, run.untested) for run in runs])
+        self._warnings = _Groups((run.name, run.conclusion.warnings) for run in runs)
+        self._notes = _Groups((run.name, run.conclusion.notes) for run in runs)
+        self._untested = _Groups((run.name, run.untested) for run in runs)
         self._with_verdict = {run.name for run in runs if run.has_verdict}
 
     def own(self, run: Remarks) -> tuple[Conclusion, list[str]]:
         """Return the run's conclusion, and what it has not tested, without the remarks that others share."""
-        conclusion = structs.replace(
-            run.conclusion,
-            warnings=_unshared(run.conclusion.warnings, self._warnings),
-            acceptance=_unshared(run.conclusion.acceptance, self._acceptance),
-            notes=_unshared(run.conclusion.notes, self._notes),
-        )
-        return conclusion, list(_unshared(run.untested, self._untested))
+        warnings = self._warnings.unshared(run.conclusion.warnings)
+        notes = self._notes.unshared(run.conclusion.notes)
+        conclusion = structs.replace(run.conclusion, warnings=warnings, notes=notes)
+        return conclusion, list(self._untested.unshared(run.untested))
 
     def lines(self) -> list[str]:
         """Return the remarks that no verdict has, each with the names of its runs."""
+        warnings = [each for each in self._warnings if each.names[1:] or each.names[0] not in self._with_verdict]
         untested: dict[tuple[str, ...], list[str]] = {}
-        for what, names in self._untested.items():
-            if len(names) > 1:
+        for what, names in self._untested:
+            if names[1:]:
                 untested.setdefault(tuple(names), []).append(what)
+        # A pass depends on what its settings have accepted.
+        accepted = [(text, run.name) for run in self._runs if not run.has_verdict for text in run.conclusion.acceptance]
         shared = Conclusion(
             result=Word.PASSED,
-            warnings=tuple(self._never_omitted(self._warnings)),
-            notes=tuple(self._named(text, names) for text, names in self._notes.items() if len(names) > 1),
+            warnings=tuple(self._described(each, self._warnings) for each in warnings),
+            notes=tuple(self._described(each, self._notes) for each in self._notes if each.names[1:]),
             acceptance=(
-                *self._never_omitted(self._acceptance),
-                *(self._named(f"not tested: {', '.join(items)}", names) for names, items in untested.items()),
+                *(f"{text} ({name})" for text, name in accepted),
+                *(f"not tested: {', '.join(items)} ({self._named(names)})" for names, items in untested.items()),
             ),
         )
         return [line.text for line in footnotes(shared)]
 
     def omitted(self) -> int:
         """Return the number of notes that only -v shows."""
-        of_rows = [names for names in (*self._notes.values(), *self._untested.values()) if len(names) == 1]
-        return sum(name not in self._with_verdict for (name,) in of_rows)
+        unshared = [each.names[0] for each in (*self._notes, *self._untested) if not each.names[1:]]
+        return sum(name not in self._with_verdict for name in unshared)
 
-    def _never_omitted(self, texts: dict[str, list[str]]) -> Iterator[str]:
-        for text, names in texts.items():
-            if len(names) > 1 or names[0] not in self._with_verdict:
-                sentence, config = split_config(text)
-                yield with_config(self._named(sentence, names), config)
+    def _described(self, group: _Group, groups: _Groups) -> str:
+        sentence, config = split_config(group.text)
+        first, *others = group.names
+        names = self._named(group.names)
+        if groups.varies(group):
+            names = f"{first}; similarly {self._named(others)}" if others else f"{first}; -v shows similar ones"
+        return with_config(f"{sentence} ({names})", config)
 
-    def _named(self, text: str, names: Collection[str]) -> str:
+    def _named(self, names: Sequence[str]) -> str:
         others = [run.name for run in self._runs if run.name not in names]
         if len(names) > 2 and len(others) < len(names) / 2:
-            return f"{text} (all loads{f' except {_listed(others)}' if others else ''})"
-        return f"{text} ({_listed(list(names))})"
+            return f"all loads except {_listed(others)}" if others else "all loads"
+        return _listed(names)
 
 
-def _names_by_text(texts_of_runs: Sequence[tuple[str, Sequence[str]]]) -> dict[str, list[str]]:
-    names: dict[str, list[str]] = {}
-    for name, texts in texts_of_runs:
-        for text in texts:
-            names.setdefault(text, []).append(name)
-    return names
-
-
-def _unshared(texts: Sequence[str], names: dict[str, list[str]]) -> tuple[str, ...]:
-    return tuple(text for text in texts if len(names[text]) == 1)
+def _key(text: str) -> str:
+    sentence, _ = split_config(text)
+    return _DURATION.sub("", sentence)
 
 
 def _listed(names: Sequence[str]) -> str:

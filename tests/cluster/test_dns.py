@@ -20,7 +20,7 @@ def test_dns_during_an_update(swarm: Cluster, load: Load, request: pytest.Fixtur
     web = swarm.deploy("docker-swarm-test:1", name="web", command=COMMAND, replicas=2, networks=[webnet])
 
     with load(web, users=5, requests=None), swarm.dns(web, "tasks.web", network=webnet) as watch:
-        web.update(image="docker-swarm-test:2")
+        web.update(image="docker-swarm-test:2", monitor="1s")
 
     assert watch.ledger.changes >= 2 * len(swarm.nodes), watch.ledger.explain()
 
@@ -40,7 +40,7 @@ def test_dns_of_ten_tasks(swarm: Cluster, order: str) -> None:
     )
 
     with swarm.dns(web, "tasks.web", network=webnet) as watch:
-        web.update(image="docker-swarm-test:2")
+        web.update(image="docker-swarm-test:2", monitor="1s")
 
     ledger = watch.ledger
     assert ledger.changes >= len(swarm.nodes) * 2, "the watchers must have seen the tasks change"
@@ -81,7 +81,7 @@ def test_dns_is_stale_without_withdrawal(swarm: Cluster) -> None:
     )
 
     with swarm.dns(web, "tasks.web", network=webnet) as watch:
-        web.update(image="docker-swarm-test:2")
+        web.update(image="docker-swarm-test:2", monitor="1s")
 
     assert watch.ledger.stale_seconds > 0, watch.ledger.explain()
 
@@ -99,7 +99,7 @@ def test_dns_keeps_the_virtual_ip(swarm: Cluster) -> None:
     )
 
     with swarm.dns(web, network=webnet) as watch:
-        web.update(image="docker-swarm-test:2")
+        web.update(image="docker-swarm-test:2", monitor="1s")
 
     ledger = watch.ledger
     assert len({sample.addresses for sample in watch.samples}) == 1, ledger.explain()

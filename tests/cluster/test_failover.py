@@ -44,4 +44,10 @@ def test_an_update_outlives_its_leader(swarm: Cluster, load: Load, request: pyte
     others = [node.name for node in swarm.nodes if node is not leader]
 
     with load(web, requests=None, targets=others):
-        web.update(image="docker-swarm-test:2", env={"BOOT_SECONDS": "4"}, during=swarm.kill_leader, when="starting")
+        web.update(
+            image="docker-swarm-test:2",
+            monitor="1s",
+            env={"BOOT_SECONDS": "4"},
+            during=swarm.kill_leader,
+            when="starting",
+        )

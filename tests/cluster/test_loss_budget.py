@@ -35,7 +35,7 @@ def test_no_drain_exceeds_the_budget(swarm: Cluster, load: Load) -> None:
 
     run = load(web, users=10, requests=None, targets="all-nodes")
     with pytest.raises(BudgetBroken, match=r"^the loss budget is broken: lost: allowed 0, seen [1-9]") as failure, run:
-        web.update(image="docker-swarm-test:2")
+        web.update(image="docker-swarm-test:2", monitor="1s")
 
     assert "while replacing slot" in " ".join(str(failure.value).split())
     assert re.search(r"control target: \d+ of \d+ requests succeeded", str(failure.value))

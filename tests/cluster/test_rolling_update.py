@@ -22,13 +22,13 @@ def test_the_article_loses_nothing(swarm: Cluster, load: Load) -> None:
 
 
 @pytest.mark.parametrize("order", ["stop-first", "start-first"])
-def test_an_update_loses_nothing(swarm: Cluster, load: Load, order: str) -> None:
+def test_update_loses_nothing(swarm: Cluster, load: Load, order: str) -> None:
     web = swarm.deploy(
         "docker-swarm-test:1", name="web", command=COMMAND, replicas=3, order=order, env={"BLOCK_SECONDS": "0.2"}
     )
 
     with load(web, users=10, requests=None, targets="all-nodes") as run:
-        web.update(image="docker-swarm-test:2")
+        web.update(image="docker-swarm-test:2", monitor="1s")
 
     assert run.versions == {"1", "2"}
 

@@ -41,7 +41,7 @@ def test_a_slow_start_loses_nothing(swarm: Cluster, load: Load) -> None:
     web = swarm.deploy("docker-swarm-test:1", name="web", command=COMMAND, replicas=3, env=SLOW_TO_LISTEN)
 
     with load(web, requests=None, targets="all-nodes") as run:
-        web.update(image="docker-swarm-test:2")
+        web.update(image="docker-swarm-test:2", monitor="1s")
 
     assert run.lost == 0, run.explain()
     assert run.duplicates == 0, run.explain()

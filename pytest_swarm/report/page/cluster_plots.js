@@ -4,6 +4,8 @@
 // Each function returns what `Figure.plot` needs to draw one.
 
 const ROW_PIXELS = 20;
+// Polls date the start of a slot early and its end late, so consecutive slots seem to overlap by up to this time.
+const POLL_SECONDS = 0.45;
 const DNS_FAULTS = ["wrong", "missing", "incomplete", "stale"];
 
 function bandsPlot(figure) {
@@ -29,7 +31,8 @@ function bandsPlot(figure) {
         const end = plot.bbox.left + plot.bbox.width;
         if (band.kind === "part" || right < plot.bbox.left || left > end) continue;
         const x = Math.min(left + 3 * uPlot.pxRatio, end - context.measureText(band.name).width);
-        paintText(context, band.name, Math.max(x, plot.bbox.left + 3 * uPlot.pxRatio), ...toPixels(plot, "y", band.row));
+        const [y] = toPixels(plot, "y", band.row);
+        paintText(context, MARKS[band.kind], band.name, Math.max(x, plot.bbox.left + 3 * uPlot.pxRatio), y);
       }
     },
     describe: (plot, second, y) => {
@@ -42,14 +45,17 @@ function bandsPlot(figure) {
 // Give each band the first row that has room for it. The label of a change or a fault may be longer than its box.
 function packedBands(figure, bands, firstRow) {
   const [first, last] = figure.whole;
-  const ends = [];
+  const rows = []; // the last band of each row, and from when the next one may follow it
   return bands.toSorted((a, b) => a.started - b.started).map((band) => {
-    const label = band.kind === "part" ? 0 : ((widthOf(band.name) + 10) / figure.plotWidth) * (last - first);
+    const isPart = band.kind === "part";
+    const label = isPart ? 0 : ((widthOf(band.name) + 10) / figure.plotWidth) * (last - first);
     const started = Math.min(band.started, last - label);
-    const free = ends.findIndex((end) => end <= started);
-    const row = free < 0 ? ends.length : free;
-    ends[row] = Math.max(band.finished, started + label);
-    return { ...band, row: firstRow + row };
+    const free = rows.findIndex((row) => row.freeFrom <= started);
+    const row = free < 0 ? rows.length : free;
+    if (free >= 0) rows[row].band.finished = Math.min(rows[row].band.finished, band.started);
+    const slack = isPart ? Math.min(POLL_SECONDS, (band.finished - band.started) / 2) : 0;
+    rows[row] = { band: { ...band, row: firstRow + row }, freeFrom: Math.max(band.finished - slack, started + label) };
+    return rows[row].band;
   });
 }
 

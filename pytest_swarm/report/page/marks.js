@@ -114,15 +114,12 @@ function paintSymbol(context, { symbol, colour }, x, y) {
   else context.fill();
 }
 
-// The outline keeps the text readable over stripes.
-function paintText(context, text, x, y) {
-  context.textAlign = "left";
-  context.textBaseline = "middle";
-  context.lineJoin = "round";
-  context.lineWidth = 3 * uPlot.pxRatio;
-  context.strokeStyle = pageColour("--page");
-  context.strokeText(text, x, y);
-  context.fillStyle = pageColour("--text");
+// Stripes would make the text hard to read, so it gets a plain background there.
+function paintText(context, mark, text, x, y) {
+  const unit = uPlot.pxRatio;
+  context.fillStyle = pageColour("--page");
+  if (mark.hatch) context.fillRect(x - unit, y - 6 * unit, context.measureText(text).width + 2 * unit, 12 * unit);
+  Object.assign(context, { textAlign: "left", textBaseline: "middle", fillStyle: pageColour("--text") });
   context.fillText(text, x, y);
 }
 
@@ -134,7 +131,7 @@ function paintSpan(plot, context, mark, span, rows, labels) {
   const from = Math.max(left, plot.bbox.left) + 3 * uPlot.pxRatio;
   const room = Math.min(right, plot.bbox.left + plot.bbox.width) - from - 2 * uPlot.pxRatio;
   const label = labels.find((each) => context.measureText(each).width <= room);
-  if (label) paintText(context, label, from, (top + bottom) / 2);
+  if (label) paintText(context, mark, label, from, (top + bottom) / 2);
 }
 
 // Titles and names come from tests and services, so they are inserted as text, never as markup.

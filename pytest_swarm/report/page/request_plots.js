@@ -112,7 +112,9 @@ function paintBars(plot, context, bars, colour, rows) {
     if (painted[row][0] <= left && right <= painted[row][1]) continue;
     painted[row] = [left, right];
     const [top, bottom] = toPixels(plot, "y", row - 0.4, row + 0.4);
-    context.fillRect(left, top, right - left, bottom - top);
+    // A gap keeps consecutive requests from looking like one.
+    const gap = right - left > 4 * uPlot.pxRatio ? 2 * uPlot.pxRatio : 0;
+    context.fillRect(left + gap, top, right - left - gap, bottom - top);
   }
 }
 

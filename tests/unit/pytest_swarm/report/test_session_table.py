@@ -107,3 +107,14 @@ def test_the_row_of_a_release_says_that_it_was_only_partly_tested():
     release = passed("test_release", safety={Step.ROLLOUT: Safety.PARTLY_TESTED})
 
     assert printed(passed("test_a"), release)[2].startswith("test_release partly tested 0 of 30")
+
+
+def test_warnings_that_differ_only_in_a_duration_are_one():
+    warnings = ["took 2.1 s to listen", "took 2.5 s to listen", "returns 500", "returns 404"]
+    runs = [passed(f"test_{name}", warnings=(text,)) for name, text in zip("abcd", warnings, strict=True)]
+
+    assert printed(*runs)[5:] == [
+        "warning: took 2.1 s to listen (test_a; similarly test_b)",
+        "warning: returns 500 (test_c)",
+        "warning: returns 404 (test_d)",
+    ]
