@@ -70,7 +70,7 @@ def test_the_runs_of_all_workers_are_in_one_report(
 
     result.assert_outcomes(failed=8)
     lines = result.stdout.str().splitlines()
-    assert sum(line.startswith("swarmd: 1 node Ready in 10.00 s") for line in lines) == 2
+    assert sum(line.startswith("swarmd: 1 node booted in 10.0 s") for line in lines) == 2
     assert sum(line.startswith("failure archived: ") for line in lines) == 8
     summary = json.loads((pytester.path / "out" / "summary.json").read_text())
     assert [len(summary[key]) for key in ("clusters", "runs", "failures")] == [2, 0, 8]
@@ -85,4 +85,4 @@ def test_without_workers_nothing_is_missing(
     result = run_apart("-p", "no:xdist")
 
     result.assert_outcomes(passed=1)
-    result.stdout.fnmatch_lines(["swarmd: 1 node Ready in 10.00 s *"])
+    result.stdout.fnmatch_lines(["swarmd: 1 node booted in 10.0 s*"])

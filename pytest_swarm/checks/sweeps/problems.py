@@ -240,7 +240,9 @@ def _of_problem(problem: SweepProblem, jobs: JobsAudit | None) -> Draft:
     draft.add("when", first.description + (f", and in {counted(len(later), 'later state')}" if later else ""))
     if failures:
         of_old_file = ", in the old Locust file" if all(failure.is_of_old_file for failure in failures) else ""
-        draft.add("Locust", f"{listed(failure.task for failure in failures)}{of_old_file}, for {_users_of(failures)}")
+        draft.add(
+            "tasks", f"Locust's {listed(failure.task for failure in failures)}{of_old_file}, for {_users_of(failures)}"
+        )
     draft.steps = {Step.ROLLBACK if first is State.ROLLED_BACK else Step.ROLLOUT}
     if problem.version != "new" and any(state in _OF_A_ROLLBACK for state in problem.states):
         draft.steps.add(Step.ROLLBACK)
