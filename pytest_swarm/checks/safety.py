@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pytest_swarm.analysis.audits.release.combinations import Combination
 from pytest_swarm.analysis.audits.release.release import ReleaseCode
 from pytest_swarm.analysis.audits.release.skew import NOT_IN_RELEASE, SkewAudit
+from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.analysis.phases import ROLLBACK, is_named
 from pytest_swarm.checks.skew.explainers.accepted import has_accepted
@@ -93,7 +94,7 @@ def _safety(step: Step, run: Measured, problems: Sequence[Problem]) -> Safety:
         return Safety.ACCEPTED
     if step is Step.ROLLBACK and blocks_rollback(run):
         return Safety.UNSAFE
-    is_suspect = bool(suspect_cells(run, step))
+    is_suspect = bool(suspect_cells(run, step)) or _loses_rows(step, run)
     if not _is_tested(step, run):
         return Safety.SUSPECT if is_suspect else Safety.NOT_TESTED
     if _is_in_doubt(run, problems):
@@ -113,6 +114,15 @@ def _safety(step: Step, run: Measured, problems: Sequence[Problem]) -> Safety:
     if of_step:
         return Safety.WITHIN_BUDGET
     return Safety.DOWNTIME_ACCEPTED if _has_accepted_downtime(step, run) else Safety.SAFE
+
+
+def _loses_rows(step: Step, run: Measured) -> bool:
+    """`skew` only warns of them."""
+    schema = run.audits.schema
+    if schema is None or run.audits.sweeps is None:
+        return False
+    steps = {Step.ROLLBACK if rows.step is State.ROLLBACK else Step.ROLLOUT for rows in schema.vanished_rows}
+    return step in steps or (step is Step.ROLLOUT and bool(schema.stranded_rows))
 
 
 def _has_accepted_downtime(step: Step, run: Measured) -> bool:

@@ -18,6 +18,9 @@ if TYPE_CHECKING:
     from pytest_swarm.checks.schema.watch import DatabaseWatch
     from pytest_swarm.measure.service_load import ServiceLoad
     from pytest_swarm.measure.service_observers import ServiceObservers
+    from pytest_swarm.stack.release import Release
+
+_STEP_BEFORE = {State.OLD: None, State.NEW: State.UPDATE, State.ROLLED_BACK: State.ROLLBACK}
 
 
 class SchemaCheck(Check):
@@ -42,6 +45,12 @@ class SchemaCheck(Check):
         if self._watch is None:
             return contextlib.nullcontext()
         return self._watch.watching_migration() if state is State.MIGRATION else self._watch.counting_table_use()
+
+    def on_state(self, release: Release, state: State) -> bool:
+        # A reading after the migration would count as the old version's use of the tables.
+        if self._watch is not None and state in _STEP_BEFORE:
+            self._watch.read_rows(_STEP_BEFORE[state])
+        return False
 
     def before_diagnosis(self, ended: EndedLoad) -> EndedLoad:
         audit = self._watch.compare() if self._watch else None

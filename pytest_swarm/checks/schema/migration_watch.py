@@ -1,20 +1,20 @@
-"""Watches the databases of one service during a migration: vanished rows, rewritten tables, and waits for locks."""
+"""Watches the databases of one service during a migration: rewritten tables, and waits for locks."""
 
 from __future__ import annotations
 
 import contextlib
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
 from concurrent import futures
 
 from msgspec import structs
 
-from pytest_swarm.analysis.audits.release.schema import LockWait, RewrittenTable, VanishedRows
+from pytest_swarm.analysis.audits.release.schema import LockWait, RewrittenTable
 from pytest_swarm.analysis.budget import LOCK_SECONDS
 from pytest_swarm.checks.schema.locks import MIN_WAIT_SECONDS, BlockedQuery
 from pytest_swarm.checks.schema.probes import DatabaseProbe
-from pytest_swarm.checks.schema.row_counts import Counts, rewritten_tables, vanished_rows
+from pytest_swarm.checks.schema.row_counts import Counts, retyped_tables, rewritten_tables
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.background import in_background, raise_if_failed
 from pytest_swarm.runtime.one_line import one_line
@@ -35,6 +35,7 @@ class MigrationWatch:
         self._service = service
         self._probe = probe
         self._before: list[Counts] = []
+        self._innodb_ids: Mapping[str, int] = {}
         self.locks: list[LockWait] = []
         self.rewritten: list[RewrittenTable] = []
         self.gaps: list[str] = []
@@ -62,11 +63,15 @@ class MigrationWatch:
         if not ages:
             self.gaps.append(f"it may queue behind a query of {longest:.0f} s that did not run again: {long.statement}")
 
-    def count_before(self) -> None:
-        """Count twice, to see which tables shrink by themselves."""
-        first = self._probe.counts()
-        time.sleep(_RECOUNT_SECONDS)
-        self._before = [first, self._probe.counts()]
+    def count_before(self, earlier: Counts | None = None) -> list[Counts]:
+        """Return the new readings. Without an `earlier` one, two show what changes without the migration."""
+        first = []
+        if earlier is None:
+            first = [earlier := self._probe.counts()]
+            time.sleep(_RECOUNT_SECONDS)
+        self._before = [earlier, self._probe.counts()]
+        self._innodb_ids = self._probe.innodb_ids()
+        return [*first, self._before[-1]]
 
     @contextlib.contextmanager
     def sampling_locks(self, find_probe: Callable[[], DatabaseProbe | None]) -> Iterator[None]:
@@ -80,18 +85,29 @@ class MigrationWatch:
             futures.wait([polling], _POLL_SECONDS)
         raise_if_failed(polling)
 
-    def count_after(self, probe: DatabaseProbe) -> list[VanishedRows]:
-        """Return the vanished rows. This needs a new probe, because an update may have replaced the container."""
-        after = [probe.counts()]
-        self.rewritten = list(rewritten_tables(self._service, self._before, after[0]))
-        counts = [*self._before[-1].items(), *after[0].items()]
-        if unread := sorted({table for (_, table), count in counts if count.rows is None}):
-            others = f" and {len(unread) - 1} more" if unread[1:] else ""
-            self.gaps.append(f"the rows of {unread[0]}{others} were not counted: locked, or hidden from the account")
-        if any(vanished_rows(self._service, self._before, after)):
-            time.sleep(_POLL_SECONDS)
-            after.append(probe.counts())
-        return list(vanished_rows(self._service, self._before, after))
+    def count_after(self, probe: DatabaseProbe) -> Counts:
+        """Return a reading. This needs a new probe, because an update may have replaced the container."""
+        after = probe.counts()
+        self.rewritten = [*rewritten_tables(self._service, self._before, after), *self._copied(probe, after)]
+        counts = [*self._before[-1].items(), *after.items()]
+        if unread := {table for (_, table), count in counts if count.rows is None}:
+            self.gaps.append(f"the rows of {_named(unread)} were not counted: locked, or hidden from the account")
+        if unfollowed := {table for (_, table), count in counts if count.key and count.rows and count.windows is None}:
+            self.gaps.append(f"the rows of {_named(unfollowed)} were only counted, because their keys were unreadable")
+        return after
+
+    def _copied(self, probe: DatabaseProbe, after: Counts) -> list[RewrittenTable]:
+        """Return the tables that InnoDB has copied to change a type. A copy has a new identifier."""
+        retyped = list(retyped_tables(self._before[-1], after))
+        ids = probe.innodb_ids() if retyped else {}
+        copied = []
+        for database, table in retyped:
+            name = f"{database}/{table}"
+            if name not in ids or name not in self._innodb_ids:
+                self.gaps.append(f"it may have copied the table {table}, which only an account with PROCESS can see")
+            elif ids[name] != self._innodb_ids[name]:
+                copied.append(RewrittenTable(service=self._service, database=database, table=table))
+        return copied
 
     def _poll(self, has_ended: threading.Event, find_probe: Callable[[], DatabaseProbe | None]) -> None:
         began = previous = clock.now()
@@ -120,3 +136,7 @@ class MigrationWatch:
             self.locks[-1] = structs.replace(self.locks[-1], finished=finished)
         else:
             self.locks.append(LockWait(self._service, started, finished, wait.table, wait.statement, wait.behind))
+
+
+def _named(tables: Collection[str]) -> str:
+    return min(tables) + (f" and {len(tables) - 1} more" if len(tables) > 1 else "")

@@ -1,12 +1,15 @@
-"""Reads the row counts and the lock waits of a service's databases. All methods raise what `read_errors` lists."""
+"""Reads the rows and the lock waits of a service's databases. All methods raise what `read_errors` lists."""
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Collection
+import sqlite3
+from collections.abc import Collection, Mapping
 from typing import Any, Protocol
 
-from pytest_swarm.checks.schema import locks, row_counts
+from pytest_swarm.checks.schema import key_windows, locks, row_counts
+from pytest_swarm.checks.schema.key_windows import WINDOW_ROWS, KeyedTable, quoted
+from pytest_swarm.checks.schema.row_counts import Count, Counts, TableName
 from pytest_swarm.stack.database import catalog, sqlite_files
 from pytest_swarm.stack.database.container_access import Container, Unreadable
 from pytest_swarm.stack.database.logins import POSTGRES
@@ -36,7 +39,10 @@ for path in sys.argv[1:]:
 
 
 class DatabaseProbe(Protocol):
-    def counts(self) -> row_counts.Counts: ...
+    def counts(self) -> Counts: ...
+
+    def innodb_ids(self) -> Mapping[str, int]:
+        """Return the identifier of each InnoDB table by `DATABASE/TABLE`, if the account may see them."""
 
     def queries(self) -> list[locks.ServerSession]:
         """Return the running queries, the oldest first."""
@@ -54,13 +60,48 @@ class ServerProbe:
         self._confidential = confidential
         self._queries: tuple[str, ...] = locks.SESSIONS[server.dialect]
 
-    def counts(self) -> row_counts.Counts:
-        if self._server.dialect == POSTGRES:
-            rows = (row for database in self._databases for row in self._rows(row_counts.POSTGRES_COUNTS, database))
-            return row_counts.counts_of(rows)
-        tables = catalog.checked(self._rows(row_counts.MYSQL_TABLES), list[tuple[str, str, Any]])
-        counts = [row for query in row_counts.mysql_counts(tables) for row in self._rows(query)]
-        return row_counts.counts_of((*table, *count) for table, count in zip(tables, counts, strict=True))
+    def counts(self) -> Counts:
+        if self._server.dialect != POSTGRES:
+            return self._with_windows(self._mysql_counts())
+        counts: dict[TableName, Count] = {}
+        for database in self._databases:
+            counts |= self._with_windows(
+                row_counts.counts_of(self._rows(row_counts.POSTGRES_COUNTS, database)), database
+            )
+        return counts
+
+    def innodb_ids(self) -> Mapping[str, int]:
+        for query in row_counts.INNODB_IDS if self._server.dialect != POSTGRES else ():
+            with contextlib.suppress(Unreadable):
+                return dict(catalog.checked(self._rows(query), list[tuple[str, int]]))
+        return {}
+
+    def _mysql_counts(self) -> Counts:
+        tables = row_counts.mysql_tables(self._rows(row_counts.MYSQL_COLUMNS))
+        rows = [row for query in row_counts.mysql_counts(tables.values()) for row in self._rows(query)]
+        counts = catalog.checked(rows, list[tuple[int]])
+        return {name: tables[name]._replace(rows=count) for name, (count,) in zip(tables, counts, strict=True)}
+
+    def _with_windows(self, counts: Counts, database: str = "") -> dict[TableName, Count]:
+        """Add the windows of the tables with a primary key. If a query fails, all keep only their counts."""
+        dialect = self._server.dialect
+        keyed = {
+            name: KeyedTable(count.sql_name, count.key, count.columns, count.rows)
+            for name, count in counts.items()
+            if count.key and count.rows
+        }
+        tables = list(keyed.values())
+        prefix = [] if dialect == POSTGRES else [row_counts.MYSQL_LOCK_TIMEOUT]
+        try:
+            commands = key_windows.window_queries(dialect, tables)
+            rows = [row for queries in commands for row in self._rows([*prefix, *queries], database)]
+        except Unreadable:
+            return dict(counts)
+        windows = dict(zip(keyed, key_windows.windows_of(tables, rows), strict=True))
+        return {
+            name: count._replace(windows=windows.get(name, ({},))) if count.key and count.rows is not None else count
+            for name, count in counts.items()
+        }
 
     def queries(self) -> list[locks.ServerSession]:
         running = locks.running_queries(self._sessions())
@@ -82,7 +123,7 @@ class ServerProbe:
         self._queries = (query,)
         return [session._replace(statement=locks.without_values(session.statement, dialect)) for session in sessions]
 
-    def _rows(self, query: str, database: str = "") -> list[list[Any]]:
+    def _rows(self, query: str | list[str], database: str = "") -> list[list[Any]]:
         try:
             return self._server.rows(query, database)
         except Unreadable as error:
@@ -101,9 +142,16 @@ class SqliteProbe:
         self._programs = [("perl", "-e", _PERL), ("python3", "-ISc", _PYTHON), ("python", "-ISc", _PYTHON)]
         self._locked: set[str] = set()
 
-    def counts(self) -> row_counts.Counts:
-        files = {path: sqlite_files.read_copy(self._container, path, rows_in) for path in self._paths}
-        return row_counts.counts_of((path, *row) for path, rows in files.items() for row in rows)
+    def counts(self) -> Counts:
+        files = {path: sqlite_files.read_copy(self._container, path, sqlite_counts) for path in self._paths}
+        return {
+            (catalog.name_of(path), catalog.name_of(table)): count
+            for path, counts in files.items()
+            for table, count in counts.items()
+        }
+
+    def innodb_ids(self) -> Mapping[str, int]:
+        return {}
 
     def queries(self) -> list[locks.ServerSession]:
         return []
@@ -117,3 +165,27 @@ class SqliteProbe:
                 return [locks.BlockedQuery(elapsed, catalog.name_of(path)) for path in sorted(before & self._locked)]
             del self._programs[0]
         raise Unreadable("its image has neither perl nor python to look at SQLite's locks")
+
+
+def sqlite_counts(connection: sqlite3.Connection) -> dict[str, Count]:
+    """Return each table of a file by its name. Raises sqlite3.Error."""
+    counts = {}
+    for name, columns, key, rows in rows_in(connection):
+        counts[name] = Count(columns, rows, key=key)
+        if key and rows is not None:
+            with contextlib.suppress(sqlite3.OperationalError):  # its key may need a collation of the application
+                table = KeyedTable(quoted(name), key, columns, rows)
+                counts[name] = counts[name]._replace(windows=_sqlite_windows(connection, table))
+    return counts
+
+
+def _sqlite_windows(connection: sqlite3.Connection, table: KeyedTable) -> tuple[key_windows.Window, ...]:
+    # As blobs, because a text may not be valid UTF-8.
+    columns = ", ".join(f"CAST({quoted(column)} AS BLOB)" for column in (*table.key, *table.values))
+    size = len(table.key)
+    rows = []
+    for end, direction in enumerate(table.directions):
+        order = ", ".join(f"{quoted(column)} {direction}" for column in table.key)
+        for row in connection.execute(f"SELECT {columns} FROM {table.name} ORDER BY {order} LIMIT {WINDOW_ROWS}"):
+            rows.append((0, end, key_windows.hashes_of(row[:size], row[size:])))
+    return key_windows.windows_of([table], rows)[0]

@@ -1,20 +1,22 @@
-"""The queries that count the rows of each table, and the rules for vanished rows and rewritten tables. Pure."""
+"""The queries that count the rows of each table, and the rules for rewritten tables. Pure."""
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from pytest_swarm.analysis.audits.release.schema import MAX_ROWS, RewrittenTable, VanishedRows
+from pytest_swarm.analysis.audits.release.schema import MAX_ROWS, RewrittenTable
+from pytest_swarm.checks.schema.key_windows import Window, quoted
 from pytest_swarm.stack.database.catalog import checked, name_of
 
 _TABLES_PER_QUERY = 100  # a query is one argument of a command, and their length is limited
+MYSQL_LOCK_TIMEOUT = "SET lock_wait_timeout = 2"
 
 # One table that is locked or forbidden must not fail the whole statement.
 POSTGRES_COUNTS = f"""
 SELECT json_build_array(current_database(), CASE n.nspname WHEN 'public' THEN '' ELSE n.nspname || '.' END || c.relname,
-  (SELECT string_agg(attname, ',' ORDER BY attname) FROM pg_attribute
-   WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped),
+  ARRAY(SELECT attname FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped ORDER BY attnum),
   CASE WHEN has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')
     AND NOT row_security_active(c.oid)
     AND c.oid NOT IN (SELECT relation FROM pg_locks WHERE locktype = 'relation' AND mode = 'AccessExclusiveLock')
@@ -27,16 +29,27 @@ SELECT json_build_array(current_database(), CASE n.nspname WHEN 'public' THEN ''
      p.relpersistence, p.reltablespace, p.relam, p.reltoastrelid,
      (SELECT string_agg(atttypid || ':' || atttypmod, ' ' ORDER BY attnum) FROM pg_attribute
       WHERE attrelid = p.oid AND attnum > 0)))), '[]')
-   FROM tree JOIN pg_class p ON p.oid = id WHERE p.relkind = 'r'))
+   FROM tree JOIN pg_class p ON p.oid = id WHERE p.relkind = 'r'),
+  ARRAY(SELECT attname FROM pg_constraint k JOIN pg_attribute ON attrelid = c.oid AND attnum = ANY (conkey)
+        WHERE conrelid = c.oid AND contype = 'p' ORDER BY array_position(conkey, attnum)),
+  format('%I.%I', n.nspname, c.relname))
 FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 WHERE c.relkind IN ('r', 'p') AND NOT c.relispartition AND n.nspname !~ '^(pg_|information_schema$|_timescaledb)'
 """
-MYSQL_TABLES = """
-SELECT JSON_ARRAY(table_schema, table_name, GROUP_CONCAT(column_name ORDER BY column_name))
-FROM information_schema.columns WHERE table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')
-  AND (table_schema, table_name) NOT IN (SELECT table_schema, table_name FROM information_schema.views)
-GROUP BY table_schema, table_name
+MYSQL_COLUMNS = """
+SELECT JSON_ARRAY(c.table_schema, c.table_name, c.column_name, CONCAT_WS(' ', c.column_type, c.character_set_name),
+  k.ordinal_position)
+FROM information_schema.columns c LEFT JOIN information_schema.key_column_usage k ON k.constraint_name = 'PRIMARY'
+  AND (k.table_schema, k.table_name, k.column_name) = (c.table_schema, c.table_name, c.column_name)
+WHERE c.table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')
+  AND (c.table_schema, c.table_name) NOT IN (SELECT table_schema, table_name FROM information_schema.views)
+ORDER BY c.ordinal_position
 """
+# MariaDB and MySQL 5.7 have the first table, and MySQL 8 the second. Both need the privilege PROCESS.
+INNODB_IDS = tuple(
+    f"SELECT JSON_ARRAY(name, table_id) FROM information_schema.{table}"
+    for table in ("innodb_sys_tables", "innodb_tables")
+)
 
 
 class Storage(NamedTuple):
@@ -50,56 +63,85 @@ class Storage(NamedTuple):
 
 
 class Count(NamedTuple):
-    columns: str | None
+    """One table at one time."""
+
+    columns: tuple[str, ...]
     rows: int | None
     """The number of rows, at most `MAX_ROWS`; None if the table could not be read."""
     storage: tuple[Storage, ...] = ()
+    key: tuple[str, ...] = ()
+    """The columns of the primary key."""
+    sql_name: str = ""
+    windows: tuple[Window, ...] | None = None
+    """The rows at the first end of the key, and in a large table those at the last; None if they are unknown."""
+    types: tuple[str, ...] = ()
+    """The type of each column, only in MySQL and MariaDB."""
 
 
 class _Row(NamedTuple):
     database: object
     table: object
-    columns: str | None
+    columns: tuple[str, ...]
     rows: int | None
     storage: tuple[Storage, ...] = ()
+    key: tuple[str, ...] = ()
+    sql_name: str = ""
 
 
-Counts = Mapping[tuple[str, str], Count]
-"""The counts by database and table."""
+class _MysqlColumn(NamedTuple):
+    database: str
+    table: str
+    name: str
+    type: str
+    key_position: int | None
 
 
-def mysql_counts(tables: Sequence[Sequence[str]]) -> Iterator[str]:
-    """Yield queries that together return one count for each row of `MYSQL_TABLES`, in order."""
-    names = [".".join(f"`{part.replace('`', '``')}`" for part in table[:2]) for table in tables]
-    counts = [f"SELECT JSON_ARRAY(COUNT(*)) FROM (SELECT 1 FROM {name} LIMIT {MAX_ROWS}) t" for name in names]
+TableName = tuple[str, str]
+"""The database and the table."""
+Counts = Mapping[TableName, Count]
+
+
+def mysql_tables(rows: Iterable[Sequence[Any]]) -> dict[TableName, Count]:
+    """Parse the rows of `MYSQL_COLUMNS` into tables without a count. Raises ValueError."""
+    by_table = defaultdict(list)
+    for column in checked(rows, list[_MysqlColumn]):
+        by_table[column.database, column.table].append(column)
+    tables = {}
+    for (database, table), columns in by_table.items():
+        key = sorted((column.key_position, column.name) for column in columns if column.key_position)
+        tables[name_of(database), name_of(table)] = Count(
+            columns=tuple(column.name for column in columns),
+            rows=None,
+            key=tuple(name for _, name in key),
+            sql_name=f"{quoted(database, '`')}.{quoted(table, '`')}",
+            types=tuple(column.type for column in columns),
+        )
+    return tables
+
+
+def mysql_counts(tables: Iterable[Count]) -> Iterator[str]:
+    """Yield queries that together return one count for each table, in order."""
+    counts = [f"SELECT JSON_ARRAY(COUNT(*)) FROM (SELECT 1 FROM {each.sql_name} LIMIT {MAX_ROWS}) t" for each in tables]
     for start in range(0, len(counts), _TABLES_PER_QUERY):
-        yield "; ".join(["SET lock_wait_timeout = 2", *counts[start : start + _TABLES_PER_QUERY]])
+        yield "; ".join([MYSQL_LOCK_TIMEOUT, *counts[start : start + _TABLES_PER_QUERY]])
 
 
-def counts_of(rows: Iterable[Sequence[Any]]) -> Counts:
-    """Parse the rows of a count query. Raises ValueError."""
+def counts_of(rows: Iterable[Sequence[Any]]) -> dict[TableName, Count]:
+    """Parse the rows of `POSTGRES_COUNTS`. Raises ValueError."""
     tables = checked(rows, list[_Row])
-    return {(name_of(row.database), name_of(row.table)): Count(row.columns, row.rows, row.storage) for row in tables}
+    return {
+        (name_of(row.database), name_of(row.table)): Count(row.columns, row.rows, row.storage, row.key, row.sql_name)
+        for row in tables
+    }
 
 
-def vanished_rows(service: str, before: Sequence[Counts], after: Sequence[Counts]) -> Iterator[VanishedRows]:
-    """Yield the tables that shrank between the counts `before` a migration and the counts `after` it.
-
-    A table is treated as a queue, and skipped, if it also shrank without the migration, or lost only the rows that it
-    had just gained. Dropped tables are left to the schema comparison.
-    """
-    old = before[-1]
-    new = after[0]
-    queues = {*_shrunk(before[0], old), *_shrunk(new, after[-1])}
-    just_gained = {key: later - earlier for key, (later, earlier) in _shrunk(old, before[0]).items()}
-    added = [new[key] for key in new if key not in old]
-    gone = [old[key] for key in old if key not in new]
-    for key, (had, has) in sorted(_shrunk(old, new).items()):
-        # Rows may have moved to a new table of the same shape, unless that is another table under a new name.
-        moved = _rows_like(old[key], added) - _rows_like(old[key], gone)
-        if key not in queues and has + moved < had - just_gained.get(key, 0):
-            database, table = key
-            yield VanishedRows(service=service, database=database, table=table, before=had, after=has)
+def retyped_tables(before: Counts, after: Counts) -> Iterator[TableName]:
+    """Yield the tables of MySQL in which a column has a new type. InnoDB rebuilds others without blocking writes."""
+    for name in sorted(before.keys() & after.keys()):
+        old = dict(zip(before[name].columns, before[name].types, strict=False))
+        new = dict(zip(after[name].columns, after[name].types, strict=False))
+        if any(old[column] != new[column] for column in old.keys() & new.keys()):
+            yield name
 
 
 def rewritten_tables(service: str, before: Sequence[Counts], after: Counts) -> Iterator[RewrittenTable]:
@@ -119,12 +161,3 @@ def _is_rewritten(old: Storage, had: Count, new: Storage, has: Count) -> bool:
     if new.file == old.file or (had.rows and has.rows == 0):
         return False
     return new.layout != old.layout or 0 < (had.rows or 0) <= (has.rows or 0)
-
-
-def _rows_like(table: Count, others: Iterable[Count]) -> int:
-    return sum(other.rows or 0 for other in others if other.columns == table.columns)
-
-
-def _shrunk(old: Counts, new: Counts) -> dict[tuple[str, str], tuple[int, int]]:
-    pairs = {key: (old[key].rows, new[key].rows) for key in old.keys() & new.keys()}
-    return {key: (had, has) for key, (had, has) in pairs.items() if had and has is not None and has < had}

@@ -5,7 +5,9 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import functools
-from collections import Counter
+import math
+import time
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator
 
 from msgspec import structs
@@ -19,14 +21,20 @@ from pytest_swarm.analysis.audits.release.schema import (
     TableUse,
     VanishedRows,
 )
+from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.schema.comparison import breaking_changes
 from pytest_swarm.checks.schema.migration_watch import QUERY_SECONDS, MigrationWatch
 from pytest_swarm.checks.schema.probes import DatabaseProbe, ServerProbe, SqliteProbe
+from pytest_swarm.checks.schema.row_counts import Counts
+from pytest_swarm.checks.schema.row_history import Reading, stranded_rows, vanished_rows
 from pytest_swarm.checks.schema.table_use import UseCounter
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.stack.database.container_access import read_errors
 from pytest_swarm.stack.database.schemas import QUICK_SECONDS, Schemas, gather
 from pytest_swarm.stack.database.snapshot import Snapshot
+
+_FRESH_SECONDS = 0.5
+"""A reading of this age is not repeated."""
 
 
 class DatabaseWatch:
@@ -37,7 +45,10 @@ class DatabaseWatch:
         self._period: _Period | None = None
         self._watches: dict[str, MigrationWatch] = {}
         self._earlier_locks: tuple[LockWait, ...] = ()
-        self._vanished: list[VanishedRows] = []
+        self._readings: dict[str, list[Reading]] = defaultdict(list)
+        self._unread_steps: dict[str, State] = {}
+        """For each service, a step that has ended since its last reading."""
+        self._read_at = -math.inf
         self._rewritten: list[RewrittenTable] = []
         self._unwatched: dict[str, str] = {}
 
@@ -48,7 +59,12 @@ class DatabaseWatch:
         probes, problems = self._probes(self._schemas.before)
         watches = self._watches = {name: MigrationWatch(name, probe) for name, probe in probes.items()}
         gather({name: watch.await_long_query for name, watch in watches.items()}, QUERY_SECONDS + QUICK_SECONDS)
-        counted, uncounted = gather({name: watch.count_before for name, watch in watches.items()})
+        earlier = {name: readings[-1].counts for name, readings in self._readings.items() if readings}
+        jobs = {name: functools.partial(watch.count_before, earlier.get(name)) for name, watch in watches.items()}
+        counted, uncounted = gather(jobs)
+        for name, readings in counted.items():
+            for counts in readings:
+                self._add_reading(name, counts)
         self._unwatched = problems | uncounted
         try:
             with contextlib.ExitStack() as sampling:
@@ -85,12 +101,23 @@ class DatabaseWatch:
         """Return True unless `counting_table_use` has read every migrated schema, and found no breaking change."""
         return self._period is None or bool(self._period.changes or self._period.problems)
 
-    def row_counts(self) -> dict[str, int]:
-        """Return the size of each table by its name, omitting tables that are unreadable or too large to count."""
+    def read_rows(self, step: State | None = None) -> None:
+        """Add a reading of each service's rows. `step` is the step of the release that has just ended, if any."""
+        if step is None and time.monotonic() - self._read_at < _FRESH_SECONDS:
+            return
+        if step is not None:
+            self._unread_steps |= dict.fromkeys(self._schemas.before, step)
         probes, _ = self._probes(self._schemas.before)
         counted, _ = gather({name: probe.counts for name, probe in probes.items()}, QUICK_SECONDS)
+        for name, counts in counted.items():
+            self._add_reading(name, counts)
+
+    def row_counts(self) -> dict[str, int]:
+        """Return the size of each table by its name, omitting tables that are unreadable or too large to count."""
+        self.read_rows()
         rows = Counter[str]()
-        for counts in counted.values():
+        for name, readings in self._readings.items():
+            counts = readings[-1].counts if readings and name not in self._unread_steps else {}
             rows.update({table: count.rows for (_, table), count in counts.items() if count.rows is not None})
         return {table: count for table, count in rows.items() if count < MAX_ROWS}
 
@@ -105,9 +132,14 @@ class DatabaseWatch:
         if period := self._period:
             gather({key: counter.settle for key, counter in period.counters.items()}, QUICK_SECONDS)
             changes = [structs.replace(change, use=self._use_of(change, period)) for change in changes]
+        if self._vanished():
+            self.read_rows()  # a table that goes on losing rows does so without the release
         gaps = {name: list(watch.gaps) for name, watch in self._watches.items() if watch.gaps}
         for name, why in self._unwatched.items():
             gaps.setdefault(name, []).append(f"its rows were not counted: {why}")
+        for name, step in self._unread_steps.items():
+            if name not in self._unwatched:
+                gaps.setdefault(name, []).append(f"its rows could not be read after the {step}")
         return SchemaAudit(
             compared=tuple(sorted(after)),
             changes=tuple(changes),
@@ -115,11 +147,21 @@ class DatabaseWatch:
                 name for name, (_, schema) in sorted(after.items()) if schema == self._schemas.before[name]
             ),
             not_compared=self._schemas.unread() | problems,
-            vanished_rows=tuple(self._vanished),
+            vanished_rows=self._vanished(),
+            stranded_rows=tuple(
+                rows for name, readings in sorted(self._readings.items()) for rows in stranded_rows(name, readings)
+            ),
             rewritten_tables=tuple(dict.fromkeys(self._rewritten)),
             locks=self._locks() if self._watches else None,
             not_watched={name: "; ".join(reasons) for name, reasons in gaps.items() if name in after},
         )
+
+    def _add_reading(self, service: str, counts: Counts) -> None:
+        self._readings[service].append(Reading(counts, self._unread_steps.pop(service, None)))
+        self._read_at = time.monotonic()
+
+    def _vanished(self) -> tuple[VanishedRows, ...]:
+        return tuple(rows for name, each in sorted(self._readings.items()) for rows in vanished_rows(name, each))
 
     def _locks(self) -> tuple[LockWait, ...]:
         return (*self._earlier_locks, *(lock for watch in self._watches.values() for lock in watch.locks))
@@ -147,7 +189,9 @@ class DatabaseWatch:
         probes, problems = self._probes(services)
         jobs = {name: functools.partial(self._watches[name].count_after, probe) for name, probe in probes.items()}
         found, uncounted = gather(jobs)
-        self._vanished += [rows for name in sorted(found) for rows in found[name]]
+        self._unread_steps |= dict.fromkeys(services, State.MIGRATION)
+        for name, counts in found.items():
+            self._add_reading(name, counts)
         self._rewritten += [table for name in sorted(found) for table in self._watches[name].rewritten]
         self._unwatched |= problems | uncounted
 

@@ -1,15 +1,12 @@
-"""Finds the tables of a stack that lose rows during the release, or stop gaining any."""
+"""Finds the tables of a stack that stop gaining rows in the release."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 
-from pytest_swarm.analysis.audits.release.observations import LOST, Aspect, Example, Row, Subject, Weight, failure
+from pytest_swarm.analysis.audits.release.observations import Aspect, Example, Row, Subject, Weight, failure
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import STILL
-
-_MIN_LOST_ROWS = 5
-"""The smallest loss of rows that counts. A queue, or a table from which tasks delete, varies by a few rows."""
 
 
 class TableGrowth:
@@ -35,11 +32,8 @@ class TableGrowth:
     def _compare(self, state: State, table: str, before: int, after: int) -> Iterator[Row]:
         subject = Subject(Aspect.TABLE, table)
         old_before, old_after = self.control[table]
-        shrinks_anyway = old_after < old_before or after < before
-        if before <= old_before - _MIN_LOST_ROWS and not shrinks_anyway:
-            yield failure(state, subject, LOST, Example(f"went from {old_after} rows to {before}"), Weight.HINT)
         # A table that has shrunk since is a queue, whose rows come and go.
-        elif old_before < old_after <= before == after:
+        if old_before < old_after <= before == after:
             yield failure(state, subject, STILL, Example("gains no rows"), Weight.HINT)
         else:
             yield Row(state, subject, attempts=1)

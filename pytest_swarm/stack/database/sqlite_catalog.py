@@ -37,8 +37,8 @@ def tables_in(connection: sqlite3.Connection) -> dict[str, Table]:
     return tables
 
 
-def rows_in(connection: sqlite3.Connection) -> list[tuple[str, str, int | None]]:
-    """Return the name, the columns and the row count of each table. Raises sqlite3.Error."""
+def rows_in(connection: sqlite3.Connection) -> list[tuple[str, tuple[str, ...], tuple[str, ...], int | None]]:
+    """Return the name, the columns, the primary key and the row count of each table. Raises sqlite3.Error."""
     connection.execute("PRAGMA trusted_schema = OFF")
     tables = {name: sql for name, kind, sql in connection.execute(_TABLES) if kind == "table"}
     virtual = [name for name, sql in tables.items() if _words(sql, name)[1] == "virtual"]
@@ -46,13 +46,14 @@ def rows_in(connection: sqlite3.Connection) -> list[tuple[str, str, int | None]]
     internal = {name + suffix for name in virtual for suffix in ("", *_SHADOW_SUFFIXES)}
     rows = []
     for name in sorted(tables.keys() - internal):
-        columns = sorted(column for (column,) in connection.execute("SELECT name FROM pragma_table_info(?)", [name]))
+        positions = dict(connection.execute("SELECT name, pk FROM pragma_table_info(?)", [name]))
+        key = sorted((column for column in positions if positions[column]), key=positions.__getitem__)
         quoted = name.replace('"', '""')
         count = None
         with contextlib.suppress(sqlite3.OperationalError):  # it may need a collation that only the application has
             query = f'SELECT count(*) FROM (SELECT 1 FROM "{quoted}" NOT INDEXED LIMIT {MAX_ROWS})'
             (count,) = connection.execute(query).fetchone()
-        rows.append((name, ",".join(columns), count))
+        rows.append((name, tuple(positions), tuple(key), count))
     return rows
 
 

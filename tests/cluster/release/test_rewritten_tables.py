@@ -63,7 +63,6 @@ def test_only_a_copy_of_existing_rows_is_a_rewrite(
     server: DatabaseServer, monkeypatch: pytest.MonkeyPatch, migration: str, tables: list[str]
 ) -> None:
     monkeypatch.setattr(migration_watch, "_RECOUNT_SECONDS", 0.0)
-    monkeypatch.setattr(migration_watch, "_POLL_SECONDS", 0.0)
 
     def run_sql(statements: str) -> None:
         output = server.container.run([server.client, "-U", "postgres", "-c", statements], {})

@@ -9,10 +9,12 @@ from typing import Annotated, Literal
 from msgspec import Meta, Struct, field, structs
 
 from pytest_swarm.analysis.audits.base import Audit
+from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.budget import LOCK_KEY
 from pytest_swarm.analysis.causes.stalls import delays_between
 from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
 from pytest_swarm.analysis.ledger import Ledger
+from pytest_swarm.runtime.messages import counted
 
 Kind = Literal[
     "table-dropped",
@@ -64,6 +66,12 @@ class SchemaFinding(FindingKind):
     SCHEMA_NOT_COMPARED = Severity.NOTE, "the schema of {service} was not compared: {reason}"
     MIGRATION_NOT_WATCHED = Severity.NOTE, "the migration was not fully checked in {service}: {reason}"
     ROWS_VANISHED = Severity.CAVEAT, "rows vanished during the migration: {tables}"
+    ROWS_LOST = Severity.CAVEAT, "the release has lost rows during the {step}: {tables}; check that this is intended"
+    ROWS_STRANDED = (
+        Severity.CAVEAT,
+        "after the migration, the old version wrote {rows} to {table}, but the new version uses {successor}, which "
+        "lacks them: write to both tables first, or copy the rest after the update",
+    )
     TABLE_REWRITTEN = (
         Severity.CAVEAT,
         "the migration rewrites {tables} under an exclusive lock, which blocks queries for as long as production's "
@@ -122,23 +130,37 @@ class SchemaChange(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid
 
 
 class VanishedRows(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A table that had fewer rows after the migration than just before it."""
+    """A table whose rows a step of the release has deleted, or replaced by others."""
 
     service: str
     database: str
     table: str
     before: Annotated[int, Meta(description=f"The count stops at {MAX_ROWS}.")]
     after: int
+    step: State = State.MIGRATION
+    gone: Annotated[int, Meta(description="How many of the followed rows, which are a sample in a large table.")] = 0
 
     def __str__(self) -> str:
+        if self.after >= self.before:
+            return f"{self.table} has other rows in place of at least {self.gone}"
         before = f"{self.before} rows" if self.before > 1 else f"{self.before} row"
         if self.before >= MAX_ROWS:
             before = f"at least {before}"
         return f"{self.table} went from {before} to {self.after}"
 
 
+class StrandedRows(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The rows that the old version wrote after the migration had copied their table to its successor."""
+
+    service: str
+    database: str
+    table: str
+    rows: Annotated[int, Meta(description="In a large table, only the last few hundred are counted.")]
+    successor: str
+
+
 class RewrittenTable(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A table whose rows PostgreSQL copied to new files during the migration, under an exclusive lock."""
+    """A table whose rows the server copied to new files during the migration, under an exclusive lock."""
 
     service: str
     database: str
@@ -177,6 +199,7 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
     )
     unchanged: Annotated[tuple[str, ...], Meta(description="The services whose schemas are as before.")] = ()
     vanished_rows: tuple[VanishedRows, ...] = ()
+    stranded_rows: tuple[StrandedRows, ...] = ()
     rewritten_tables: tuple[RewrittenTable, ...] = ()
     locks: Annotated[tuple[LockWait, ...] | None, Meta(description="Null if no migration was watched.")] = None
     blocked: Annotated[tuple[BlockedRoute, ...], Meta(description="The longest wait comes first.")] = ()
@@ -206,13 +229,24 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
             *(SchemaFinding.SCHEMA_NOT_COMPARED(service=name, reason=why) for name, why in self.not_compared.items()),
             *(SchemaFinding.MIGRATION_NOT_WATCHED(service=name, reason=why) for name, why in self.not_watched.items()),
             *self.row_findings(),
+            *(
+                SchemaFinding.ROWS_STRANDED(rows=counted(each.rows, "row"), table=each.table, successor=each.successor)
+                for each in self.stranded_rows
+            ),
             *self._rewrite_findings(),
         ]
 
     def row_findings(self) -> list[RunFinding]:
-        """Return one warning for all vanished rows, the emptiest table first."""
-        tables = [str(rows) for rows in sorted(self.vanished_rows, key=lambda rows: rows.after / rows.before)]
-        return [SchemaFinding.ROWS_VANISHED(tables=_listed(tables))] if tables else []
+        """Return one warning for the vanished rows of each step, the emptiest table first."""
+        findings = []
+        ordered = sorted(self.vanished_rows, key=lambda rows: rows.after / max(rows.before, 1))
+        for step in dict.fromkeys(rows.step for rows in self.vanished_rows):
+            tables = _listed([str(rows) for rows in ordered if rows.step is step])
+            if step is State.MIGRATION:
+                findings.append(SchemaFinding.ROWS_VANISHED(tables=tables))
+            else:
+                findings.append(SchemaFinding.ROWS_LOST(step=str(step), tables=tables))
+        return findings
 
     def _rewrite_findings(self) -> list[RunFinding]:
         tables = list(dict.fromkeys(each.table for each in self.rewritten_tables))

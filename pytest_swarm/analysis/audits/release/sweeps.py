@@ -74,7 +74,6 @@ class SweepFinding(FindingKind):
         "a response has a new shape: {cell}; the budget key routes_changed accepts or fails this",
     )
     USERS_WAITED = Severity.CAVEAT, "requests were slow: {cell}; warm new tasks up, or set the budget key routes_slower"
-    ROWS_LOST = Severity.CAVEAT, "the release has lost rows: {cell}; check that this is intended"
     OLD_CANNOT_START = Severity.CAVEAT, "a rollback is unsafe, because {cell}; let it start on the new schema first"
     WORKER_KILLED = (
         Severity.CAVEAT,
@@ -95,7 +94,6 @@ _WARNINGS: Mapping[str, SweepFinding] = {
     Aspect.LOG: SweepFinding.ERROR_NOT_REPEATED,
     Aspect.SHAPE: SweepFinding.SHAPE_CHANGED,
     Aspect.LATENCY: SweepFinding.USERS_WAITED,
-    Aspect.TABLE: SweepFinding.ROWS_LOST,
     Aspect.EXIT: SweepFinding.OLD_CANNOT_START,
     Aspect.STOP: SweepFinding.WORKER_KILLED,
 }
@@ -114,7 +112,7 @@ def _warning(kind: SweepFinding, cells: Sequence[Cell]) -> RunFinding:
             return kind(route=f"{first.what}{others}")
         case SweepFinding.ERROR_NOT_REPEATED:
             return kind(error=f"{first}{others}")
-        case SweepFinding.ROWS_LOST | SweepFinding.OLD_CANNOT_START | SweepFinding.WORKER_KILLED:
+        case SweepFinding.OLD_CANNOT_START | SweepFinding.WORKER_KILLED:
             return kind(cell=f"{first.what}{others}")
     return kind(cell=f"{first}{others}")
 

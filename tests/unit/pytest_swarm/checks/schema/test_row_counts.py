@@ -1,4 +1,4 @@
-"""Which tables have lost rows to a migration, and which it has rewritten."""
+"""Which tables a migration has rewritten."""
 
 from __future__ import annotations
 
@@ -8,33 +8,8 @@ import sqlite3
 import pytest
 
 from pytest_swarm.analysis.audits.release.schema import RewrittenTable, SchemaAudit
-from pytest_swarm.checks.schema.row_counts import counts_of, rewritten_tables, vanished_rows
+from pytest_swarm.checks.schema.row_counts import counts_of, rewritten_tables
 from pytest_swarm.stack.database.sqlite_catalog import rows_in
-
-
-@pytest.mark.parametrize(
-    ("tables", "expected"),
-    [
-        pytest.param({"a": (4, 5, 0, 1)}, ["a went from 5 rows to 0"], id="deleted"),
-        pytest.param({"a": (5, 5, 6, 6)}, [], id="grown"),
-        pytest.param({"a": (7, 5, 0, 0)}, [], id="draining before"),
-        pytest.param({"a": (5, 5, 3, 2)}, [], id="draining after"),
-        pytest.param({"a": (0, 1, 0, 0)}, [], id="a job in passing"),
-        pytest.param({"a": (1, 1, 0, 0)}, ["a went from 1 row to 0"], id="the only row"),
-        pytest.param({"a": (5, 5, None, None)}, [], id="locked"),
-        pytest.param({"a": (5, 5, ..., ...), "b": (..., ..., 5, 5)}, [], id="renamed"),
-        pytest.param({"a": (5, 5, 2, 2), "b": (..., ..., 3, 3)}, [], id="archived"),
-        pytest.param({"a": (5, 5, 2, 2), "b": (..., ..., 1, 1)}, ["a went from 5 rows to 2"], id="partly archived"),
-    ],
-)
-def test_only_rows_that_the_migration_removed_have_vanished(tables: dict[str, tuple], expected: list[str]) -> None:
-    counts = [counts_of(("app", name, "id", n[at]) for name, n in tables.items() if n[at] != ...) for at in range(4)]
-    assert list(map(str, vanished_rows("db", counts[:2], counts[2:]))) == expected
-
-
-def test_a_dropped_table_of_the_same_shape_adds_no_loss() -> None:
-    before = counts_of([("app", "a", "id", 2), ("app", "b", "id", 9)])
-    assert list(vanished_rows("db", [before], [counts_of([("app", "a", "id", 2)])])) == []
 
 
 @pytest.mark.parametrize(
@@ -54,8 +29,8 @@ def test_a_dropped_table_of_the_same_shape_adds_no_loss() -> None:
 def test_a_new_file_is_a_rewrite_unless_the_table_was_truncated(
     rows: tuple[int, int], files: tuple[int, ...], layout: str, is_rewritten: bool
 ) -> None:
-    before = [counts_of([("app", "old", "id", rows[0], [(7, file, "int")])]) for file in files[:2]]
-    after = counts_of([("app", "new", "id", rows[1], [(7, files[2], layout)])])
+    before = [counts_of([("app", "old", ["id"], rows[0], [(7, file, "int")])]) for file in files[:2]]
+    after = counts_of([("app", "new", ["id"], rows[1], [(7, files[2], layout)])])
     assert [each.table for each in rewritten_tables("db", before, after)] == ["new"] * is_rewritten
 
 
@@ -72,4 +47,4 @@ def test_views_and_search_indexes_of_sqlite_are_not_counted() -> None:
             'CREATE TABLE "a""b" AS SELECT 1 AS id; CREATE VIEW v AS SELECT 1;'
             "CREATE VIRTUAL TABLE search USING fts4(body, content='')"
         )
-        assert rows_in(connection) == [('a"b', "id", 1)]
+        assert rows_in(connection) == [('a"b', ("id",), (), 1)]

@@ -49,9 +49,16 @@ READERS = {
     ),
     "counts": (
         lambda rows: sum(count.rows or 0 for count in probe(POSTGRES, rows).counts().values()),
-        [["shop", "orders", "id", 2]],
+        [["shop", "orders", ["id"], 2]],
     ),
-    "tables of MySQL": (lambda rows: probe(MYSQL, rows, [[2]]).counts(), [["shop", "orders", "id"]]),
+    "tables of MySQL": (
+        lambda rows: probe(MYSQL, rows, [[2]], [[0, 0, "0123456789ab"]]).counts(),
+        [["shop", "orders", "id", "int", 1]],
+    ),
+    "keys": (
+        lambda rows: probe(POSTGRES, [["shop", "orders", ["id", "item"], 1, [], ["id"], "orders"]], rows).counts(),
+        [[0, 0, "0123456789abcde"]],
+    ),
 }
 
 

@@ -1,0 +1,95 @@
+"""Releases in SQL that all three kinds of database run, and the rows that each loses."""
+
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.checks.schema.row_history import Reading, stranded_rows, vanished_rows
+
+DIGITS = "(SELECT 0 AS d UNION ALL " + " UNION ALL ".join(f"SELECT {digit}" for digit in range(1, 10)) + ")"
+THOUSAND = f"(SELECT a.d + 10 * b.d + 100 * c.d AS n FROM {DIGITS} a, {DIGITS} b, {DIGITS} c) numbers"
+NAMES = ("users", "people", "events", "jobs", "tags", "version", "sessions")
+COLUMNS = "(id int PRIMARY KEY, name varchar(40), age int)"
+TABLES = f"""
+CREATE TABLE users {COLUMNS};
+INSERT INTO users SELECT n, 'secret-name', n FROM {THOUSAND} WHERE n < 20;
+CREATE TABLE events (day int, id int, size int, PRIMARY KEY (id, day));
+INSERT INTO events SELECT 1, n, n FROM {THOUSAND};
+CREATE TABLE jobs (id int PRIMARY KEY);
+INSERT INTO jobs VALUES (1), (2), (3);
+CREATE TABLE tags (name varchar(9));
+INSERT INTO tags VALUES ('a'), ('b');
+CREATE TABLE version (name varchar(9) PRIMARY KEY);
+INSERT INTO version VALUES ('v1')
+"""
+COPY = f"CREATE TABLE people {COLUMNS}; INSERT INTO people SELECT * FROM users"
+
+# Each release has what the control does, what the update does, and the warnings.
+RELEASES = {
+    "emptied": ("", "DELETE FROM users", ["users went from 20 rows to 0"]),
+    "one row": ("", "DELETE FROM users WHERE id = 3", ["users went from 20 rows to 19"]),
+    "refilled with other keys": (
+        "",
+        f"DELETE FROM users; INSERT INTO users SELECT n + 100, 'x', n FROM {THOUSAND} WHERE n < 30",
+        ["users has other rows in place of at least 20"],
+    ),
+    "refilled with the same keys": (
+        "",
+        f"DELETE FROM users; INSERT INTO users SELECT n, 'x', n + 1 FROM {THOUSAND} WHERE n < 20",
+        ["users has other rows in place of at least 20"],
+    ),
+    "old rows of a large table": (
+        "",
+        f"DELETE FROM events WHERE id < 50; INSERT INTO events SELECT 1, n + 1000, n FROM {THOUSAND}",
+        ["events has other rows in place of at least 50"],
+    ),
+    "new rows of a large table": ("", "DELETE FROM events WHERE id >= 990", ["events went from 1000 rows to 990"]),
+    "without a key": ("", "DELETE FROM tags", ["tags went from 2 rows to 0"]),
+    "far more than usual": ("DELETE FROM users WHERE id = 1", "DELETE FROM users", ["users went from 19 rows to 0"]),
+    "as usual": ("DELETE FROM users WHERE id = 1", "DELETE FROM users WHERE id IN (2, 3)", []),
+    "a queue": ("DELETE FROM jobs WHERE id = 1", "DELETE FROM jobs", []),
+    "a job in passing": ("INSERT INTO jobs VALUES (4)", "DELETE FROM jobs WHERE id = 4", []),
+    "backfill": ("", "ALTER TABLE users ADD note varchar(9); UPDATE users SET note = 'x', name = 'y'", []),
+    "a few edits": ("", "UPDATE users SET name = 'y', age = 99 WHERE id < 12", []),
+    "growth": ("", f"INSERT INTO events SELECT 1, n + 1000, n FROM {THOUSAND}", []),
+    "growth at the first end": ("", f"INSERT INTO users SELECT -n - 1, 'x', n FROM {THOUSAND}", []),
+    "rename": ("", "ALTER TABLE users RENAME TO people", []),
+    "archive": ("", f"{COPY}; DELETE FROM users", []),
+    "schema version": ("", "UPDATE version SET name = 'v2'", []),
+}
+OLD_WRITES = "INSERT INTO users VALUES (50, 'late', 1)"
+NEW_WRITES = "INSERT INTO people VALUES (60, 'new', 2)"
+# What the old version writes after the migration, what the new one writes, and whether rows are stranded.
+MOVES = {
+    "stranded": (OLD_WRITES, NEW_WRITES, True),
+    "its key is taken": (f"{OLD_WRITES}; INSERT INTO people VALUES (50, 'other', 7)", NEW_WRITES, True),
+    "written to both": (f"{OLD_WRITES}; INSERT INTO people VALUES (50, 'late', 1)", NEW_WRITES, False),
+    "still in use": (OLD_WRITES, f"{NEW_WRITES}; INSERT INTO users VALUES (60, 'new', 2)", False),
+    "nothing written": ("", NEW_WRITES, False),
+}
+
+
+def readings_of(run_sql, read, *steps):
+    """Create the tables, and read them before the steps and after each."""
+    run_sql("; ".join([*(f"DROP TABLE IF EXISTS {name}" for name in NAMES), TABLES]))
+    readings = [Reading(read())]
+    for step, sql in steps:
+        if sql:
+            run_sql(sql)
+        readings.append(Reading(read(), step))
+    assert "secret-name" not in repr(readings)
+    return readings
+
+
+def check_release(run_sql, read, name):
+    control, update, expected = RELEASES[name]
+
+    readings = readings_of(run_sql, read, (None, control), (State.UPDATE, update), (None, ""))
+
+    assert list(map(str, vanished_rows("db", readings))) == expected
+
+
+def check_move(run_sql, read, name):
+    of_old, of_new, is_stranded = MOVES[name]
+
+    readings = readings_of(run_sql, read, (State.MIGRATION, COPY), (State.UPDATE, of_old), (None, of_new))
+
+    found = [(each.table, each.rows, each.successor) for each in stranded_rows("db", readings)]
+    assert found == [("users", 1, "people")] * is_stranded

@@ -1,0 +1,39 @@
+"""Which rows a step of a release has deleted, replaced or left behind, in SQLite."""
+
+import contextlib
+import sqlite3
+
+import pytest
+
+from pytest_swarm.analysis.audits.release.schema import SchemaAudit, VanishedRows
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.checks.schema.probes import sqlite_counts
+from tests.unit.pytest_swarm.checks.schema.releases_of_rows import MOVES, RELEASES, check_move, check_release
+
+
+@pytest.fixture
+def database():
+    with contextlib.closing(sqlite3.connect(":memory:")) as connection:
+        yield (
+            connection.executescript,
+            lambda: {("app", name): each for name, each in sqlite_counts(connection).items()},
+        )
+
+
+@pytest.mark.parametrize("name", RELEASES)
+def test_only_rows_that_a_step_removed_have_vanished(database, name):
+    check_release(*database, name)
+
+
+@pytest.mark.parametrize("name", MOVES)
+def test_rows_that_the_new_version_cannot_see_are_stranded(database, name):
+    check_move(*database, name)
+
+
+def test_the_warning_names_the_table_and_the_step():
+    rows = VanishedRows(service="db", database="app", table="users", before=9, after=0, step=State.UPDATE)
+
+    (finding,) = SchemaAudit(vanished_rows=(rows,)).findings()
+
+    assert finding.code == "rows-lost"
+    assert "during the update: users went from 9 rows to 0" in str(finding)
