@@ -34,10 +34,10 @@ class DisturbedUpdate:
     victim: str
 
     def run(self, image: str) -> None:
-        """Update to the image, and wait until the service has converged or the update has failed as expected."""
+        """Update to the image, and wait until the service has converged, or the update has failed or got stuck."""
         scenario = self.scenario
         is_control = scenario.disturbance is DisturbanceKind.NONE
-        expected = (OperationFailed, DeadlineExceeded) if scenario.is_expected_to_fail else ()
+        expected = (OperationFailed, DeadlineExceeded) if scenario.may_stay_unfinished else ()
         with contextlib.suppress(*expected):
             self.service.update(
                 image,

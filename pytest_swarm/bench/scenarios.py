@@ -19,6 +19,8 @@ _START_SECONDS = 4.0
 _START_SECONDS_FOR_FAILOVER = 25.0
 """Docker elects a leader in 10 to 20 s, and the replacement must still be starting then."""
 _UPDATE_SECONDS = 300.0
+_STUCK_SECONDS = 60.0
+"""An update of the sample service is stuck if it takes this much longer than the starts of its tasks."""
 _FAILURE_MARGIN_SECONDS = 20.0
 
 
@@ -168,9 +170,16 @@ class Scenario:
         return not self.gets_healthy and self.disturbance is not DisturbanceKind.ROLLBACK
 
     @property
+    def may_stay_unfinished(self) -> bool:
+        """Whether an update that fails or gets stuck is a result. Without a disturbance, a healthy one must end."""
+        return self.is_expected_to_fail or self.disturbance not in (None, DisturbanceKind.NONE)
+
+    @property
     def update_timeout(self) -> float:
         """The limit of each wait of a disturbed update. One that must fail has time for two attempts to start."""
-        return 2 * self.start_seconds + _FAILURE_MARGIN_SECONDS if self.is_expected_to_fail else _UPDATE_SECONDS
+        if self.is_expected_to_fail:
+            return 2 * self.start_seconds + _FAILURE_MARGIN_SECONDS
+        return _UPDATE_SECONDS if self.images else (self.peak_replicas + 1) * self.start_seconds + _STUCK_SECONDS
 
     @property
     def replaces_leader(self) -> bool:

@@ -7,7 +7,7 @@ import statistics
 from collections import Counter
 from collections.abc import Iterable, Sequence
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from pytest_swarm.analysis.audits.policy import PolicyAudit
 from pytest_swarm.analysis.budget import MIN_REPLICAS_KEY
@@ -16,6 +16,7 @@ from pytest_swarm.measure.result import Result
 from pytest_swarm.options import ENGINE_TITLES
 from pytest_swarm.runtime.messages import Dialect
 
+UNFINISHED = "unfinished"
 RARE_COLUMNS = ("wrong DNS", "stale DNS", "failover")
 """The columns that few scenarios have."""
 
@@ -35,6 +36,8 @@ class RunFigures(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """`kept`, `untested` or `broken`."""
     broken_rules: tuple[str, ...] = ()
     fewest_replicas: int | None = None
+    is_unfinished: bool = False
+    """Whether a disturbed update that should have ended has paused, or got stuck."""
 
 
 class ScenarioRow(Struct, kw_only=True):
@@ -52,17 +55,20 @@ class ScenarioRow(Struct, kw_only=True):
     def title(self) -> str:
         return f"{self.scenario} on {ENGINE_TITLES[self.engine]}"
 
-    def add(self, result: Result, dialect: Dialect) -> None:
+    def add(self, result: Result, dialect: Dialect, *, must_finish: bool = True) -> None:
         """Add a run. The counts of an invalid or unproven run would mislead, so it is an error."""
         if result.messages(Severity.INVALID, Severity.UNPROVEN):
             self.errors.append(result.verdict(dialect))
             return
-        self.runs.append(figures_of(result))
+        is_unfinished = must_finish and any(operation.has_failed for operation in result.operations)
+        self.runs.append(structs.replace(figures_of(result), is_unfinished=is_unfinished))
         self.over_budget += map(str, result.broken)
+        if is_unfinished and result.budget.limits:
+            self.over_budget.append("the update did not finish")
 
 
 def with_expected_failure(result: Result) -> Result:
-    """An update that cannot succeed may never end either, which does not make its run unproven."""
+    """A disturbed update may never end. That is its result, and does not make its run unproven."""
     findings = tuple(finding for finding in result.findings if finding.kind is not Code.STILL_UPDATING)
     return dataclasses.replace(result, findings=findings)
 
@@ -102,7 +108,7 @@ def cells(row: ScenarioRow) -> dict[str, str]:
         "orchestrator": ENGINE_TITLES[row.engine],
         "lost": _lost_cell(row),
         "p99": _median(run.p99_seconds for run in runs),
-        "duration": _median(run.duration_seconds for run in runs),
+        "duration": _duration_cell(runs),
         "policy": _policy_cell(runs),
         "fewest replicas": str(min(replicas, default="-")),
         "wrong DNS": f"{_total(run.dns_wrong for run in runs)} of {queries}" if queries else "-",
@@ -116,6 +122,15 @@ def _lost_cell(row: ScenarioRow) -> str:
         return "FAILED"
     lost = f"{sum(run.lost for run in row.runs)} of {sum(run.sent for run in row.runs)}"
     return f"{lost}, {len(row.errors)} FAILED" if row.errors else lost
+
+
+def _duration_cell(runs: Sequence[RunFigures]) -> str:
+    """The duration of an unfinished update would be only the benchmark's timeout."""
+    unfinished = sum(run.is_unfinished for run in runs)
+    median = _median(run.duration_seconds for run in runs if not run.is_unfinished)
+    if not unfinished:
+        return median
+    return UNFINISHED if unfinished == len(runs) else f"{median}, {UNFINISHED} {unfinished}/{len(runs)}"
 
 
 def _policy_cell(runs: Sequence[RunFigures]) -> str:

@@ -170,9 +170,9 @@ class Benchmark:
             row.errors.append(self._describe(error))
             self._console.note(f"  failed: {row.errors[-1]}")
             return
-        if scenario.is_expected_to_fail:
+        if scenario.is_expected_to_fail or any(operation.has_failed for operation in result.operations):
             result = with_expected_failure(result)
-        row.add(result, self._session.dialect)
+        row.add(result, self._session.dialect, must_finish=not scenario.is_expected_to_fail)
         self._scenario_of[add_result(self._session, result)] = scenario
         self._console.note(f"  {result.verdict(self._session.dialect)}")
 
@@ -202,14 +202,15 @@ class Benchmark:
 
     def _results_of(self, row: ScenarioRow) -> EngineResults:
         numbers = range(1, self._plan.options.repeat + 1)
+        faults = [run.lost or run.broken_rules or run.dns_wrong or run.is_unfinished for run in row.runs]
         return EngineResults(
             title=ENGINE_TITLES[row.engine],
             cells=cells(row),
-            is_good=not row.errors and not any(run.lost or run.broken_rules or run.dns_wrong for run in row.runs),
+            is_good=not (row.errors or any(faults)),
             has_broken_policy=any(run.broken_rules for run in row.runs),
             tests=[self._plan.run_name(row.scenario, row.engine, number) for number in numbers],
             lost_percent=[100 * run.lost / run.sent for run in row.runs if run.sent],
-            duration_seconds=[run.duration_seconds for run in row.runs],
+            duration_seconds=[run.duration_seconds for run in row.runs if not run.is_unfinished],
             failover_seconds=[run.failover_seconds for run in row.runs if run.failover_seconds is not None],
         )
 

@@ -86,13 +86,13 @@ def test_each_disturbance_acts_during_the_update(cluster, disturbance, action, w
 
 
 @pytest.mark.parametrize("error", [OperationFailed("paused"), DeadlineExceeded("still updating")])
-def test_only_a_version_that_never_gets_healthy_may_fail(cluster, error) -> None:
+def test_only_an_undisturbed_healthy_version_must_not_fail(cluster, error) -> None:
     cluster.deploy.return_value.update.side_effect = error
 
-    prepare_stage(cluster, DISTURBED["scaled-up.stop.bad"]).apply()
-    for name in ("scaled-up.stop.good", "rollback.stop.bad"):
-        with pytest.raises(type(error)):
-            prepare_stage(cluster, DISTURBED[name]).apply()
+    for name in ("undisturbed.stop.bad", "worker-killed.stop.good"):
+        prepare_stage(cluster, DISTURBED[name]).apply()
+    with pytest.raises(type(error)):
+        prepare_stage(cluster, DISTURBED["undisturbed.stop.good"]).apply()
 
 
 def test_a_failed_fault_is_never_expected(cluster) -> None:

@@ -43,6 +43,7 @@ class Machine:
         self.actions = []
         self.has_ipvs = True
         self.policies = []
+        self.is_stuck = False
         self.images = {"shop:1": {}, "shop:2": {}, "shop:3": {}}
 
     def get(self, name):
@@ -76,7 +77,7 @@ class Machine:
             audits = audits.merged(Audits(policy=self.policies.pop(0)))
         verdicts = tuple(config.budget.judge(ledger, audits.metrics()))
         (config.results / "locust.html").touch()
-        run = load_run(ledger, [update], findings=findings)
+        run = load_run(ledger, [dataclasses.replace(update, has_failed=self.is_stuck)], findings=findings)
         return dataclasses.replace(run, config=config, audits=audits, verdicts=verdicts)
 
 
@@ -334,3 +335,13 @@ def test_a_second_benchmark_in_the_same_folder_is_refused_at_once(machine: Machi
 
     assert "another benchmark is writing to" in refusals[0]
     assert len(saved()["rows"][0]["runs"]) == 1
+
+
+def test_an_unfinished_update_is_a_result_that_only_a_budget_fails(machine: Machine, run) -> None:
+    machine.is_stuck = True
+    selection = ("--engine", "docker", "--scenario", "worker-killed.stop.*")
+
+    out = run(*selection)
+
+    assert "stop.good Docker 0 of 30 0.95s unfinished - - worker-killed.stop.bad Docker 0 of 30 0.95s 1.00s" in out
+    assert "stop.good on Docker: the update did not finish" in run(*selection, "--loss-budget", "lost=0", status=1)
