@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from enum import IntEnum
 from typing import NamedTuple
 
+from pytest_swarm.analysis.log_json import JsonEntry, json_entry
+from pytest_swarm.analysis.log_levels import Level, level_named, levels_in, relays_error
+
 MAX_LENGTH = 300
 SEARCHED_LINES = 1000
 """How much of a failed task's log to read: hundreds of frames may follow an exception."""
 _MAX_SCANNED = 2000
-_MAX_JSON_DEPTH = 3
+_MAX_NESTING = 3
 
 _ESCAPES = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]|[\x00-\x08\x0b-\x1f\x7f]")
 _TRACEBACK = "Traceback (most recent call last)"
@@ -28,7 +30,7 @@ _NAME = r"[\w.:\\$]"
 _TYPE = rf"(?<!{_NAME})(?:[A-Za-z]{_NAME}{{0,150}})?(?:Error|Exception|Violation|Invalid|NotFound)"
 # Each pattern matches from where the quotation starts.
 _EXCEPTION = re.compile(
-    rf"\b[A-Z]\w*(?:::[A-Z]\w*)+(?: \(|: )\S"  # Ruby: `PG::UndefinedColumn: ...`, and Rails: `Name (...)`
+    r"\b(?P<constant>[A-Z]\w*(?:::[A-Z]\w*)+)(?: \(|: )\S"  # Ruby: `PG::UndefinedColumn: ...`, and Rails: `Name (...)`
     rf"|{_TYPE}(?: \[\w+\])?(?:: |\(code: \d+\): | \()\S"
     rf"|(?<=\d - ){_TYPE} - \S"  # Sinatra: `12:00:00 - NameError - ...`
     r"|(?:(?<=in `)|(?<=in '))[^']+': (?P<ruby>.+ \([A-Z][\w:]+\))$"
@@ -38,6 +40,21 @@ _EXCEPTION = re.compile(
     r"|^\*\* \([A-Z][\w.]+\) "  # Elixir
     r"|^error: "  # Node's PostgreSQL driver, among others
 )
+_FIELDS = re.compile(r"\S+ \((?:(?:\w+ )?(?i:id)[:=]|Duration: |[\d.]+ ?m?s\))")
+"""A class with an id or a duration in its parentheses, where an exception has its message."""
+_ROLE = re.compile(
+    r"(?:Job|Worker|Task|Mailer|Controller|Component|Channel|Service|Client|Handler|Consumer|Processor|Importer)$"
+)
+"""How the names of classes end that log their own progress."""
+_WITHIN_SENTENCE = re.compile(r"(?:[A-Za-z] |=)$")
+_RAISED = re.compile(r"\b(?:raised?|rescued|(?:un)?caught|unhandled|due to|caused by)\b", re.IGNORECASE)
+_ECHOED_INPUT = re.compile(r"(?:(?<= Parameters: )\{|(?<= with arguments: )[\"{\[#\d]).*")
+"""What a user has sent may read like anything. Rails logs it without a level."""
+_STATEMENT = re.compile(r"\b(?:(?:CREATE|ALTER) TABLE|INSERT INTO|SELECT|UPDATE)\b.*")
+_COLUMN_OR_VALUE = re.compile(r"\b(?:error|exception)\b(?!:)|'\w+'")
+_ENTRY_HEADER = re.compile(r"(?:^|\d\w? )(\w{4}): \S+\[\d+\]$")
+"""The console logger of .NET prints the level and the category, and the message below them."""
+_ENTRY_INDENT = " " * 6
 _MISSING_SCHEMA = re.compile(
     r"(?:column|relation|table)\b.* (?:does not|doesn't) exist|unknown column|no such (?:column|table)"
     r"|has no column named",
@@ -51,10 +68,7 @@ _SCHEMA_MISMATCH = re.compile(
 """A statement that does not fit the schema. Unlike a deadlock or a duplicate key, that never happens by chance."""
 _LOGGER = re.compile(r"^[\w.]+: +(?=(?:TRACE|DEBUG|INFO|WARN|WARNING)\b)")
 """A logger may be named after a class, and then looks like the type of an exception."""
-_ERROR_LEVEL = re.compile(
-    r"\b(?:ERROR|ERR|FATAL|CRITICAL|PANIC|SEVERE)\b|\[(?:E|F|(?:\w+:)?(?:error|crit|alert|emerg)) *\]|^(?:fail|crit): "
-    r"|\blevel=\"?(?:error|fatal)|\berr(?:or)?=(?!nil|null|<nil>|\"\"|0\b)\S"
-)
+_ERROR_FIELD = re.compile(r"(?<![\w?&-])err(?:or)?=(?!\"?(?:nil|null|[Nn]one|[Ff]alse|undefined)\b|<nil>|\"\"|0\b)\S")
 _FAILURE_WORDS = re.compile(
     r"\b(?:error|exception|fatal|failed|cannot|could not|unable to|refused|denied|no such|not found|unknown column"
     r"|does not exist|doesn't exist|violates|out of memory|segmentation fault|SQLSTATE(?=\[))\b",
@@ -70,27 +84,13 @@ _MISSING_VALUE = "violates not-null constraint"
 _FAILED_JOB = re.compile(
     r"\bretry: Retry (?:in|at) .{1,40}?: (?P<celery>(?!Retry)[A-Z]\w+\(.*)"
     r"|Job raised exception.*?\}: (?P<sidekiq>.+)"
-    r"|(?P<laravel>[A-Z][\w\\]{0,200} \.{3,200} .{0,30}\bFAIL)$"
+    r"|\] (?P<laravel_8>Failed: +[A-Z][\w\\]+)$"
 )
 """These libraries log a failed job below WARN, or without a level."""
+_FAILED_LARAVEL_JOB = re.compile(r"\b[A-Z][\w\\]{0,200} .{0,300}\d ?(?:ms|s|MB) FAIL$")
+_LEADER = re.compile(r" \.* (?=\d)")
+"""The dots before a duration fill the terminal's width, so their number varies, down to none."""
 _FAILED_JOB_CONTEXT = "Job raised exception"
-_BELOW_WARN = re.compile(r"info|debug", re.IGNORECASE)
-_WARNING = re.compile(
-    r"\b(?:WARN|WARNING|NOTICE|INFO|DEBUG)\b|\[(?i:(?:\w+:)?(?:w|warn|warning|notice|note|info|debug))\]"
-    r"|(?:[Ww]arning|Deprecated|Notice): |\bLOG:  |\blevel=\"?(?:warn|info|debug)|^npm warn "
-    r"|\bAH0055[78]: "  # Apache's advice to set ServerName has no level
-)
-_FATAL = re.compile(r"\b(?:ERROR|FATAL|CRITICAL|PANIC|SEVERE)\b|\b(?:Fatal|Parse) error: ")
-"""A supervisor such as PHP-FPM logs its workers' errors as warnings."""
-# The keys of structured logs, in any case and at any depth.
-_ERROR_KEY = re.compile(r"(?:^|[._@])(?:exception|exc_info|err|error|stack|stack_?trace|traceback)(?:[._]?message)?$")
-_MESSAGE_KEY = re.compile(r"^@?(?:message|msg|event|log|text)$")
-_LEVEL_KEY = re.compile(r"(?:level|lvl|severity)(?:_?(?:name|text))?$")
-_ERROR_PARTS = (re.compile(r"(?:type|name|class|kind)$"), re.compile(r"(?:message|msg|value)$"))
-_ERROR_LEVELS = {"error", "err", "fatal", "critical", "panic", "dpanic", "severe", "alert", "emergency"}
-_WARNING_LEVELS = {"warn", "warning", "notice", "info", "debug"}
-_PINO_INFO = (10, 20, 30)
-_PINO_ERRORS = (50, 60)  # loggers with other scales also write the level's name
 
 
 class _Relevance(IntEnum):
@@ -207,17 +207,28 @@ def _messages(lines: Sequence[str]) -> Iterator[str]:
             yield whole
 
 
+def _own_level(line: str, before: int) -> Level | None:
+    """Return the level of a line, if it is declared before this column."""
+    levels = levels_in(line)
+    return levels[0].level if levels and levels[0].column <= before else None
+
+
 def _is_warning(line: str, before: int) -> bool:
     """Whether the line declares a level below error, starting before this column."""
-    found = _WARNING.search(line)
-    return found is not None and found.start() <= before and not _FATAL.search(line)
+    return _own_level(line, before) in (Level.INFO, Level.WARN) and not relays_error(line)
 
 
 def _at_level(rank: _Relevance, text: str, line: str, before: int) -> _Candidate:
     """Return a candidate with the level that its line declares before this column."""
-    found = _WARNING.search(line)
-    is_info = found is not None and found.start() <= before and bool(_BELOW_WARN.search(found[0]))
-    return _Candidate(rank, text, _is_warning(line, before), is_info)
+    return _Candidate(rank, text, _is_warning(line, before), _own_level(line, before) is Level.INFO)
+
+
+def _within(level: Level | None, candidate: _Candidate) -> _Candidate:
+    """Return a candidate that is part of an entry with this level."""
+    return candidate._replace(
+        is_warning=candidate.is_warning or level in (Level.INFO, Level.WARN),
+        is_info=candidate.is_info or level is Level.INFO,
+    )
 
 
 def _candidates(lines: Sequence[str], depth: int = 0) -> Iterator[_Candidate]:
@@ -227,12 +238,16 @@ def _candidates(lines: Sequence[str], depth: int = 0) -> Iterator[_Candidate]:
 def _numbered_candidates(lines: Iterable[tuple[int, str]], depth: int) -> Iterator[tuple[int, _Candidate]]:
     # The column at which the open Python traceback starts; a logger may put a prefix before each line.
     margin: int | None = None
+    entry_level: Level | None = None
     for number, whole in lines:
-        if (entry := _json_object(whole)) is not None:
+        if (entry := json_entry(whole)) is not None:
             yield from ((number, inner) for inner in _json_candidates(entry, depth))
             continue
         line = _ESCAPES.sub("", whole[:_MAX_SCANNED]).rstrip()
-        if f"{_TRACEBACK}:\\n" in line and depth < _MAX_JSON_DEPTH:  # logfmt escapes the line ends of a value
+        if not line.startswith(_ENTRY_INDENT):
+            header = _ENTRY_HEADER.search(line) if line.endswith("]") else None
+            entry_level = level_named(header[1]) if header else None
+        if f"{_TRACEBACK}:\\n" in line and depth < _MAX_NESTING:  # logfmt escapes the line ends of a value
             yield from ((number, inner) for inner in _candidates(whole.rstrip('"').split("\\n"), depth + 1))
         elif _TRACEBACK in line:
             start = line.index(_TRACEBACK)
@@ -243,7 +258,7 @@ def _numbered_candidates(lines: Iterable[tuple[int, str]], depth: int) -> Iterat
         elif margin is not None and (line.startswith("  ") or line[margin:].startswith("  ")):
             continue  # Source code, which may itself name an exception.
         elif (candidate := _ranked(line)) is not None:
-            yield number, candidate
+            yield number, _within(entry_level, candidate)
 
 
 def _python_exception(line: str, margin: int) -> str:
@@ -258,74 +273,83 @@ def _ranked(line: str) -> _Candidate | None:
     if _FRAME.match(line) or line.lstrip().startswith(("throw ", "raise ")):
         return None
     line = _LOGGER.sub("", line)
-    if job := _FAILED_JOB.search(line):
-        return _Candidate(_Relevance.EXCEPTION, "".join(job.groups("")), is_warning=True)
-    if (found := _EXCEPTION.search(line)) and not re.search(r"\bServer Error: ", line[: found.end()]):
+    if job := _failed_job(line):
+        return _Candidate(_Relevance.EXCEPTION, job, is_warning=True)
+    line = _ECHOED_INPUT.sub("", line)
+    if found := next(filter(_is_exception, _EXCEPTION.finditer(line)), None):
         return _at_level(_Relevance.EXCEPTION, found["ruby"] or line[found.start() :], line, found.start())
     if re.fullmatch(_TYPE, line):
         # A type without a message explains little; the error's properties may follow.
         return _Candidate(_Relevance.DATABASE_ERROR, line)
     # An access log quotes what clients send, such as ?error=denied.
     access = _ACCESS.search(line)
-    if found := _ERROR_LEVEL.search(line[: access.start()] if access else line):
+    if (column := _error_column(line[: access.start()] if access else line)) is not None:
         rank = _Relevance.ERROR_LEVEL
-    elif (found := _FAILURE_WORDS.search(line)) and not access:
+    elif not access and (column := _failure_column(line)) is not None:
         rank = _Relevance.FAILURE_WORD
     else:
         return None
     rank = _Relevance.DATABASE_ERROR if _DATABASE_WORDS.search(line) else rank
-    return _at_level(rank, line, line, found.start())
+    return _at_level(rank, line, line, column)
 
 
-def _json_object(line: str) -> dict[str, object] | None:
-    if not line.lstrip().startswith("{"):
+def _failed_job(line: str) -> str:
+    """Return what a library's line says about a failed job, or ""."""
+    if line.endswith(" FAIL") and (job := _FAILED_LARAVEL_JOB.search(line)):
+        return _LEADER.sub(" ", job[0])
+    job = _FAILED_JOB.search(line)
+    return "".join(job.groups("")) if job else ""
+
+
+def _is_exception(found: re.Match[str]) -> bool:
+    """Whether a match of `_EXCEPTION` is one, and not the name of another class, or of a status."""
+    line = found.string
+    if _FIELDS.match(line, found.start()) or re.search(r"\bServer Error: ", line[: found.end()]):
+        return False
+    constant = found["constant"]
+    if not constant or re.fullmatch(_TYPE, constant):
+        return True
+    # A Ruby exception may have any name. It starts the message, unless the line announces a failure.
+    if _ROLE.search(constant):
+        return False
+    before = line[: found.start()]
+    is_announced = bool(_FAILURE_WORDS.search(before) or _RAISED.search(before))
+    has_level = _own_level(line, found.start()) is not None
+    return is_announced or has_level or not _WITHIN_SENTENCE.search(before)
+
+
+def _error_column(line: str) -> int | None:
+    """Return where a line names an error level, or else has an error field."""
+    columns = [declared.column for declared in levels_in(line) if declared.level is Level.ERROR]
+    if field := _ERROR_FIELD.search(line):
+        columns.append(field.start())
+    return columns[0] if columns else None
+
+
+def _failure_column(line: str) -> int | None:
+    """Return where a line mentions a failure. In a logged statement, `error` is the name of a column."""
+    if not _FAILURE_WORDS.search(line):
         return None
-    try:
-        entry = json.loads(line)
-    except (ValueError, RecursionError):
-        return None
-    return entry if isinstance(entry, dict) else None
+    prose = _STATEMENT.sub(lambda statement: _COLUMN_OR_VALUE.sub("", statement[0]), line)
+    found = _FAILURE_WORDS.search(prose)
+    return found.start() if found else None
 
 
-def _json_candidates(entry: dict[str, object], depth: int) -> Iterator[_Candidate]:
-    if depth >= _MAX_JSON_DEPTH:
+def _json_candidates(entry: JsonEntry, depth: int) -> Iterator[_Candidate]:
+    if depth >= _MAX_NESTING:
         return
-    members = list(_members(entry, _MAX_JSON_DEPTH))
-    message = _first_text(members, _MESSAGE_KEY)
-    levels = {str(value).lower() for key, value in members if _LEVEL_KEY.search(key)}
-    is_error = bool(levels & _ERROR_LEVELS) or entry.get("level") in _PINO_ERRORS
-    found = [_Candidate(_Relevance.ERROR_LEVEL, _ESCAPES.sub("", message.partition("\n")[0]))] if is_error else []
-    found += _candidates(message.splitlines(), depth + 1)
-    for key, value in members:
-        if _ERROR_KEY.search(key) and (text := _error_text(value)):
-            found.append(_Candidate(_Relevance.DATABASE_ERROR, _ESCAPES.sub("", text.partition("\n")[0])))
-            found += _candidates(text.splitlines(), depth + 1)
-    is_warning = not is_error and bool(levels & _WARNING_LEVELS)
-    is_info = not is_error and (any(map(_BELOW_WARN.match, levels)) or entry.get("level") in _PINO_INFO)
-    if ("context", _FAILED_JOB_CONTEXT) in members and is_info:
-        yield _Candidate(_Relevance.EXCEPTION, message.partition("\n")[0], is_warning=True)
-    for candidate in found:
-        is_hidden = is_info and not _FAILED_JOB.search(message[:_MAX_SCANNED])
-        yield candidate._replace(is_warning=candidate.is_warning or is_warning, is_info=candidate.is_info or is_hidden)
+    level = entry.level
+    found = [_Candidate(_Relevance.ERROR_LEVEL, _first_line(entry.message))] if level is Level.ERROR else []
+    found += _candidates(entry.message.splitlines(), depth + 1)
+    for text in entry.errors:
+        found.append(_Candidate(_Relevance.DATABASE_ERROR, _first_line(text)))
+        found += _candidates(text.splitlines(), depth + 1)
+    if level is Level.INFO and entry.context == _FAILED_JOB_CONTEXT:
+        yield _Candidate(_Relevance.EXCEPTION, _first_line(entry.message), is_warning=True)
+    if level is Level.INFO and _failed_job(entry.message[:_MAX_SCANNED]):
+        level = Level.WARN
+    yield from (_within(level, candidate) for candidate in found)
 
 
-def _members(entry: dict[str, object], depth: int) -> Iterator[tuple[str, object]]:
-    """Yield the members with lowercase keys, and then those of the objects inside, except for errors."""
-    members = [(key.lower(), value) for key, value in entry.items()]
-    yield from members
-    for key, value in members:
-        if isinstance(value, dict) and depth and not (_ERROR_KEY.search(key) and _error_text(value)):
-            yield from _members(value, depth - 1)
-
-
-def _first_text(members: Iterable[tuple[str, object]], key: re.Pattern[str]) -> str:
-    return next((value for name, value in members if isinstance(value, str) and key.search(name)), "")
-
-
-def _error_text(error: object) -> str:
-    """Return an error field as text. Loggers write a string, an object, or a list of lines or of objects."""
-    if isinstance(error, list):
-        return "\n".join(_error_text(item) for item in error if not isinstance(item, list))
-    if isinstance(error, dict):
-        return ": ".join(filter(None, (_first_text(_members(error, 0), key) for key in _ERROR_PARTS)))
-    return error if isinstance(error, str) else ""
+def _first_line(text: str) -> str:
+    return _ESCAPES.sub("", text.partition("\n")[0])

@@ -1,0 +1,103 @@
+"""Reads the level, the message and the errors of a line of a JSON log. Pure."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
+
+from pytest_swarm.analysis.log_levels import Level, level_named
+
+_MAX_DEPTH = 3
+# Keys match in any case and at any depth. The short ones with @ are those of Serilog's compact format, CLEF.
+_ERROR_KEY = re.compile(
+    r"(?:^|[._@])(?:exception|exc_info|err|error|stack|stack_?trace|traceback)(?:[._]?message)?$|^@x$"
+)
+_MESSAGE_KEYS = (
+    re.compile(r"^@mt?$"),
+    re.compile(r"^(?:@?(?:message|msg|event|log|text)|renderedmessage)$"),
+    re.compile(r"^messagetemplate$"),
+)
+_LEVEL_KEYS = (
+    re.compile(r"(?:^|[.@]|^log_?)(?:level|lvl)(?:_?(?:name|text))?$"),
+    re.compile(r"(?:^|[.@/])severity(?:_?(?:name|text))?$"),
+)
+_ERROR_PARTS = (re.compile(r"(?:type|name|class|kind)$"), re.compile(r"(?:message|msg|value)$"))
+_PINO_LEVELS = {10: Level.INFO, 20: Level.INFO, 30: Level.INFO, 40: Level.WARN, 50: Level.ERROR, 60: Level.ERROR}
+"""Loggers with other scales also write the level's name."""
+
+_Member = tuple[str, object]
+
+
+class JsonEntry(NamedTuple):
+    level: Level | None
+    message: str
+    errors: list[str]
+    context: str
+
+
+def json_entry(line: str) -> JsonEntry | None:
+    """Return the entry, or None if the line is not a JSON object."""
+    if not line.lstrip().startswith("{"):
+        return None
+    try:
+        entry = json.loads(line)
+    except (ValueError, RecursionError):
+        return None
+    members = list(_members(entry, _MAX_DEPTH))
+    messages = (_first_text(members, key) for key in _MESSAGE_KEYS)
+    errors = (_error_text(value) for key, value in members if _ERROR_KEY.search(key))
+    return JsonEntry(
+        level=_level(entry, members),
+        message=next(filter(None, messages), ""),
+        errors=list(filter(None, errors)),
+        context=next((value for key, value in members if key == "context" and isinstance(value, str)), ""),
+    )
+
+
+def _level(entry: dict[str, object], members: list[_Member]) -> Level | None:
+    """Return the outermost level: the application's own data may have a `level` or a `severity`, too."""
+    if "@l" in entry:
+        return level_named(str(entry["@l"]))
+    if "@t" in entry:  # CLEF omits the level Information
+        return Level.INFO
+    number = entry.get("level")
+    of_pino = _PINO_LEVELS.get(number) if isinstance(number, int) else None
+    outer = list(_members(entry, 0))
+    of_level, of_severity = _LEVEL_KEYS
+    return (
+        _first_level(outer, of_level)
+        or of_pino
+        or _first_level(outer, of_severity)
+        or _first_level(members, of_level)
+        or _first_level(members, of_severity)
+    )
+
+
+def _first_level(members: Iterable[_Member], key: re.Pattern[str]) -> Level | None:
+    values = (value for name, value in members if key.search(name))
+    names = (value.get("name") if isinstance(value, dict) else value for value in values)
+    return next(filter(None, (level_named(str(name)) for name in names)), None)
+
+
+def _members(entry: dict[str, object], depth: int) -> Iterator[_Member]:
+    """Yield the members with lowercase keys, and then those of the objects inside, except for errors."""
+    members = [(key.lower(), value) for key, value in entry.items()]
+    yield from members
+    for key, value in members:
+        if isinstance(value, dict) and depth and not (_ERROR_KEY.search(key) and _error_text(value)):
+            yield from _members(value, depth - 1)
+
+
+def _first_text(members: Iterable[_Member], key: re.Pattern[str]) -> str:
+    return next((value for name, value in members if isinstance(value, str) and key.search(name)), "")
+
+
+def _error_text(error: object) -> str:
+    """Return an error field as text. Loggers write a string, an object, or a list of lines or of objects."""
+    if isinstance(error, list):
+        return "\n".join(_error_text(item) for item in error if not isinstance(item, list))
+    if isinstance(error, dict):
+        return ": ".join(filter(None, (_first_text(_members(error, 0), key) for key in _ERROR_PARTS)))
+    return error if isinstance(error, str) else ""
