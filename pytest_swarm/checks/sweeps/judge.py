@@ -2,6 +2,7 @@
 
 Failures are repeated until their rate is clear, so the test is Wald's sequential probability ratio test, which stays
 valid however often it is consulted. It tests the control's failure rate against the rate midway to 100%.
+The repetitions are limited, so the test may end undecided. Such a cell has not passed.
 """
 
 from __future__ import annotations
@@ -79,9 +80,17 @@ class _Trial:
         attempts = max(attempts, self.samples)
         if self.log_ratio(attempts) >= math.log(subjects / _LEVEL_PER_STATE):
             self.has_risen = True
-            part, total = self.control
-            # Wald's test treats the control's rate as exact. Fisher's allows for its few attempts.
-            self.is_confirmed |= not part or is_significant(self.samples, attempts, total, part, _FISHER_LEVEL)
+            self.is_confirmed |= not self.control.part or self.exceeds_control(attempts)
+
+    def exceeds_control(self, attempts: int) -> bool:
+        """Wald's test treats the control's rate as exact. Fisher's allows for its few attempts."""
+        part, total = self.control
+        return is_significant(self.samples, max(attempts, self.samples), total, part, _FISHER_LEVEL)
+
+    def is_undecided(self, attempts: int) -> bool:
+        # The control's own rate would stay undecided for long, so a known failure is open only while it looks worse.
+        settled = 0.0 if self.control.part else math.log(_SETTLED_RATIO)
+        return self.log_ratio(attempts) > settled
 
     def log_ratio(self, attempts: int) -> float:
         usual = max(_rate(self.control), _MIN_USUAL_RATE)
@@ -113,7 +122,7 @@ def judge(rows: Sequence[Row]) -> list[Cell]:
         masked = without_mix - confirmed if state.is_mix else set()
         confirmed |= {_key(trial.first) for trial in trials.values() if trial.is_confirmed} - masked
         for trial in trials.values():
-            cells.append(_cell(trial, attempts[trial.first.subject], _judgment(trial, confirmed, masked)))
+            cells.append(_cell(trial, attempts[trial.first.subject], confirmed, masked))
         for subject, count in attempts.items():
             if count > failures[subject]:
                 cells.append(Cell(state=state, subject=subject, judgment=Judgment.PASSED, attempts=count))
@@ -124,11 +133,8 @@ def _key(row: Row) -> _Key:
     return row.subject.aspect, row.subject.name, row.symptom
 
 
-def _judgment(trial: _Trial, confirmed: set[_Key], masked: set[_Key]) -> Judgment:
-    """Judge one trial. `confirmed` are the failures up to this state; `masked` are failures that a mix inherited."""
+def _judgment(trial: _Trial, attempts: int, confirmed: set[_Key]) -> Judgment:
     row = trial.first
-    if row.weight is Weight.GAP or _key(row) in masked:
-        return Judgment.UNTESTED
     if trial.is_confirmed:
         return Judgment.FAILED
     if not trial.control.part:
@@ -138,13 +144,19 @@ def _judgment(trial: _Trial, confirmed: set[_Key], masked: set[_Key]) -> Judgmen
     # A familiar log line hides no other, whereas a request or a job that always fails shows nothing.
     if _rate(trial.control) >= 1 and (row.subject.task or row.subject.aspect is Aspect.JOB):
         return Judgment.UNTESTED
-    return Judgment.SUSPECT if trial.has_risen else Judgment.PASSED
+    if trial.has_risen:
+        return Judgment.SUSPECT
+    if not trial.is_undecided(attempts):
+        return Judgment.PASSED
+    # A flaky subject often ends undecided on a correct release, too, so a warning needs evidence of a rise.
+    return Judgment.SUSPECT if trial.exceeds_control(attempts) else Judgment.UNTESTED
 
 
-def _cell(trial: _Trial, attempts: int, judgment: Judgment) -> Cell:
+def _cell(trial: _Trial, attempts: int, confirmed: set[_Key], masked: set[_Key]) -> Cell:
+    """Judge one trial. `confirmed` are the failures up to this state; `masked` are failures that a mix inherited."""
     row = trial.first
-    # The control's own rate would stay undecided for long, so a known failure is repeated only while it looks worse.
-    settled = 0.0 if trial.control.part else math.log(_SETTLED_RATIO)
+    is_testable = row.weight is not Weight.GAP and _key(row) not in masked
+    judgment = _judgment(trial, attempts, confirmed) if is_testable else Judgment.UNTESTED
     return Cell(
         state=row.state,
         subject=row.subject,
@@ -155,5 +167,5 @@ def _cell(trial: _Trial, attempts: int, judgment: Judgment) -> Cell:
         example=row.example,
         control_attempts=trial.control.total,
         control_failures=trial.control.part,
-        is_open=judgment in (Judgment.SUSPECT, Judgment.PASSED) and trial.log_ratio(attempts) > settled,
+        is_open=is_testable and judgment is not Judgment.FAILED and trial.is_undecided(attempts),
     )

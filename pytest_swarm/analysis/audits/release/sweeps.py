@@ -68,7 +68,7 @@ class SweepFinding(FindingKind):
         "this update never runs both versions at once, but a rollback or start-first would fail: {symptom}",
     )
     ERROR_NOT_REPEATED = Severity.CAVEAT, "a new error was logged, but did not recur or failed no request: {error}"
-    FAILURE_NOT_CONFIRMED = Severity.CAVEAT, "a new failure was too rare to fail the test: {cell}"
+    FAILURE_NOT_CONFIRMED = Severity.CAVEAT, "a failure is new or more frequent, but not confirmed: {cell}"
     SHAPE_CHANGED = (
         Severity.CAVEAT,
         "a response has a new shape: {cell}; the budget key routes_changed accepts or fails this",
