@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from pytest_swarm.analysis.causes.blame import Replayed
 from pytest_swarm.analysis.causes.causes import LossCause, ServiceFacts, with_unobserved
+from pytest_swarm.analysis.causes.exceptions import match_exceptions
 from pytest_swarm.analysis.causes.healthchecks import paths_to_check
 from pytest_swarm.analysis.causes.paths import callers_from
 from pytest_swarm.analysis.causes.proxy_config import Routing, may_concern, routing_of
@@ -70,8 +71,11 @@ class LossInspection:
     def recording(
         self, replayed: Replayed, swept: Replayed, *, has_stale_upstreams: bool, has_new_schema: bool = False
     ) -> RunRecording:
+        facts = self._facts(self._measured)
+        errors = [entry for entry in self._ledger.losses if facts.is_own_server_error(entry.record)]
         facts = dataclasses.replace(
-            self._facts(self._measured),
+            facts,
+            exceptions=match_exceptions(errors, self._measured.task_logs(), self._ledger.untouched_until),
             has_session=has_session(self._ledger, self._load.workload.headers),
             has_stale_upstreams=has_stale_upstreams,
             has_new_schema=has_new_schema,

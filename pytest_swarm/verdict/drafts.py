@@ -10,14 +10,16 @@ from typing import Literal, NamedTuple
 from msgspec import structs
 
 from pytest_swarm.analysis.audits.release.schema import SchemaChange, changes_named_in
+from pytest_swarm.analysis.causes.advice import VAGUE_CAUSES
+from pytest_swarm.analysis.causes.exceptions import exception_kind
 from pytest_swarm.analysis.causes.fixes import Fix
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.verdict.model import Evidence, Step
-from swarm_loadgen.ids import without_ids
 
 OldOrNew = Literal["old", "new", ""]
 FailedRoute = tuple[str, str, int]
 """The method, the path and the status of a failed request."""
+_WITHOUT_A_CAUSE = {cause.code for cause in VAGUE_CAUSES}
 
 
 class Rank(enum.IntEnum):
@@ -108,6 +110,19 @@ def merge(drafts: Iterable[Draft], changes: Sequence[SchemaChange]) -> list[Draf
     return merged
 
 
+def join_by_exception(drafts: Sequence[Draft]) -> list[Draft]:
+    """Let the losses without a cause join a fault of the release that has their exception."""
+    faults = [draft for draft in drafts if draft.rank is Rank.RELEASE and draft.code not in _WITHOUT_A_CAUSE]
+    kept = []
+    for draft in drafts:
+        same = (fault for fault in faults if _traces(draft, ()) & _traces(fault, ()))
+        if draft.code in _WITHOUT_A_CAUSE and (home := next(same, None)):
+            home.absorb(draft)
+        else:
+            kept.append(draft)
+    return kept
+
+
 def _home_of(draft: Draft, earlier: Collection[Draft], changes: Sequence[SchemaChange]) -> Draft | None:
     """Faults of a release have one cause if they affect the same version, and share an exception or a failed route."""
     same = [other for other in earlier if other.title == draft.title]
@@ -123,4 +138,4 @@ def _home_of(draft: Draft, earlier: Collection[Draft], changes: Sequence[SchemaC
 
 
 def _traces(draft: Draft, changes: Sequence[SchemaChange]) -> set[object]:
-    return {*(without_ids(logged.line) for logged in draft.logged), *draft.schema_changes(changes)}
+    return {*(exception_kind(logged.line) for logged in draft.logged), *draft.schema_changes(changes)}

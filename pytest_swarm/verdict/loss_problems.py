@@ -45,6 +45,8 @@ _ERRORS = (
 _SIGNED_OUT = Cause.SESSION_UNKNOWN.code, "The deploy signed users out", str(Cause.SESSION_UNKNOWN.advice)
 _MISSING_ASSET = Cause.FILE_UNKNOWN.code, capitalized(Cause.FILE_UNKNOWN.message), str(Cause.FILE_UNKNOWN.advice)
 _NOT_DIAGNOSED = "not-diagnosed", "Requests were lost, and this run does not show why", ""
+_WITH_AN_ERROR = "Requests failed while the service logged an error"
+_ERROR_FIX = "Start from that error: the saved log has the lines around it. The run does not show what triggers it."
 _NOT_READY = {cause.code for cause in START_CAUSES}
 _OF_A_REPLACEMENT = {
     *(cause.code for cause in (Cause.ONE_REPLICA, Cause.ALL_REPLICAS, Cause.OVERLOADED)),
@@ -85,6 +87,10 @@ def loss_drafts(run: Measured, versions: Versions) -> list[Draft]:
             is_of_rollback = entry.record.finished >= rolled_back and draft.age != "new"
             draft.steps.add(Step.ROLLBACK if is_of_rollback else Step.ROLLOUT)
     _add_exceptions(drafts, run, versions)
+    for draft in drafts:
+        if draft.code == Cause.UNEXPLAINED.code and draft.logged:
+            draft.title = _WITH_AN_ERROR
+            draft.fix = _ERROR_FIX
     return drafts
 
 
@@ -176,8 +182,15 @@ def _add_exceptions(drafts: Sequence[Draft], run: Measured, versions: Versions) 
             # The line is about one dependency, if several were down.
             main = max(counts, key=counts.__getitem__)
             own = [draft for draft in counts if draft.service in (main.service, "")]
+            own = [draft for draft in own if _may_have_logged(age, draft, run, versions)]
             for draft in [draft for draft in own if draft.age in (age, "")] or own[:1]:
                 draft.logged.append(LoggedLine(source, exception.line))
+
+
+def _may_have_logged(age: str, draft: Draft, run: Measured, versions: Versions) -> bool:
+    """A stop has nothing to do with what the other version logged for similar requests."""
+    stopped = set(map(versions.age, _stopped_images(draft, run)))
+    return not age or not stopped or not stopped.isdisjoint((age, ""))
 
 
 def describe_losses(draft: Draft, run: Measured) -> None:
@@ -200,13 +213,16 @@ def describe_losses(draft: Draft, run: Measured) -> None:
 def _stopped_version(draft: Draft, run: Measured) -> str:
     """Name the version whose tasks stopped: an update stops the old one, and a rollback the new one."""
     versions = Versions.of(run)
-    own = [finding for finding in run.causes if (finding.code, finding.full_name) == (draft.code, draft.service)]
-    images = [image for finding in own for image in finding.stopped_images]
-    names = list(dict.fromkeys(versions.age(image) or image for image in images))
+    names = list(dict.fromkeys(versions.age(image) or image for image in _stopped_images(draft, run)))
     if not names:
         return ""
     whose = "its" if len(names) == 1 else "their"
     return f"{listed(names)}: {whose} tasks lost these requests as they stopped"
+
+
+def _stopped_images(draft: Draft, run: Measured) -> list[str]:
+    own = [finding for finding in run.causes if (finding.code, finding.full_name) == (draft.code, draft.service)]
+    return [image for finding in own for image in finding.stopped_images]
 
 
 def _affected_version(draft: Draft, old_assets: int) -> str:

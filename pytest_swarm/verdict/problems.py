@@ -11,7 +11,7 @@ from pytest_swarm.analysis.causes.slow_requests import cause_of_slow_requests, c
 from pytest_swarm.analysis.findings import Code, Severity
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.verdict.clients import cut_lines
-from pytest_swarm.verdict.drafts import Draft, LoggedLine, Rank, merge
+from pytest_swarm.verdict.drafts import Draft, LoggedLine, Rank, join_by_exception, merge
 from pytest_swarm.verdict.explainer import ExplainedRun
 from pytest_swarm.verdict.loss_problems import describe_losses
 from pytest_swarm.verdict.model import Evidence, Problem, Step
@@ -70,6 +70,7 @@ def _drafts(run: ExplainedRun, dialect: Dialect) -> list[Draft]:
     drafts = merged_symptoms(run)
     for explainer in run.explainers:
         drafts = explainer.diagnose(run, drafts)
+    drafts = join_by_exception(drafts)
     for draft in drafts:
         if draft.losses and not any(evidence.label == "fails" for evidence in draft.evidence):
             describe_losses(draft, run)

@@ -14,6 +14,7 @@ from pytest_swarm.analysis.causes.candidates.candidate import Basis
 from pytest_swarm.analysis.causes.circumstances import Circumstances, Loss
 from pytest_swarm.analysis.causes.cover import Options, best_covers
 from pytest_swarm.analysis.causes.paths import path_to
+from pytest_swarm.analysis.causes.same_exception import reassigned
 from pytest_swarm.analysis.causes.suspects import Fault, Path, Suspect
 from pytest_swarm.analysis.entry import Entry
 
@@ -65,13 +66,14 @@ def blames_of(services: Sequence[Circumstances], replayed: Replayed) -> list[Bla
     chosen, *ties = _explanations(groups.values())
     culprits = {group: _likeliest(group.suspects, chosen) for group in groups.values()}
     bounds = {entry.record.request_id for group, culprit in culprits.items() for entry in _bounds(group, culprit)}
+    own = [_culprit_of(entry, group, culprits[group]) for entry, group in zip(entries, memberships, strict=True)]
+    moved = reassigned(own, measured)
     blames: dict[Fault, Blame] = {}
-    for entry, group in zip(entries, memberships, strict=True):
-        shared = culprits[group]
-        culprit = shared._replace(loss=Loss(entry, shared.loss.run)) if shared else group.path.unexplained(entry)
+    for entry, group, by_itself in zip(entries, memberships, own, strict=True):
+        culprit = moved.get(entry.record.request_id, by_itself)
         blame = blames.setdefault(culprit.fault, Blame(culprit.cause))
         blame.losses.append(culprit.loss)
-        if entry.record.request_id in bounds:
+        if entry.record.request_id in bounds and culprit is by_itself:
             blame.hidden |= {suspect.loss.facts.name: suspect for suspect in _hidden(group.path, culprit, [entry])}
             suspects = suspects_of(entry)
             for tie in ties:
@@ -92,6 +94,10 @@ def blame_for_missing_files(steady: Sequence[Entry], services: Sequence[Circumst
         if losses := list(filter(volumes.may_lack_a_file, served)):
             return Blame(Cause.EMPTY_VOLUME, losses)
     return None
+
+
+def _culprit_of(entry: Entry, group: _Group, shared: Suspect | None) -> Suspect:
+    return shared._replace(loss=Loss(entry, shared.loss.run)) if shared else group.path.unexplained(entry)
 
 
 def _key_of(entry: Entry, path: Path, suspects: Sequence[Suspect]) -> Hashable:

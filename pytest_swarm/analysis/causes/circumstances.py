@@ -225,6 +225,8 @@ class Loss:
         self.is_from_proxy = run.facts.is_from_proxy(entry.record) or self.lacks_route or self.account is not None
         self.skew_cause = None if self.lacks_route else run.skew_causes.get(entry.record.request_id)
         self.known_tasks = run.tasks_of(entry) or self._tasks_at_logged_address()
+        # A match by time is too weak to prove a fault of these tasks, but it clears the others.
+        self.logging_tasks = run.facts.logging_tasks(entry.record)
         # If the request's task is unknown, it may have been any of them.
         self.possible_tasks = self.known_tasks or run.tasks
 

@@ -1,8 +1,8 @@
 """Converts the input of a diagnosis to masked JSON values and back, so that it replays without Docker. Pure.
 
 A recording may be attached to a public bug report, so it has only what the choice of causes reads: no commands, labels
-or headers, and of the logs only what callers said about their upstreams. A reader ignores unknown fields, so a new one
-needs a default, but no new format.
+or headers, and of the logs only what callers said about their upstreams, and which tasks logged which kind of
+exception. A reader ignores unknown fields, so a new one needs a default, but no new format.
 """
 
 from __future__ import annotations

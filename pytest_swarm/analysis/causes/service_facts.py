@@ -7,6 +7,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from http import HTTPStatus
 
+from pytest_swarm.analysis.causes.exceptions import RequestException
 from pytest_swarm.analysis.causes.fixes import Form
 from pytest_swarm.analysis.causes.healthchecks import Command
 from pytest_swarm.analysis.causes.proxies import TRAEFIK, Proxy
@@ -162,6 +163,8 @@ class ServiceFacts:
     upstream_errors: Sequence[UpstreamError] = dataclasses.field(default=(), repr=False)
     """What its caller logged about this service or an unnamed one, in the order of time."""
     log: Sequence[tuple[float, str]] = dataclasses.field(default=(), repr=False)
+    exceptions: Mapping[str, RequestException] = dataclasses.field(default_factory=dict, repr=False)
+    """What the measured service logged for its error responses, by request id."""
     redact: Callable[[str], str] = str
     """Masks the secrets in a log line or a command."""
     container_labels: Mapping[str, str] = dataclasses.field(default_factory=dict, repr=False)
@@ -187,6 +190,11 @@ class ServiceFacts:
     def has_one_version(self) -> bool:
         return len({task.version for task in self.stops.values()}) == 1
 
+    def logging_tasks(self, record: ClientRecord) -> frozenset[str]:
+        """Return the ids of the tasks that may have logged the request's exception; none without one."""
+        exception = self.exceptions.get(record.request_id)
+        return exception.tasks if exception else frozenset()
+
     def can_print(self, words: Sequence[str]) -> bool:
         """A masked command would not work when it is pasted."""
         return all(self.redact(word) == word for word in words)
@@ -201,6 +209,9 @@ class ServiceFacts:
         if self.proxy and shape and record.status == HTTPStatus.SERVICE_UNAVAILABLE:
             return re.search(self.proxy.own_503, f"{shape.media_type} {shape.first_words}") is not None
         return self.is_proxied and record.status in GATEWAY_STATUSES
+
+    def is_own_server_error(self, record: ClientRecord) -> bool:
+        return (record.status or 0) >= HTTPStatus.INTERNAL_SERVER_ERROR and not self.is_from_proxy(record)
 
     @property
     def is_replaced_at_once(self) -> bool:

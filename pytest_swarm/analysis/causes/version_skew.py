@@ -37,6 +37,7 @@ _WARM_UP_SECONDS = (1.0, 2.0, 4.0, 8.0, 16.0, 32.0)
 _OVERLOAD_STATUSES = (429, 503, 504)
 _OVERLOAD = re.compile(r"too many (?:connections|clients|requests)|connection slots|\bpool\b|overload", re.IGNORECASE)
 _WHILE_BOTH_RAN = {Cause.OLD_VERSION_BROKEN, Cause.NEW_VERSION_TOO_EARLY, Cause.VERSIONS_CLASH}
+_OF_OLD_TASKS = {Cause.OLD_VERSION_BROKEN, Cause.OLD_VERSION_MIGRATED}
 _INCONCLUSIVE = {None, Cause.UNEXPLAINED, *_WHILE_BOTH_RAN}  # what a few failures of one route may look like
 
 
@@ -103,12 +104,19 @@ def skew_causes(ledger: Ledger, tasks: Sequence[TaskLifetime], facts: ServiceFac
         for entries in groups:
             lost = [entry for entry in entries if entry.is_lost and entry.record.scheduled >= change.first.started]
             if len(lost) >= _MIN_FAILURES and (cause := _most_likely_cause(entries, change)):
-                causes |= {entry.record.request_id: cause for entry in lost}
+                causes |= {entry.record.request_id: _unless_refuted(cause, entry, change, facts) for entry in lost}
         for cause, version in ((Cause.OLD_VERSION_MIGRATED, change.old), (Cause.NEW_VERSION_BROKEN, change.new)):
             if cause in causes.values():
                 routes = [_received_by(version, entries, change) for entries in groups]
                 causes |= dict.fromkeys(_broken_likewise(routes, cause, causes), cause)
     return causes
+
+
+def _unless_refuted(cause: Cause, entry: Entry, change: VersionChange, facts: ServiceFacts) -> Cause:
+    """A fault of the old version does not explain a failure that only new tasks have logged."""
+    logging = facts.logging_tasks(entry.record)
+    is_of_new = bool(logging) and logging <= {task.task for task in change.new}
+    return Cause.UNEXPLAINED if is_of_new and cause in _OF_OLD_TASKS else cause
 
 
 def _received_by(version: Sequence[TaskLifetime], entries: Sequence[Entry], change: VersionChange) -> list[Entry]:

@@ -17,7 +17,6 @@ from pytest_swarm.analysis.audits.release.skew import CODES
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import KEY_OF, GrowingQueue, SweepAudit, SweepProblem, TaskFailure
 from pytest_swarm.analysis.budget import JOBS_FAILED_KEY, QUEUES_KEY
-from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.log_errors import shows_missing_schema
 from pytest_swarm.runtime.messages import Dialect, counted
@@ -28,7 +27,6 @@ from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured, Status
 from pytest_swarm.verdict.scope import tested_by_load
 from pytest_swarm.verdict.wording import capitalized, listed, sentence
-from swarm_loadgen.ids import without_ids
 
 _FAILURES_SHOWN = 4
 _ERRORS_SHOWN = 4
@@ -76,8 +74,6 @@ class SweepExplainer(Explainer):
     def diagnose(self, run: ExplainedRun, drafts: list[Draft]) -> list[Draft]:
         for own in [draft for draft in drafts if "routes_failed" in draft.keys]:
             drafts = _join_losses(run, own, drafts)
-        for own in [draft for draft in drafts if "errors_logged" in draft.keys and not draft.routes]:
-            drafts = _join_by_exception(own, drafts)
         crashes = {crash for problem in _audit_of(run).problems for crash in problem.crashes}
         for draft in drafts:
             # The key is added after merging, because a copy's crash has caused no loss of the load and no failed step.
@@ -182,18 +178,6 @@ def _join_losses(run: Measured, own: Draft, drafts: Sequence[Draft]) -> list[Dra
             # alone cannot tell which version stored the data that the other one fails on.
             agreeing = [CODES[found.cause.skew]] if found.cause.skew in CODES else ["old-data", "new-data"]
             own.code = found.code if own.code in agreeing else own.code
-    return kept
-
-
-def _join_by_exception(own: Draft, drafts: Sequence[Draft]) -> list[Draft]:
-    """Add the losses without a cause that have this exception. Their routes failed too rarely in the sweeps."""
-    lines = {without_ids(logged.line) for logged in own.logged}
-    kept = []
-    for draft in drafts:
-        if draft.code == Cause.OWN_FAILURE.code and lines & {without_ids(logged.line) for logged in draft.logged}:
-            own.absorb(draft)
-        else:
-            kept.append(draft)
     return kept
 
 

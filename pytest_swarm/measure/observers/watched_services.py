@@ -10,6 +10,7 @@ from typing import Any
 from pytest_swarm.analysis.audits.release.quotes import LogLine
 from pytest_swarm.analysis.causes.service_facts import TaskFacts
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime, lifetimes_of
+from pytest_swarm.cluster.logs.log_lines import parse_lines
 from pytest_swarm.cluster.services.conditions import ApiObject
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.service_spec import stack_of
@@ -73,6 +74,11 @@ class WatchedService:
     @functools.cached_property
     def log(self) -> Sequence[LogLine]:
         return self._swarm.log_archive.lines_of(self.service.name)
+
+    def task_logs(self) -> Mapping[str, Sequence[LogLine]]:
+        """Return the unmasked lines of each task, by its id."""
+        archived = {log.source.path: log.lines for log in self._swarm.log_archive.logs()}
+        return {task.task: parse_lines(archived.get(f"tasks/{task.task}", ())) for task in self.lifetimes}
 
     @functools.cached_property
     def names(self) -> frozenset[str]:

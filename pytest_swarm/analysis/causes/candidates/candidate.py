@@ -33,7 +33,7 @@ class Candidate:
     since: float = -math.inf
     until: float = math.inf
     task: TaskLifetime | None = None
-    """If it is set, a request that is known to have gone to another task does not fit."""
+    """If it is set, a request that is known to have gone to another task, or that another logged, does not fit."""
     basis: Basis = Basis.TIMING
     refuted_by: Sequence[Condition] = ()
     doubted_by: Sequence[Condition] = ()
@@ -48,6 +48,8 @@ class Candidate:
         if not (self.overlaps(loss) and symptoms & self.symptoms):
             return False
         if self.task and loss.known_tasks and self.task not in loss.known_tasks:
+            return False
+        if self.task and loss.logging_tasks and self.task.task not in loss.logging_tasks:
             return False
         return not any_holds(self.refuted_by, loss)
 

@@ -93,3 +93,21 @@ def test_an_exception_that_the_diagnosis_quotes_is_shown_once() -> None:
     (problem,) = problems_of(dataclasses.replace(run, causes=(quoting,)))
 
     assert evidence(problem, "log") == ["web: OSError: refused"]
+
+
+def test_losses_with_an_exception_are_not_called_unidentified() -> None:
+    (problem,) = problems_of(logged(release(Audits(), (Cause.UNEXPLAINED, range(160, 165))), "KeyError: a", "shop:2"))
+
+    assert (problem.code, problem.title) == ("unknown", "Requests failed while the service logged an error")
+    assert evidence(problem, "log") == ["new: KeyError: a"]
+    assert evidence(problem, "when") == ["during the update"]
+
+
+@pytest.mark.parametrize(("version", "lines"), [("shop:1", ["old: KeyError: a"]), ("shop:2", [])])
+def test_a_stop_quotes_only_the_version_that_stopped(version: str, lines: list[str]) -> None:
+    run = logged(release(Audits(), (Cause.ERRORS_WHILE_STOPPING, range(160, 165))), "KeyError: a", version)
+    stop = dataclasses.replace(run.causes[0], stopped_images=("shop:1",))
+
+    (problem,) = problems_of(dataclasses.replace(run, causes=(stop,)))
+
+    assert evidence(problem, "log") == lines

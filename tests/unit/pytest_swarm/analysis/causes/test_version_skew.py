@@ -15,6 +15,7 @@ from collections.abc import Callable, Sequence
 import pytest
 
 from pytest_swarm.analysis.causes.advice import Cause
+from pytest_swarm.analysis.causes.exceptions import RequestException
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts
 from pytest_swarm.analysis.causes.version_skew import has_session, skew_causes
 from pytest_swarm.analysis.connection_tracking import TaskPlace
@@ -214,6 +215,14 @@ def test_versions_are_diagnosed_where_each_request_has_another_path(path: str) -
 
     for trouble, cause in [(migrated, Cause.OLD_VERSION_BROKEN), (broken, Cause.NEW_VERSION_BROKEN)]:
         assert set(causes_of(trouble, 0, is_known=True, path=path_of)) == {cause}
+
+
+@pytest.mark.parametrize(("task", "cause"), [("a0", Cause.OLD_VERSION_BROKEN), ("b0", Cause.UNEXPLAINED)])
+def test_an_exception_of_a_new_task_is_no_failure_of_the_old_version(task: str, cause: Cause, monkeypatch) -> None:
+    exceptions = {f"r{number:04d}": RequestException(0, frozenset({task})) for number in range(1000)}
+    monkeypatch.setitem(globals(), "FACTS", dataclasses.replace(FACTS, exceptions=exceptions))
+
+    assert set(causes_of(migrated, 0, is_known=True)) == {cause}
 
 
 def test_an_overloaded_service_is_not_version_skew() -> None:

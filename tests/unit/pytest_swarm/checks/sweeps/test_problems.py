@@ -18,11 +18,9 @@ from pytest_swarm.analysis.audits.release.sweeps import (
 )
 from pytest_swarm.analysis.causes.advice import VERSION_SKEW_CAUSES, Cause
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
-from pytest_swarm.checks.sweeps.problems import SweepExplainer
 from pytest_swarm.runtime.messages import KEYWORDS
 from pytest_swarm.verdict.conclusion import verdict_of
-from pytest_swarm.verdict.drafts import Draft, LoggedLine, Rank
-from tests.unit.pytest_swarm.verdict.releases import DROPPED, MISSING, release
+from tests.unit.pytest_swarm.verdict.releases import DROPPED, MISSING, logged, release
 
 GRANTS = TaskFailure(task="Agent.list", visitor=Visitor.NEW, route="GET /grants", status=500, detail="returns 500")
 SCRIPT = MissingAsset(path="/app.js", status=404)
@@ -152,10 +150,12 @@ def test_gateway_errors_of_a_sweep_belong_to_the_stale_route_that_the_load_shows
     assert (only.code, only.lost) == (code, 10)
 
 
-@pytest.mark.parametrize(("line", "count"), [("IndexError: a", 1), ("KeyError: b", 2)])
-def test_losses_without_a_cause_belong_to_the_problem_with_their_exception(line, count):
-    run = swept(problems=(problem("new-version", State.NEW, version="new", line="IndexError: a"),))
-    losses = Draft(Rank.LOSSES, Cause.OWN_FAILURE.code, "It failed", logged=[LoggedLine("new", line)])
-    explainer = SweepExplainer()
+@pytest.mark.parametrize("cause", [Cause.OWN_FAILURE, Cause.UNEXPLAINED])
+@pytest.mark.parametrize("failures", [(), (structs.replace(GRANTS, route="GET /export"),)])
+@pytest.mark.parametrize(("line", "lost"), [("IndexError: a", [10]), ("KeyError: b", [0, 10])])
+def test_losses_without_a_cause_belong_to_the_problem_with_their_exception(cause, failures, line, lost):
+    found = problem("new-version", State.NEW, *failures, version="new", line="IndexError: a")
 
-    assert len(explainer.diagnose(run, [*explainer.symptoms(run), losses])) == count
+    run = logged(swept((cause, range(160, 170)), problems=(found,)), line, "shop:2")
+
+    assert [each.lost for each in verdict_of(run, KEYWORDS)[1]] == lost
