@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.release.schema import SchemaChange, changes_named_in
 from pytest_swarm.analysis.budget import LOCK_KEY, OF_LOSSES, is_latency_key, unit_of
+from pytest_swarm.analysis.causes.exceptions import error_ending
 from pytest_swarm.analysis.causes.fixes import render
 from pytest_swarm.analysis.causes.slow_requests import cause_of_slow_requests, cpu_shortage
 from pytest_swarm.analysis.findings import Code, Severity
@@ -18,7 +19,6 @@ from pytest_swarm.verdict.model import Evidence, Problem, Step
 from pytest_swarm.verdict.outcome import Measured, Status
 from pytest_swarm.verdict.stack_problems import with_failed_step
 from pytest_swarm.verdict.wording import Versions, capitalized, listed
-from swarm_loadgen.ids import without_ids
 
 OVER_BUDGET = "over-budget"
 _ORDER = {
@@ -39,8 +39,6 @@ _ORDER = {
     "requests": 7,
 }
 """Other labels follow these. The requests before a failure stay with their test."""
-_SAME_ENDING = 30
-"""A driver puts its own prefix before the database's message."""
 
 
 def problems_of(run: ExplainedRun, dialect: Dialect = KEYWORDS) -> list[Problem]:
@@ -169,7 +167,7 @@ def _distinct(logged: Sequence[LoggedLine], changes: Sequence[SchemaChange]) -> 
     """The application, its driver and the database all log one error. The application's line comes first."""
     seen: set[object] = set()
     for message in sorted(logged, key=lambda message: not message.source.startswith(("old ", "new "))):
-        traces = {without_ids(message.line)[-_SAME_ENDING:], *changes_named_in(changes, message.line)}
+        traces = {error_ending(message.line), *changes_named_in(changes, message.line)}
         if not traces & seen:
             yield message
         seen |= traces

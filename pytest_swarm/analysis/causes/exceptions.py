@@ -13,6 +13,7 @@ from pytest_swarm.analysis.log_errors import numbered_failures
 from swarm_loadgen.ids import without_ids
 
 _LAG_SECONDS = 0.25  # how long after its response an exception may be logged
+_SAME_ENDING = 30  # characters; a driver puts its own prefix before the database's message
 _OBJECT = re.compile(r"0x[0-9a-f]+|#<.*")  # an address, or Ruby's dump of an object with its values
 TaskLogs = Mapping[str, Sequence[tuple[float, str]]]
 """The lines of each task with their times, by task id."""
@@ -37,6 +38,11 @@ class _Line(NamedTuple):
 def exception_kind(line: str) -> str:
     """Return what the repetitions of an exception have in common."""
     return without_ids(_OBJECT.sub("", line))
+
+
+def error_ending(line: str) -> str:
+    """Return what is left of one error in the logs of an application, its driver and its database."""
+    return exception_kind(line)[-_SAME_ENDING:]
 
 
 def match_exceptions(errors: Sequence[Entry], logs: TaskLogs, untouched_until: float) -> dict[str, RequestException]:

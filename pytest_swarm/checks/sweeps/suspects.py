@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from pytest_swarm.analysis.audits.release.observations import LOST, UNSERVED, Aspect, Cell, Judgment, Visitor
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import NOT_UPDATED, STILL, SweepProblem
+from pytest_swarm.analysis.causes.exceptions import error_ending
 from swarm_loadgen.sweep.messages import START
 
 
@@ -26,21 +27,24 @@ class _KnownProblems:
         # Each request that the load has lost belongs to a problem.
         lost = [cell for cell in self._suspect if cell.subject.aspect is Aspect.STATUS and cell.subject.visitor is None]
         self._problems = [*self._failed, *lost]
-        workers = {cell.example.worker for cell in self._failed if cell.subject.aspect is Aspect.JOB}
-        self._failed_services = workers | _names(self._failed, Aspect.LOG) | _names(self._failed, Aspect.EXIT)
         self._failed_steps = _failed_steps(cells)
+        self._errors = [cell for cell in (*self._failed, *self._suspect) if cell.subject.aspect is Aspect.LOG]
+        self._explained_errors = {
+            error_ending(cell.example.text) for cell in self._errors if self._belongs_to_a_problem(cell)
+        }
 
     def explain(self, cell: Cell) -> bool:
         """Whether the cell repeats a problem, or follows from one."""
         if any(_repeats(cell, problem) for problem in self._problems):
             return True
         if cell.subject.aspect is Aspect.LOG:
-            return self._has_failures_in(cell.state) or cell.subject.name in self._failed_services
+            return error_ending(cell.example.text) in self._explained_errors
         if cell.subject.visitor is Visitor.FROM_NEW and any(map(_is_failed_login, self._failed)):
             return True
         if cell.subject.aspect is Aspect.JOB:
-            # The error that its worker has logged says more.
-            return cell.example.worker in self._failed_services | _names(self._suspect, Aspect.LOG)
+            # What its worker has logged at that time, or its crash, says more.
+            signs = [*self._errors, *(other for other in self._failed if other.subject.aspect is Aspect.EXIT)]
+            return any((sign.state, sign.subject.name) == (cell.state, cell.example.worker) for sign in signs)
         if cell.subject.aspect is Aspect.STOP:
             return cell.subject.name in _names(self._failed, Aspect.STOP)
         if cell.symptom == STILL:
@@ -51,9 +55,22 @@ class _KnownProblems:
         has_outage = any(problem.symptom == UNSERVED and problem.state is cell.state for problem in self._problems)
         return has_outage and (cell.symptom == UNSERVED or cell.subject.aspect is Aspect.LATENCY)
 
-    def _has_failures_in(self, state: State) -> bool:
-        has_failed_requests = any(problem.example.route and problem.state is state for problem in self._problems)
-        return has_failed_requests or state in self._failed_steps
+    def _belongs_to_a_problem(self, error: Cell) -> bool:
+        if error.judgment is Judgment.FAILED or error.state in self._failed_steps:
+            return True
+        return any(problem.state is error.state and _may_log(problem, error) for problem in self._problems)
+
+
+def _may_log(problem: Cell, error: Cell) -> bool:
+    """Whether a failure may have made this service log an error."""
+    service = error.subject.name
+    if problem.subject.aspect is Aspect.JOB:
+        return problem.example.worker == service
+    if problem.subject.aspect is Aspect.EXIT:
+        return problem.subject.name == service
+    # A worker serves no requests, and one that the application never got is only in the log of a proxy.
+    has_missed_it = error.subject.is_worker or (problem.symptom == UNSERVED and bool(error.example.version))
+    return bool(problem.example.route) and not has_missed_it
 
 
 def _repeats(cell: Cell, problem: Cell) -> bool:
