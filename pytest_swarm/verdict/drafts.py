@@ -67,6 +67,8 @@ class Draft:
     """The lines that the verdict offers for the settings."""
     has_failed_step: bool = False
     """Whether it made the update or the rollback fail, which no budget allows."""
+    is_of_workers: bool = False
+    """Whether only workers show it, so that it explains no lost request without a common exception."""
     known_changes: Sequence[SchemaChange] | None = None
     """The schema changes that cause it, if its source knows more than the exceptions say."""
     service: str = ""
@@ -133,7 +135,8 @@ def _home_of(draft: Draft, earlier: Collection[Draft], changes: Sequence[SchemaC
     by_exception = [other for other in related if traces & _traces(other, changes)]
     # The load sees less than the tests and the replay do: one route may fail there for two causes.
     by_route = [other for other in related if draft.losses and draft.routes & other.routes]
-    judged = [other for other in related if draft.losses and draft.age == other.age != "" and other.keys]
+    of_servers = [other for other in related if other.keys and not other.is_of_workers]
+    judged = [other for other in of_servers if draft.losses and draft.age == other.age != ""]
     return next(iter([*by_route, *by_exception, *same, *judged]), None)
 
 

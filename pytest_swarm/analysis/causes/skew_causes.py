@@ -84,7 +84,8 @@ class SkewCause(_MessageAndFix, enum.Enum):
     )
     OLD_DATA = (
         "the new version cannot use the data that the old version still stores",
-        "let the new version read the old format too, and convert the data again when the old version is gone",
+        "let the new version read the old format too, and convert the data again when the old version is gone; for "
+        "cached data, change the cache key",
         "new",
     )
     OLD_PASSWORDS = (
@@ -167,6 +168,12 @@ class SkewCause(_MessageAndFix, enum.Enum):
     )
     NEW_VERSION = (
         "the new version returns errors or unexpected responses",
-        "correct the error that its log or response shows, which may be due to what the old version stored or cached",
+        "correct the error that its log or response shows",
+        "new",
+    )
+    NEW_JOBS = "jobs fail on the new version", "correct the error that the worker's log shows", "new"
+    NEW_ERRORS = (
+        "a service logs a new error on the new version",
+        "correct that error; if it is harmless, allow it with the budget key errors_logged",
         "new",
     )

@@ -62,7 +62,7 @@ def problems_of(failed: Sequence[Cell], suspect: Sequence[Cell]) -> list[SweepPr
         else:
             group.errors.append(error)
     _add_jobs(groups, [cell for cell in failed if cell.subject.aspect is Aspect.JOB])
-    problems = [_problem(cause, group) for cause, group in groups.items()]
+    problems = [_problem(_as_observed(cause, group), group) for cause, group in groups.items()]
     return sorted(problems, key=lambda problem: list(State).index(problem.states[0]))
 
 
@@ -195,9 +195,16 @@ def _cause_of_error(error: ServiceError, *, is_of_job: bool) -> SkewCause:
             return SkewCause.NEW_VERSION if error.version or not is_of_job else SkewCause.SERVICES
         case State.ROLLED_BACK:
             return SkewCause.NEW_DATA
-        case State.OLD_WEB if not is_of_job:
+        case State.OLD_WEB if not is_of_job and error.version != "new":
             return SkewCause.NEW_DATA
     return SkewCause.SERVICES
+
+
+def _as_observed(cause: SkewCause, group: _Group) -> SkewCause:
+    """Only a failed request shows that the new version returns errors."""
+    if cause is not SkewCause.NEW_VERSION or group.failures:
+        return cause
+    return SkewCause.NEW_JOBS if group.jobs else SkewCause.NEW_ERRORS
 
 
 def _problem(cause: SkewCause, group: _Group) -> SweepProblem:

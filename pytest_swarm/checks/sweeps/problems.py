@@ -231,6 +231,7 @@ def _of_problem(problem: SweepProblem, jobs: JobsAudit | None) -> Draft:
     draft.keys = {TASK_ERRORS_KEY if failure.location else "routes_failed" for failure in failures}
     if problem.errors:
         draft.keys.add("errors_logged")
+    draft.is_of_workers = not failures and all(error.is_of_job for error in problem.errors)
     for cell in problem.jobs:
         draft.add("fails", jobs.failures_of(cell.subject.name, cell.state) if jobs else cell.what)
         draft.keys.add(JOBS_FAILED_KEY)

@@ -49,6 +49,8 @@ CAUSES_BY_CODE: Mapping[CauseCode, Collection[SkewCause]] = {
     "new-requests": {SkewCause.NEW_REQUEST},
     "new-version": {
         SkewCause.NEW_VERSION,
+        SkewCause.NEW_JOBS,
+        SkewCause.NEW_ERRORS,
         SkewCause.SCHEMA_MISSING,
         SkewCause.UNKNOWN,
         SkewCause.NEW_LOGIN,

@@ -120,8 +120,8 @@ def test_without_an_overlap_only_the_workers_fail_the_release(stack):
     [
         ("worker", [State.OLD_WEB], [SkewCause.SERVICES]),
         ("worker", [State.OLD_WORKERS], [SkewCause.SERVICES]),
-        ("worker", [State.NEW, State.OLD_WEB], [SkewCause.NEW_VERSION]),
-        ("web", [State.NEW], [SkewCause.NEW_VERSION]),
+        ("worker", [State.NEW, State.OLD_WEB], [SkewCause.NEW_ERRORS]),
+        ("web", [State.NEW], [SkewCause.NEW_ERRORS]),
         ("web", [State.MIGRATED], [SkewCause.MIGRATION]),
         ("web", list(State), []),
     ],
