@@ -17,7 +17,6 @@ from pytest_swarm.analysis.audits.release.skew import CODES
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import KEY_OF, GrowingQueue, SweepAudit, SweepProblem, TaskFailure
 from pytest_swarm.analysis.budget import JOBS_FAILED_KEY, QUEUES_KEY
-from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.log_errors import shows_missing_schema
 from pytest_swarm.runtime.messages import Dialect, counted
@@ -28,7 +27,6 @@ from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured, Status
 from pytest_swarm.verdict.scope import tested_by_load
 from pytest_swarm.verdict.wording import capitalized, listed, sentence
-from swarm_loadgen.ids import without_ids
 
 _FAILURES_SHOWN = 4
 _ERRORS_SHOWN = 4
@@ -76,8 +74,6 @@ class SweepExplainer(Explainer):
     def diagnose(self, run: ExplainedRun, drafts: list[Draft]) -> list[Draft]:
         for own in [draft for draft in drafts if "routes_failed" in draft.keys]:
             drafts = _join_losses(run, own, drafts)
-        for own in [draft for draft in drafts if "errors_logged" in draft.keys and not draft.routes]:
-            drafts = _join_by_exception(own, drafts)
         crashes = {crash for problem in _audit_of(run).problems for crash in problem.crashes}
         for draft in drafts:
             # The key is added after merging, because a copy's crash has caused no loss of the load and no failed step.
@@ -185,18 +181,6 @@ def _join_losses(run: Measured, own: Draft, drafts: Sequence[Draft]) -> list[Dra
     return kept
 
 
-def _join_by_exception(own: Draft, drafts: Sequence[Draft]) -> list[Draft]:
-    """Add the losses without a cause that have this exception. Their routes failed too rarely in the sweeps."""
-    lines = {without_ids(logged.line) for logged in own.logged}
-    kept = []
-    for draft in drafts:
-        if draft.code == Cause.OWN_FAILURE.code and lines & {without_ids(logged.line) for logged in draft.logged}:
-            own.absorb(draft)
-        else:
-            kept.append(draft)
-    return kept
-
-
 def _with_missing_schema(run: Measured, drafts: list[Draft]) -> list[Draft]:
     """Merge the problems in which the new version needs a missing table or column that no migration removed."""
     early = []
@@ -249,6 +233,7 @@ def _of_problem(problem: SweepProblem, jobs: JobsAudit | None) -> Draft:
     draft.keys = {TASK_ERRORS_KEY if failure.location else "routes_failed" for failure in failures}
     if problem.errors:
         draft.keys.add("errors_logged")
+    draft.is_of_workers = not failures and all(error.is_of_job for error in problem.errors)
     for cell in problem.jobs:
         draft.add("fails", jobs.failures_of(cell.subject.name, cell.state) if jobs else cell.what)
         draft.keys.add(JOBS_FAILED_KEY)
