@@ -18,10 +18,7 @@ _ABOUT_THE_SCHEMA = {
     Cause.DURING_MIGRATION.advice,
     sentence(SkewCause.RESTART.fix),
 }
-_SAME_SCHEMA_FIX = (
-    "The schema did not change. Read the saved log, and look for stored values, cached data or a setting that the "
-    "release changes."
-)
+_SAME_SCHEMA_FIX = "The schema did not change, and no rows vanished. Read the saved log for the error."
 _QUEUE_FIX = (
     "Set a short lock_timeout (MySQL: lock_wait_timeout) in the migration and retry, so that requests do not queue "
     "behind it."

@@ -11,6 +11,7 @@ from msgspec import structs
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.observations import Aspect
+from pytest_swarm.analysis.audits.release.schema import SchemaAudit
 from pytest_swarm.analysis.audits.release.services import ServicesAudit
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import NO_BUDGET, SweepAudit
@@ -84,7 +85,7 @@ class SweepsCheck(Check):
         self._close()
 
     def before_diagnosis(self, ended: EndedLoad) -> EndedLoad:
-        audit = self._audit()
+        audit = self._audit(ended.audits.schema or SchemaAudit())
         if audit is None:
             return ended
         if audit.early_failures:
@@ -115,10 +116,10 @@ class SweepsCheck(Check):
             self._limits.append(f"the old version's Locust file did not run, so old clients were not tested: {error}")
             self._close()
 
-    def _audit(self) -> SweepAudit | None:
+    def _audit(self, schema: SchemaAudit) -> SweepAudit | None:
         """Return the sweeps' audit, or None if none was due."""
         if self._sweeps is not None:
-            return self._sweeps.audit(list(dict.fromkeys(self._limits)))
+            return self._sweeps.audit(list(dict.fromkeys(self._limits)), schema)
         if self._not_swept:
             return SweepAudit(not_swept=self._not_swept, interruption=self._interruption)
         if self._load.workload.assets:

@@ -7,6 +7,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 
 from pytest_swarm.analysis.audits.release.observations import (
+    EMPTIED,
     LOST,
     UNSERVED,
     Aspect,
@@ -129,11 +130,9 @@ def _by_evidence(by_pattern: SkewCause, cell: Cell, others: Sequence[Cell]) -> t
     lost = [other for other in others if other.symptom == LOST]
     if files := [other.example.text for other in lost if other.subject.name == cell.example.route]:
         return SkewCause.FILES_LOST, files
-    tables = [other.what for other in lost if other.subject.aspect is Aspect.TABLE]
-    # A URL that fails here is still served by the old version, so its data exists.
-    is_stored = any(other.subject.aspect is Aspect.URL and other.example == cell.example for other in others)
-    if tables and by_pattern is SkewCause.OLD_DATA and not is_stored:
-        return SkewCause.ROWS_LOST, tables
+    if _lacks_rows(by_pattern, cell, others):
+        # The schema check adds the tables as evidence.
+        return SkewCause.DATA_LOST if cell.state is State.MIGRATED else SkewCause.ROWS_LOST, []
     has_logged = any(other.example.version and other.state is cell.state for other in others)
     if cell.symptom == UNSERVED and not has_logged:
         return SkewCause.UNKNOWN, [f"{cell.what}: {cell.rates}"]
@@ -142,6 +141,18 @@ def _by_evidence(by_pattern: SkewCause, cell: Cell, others: Sequence[Cell]) -> t
     if cell.state.is_mix and alone and not cell.example.is_denied:
         return SkewCause.UNKNOWN, [str(alone[0]), str(cell)]
     return by_pattern, [f"{cell.what}: {cell.rates}"] if 4 * cell.failures < 3 * cell.attempts else []
+
+
+def _lacks_rows(by_pattern: SkewCause, cell: Cell, others: Sequence[Cell]) -> bool:
+    """Whether a request misses rows that the step before its first failure has deleted."""
+    losses = {other.symptom for other in others if other.subject.aspect is Aspect.TABLE and other.state is cell.state}
+    # Any user may be denied once the accounts are gone. A few purged rows do not explain that.
+    is_refused = cell.example.is_denied or cell.subject.task.endswith(f".{START}")
+    if EMPTIED in losses and is_refused and cell.example.status < 500:
+        return True
+    # A URL that fails here is still served by the old version, so its data exists.
+    is_stored = any(other.subject.aspect is Aspect.URL and other.example == cell.example for other in others)
+    return bool(losses & {LOST, EMPTIED}) and by_pattern is SkewCause.OLD_DATA and not is_stored
 
 
 def _order(failure: TaskFailure, state: State) -> tuple[int, bool, int]:

@@ -50,6 +50,8 @@ class _KnownProblems:
         if cell.symptom == STILL:
             # Any failure may have prevented the writes to this table.
             return bool(self._failed)
+        if cell.subject.aspect is Aspect.TABLE:
+            return True  # the schema check warns of lost rows
         if cell.symptom == LOST:
             return any(problem.cause == "data-lost" for problem in self._diagnosed)
         has_outage = any(problem.symptom == UNSERVED and problem.state is cell.state for problem in self._problems)

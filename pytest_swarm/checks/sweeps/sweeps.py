@@ -23,6 +23,7 @@ from pytest_swarm.analysis.audits.release.observations import (
     failure,
     gap,
 )
+from pytest_swarm.analysis.audits.release.schema import SchemaAudit
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import NOT_UPDATED, SweepAudit
 from pytest_swarm.analysis.responses.changes import format_paths
@@ -38,7 +39,7 @@ from pytest_swarm.checks.sweeps.judge import judge
 from pytest_swarm.checks.sweeps.mixes import Mixes
 from pytest_swarm.checks.sweeps.plan import Mix, plan_mixes
 from pytest_swarm.checks.sweeps.stack_logs import StackLogs, SweepAttempt
-from pytest_swarm.checks.sweeps.tables import TableGrowth
+from pytest_swarm.checks.sweeps.tables import TableGrowth, row_of
 from pytest_swarm.checks.sweeps.timeline import state_at
 from pytest_swarm.checks.sweeps.trials import Setting, Trials
 from pytest_swarm.checks.sweeps.views import audit_from, despite_overload
@@ -180,18 +181,22 @@ class ReleaseSweeps:
         self._background.close()
         self._mixes.close()
 
-    def audit(self, limits: list[str]) -> SweepAudit:
+    def audit(self, limits: list[str], schema: SchemaAudit) -> SweepAudit:
         """Complete the table, and judge it. `limits` say what else was planned, but not swept."""
         files = self._files
         last = self._reached[-1] if self._reached else State.UPDATE
         self.rows += self._logs.archived(SweepAttempt(last, math.inf))
         self.rows += self._observe_load()
+        self.rows += map(row_of, schema.vanished_rows)
         self.rows += files.responses.rows(status_only=self._load.workload.status_only)
         self._background.accept_failures(self._restarts.explains_job)
         self.rows += self._background.rows(self._guard.disturbances)
         self.rows += self._guard.gaps(self._cluster.operations[self._earlier_operations :])
         self.rows += [gap(State.NEW, Subject(Aspect.SET_UP), limit) for limit in (*limits, *self._own_limits())]
         audit = audit_from(judge(self.rows), self._load.config.budget.limits)
+        # The warning of stranded rows says more than that their table has stopped growing.
+        stranded = {Subject(Aspect.TABLE, rows.table) for rows in schema.stranded_rows}
+        audit = replace(audit, suspects=tuple(cell for cell in audit.suspects if cell.subject not in stranded))
         if self._overload:
             audit = despite_overload(audit, self._overload)
         return replace(

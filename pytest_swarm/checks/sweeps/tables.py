@@ -1,12 +1,32 @@
-"""Finds the tables of a stack that stop gaining rows in the release."""
+"""Finds the tables that stop gaining rows in a release, and turns those that lost rows into evidence for causes."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 
-from pytest_swarm.analysis.audits.release.observations import Aspect, Example, Row, Subject, Weight, failure
+from pytest_swarm.analysis.audits.release.observations import (
+    EMPTIED,
+    LOST,
+    Aspect,
+    Example,
+    Row,
+    Subject,
+    Weight,
+    failure,
+)
+from pytest_swarm.analysis.audits.release.schema import VanishedRows
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import STILL
+
+_STATE_AFTER = {State.MIGRATION: State.MIGRATED, State.UPDATE: State.NEW, State.ROLLBACK: State.ROLLED_BACK}
+
+
+def row_of(vanished: VanishedRows) -> Row:
+    """Return the row of a table that the schema check has reported, in the state after its step."""
+    is_emptied = vanished.after >= vanished.before or 2 * vanished.after <= vanished.before
+    example = Example(f"lost rows during the {vanished.step}")
+    subject = Subject(Aspect.TABLE, vanished.table)
+    return failure(_STATE_AFTER[vanished.step], subject, EMPTIED if is_emptied else LOST, example, Weight.HINT)
 
 
 class TableGrowth:

@@ -13,6 +13,8 @@ UNSERVED = "unserved"
 """The symptom of a request that the application did not respond to. A start, a stop or a stale route causes it too."""
 LOST = "lost"
 """The symptom of a table that has lost rows, of a URL whose file has gone with its container, and of a cut job."""
+EMPTIED = "emptied"
+"""The symptom of a table that has lost most of its rows, or has others in their place."""
 CRASHED = "crashed"
 CANNOT_START = "cannot-start"
 _Count = Annotated[int, Meta(ge=0, le=10**9)]
@@ -150,5 +152,5 @@ class Cell(Struct, frozen=True, kw_only=True, omit_defaults=True):
     def __str__(self) -> str:
         if not self.failures:
             return f"{self.state.description}, {self.example.text}"
-        has_rates = self.attempts and self.subject.aspect not in (Aspect.LOG, Aspect.JOB)
+        has_rates = self.attempts and (self.control_failures or self.subject.aspect not in (Aspect.LOG, Aspect.JOB))
         return f"{self.state.description}, {self.what}" + (f" ({self.rates})" if has_rates else "")

@@ -209,7 +209,7 @@ class Site:
                 ledger=ledger,
                 ledger_of=lambda _: ledger,
                 operations=operations,
-                audits=Audits(),
+                audits=Audits(schema=self.schema),
             )
         )
         self.audit = ended.audits.sweeps

@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from pytest_swarm.analysis.audits.release.schema import SchemaAudit
+from pytest_swarm.analysis.audits.release.schema import SchemaAudit, VanishedRows
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.checks.sweeps.judge import judge
@@ -284,13 +284,32 @@ def test_a_vanished_url_fails_if_its_file_was_in_the_old_container(stack, writte
     assert site.release().messages == [cause.message for cause in causes]
 
 
+def lost_rows(step, after):
+    rows = VanishedRows(service="db", database="app", table="users", before=50, after=after, step=step)
+    return SchemaAudit(compared=("db",), vanished_rows=(rows,))
+
+
 def test_lost_rows_are_the_cause_if_returning_users_miss_them(stack):
     def respond(state, path, started):
         return 404 if state in SWEPT[1:] and started is State.OLD else 200
 
-    site = stack(respond, table=lambda state: 2 if state is State.NEW else 50).release()
+    site = stack(respond, schema=lost_rows(State.UPDATE, 40)).release()
 
     assert (site.messages, site.conclusion.warnings) == ([SkewCause.ROWS_LOST.message], ())
+    assert "during the update: users went from 50 rows to 40" in str(site.problems[0].evidence)
+
+
+@pytest.mark.parametrize(("after", "is_cause"), [(0, True), (45, False)])
+def test_only_an_emptied_table_is_the_cause_of_denying_all_users(stack, after, is_cause):
+    site = stack(lambda state, *_: 401 if state in SWEPT[1:] else 200, schema=lost_rows(State.UPDATE, after)).release()
+
+    assert (SkewCause.ROWS_LOST.message in site.messages) is is_cause
+
+
+def test_lost_rows_that_no_request_misses_are_one_warning(stack):
+    site = stack(schema=lost_rows(State.UPDATE, 45)).release()
+
+    assert (site.rollout, site.problems, len(site.conclusion.warnings)) == ("suspect", [], 1)
 
 
 def test_code_that_is_live_before_its_migration_is_a_cause(stack):
