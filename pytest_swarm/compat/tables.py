@@ -708,6 +708,7 @@ RENAMED = {
         "Stories": "RequestDetails",
     },
     "pytest_swarm.report.github": {"annotations_of": "pytest_swarm.compat.removed"},
+    "pytest_swarm.report.page": {"draw": "pytest_swarm.report.drawing"},
     "pytest_swarm.report.summary": {
         "summarize": "pytest_swarm.session.outcome",
         "SCHEMA_VERSION": "pytest_swarm.report.model",

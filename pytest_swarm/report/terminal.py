@@ -106,7 +106,7 @@ def _expected_failure(run: RunSummary, name: str) -> str:
     """Return one line with the first reason of a failure that the test has caught, or is marked for."""
     reasons = [*(limit.text for limit in run.budget if not limit.kept), *(problem.title for problem in run.problems)]
     line = f"{EXPECTED.upper()}  {name}: {next(iter(reasons), run.verdict)}"
-    return textwrap.shorten(line, WIDTH, placeholder=" ...") if len(line) > WIDTH else line
+    return line if len(line) <= WIDTH else f"{line[: WIDTH - 3]}..."
 
 
 def stand_in_footnote(runs: Iterable[RunSummary]) -> list[str]:

@@ -226,7 +226,7 @@ def test_reports_say_that_a_test_expects_its_exceeded_budget(
     result.assert_outcomes(passed=1, failed=1)
     runs = json.loads((project.path / "report/summary.json").read_text())["runs"]
     assert [each.get("expected") for each in runs] == [True, None]
-    assert " ".join(result.stdout.str().split()).count("(expected by the test)") == 1
+    assert result.stdout.str().count("EXPECTED FAILURE  test_it[True]: duplicates: allowed 0") == 1
     (annotation,) = [line for line in result.outlines if line.startswith("::error")]
     assert "test_it[False]" in annotation
     assert (project.path / "step.md").read_text().count("| ❌") == 1

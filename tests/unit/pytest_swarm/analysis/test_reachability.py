@@ -156,7 +156,7 @@ def test_every_report_says_that_a_run_is_unproven() -> None:
     assert "⚠️" in step_summary(summarize(session_of(run)), None)
     assert line in step_summary(summarize(session_of(run)), None)
     assert not Chapter(summary, drawing=Any).is_good  # type: ignore[arg-type]
-    assert run_table(summarize(session_of(run))).endswith("unproven")
+    assert run_table(summarize(session_of(run))).splitlines()[-1].split()[1] == "unproven"
 
 
 NET_DEV = """Inter-|   Receive                          |  Transmit

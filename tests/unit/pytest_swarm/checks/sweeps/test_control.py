@@ -72,7 +72,11 @@ def test_a_successful_request_passes_its_task() -> None:
         (step(request(500)), "500", "returns 500"),
         (step(request(502)), "unserved", "returns 502"),
         (step(request(None)), "unserved", "fails: "),
-        (step(request(request_class=HTTP_ERROR, detail="empty")), "rejected", "fails the task's own check: empty"),
+        (
+            step(request(request_class=HTTP_ERROR, detail="empty")),
+            "rejected",
+            "fails the Locust task's own check: empty",
+        ),
         (step(request(), error=error()), "KeyError", "raises KeyError: 'id', at locustfile.py:7"),
         (step(request(500), error=error()), "500", "returns 500"),
         (step(request(), is_cut=True), "no-end", "does not end within 20 s"),

@@ -49,7 +49,7 @@ def test_the_losses_of_a_route_that_fails_in_a_steady_state_belong_to_it():
     assert [evidence.text for evidence in only.evidence] == [
         "GET /grants returns 500",
         "on the new version",
-        "Agent.list, for new users",
+        "Locust's Agent.list, for new users",
     ]
 
 
@@ -123,7 +123,7 @@ def test_the_verdict_says_what_was_covered_and_what_was_not():
 
     assert verdict_of(run, KEYWORDS)[0].totals.endswith("Ran 1 of 2 Locust tasks in 2 states of the release.")
     assert list(map(str, run.audits.sweeps.findings())) == [
-        "the tasks were not swept on the old web service beside the new version: a copy has exited",
+        "the Locust tasks were not swept on the old web service beside the new version: a copy has exited",
         "the sweeps did not test Agent.idle: no request was sent",
     ]
 

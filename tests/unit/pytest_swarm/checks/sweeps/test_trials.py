@@ -80,7 +80,7 @@ def test_a_url_that_neither_version_serves_any_more_may_have_been_deleted(stack)
     site = stack(failing(404, lambda state, path, _: path == "/tickets/7" and state in STATES[1:])).release()
 
     assert site.messages == []
-    assert "a task may have deleted them" in site.conclusion.notes[0]
+    assert "the load may have deleted them" in site.conclusion.notes[0]
 
 
 def test_a_missing_script_is_no_failed_route(stack):
