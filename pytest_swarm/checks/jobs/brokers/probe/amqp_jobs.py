@@ -9,7 +9,9 @@ from pytest_swarm.checks.jobs.brokers.probe.job import ID, MAX_JOBS, Fate, Job, 
 
 _CHANNEL_CLOSE = (20, 40)
 _CONSUME = (60, 20)
+_CONSUME_OK = (60, 21)
 _DELIVER = (60, 60)
+_GET = (60, 70)
 _GET_OK = (60, 71)
 _ACK = (60, 80)
 _REJECT = (60, 90)
@@ -22,6 +24,8 @@ _RETRIED = re.compile(rb"\x07retriesI(?!\x00{4})")
 _DELAYED = b"\x03etaS"
 
 _Channel = tuple[str, int]
+_Consumer = tuple[_Channel, str | None]
+"""A channel with a consumer's tag, or with None for `basic.get`."""
 
 
 class AmqpJobs:
@@ -33,6 +37,9 @@ class AmqpJobs:
         self._announced: dict[_Channel, tuple[int, bool]] = {}
         """The job whose header comes next, and whether it is redelivered."""
         self._by_fingerprint: dict[str, int] = {}
+        self._consumer_of: dict[int, _Consumer] = {}
+        self._acknowledges: dict[_Consumer, bool] = {}
+        """Whether the broker waits for a consumer's acknowledgements. It may have subscribed before the watch."""
         self._acknowledged_keys: set[str] = set()
         self._of_celery: set[int] = set()
         self.queues: set[str] = set()
@@ -49,18 +56,15 @@ class AmqpJobs:
         fields = Fields(frame.payload)
         method = fields.number(2), fields.number(2)
         if method in (_DELIVER, _GET_OK):
-            if method == _DELIVER:
-                fields.text()  # the consumer's tag
-            self._deliver(channel, fields, moment)
+            self._deliver((channel, fields.text() if method == _DELIVER else None), fields, moment)
         elif method in (_ACK, _REJECT, _NACK) and is_from_client:
             self._settle(channel, method, fields, moment)
         elif method == _CHANNEL_CLOSE:
             self._close(channel, moment)
-        elif method == _CONSUME:
-            fields.take(2)  # reserved
-            if not _PRIVATE_QUEUE.search(queue := fields.text()):
-                self.queues.add(queue)
-                self.consumers.setdefault(client, moment)
+        elif method in (_CONSUME, _GET):
+            self._subscribe(channel, method, fields, moment)
+        elif method == _CONSUME_OK and (channel, "") in self._acknowledges:  # the broker has chosen the tag
+            self._acknowledges[channel, fields.text()] = self._acknowledges.pop((channel, ""))
 
     def disconnect(self, client: str, moment: float) -> None:
         for channel in [channel for channel in self._unacknowledged if channel[0] == client]:
@@ -70,13 +74,27 @@ class AmqpJobs:
         """Return the jobs, omitting events: unacknowledged deliveries whose routing key is not a queue's name."""
         jobs = []
         for job in self._jobs.values():
-            if job.queue in self._acknowledged_keys or job.number in self._of_celery:
-                jobs.append(job)
-            elif job.queue in self.queues:  # its consumer may have turned acknowledgements off
-                jobs.append(job._replace(fate=Fate.UNKNOWN, ended=0.0))
+            is_of_celery = job.number in self._of_celery
+            if not (is_of_celery or job.queue in self._acknowledged_keys or job.queue in self.queues):
+                continue
+            # With automatic acknowledgement, the broker forgets a job as it delivers it, and never requeues it.
+            is_followed = self._acknowledges.get(self._consumer_of[job.number], is_of_celery)
+            jobs.append(job if is_followed or job.fate is Fate.RETRIED else job._replace(fate=Fate.UNKNOWN, ended=0.0))
         return jobs
 
-    def _deliver(self, channel: _Channel, fields: Fields, moment: float) -> None:
+    def _subscribe(self, channel: _Channel, method: tuple[int, int], fields: Fields, moment: float) -> None:
+        fields.take(2)  # reserved
+        queue = fields.text()
+        tag = fields.text() if method == _CONSUME else None
+        is_automatic = fields.number(1) & (2 if method == _CONSUME else 1)  # the bit `no-ack`
+        if len(self._acknowledges) < MAX_JOBS:
+            self._acknowledges[channel, tag] = not is_automatic
+        if method == _CONSUME and not _PRIVATE_QUEUE.search(queue):
+            self.queues.add(queue)
+            self.consumers.setdefault(channel[0], moment)
+
+    def _deliver(self, consumer: _Consumer, fields: Fields, moment: float) -> None:
+        channel, _ = consumer
         tag = fields.number(8)
         is_redelivered = bool(fields.number(1))
         exchange = fields.text()
@@ -86,7 +104,9 @@ class AmqpJobs:
             return
         number = len(self._jobs) + 1
         self._jobs[number] = Job(number, number, key, Fate.RUNNING, moment, moment, consumer=channel[0])
-        self._unacknowledged.setdefault(channel, {})[tag] = number
+        self._consumer_of[number] = consumer
+        if self._acknowledges.get(consumer, True):
+            self._unacknowledged.setdefault(channel, {})[tag] = number
         self._announced[channel] = number, is_redelivered
 
     def _describe(self, number: int, is_redelivered: bool, header: bytes) -> None:
@@ -111,6 +131,7 @@ class AmqpJobs:
         for tag in [tag for tag in open_tags if tag == last or (is_multiple and (tag < last or not last))]:
             number = open_tags.pop(tag)
             self._acknowledged_keys.add(self._jobs[number].queue)
+            self._acknowledges[self._consumer_of[number]] = True
             if method != _ACK:
                 self._end(number, Fate.RETURNED if is_requeued else Fate.FAILED, moment)
             else:  # Celery may acknowledge a job before it runs

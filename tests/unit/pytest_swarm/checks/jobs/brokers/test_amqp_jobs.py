@@ -70,3 +70,42 @@ def test_a_packet_names_its_client():
 
     assert segment_of(packet, 5672) == Segment(WORKER, False, 7, b"data", True)
     assert segment_of(packet, 80) is None
+
+
+def send(jobs, method, fields, client=WORKER):
+    jobs.add(client, Frame(1, 1, struct.pack("!HH", 60, method) + fields), 1.0, is_from_client=method in (20, 70, 80))
+
+
+DELIVERY = struct.pack("!Q?", 1, False) + b"\0\x04mail"
+TAKINGS = {
+    "consume": lambda no_ack: [(20, b"\0\0\x04mail\x01c" + bytes([2 * no_ack])), (60, b"\x01c" + DELIVERY)],
+    "consume without a tag": lambda no_ack: [
+        (20, b"\0\0\x04mail\0" + bytes([2 * no_ack])),
+        (21, b"\x03amq"),
+        (60, b"\x03amq" + DELIVERY),
+    ],
+    "get": lambda no_ack: [(70, b"\0\0\x04mail" + bytes([no_ack])), (71, DELIVERY)],
+}
+
+
+@pytest.mark.parametrize("taking", TAKINGS)
+@pytest.mark.parametrize(("no_ack", "fate"), [(False, "returned"), (True, "unknown")])
+def test_the_broker_takes_a_job_back_only_if_it_waits_for_an_acknowledgement(taking, no_ack, fate):
+    jobs = AmqpJobs()
+    deliver(jobs, 1)
+    settle(jobs, 80, 1)
+    for method, fields in TAKINGS[taking](no_ack):
+        send(jobs, method, fields, "new:1")
+    jobs.disconnect("new:1", 3.0)
+
+    assert [job.fate for job in jobs.jobs()] == ["finished", fate]
+
+
+def test_a_consumer_from_before_the_watch_is_not_taken_to_acknowledge_because_another_does():
+    jobs = AmqpJobs()
+    send(jobs, 60, b"\x01c" + DELIVERY, "old:1")
+    jobs.disconnect("old:1", 2.0)
+    deliver(jobs, 1)
+    settle(jobs, 80, 1)
+
+    assert [job.fate for job in jobs.jobs()] == ["unknown", "finished"]
