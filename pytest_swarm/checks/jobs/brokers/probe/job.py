@@ -6,6 +6,7 @@ import enum
 import hashlib
 import json
 import re
+from collections.abc import Sequence
 from typing import NamedTuple
 
 MAX_JOBS = 10_000
@@ -13,7 +14,9 @@ ID = re.compile(r"(?<![0-9a-zA-Z])(?:[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}
 """A UUID, a random hexadecimal number or a ULID."""
 _ENVELOPES = ("headers", "properties", "options")
 _ID_FIELDS = ("jid", "uuid", "job_id", "task_id", "message_id", "id", "delivery_tag")
-_ATTEMPT_FIELDS = ("retries", "attempts", "attempt", "retry_count")
+_ATTEMPT_FIELDS = ("retries", "attempts", "attempt", "retry_count", "tries")
+_STYLES = ((",", ":"), (", ", ": "))
+_SUCCESS = re.compile(r"(?<![a-z])(?:complete|finish|done|succe|processed|result)", re.IGNORECASE)
 
 
 class Fate(enum.StrEnum):
@@ -49,8 +52,9 @@ class Job(NamedTuple):
     fingerprint: str = ""
     """The hash of the job's id, for finding the job in a log."""
     place: str = ""
-    """The key that holds the job now, with `*` for each id."""
+    """The key that holds the job now, with `*` for each id. With an unknown fate, its worker has left it there."""
     is_delayed: bool = False
+    """Whether the job is meant to run later, or its worker has postponed it."""
 
 
 class JobMessage(NamedTuple):
@@ -61,6 +65,13 @@ class JobMessage(NamedTuple):
     is_delayed: bool = False
     may_ack_early: bool = False
     """Whether the message is from Celery's transport, which by default acknowledges a job before it runs."""
+    has_own_id: bool = False
+    """Whether an id is certainly the job's. A bare one, or a plain `id`, may be that of an order."""
+
+
+def implies_success(place: str, queue: str) -> bool:
+    """Whether a place's name says that its jobs have succeeded, apart from the words in their queue's name."""
+    return len(_SUCCESS.findall(place)) > len(_SUCCESS.findall(queue))
 
 
 def fingerprint(text: str) -> str:
@@ -79,11 +90,33 @@ def message_in(element: str) -> JobMessage:
     for name in _ENVELOPES:
         if isinstance(fields.get(name), dict):
             fields = fields[name] | fields
-    ids = [str(fields[name]) for name in _ID_FIELDS if name in fields]
+    ids = {name: str(fields[name]) for name in _ID_FIELDS if ID.fullmatch(str(fields.get(name)))}
     attempts = [fields[name] for name in _ATTEMPT_FIELDS if isinstance(fields.get(name), int)]
     return JobMessage(
-        ids=tuple(filter(ID.fullmatch, ids)),
+        ids=tuple(ids.values()),
         attempt=max(attempts, default=0),
         is_delayed=bool(fields.get("eta")),
         may_ack_early="delivery_tag" in fields,
+        has_own_id=bool(ids.keys() - {"id"}),
     )
+
+
+def message_in_fields(fields: Sequence[str]) -> JobMessage:
+    """Read a stream's entry, which has its bookkeeping in its fields, or in one JSON value."""
+    values = dict(zip(fields[::2], fields[1::2], strict=False))
+    nested = (message_in(value) for value in values.values() if value.startswith("{"))
+    if message := next((message for message in nested if message.ids), None):
+        return message
+    attempts = {name: int(values[name]) for name in _ATTEMPT_FIELDS if re.fullmatch("[0-9]{1,9}", values.get(name, ""))}
+    return message_in(json.dumps(values | attempts))
+
+
+def wrapped_in(element: str) -> list[str]:
+    """Return the messages that a JSON object may wrap, as the record of a failure does."""
+    try:
+        values = json.loads(element).values()
+    except (ValueError, RecursionError, AttributeError):
+        return []
+    objects = [value for value in values if isinstance(value, dict)]
+    texts = [value for value in values if isinstance(value, str)]
+    return texts + [json.dumps(each, separators=style, ensure_ascii=False) for each in objects for style in _STYLES]

@@ -7,6 +7,7 @@ again is a *claim*, such as `rq:wip:default`. Other marks are where jobs end, su
 from __future__ import annotations
 
 import dataclasses
+import math
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 
@@ -15,6 +16,8 @@ from pytest_swarm.checks.jobs.brokers.probe.redis_commands import Key
 
 WHOLE_KEY = ""
 """The member of a mark that is a key of its own."""
+_STEP_SECONDS = 0.01
+"""The longest time between two commands of one script or transaction."""
 
 
 @dataclasses.dataclass(eq=False)
@@ -28,6 +31,10 @@ class Mark:
     is_late: bool
     """Whether the job had already lost another mark, so that this one is probably its result."""
     removed: float = 0.0
+    is_place: bool = False
+    """Whether the job's worker has put it into a collection that other jobs may share."""
+    has_error: bool = False
+    """Whether the worker has recorded an error in the same step."""
 
 
 def host_of(client: str) -> str:
@@ -41,6 +48,8 @@ class Marks:
         self._placed = Counter[str]()
         self._removed = Counter[str]()
         self._markers: set[str] = set()
+        self._latest_place: dict[str, tuple[float, Mark]] = {}
+        self._latest_error: dict[str, float] = {}
         self.producers: set[str] = set()
         """The clients that have enqueued a job."""
 
@@ -56,6 +65,19 @@ class Marks:
         self._in_key.setdefault(key, []).append(mark)
         self._placed[kind] += 1
         return mark
+
+    def note_place(self, mark: Mark, client: str, moment: float) -> None:
+        """Record that the job may end at this mark."""
+        mark.is_place = True
+        mark.has_error |= moment - self._latest_error.get(client, -math.inf) < _STEP_SECONDS
+        self._latest_place[client] = moment, mark
+
+    def note_error(self, client: str, moment: float) -> None:
+        """Record a worker's error, which may come before or after it sets the job aside."""
+        self._latest_error[client] = moment
+        placed, mark = self._latest_place.get(client, (0.0, None))
+        if mark and moment - placed < _STEP_SECONDS:
+            mark.has_error = True
 
     def remove(self, key: Key, mark: Mark, client: str, moment: float) -> None:
         mark.removed = moment
@@ -84,10 +106,13 @@ class Marks:
     def claims(self, job: int) -> list[Mark]:
         return list(filter(self._is_claim, self._of_job.get(job, ())))
 
-    def ending(self, job: int) -> str:
-        """Return the collection in which the job has ended up, or ""."""
-        kept = [mark for mark in self._of_job.get(job, ()) if mark.member != WHOLE_KEY and not mark.removed]
-        return kept[-1].kind if kept else ""
+    def places(self, job: int) -> list[Mark]:
+        """Return the marks at which the job's worker has left it, oldest first. It may have moved on since."""
+        return [mark for mark in self._of_job.get(job, ()) if mark.is_place and not self._is_claim(mark)]
+
+    def is_temporary(self, kind: str) -> bool:
+        """Whether workers have taken a job out of such a key again."""
+        return self._removed[kind] > 0
 
     def _is_claim(self, mark: Mark) -> bool:
         needed = 1 if mark.is_move else self._placed[mark.kind] / 2

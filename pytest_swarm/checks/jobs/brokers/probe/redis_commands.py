@@ -15,6 +15,7 @@ SCHEDULE = "schedule"
 """A queue of arq: a sorted set whose scores are due times in milliseconds. Its workers poll it instead of popping."""
 
 PUSHES = {"lpush": LIST, "rpush": LIST, "lpushx": LIST, "rpushx": LIST, "xadd": STREAM, "zadd": SORTED_SET}
+RECORDS = ("hset", "hmset", "hincrby", "incr", "incrby")
 MOVES = ("rpoplpush", "brpoplpush", "lmove", "blmove")
 _POPS = {
     **dict.fromkeys(("lpop", "rpop", "blpop", "brpop", "lmpop", "blmpop", *MOVES), LIST),
@@ -24,6 +25,9 @@ _POPS = {
 _LINE = re.compile(r'\+?([\d.]+) \[(\d+) (.*?)\] "(\w+)" (?=")')
 _ARGUMENT = re.compile(r'"([^"\\]*(?:\\.[^"\\]*)*)"')
 _NUMBER = re.compile(r"\d+(?:\.\d+)?")
+_ENTRY_ID = re.compile(r"\*|\d+(?:-(?:\d+|\*))?")
+_ERROR = re.compile(r"failed|error|exception|stacktrace|traceback", re.IGNORECASE)
+_NOTHING = ("", "0", "null", "false", "[]", "{}")
 _CELERY_PRIORITY = re.compile("\x06\x16\\d+$")
 
 Key = tuple[int, str]
@@ -80,6 +84,34 @@ class Command:
         if not self.name.startswith("b"):
             return 0.0
         return number_in(self.arguments if self.name.endswith("mpop") else self.arguments[-1:], 0) or math.inf
+
+    @property
+    def stream_entry(self) -> tuple[str, Sequence[str]]:
+        """The id that XADD requests, and the entry's fields and values."""
+        words = self.arguments
+        for index in range(1, len(words)):
+            is_threshold = words[index - 1].lower() in ("maxlen", "minid", "limit", "~", "=") and index > 1
+            if _ENTRY_ID.fullmatch(words[index]) and not is_threshold:
+                return words[index], words[index + 1 :]
+        return "*", ()
+
+    @property
+    def group_reads(self) -> list[Key]:
+        """The streams from which XREADGROUP takes new entries. Any other id than `>` reads pending ones again."""
+        keys = self.popped_keys
+        return [key for key, start in zip(keys, self.arguments[-len(keys) :], strict=False) if start == ">"]
+
+    @property
+    def skips_acknowledgement(self) -> bool:
+        return "noack" in map(str.lower, self.arguments[3:])
+
+    @property
+    def records_error(self) -> bool:
+        """Whether the command stores an error in a hash, or counts one."""
+        if self.name in ("incr", "incrby"):
+            return _ERROR.search(self.key[1].rpartition(":")[2]) is not None
+        fields = zip(self.arguments[1::2], self.arguments[2::2], strict=False)
+        return any(_ERROR.search(name) and value not in _NOTHING for name, value in fields)
 
     def _after(self, option: str) -> Sequence[str]:
         words = [argument.lower() for argument in self.arguments]

@@ -23,13 +23,21 @@ RECORDED = {
 }
 
 
+def replayed(recording, *, is_balanced=False):
+    """Behind Docker's balancer, all clients have one host."""
+    model, parser = RedisJobs(), Parser()
+    lines = gzip.decompress(Path(__file__).with_name("monitored").joinpath(f"{recording}.txt.gz").read_bytes())
+    if is_balanced:
+        lines = lines.replace(b" [::1]:", b" 127.0.0.1:")
+    for command in filter(None, map(parser.parse, lines.splitlines())):
+        model.add(command)
+    return model
+
+
 @pytest.mark.parametrize("library", RECORDED)
 def test_what_the_broker_shows_of_a_library(library):
     """A job succeeds, one raises, one has an unknown name, three run at once, and SIGTERM meets the last."""
-    model, parser = RedisJobs(), Parser()
-    lines = gzip.decompress(Path(__file__).with_name("monitored").joinpath(f"{library}.txt.gz").read_bytes())
-    for command in filter(None, map(parser.parse, lines.splitlines())):
-        model.add(command)
+    model = replayed(library)
 
     jobs = [job for job in model.jobs() if job.number == job.origin]
     assert [job.fate for job in jobs] == RECORDED[library].split()
@@ -37,8 +45,30 @@ def test_what_the_broker_shows_of_a_library(library):
     assert all(client.startswith("[::1]") for client in model.consumers)
 
 
+@pytest.mark.parametrize("library", RECORDED)
+def test_a_shared_address_changes_no_fate(library):
+    jobs = replayed(library, is_balanced=True).jobs()
+
+    assert [job.fate for job in jobs if job.number == job.origin] == RECORDED[library].split()
+
+
+@pytest.mark.parametrize(
+    ("recording", "fates"),
+    [
+        # A success, a long backoff, a short one, a delayed job, one that postpones itself, and one that is not kept.
+        ("bullmq-backoff", "finished retried retried finished unknown finished"),
+        # Two successes, a long backoff, a short one, a retry at once, a job that is not kept, and a delayed one.
+        ("rq-backoff", "finished finished retried retried returned finished finished"),
+        # Three equal entries for three groups. The second group skips one and rejects one. The third has NOACK.
+        ("stream-groups", "finished finished unknown finished running unknown finished failed unknown"),
+    ],
+)
+def test_retries_delays_and_groups(recording, fates):
+    assert [job.fate for job in replayed(recording).jobs() if job.number == job.origin] == fates.split()
+
+
 class Server:
-    """Each command takes a second."""
+    """Each command takes a second, unless a `+` joins it to the one before. A client is `HOST` or `HOST:PORT`."""
 
     def __init__(self, script):
         self.model = RedisJobs()
@@ -47,13 +77,14 @@ class Server:
 
     def run(self, script):
         for client, *words in map(str.split, script.split(";")):
-            self.time += 1
-            line = f"+{self.time} [0 {client}:1] {' '.join(map(json.dumps, words))}"
+            self.time += not client.startswith("+")
+            address = client.lstrip("+") + ("" if ":" in client else ":1")
+            line = f"+{self.time} [0 {address}] {' '.join(map(json.dumps, words))}"
             self.model.add(Parser().parse(line.encode()))
 
     @property
     def jobs(self):
-        return [f"{job.fate} {job.consumer[:-2]}".strip() for job in self.model.jobs()]
+        return [f"{job.fate} {job.consumer.removesuffix(':1')}".strip() for job in self.model.jobs()]
 
 
 ONE_JOB = "old BRPOPLPUSH wait active 9; web LPUSH wait a; old LREM active 1 a"
@@ -122,3 +153,62 @@ def test_only_a_pop_with_a_timeout_may_be_unblocked():
     model = Server("old BRPOP q 400; new BRPOP q 0").model
 
     assert [model.expects_timeout(f"{name}:1") for name in ("old", "new", "web")] == [True, False, False]
+
+
+RELEASED = f"old BLMOVE q:wait q:active LEFT LEFT 9; web LPUSH q:wait {A}; old LREM q:active 1 {A}"
+
+
+@pytest.mark.parametrize(
+    ("script", "fate", "place", "is_delayed"),
+    [
+        (f"old ZADD q:archived 1 {A}", "unknown", "q:archived", False),
+        (f"old ZADD q:archived 1 {A}; +old INCR q:failed", "failed", "q:archived", False),
+        (f"old HSET job:{A} last_error boom; +old SADD q:x {A}", "failed", "q:x", False),
+        (f"old HSET job:{A} error null; +old SADD q:x {A}", "finished", "q:x", False),
+        (f"old SADD q:x {A}; old HSET job:{B} error boom", "finished", "q:x", False),
+        (f"old ZADD q:done 1 {A}; +old INCR q:errors; +old SADD seen {A}", "finished", "q:done", False),
+        (f"old ZRANGEBYSCORE q:x 0 9; old ZADD q:x 99 {A}", "unknown", "q:x", True),
+        (f"old ZRANGEBYSCORE q:x 0 9; old ZADD q:x 99 {A}; +old HINCRBY stats failed 1", "retried", "q:x", False),
+        (f"old RPUSH reply:{B} {A}", "finished", "", False),
+        (f"web:2 ZADD deadlines 1 {A}", "finished", "", False),
+    ],
+)
+def test_where_a_worker_leaves_a_job(script, fate, place, is_delayed):
+    (job,) = Server(f"{RELEASED}; {script}").model.jobs()
+
+    assert (job.fate, job.place, job.is_delayed) == (fate, place, is_delayed)
+
+
+READ = "lb:5 XREADGROUP GROUP g me STREAMS s >"
+POP = "lb:5 RPOP q"
+MOVE = "lb:5 RPOPLPUSH q active"
+
+
+@pytest.mark.parametrize(
+    ("script", "fates"),
+    [
+        (f"{POP}; lb LPUSH q {A}; {POP}; lb:2 LPUSH q {A}", "unknown waiting"),
+        (f"{POP}; lb LPUSH q {A}; {POP}; lb:5 LPUSH q {A}", "returned waiting"),
+        (f"{MOVE}; lb LPUSH q sync; {MOVE}; lb:5 LREM active 1 sync; lb:2 LPUSH q sync", "finished waiting"),
+        (f'{POP}; lb LPUSH q {{"task_id":"{A}","n":1}}; {POP}; lb:5 LPUSH q {{"task_id":"{A}"}}', "unknown waiting"),
+        (f'{POP}; lb LPUSH q {{"jid":"{A}"}}; {POP}; lb:6 RPUSH q {{"jid":"{A}"}}', "returned waiting"),
+        (f'{POP}; lb LPUSH q {{"class":"M"}}; {POP}; lb:6 RPUSH failed {{"payload":{{"class":"M"}}}}', "failed"),
+        (f"{READ}; lb XADD s * user {A} n 1; {READ}; lb:2 XADD s * user {A} n 0", "unknown waiting"),
+        (f"{READ}; lb XADD s * job_id {A} attempt 1; {READ}; lb:5 XADD s * job_id {A} attempt 2", "retried waiting"),
+        (f"{READ}; lb XADD s MAXLEN ~ 9 77-1 k v; {READ}; lb:5 XACK s g 77-1", "finished"),
+        (f"{READ}; lb XADD s * k v; lb:5 XREADGROUP GROUP g me STREAMS s 0", "waiting"),
+        (f"{READ}; lb XADD s * k v; {READ}; lb:5 XADD audit * k v; lb:5 XACK s g 2000-0", "finished"),
+    ],
+)
+def test_only_a_worker_puts_a_job_back_although_all_clients_share_a_host(script, fates):
+    assert [job.fate for job in Server(script).model.jobs()] == fates.split()
+
+
+@pytest.mark.parametrize("note", [f"SETEX status:{A} 60 queued", f"ZADD recent 1 {A}", f"HSET owners {A} ann"])
+@pytest.mark.parametrize("is_blocked", [False, True])
+def test_a_producer_that_notes_a_job_is_not_its_worker(note, is_blocked):
+    server = Server(f"lb:5 {'BRPOPLPUSH q active 9' if is_blocked else 'RPOP q'}; lb LPUSH q {A}; lb:2 {note}")
+    assert server.jobs == ["unknown lb:5" if is_blocked else "waiting"]
+
+    server.run(f"{MOVE}; lb:5 LREM active 1 {A}")
+    assert [(job.fate, job.consumer, job.place) for job in server.model.jobs()] == [("finished", "lb:5", "")]
