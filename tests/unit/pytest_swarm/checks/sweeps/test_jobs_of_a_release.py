@@ -47,7 +47,7 @@ def test_a_worker_with_a_port_is_still_a_worker(stack):
 @pytest.mark.parametrize(
     ("settings", "note"),
     [
-        ({"jobs": lambda _: []}, "the Locust file caused no job for worker: add a task that does"),
+        ({"jobs": lambda _: []}, "the Locust file caused no job for worker: add a Locust task that does"),
         ({"paused_worker_takes": 99}, "worker took no job on the new web service with the old workers"),
         ({"jobs": lambda _: ["failed"]}, "the sweeps did not test what also fails in their control"),
         ({"unread": {"kafka": "it runs Kafka"}}, "the queues of kafka were not read: it runs Kafka"),
