@@ -7,6 +7,7 @@ explainer, `problems.py`, to the measurement. Start at `job_watch.py`, which com
    reports one record for each *delivery* of a job.
 2. `stack_tasks.py` finds the task behind each client of a broker, and the jobs in the workers' logs.
 3. `ledger.py` joins that evidence into one *fate* for each delivery, such as finished, failed or lost.
+   `unended.py` finds the jobs whose end is missing.
 4. `rows.py` turns the deliveries into rows for the sweeps' judge. `checks/sweeps/service_roles.py` derives from the
    same evidence which services are workers.
 5. After the load, `checks/sweeps/worker_stops.py` causes jobs for a copy of each new worker. `worker_stop.py` stops

@@ -8,10 +8,10 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 
-from pytest_swarm.analysis.audits.release.jobs import JobsAudit, WorkerStop
+from pytest_swarm.analysis.audits.release.jobs import UNFINISHED, JobsAudit, WorkerStop
 from pytest_swarm.analysis.audits.release.observations import Aspect, Cell, Row, Subject, gap
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.checks.jobs import rows
+from pytest_swarm.checks.jobs import rows, unended
 from pytest_swarm.checks.jobs.brokers.probe.job import Fate
 from pytest_swarm.checks.jobs.brokers.states import QueueName, Queues
 from pytest_swarm.checks.jobs.brokers.watch import Brokers
@@ -97,7 +97,8 @@ class BackgroundWork:
         own = [each for each in own if not (each.fate.is_failure and each.job.origin in finished)]
         self._counted.update(each.job.number for each in own if each.fate.is_failure)
         flaky = {each.job.queue for each in self.jobs.deliveries if each.state is State.OLD and each.fate.is_failure}
-        return list(rows.of_sweep(state, own, flaky))
+        stuck = {each.job.number for each in unended.stuck(unended.overdue(self.jobs.deliveries, clock.now))}
+        return list(rows.of_sweep(state, own, flaky, stuck))
 
     def needs_more_jobs(self, state: State, since: float, sweeps: int) -> bool:
         """Whether a paused worker has got a job of the latest sweep, or another has had none in this state yet."""
@@ -128,7 +129,9 @@ class BackgroundWork:
         """Yield the rows that `settle` has not returned, except for jobs in a time for which `is_disturbed` holds."""
         yield from self.queues.rows()
         others = [each for each in self.jobs.deliveries if each.job.number not in self._counted]
-        yield from rows.of_others(each for each in others if not is_disturbed(*_span(each)))
+        overdue = {each.job.number for each in unended.overdue(self.jobs.deliveries, clock.now)}
+        yield from rows.of_others((each for each in others if not is_disturbed(*_span(each))), overdue)
+        yield from rows.of_queues(self.jobs.deliveries)
         for name, stop in self.stops.items():
             yield from rows.of_stop(stop) if isinstance(stop, WorkerStop) else [rows.untested_stop(name, stop)]
         for name, state in self._backlogs:
@@ -145,7 +148,10 @@ class BackgroundWork:
         stops = [stop for stop in self.stops.values() if isinstance(stop, WorkerStop)]
         if not self.jobs.deliveries:
             return None
-        return audit_of(with_doubts(self.jobs.deliveries, erring), stops, self._accepted)
+        hanging = {(cell.state, cell.subject.name) for cell in cells if cell.symptom == UNFINISHED}
+        late = unended.overdue(self.jobs.deliveries, clock.now)
+        overdue = {each.job.number for each in late if (each.state, each.job.queue) in hanging}
+        return audit_of(with_doubts(self.jobs.deliveries, erring), stops, self._accepted, overdue)
 
     def close(self) -> None:
         self._brokers.close()

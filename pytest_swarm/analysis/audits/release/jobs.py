@@ -12,6 +12,11 @@ from pytest_swarm.runtime.messages import counted
 
 FAILED_JOB = "failed"
 """The symptom of a job that failed, or had to be retried."""
+ELSEWHERE = "elsewhere"
+"""The symptom of a job that its worker has left in a place that the control never used."""
+UNFINISHED = "unfinished"
+UNACKNOWLEDGED = "unacknowledged"
+"""The symptom of a worker that has changed to taking jobs which the broker then forgets."""
 _AT_ONCE_SECONDS = 0.9
 
 
@@ -35,6 +40,7 @@ class JobCounts(_JobPart, frozen=True, kw_only=True):
     waiting: int = 0
     running: int = 0
     unknown: Annotated[int, Meta(description="Taken, but neither the broker nor a log shows their end.")] = 0
+    overdue: Annotated[int, Meta(description="Of the above, those held unfinished for far longer than usual.")] = 0
 
 
 class StopCause(enum.StrEnum):
@@ -87,7 +93,10 @@ class JobsAudit(_JobPart, frozen=True, kw_only=True):
     """The ledger of a release's background jobs."""
 
     summary: Annotated[str, Meta(description="The verdict's line, which counts a retried job once.")]
-    failed: Annotated[int, Meta(description="The jobs that failed or were retried since the release began.")] = 0
+    failed: Annotated[
+        int,
+        Meta(description="The jobs that failed, were retried, hung, or ended in a new place since the release began."),
+    ] = 0
     accepted: Annotated[int, Meta(description="Further ones, which failed only in an accepted downtime.")] = 0
     lost: int = 0
     counts: tuple[JobCounts, ...] = ()
@@ -96,8 +105,12 @@ class JobsAudit(_JobPart, frozen=True, kw_only=True):
     def failures_of(self, queue: str, state: State) -> str:
         """Return a text such as "3 of 4 jobs from mail failed on old worker"."""
         own = [counts for counts in self.counts if (counts.queue, counts.state) == (queue, state)]
-        failing = [counts for counts in own if counts.failed or counts.retried]
+        failing = [counts for counts in own if counts.failed or counts.retried or counts.overdue]
         failures = sum(counts.failed + counts.retried for counts in own)
         workers = dict.fromkeys(f"{counts.version} {counts.worker or 'a worker'}".strip() for counts in failing)
+        if not failures and failing:
+            jobs = counted(sum(counts.enqueued for counts in own), "job")
+            overdue = sum(counts.overdue for counts in own)
+            return f"{overdue} of {jobs} from {queue} did not end on {' and '.join(workers)}"
         runs = counted(failures + sum(counts.finished + counts.unknown for counts in own), "job")
         return f"{failures} of {runs} from {queue} failed on {' and '.join(workers)}"

@@ -11,7 +11,7 @@ from msgspec import Meta, Struct, field
 from pytest_swarm.analysis.audits.base import Audit
 from pytest_swarm.analysis.audits.locustfile import TASK_ERRORS_KEY
 from pytest_swarm.analysis.audits.release.combinations import Outcome
-from pytest_swarm.analysis.audits.release.jobs import JobsAudit
+from pytest_swarm.analysis.audits.release.jobs import ELSEWHERE, UNACKNOWLEDGED, UNFINISHED, JobsAudit
 from pytest_swarm.analysis.audits.release.observations import (
     CRASHED,
     Aspect,
@@ -80,6 +80,11 @@ class SweepFinding(FindingKind):
         Severity.CAVEAT,
         "a stop may lose jobs, because {cell}; let it get the signal and exit, or raise stop_grace_period",
     )
+    JOB_IN_DOUBT = (
+        Severity.CAVEAT,
+        "a job did not end as before: {cell}; if that is intended, accept it with the budget key jobs_failed",
+    )
+    JOBS_UNACKNOWLEDGED = Severity.CAVEAT, "a stop or a crash may lose jobs: {cell}; acknowledge each job after it ran"
     ROUTE_SLOWER = Severity.CAVEAT, "the new version is slower: {route}"
     QUEUE_NOT_CONSUMED = Severity.CAVEAT, "nothing consumes the new queue {queue}"
     TABLES_STOPPED_GROWING = (
@@ -92,6 +97,9 @@ class SweepFinding(FindingKind):
 _WARNINGS: Mapping[str, SweepFinding] = {
     SLOWER: SweepFinding.ROUTE_SLOWER,
     STILL: SweepFinding.TABLES_STOPPED_GROWING,
+    ELSEWHERE: SweepFinding.JOB_IN_DOUBT,
+    UNFINISHED: SweepFinding.JOB_IN_DOUBT,
+    UNACKNOWLEDGED: SweepFinding.JOBS_UNACKNOWLEDGED,
     Aspect.LOG: SweepFinding.ERROR_NOT_REPEATED,
     Aspect.SHAPE: SweepFinding.SHAPE_CHANGED,
     Aspect.LATENCY: SweepFinding.USERS_WAITED,
