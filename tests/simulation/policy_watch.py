@@ -27,6 +27,8 @@ POLL_SECONDS = 0.2
 class PolledService:
     """The API of one service, which does not respond while there is no leader."""
 
+    name = "service"
+
     def __init__(self, cluster: SimulatedCluster, service_id: str) -> None:
         self._cluster = cluster
         self._id = service_id

@@ -68,7 +68,9 @@ def _violation(breach: Breach, operations: Sequence[Operation]) -> PolicyViolati
     """Return the witness of a breach. Its disturbance is the last operation that began during the interrupted step."""
     between = [operation for operation in operations if breach.since < operation.started <= breach.time]
     active = [each for each in operations if each.is_fault and each.started <= breach.time <= each.finished]
-    disturbance = max(between or active, key=lambda operation: operation.started, default=None)
+    # A poll may show the step only after its disturbance.
+    nested = [each for each in operations if each.started <= breach.time and _interrupts(each, operations, breach.time)]
+    disturbance = max(between or active or nested, key=lambda operation: operation.started, default=None)
     return PolicyViolation(
         rule=breach.rule,
         message=breach.message,
@@ -76,3 +78,9 @@ def _violation(breach: Breach, operations: Sequence[Operation]) -> PolicyViolati
         events=tuple(sorted(breach.events, key=lambda event: event.time)),
         disturbance=disturbance.name.removeprefix("failed ") if disturbance else "",
     )
+
+
+def _interrupts(operation: Operation, operations: Sequence[Operation], time: float) -> bool:
+    """Whether the operation began during a change that was still in progress at this time."""
+    changes = (each for each in operations if not each.is_fault and time <= each.finished)
+    return any(change.started < operation.started for change in changes)

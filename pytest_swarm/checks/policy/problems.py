@@ -20,6 +20,10 @@ _AFTER_A_CHANGE = (
     "Docker's swarm mode forgets which slots it is replacing whenever the service changes. Wait until an update has "
     "completed before you change the service again, or make both changes in one update."
 )
+_AFTER_A_DRAIN = (
+    "Docker's swarm mode does not notice that a drain has already given a slot the new version. Drain a node before "
+    "an update, or after it."
+)
 _AFTER_A_FAULT = (
     "A new leader of Docker's swarm mode does not know which slots were being replaced, and no setting changes that. "
     "With stop-first, run more replicas than twice the parallelism. Or use swarmd, which keeps the policy."
@@ -156,6 +160,9 @@ def _witness(violation: PolicyViolation, run: Measured) -> str:
 def _fix(violation: PolicyViolation, run: Measured) -> str:
     if not _is_docker(run):
         return _OF_SWARMD
-    if violation.disturbance.partition(" ")[0] in ("scale", "update", "rollback"):
+    verb = violation.disturbance.partition(" ")[0]
+    if verb in ("scale", "update", "rollback"):
         return _AFTER_A_CHANGE
-    return _AFTER_A_FAULT if violation.disturbance else str(Cause.POLICY_BROKEN.advice)
+    if verb == "drain":
+        return _AFTER_A_DRAIN
+    return _AFTER_A_FAULT if verb else str(Cause.POLICY_BROKEN.advice)

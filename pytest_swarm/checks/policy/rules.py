@@ -10,7 +10,7 @@ another: `CERTAINLY` yields the violations, and `POSSIBLY` also those that a tim
 from __future__ import annotations
 
 import heapq
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
@@ -108,14 +108,19 @@ def _delay(rollout: Rollout, order: Order) -> Iterator[Breach]:
 def _crowded(
     limits: dict[SlotUpdate, int], order: Order, delay: float
 ) -> Iterator[tuple[SlotUpdate, list[SlotUpdate], int]]:
-    """Yield each replacement that exceeds its limit, with a few of those still in progress, and their number."""
+    """Yield each replacement that exceeds its limit, with a few of those in progress, and the number of their slots."""
     in_progress: list[tuple[float, int, SlotUpdate]] = []
+    by_slot = Counter[str]()  # a second update may begin another replacement in the same slot
     for number, update in enumerate(sorted(limits, key=lambda update: order.first(update.began))):
         began = order.first(update.began)
         while in_progress and in_progress[0][0] <= began:
-            heapq.heappop(in_progress)
-        if 0 < limits[update] <= len(in_progress):
-            yield update, [other for _, _, other in in_progress[:_SLOTS_SHOWN]], len(in_progress)
+            _, _, ended = heapq.heappop(in_progress)
+            by_slot[ended.slot] -= 1
+            if not by_slot[ended.slot]:
+                del by_slot[ended.slot]
+        if update.slot not in by_slot and 0 < limits[update] <= len(by_slot):
+            yield update, [other for _, _, other in in_progress[:_SLOTS_SHOWN]], len(by_slot)
+        by_slot[update.slot] += 1
         until = order.second(update.ended)
         if update.last is update.new and update.new.has_served:
             # The delay lets a new task prove itself, so it ends with that task.

@@ -281,3 +281,17 @@ def test_wrong_clocks_change_nothing_while_the_polls_succeed(offset):
     ]
 
     assert judged(dataclasses.replace(observed, transitions=shifted)) == judged(observed)
+
+
+def test_two_starting_tasks_of_one_slot_are_one_slot():
+    tasks = old("a1"), new("b1", 10.0, 11.0), new("c1", 14.0, 15.0)
+    revisions = [revision(14.0, "c", request="second", order="start-first")]
+
+    assert rules(history(*tasks, revisions=revisions, order="start-first")) == []
+
+
+def test_a_disturbance_may_come_before_the_poll_that_shows_the_first_replacement():
+    operations = Operation("update", 9.5, 40.0), Operation("scale 2 to 3", 9.9, 30.0)
+
+    assert judged(scaled_during_the_first_start(), *operations).violations[0].disturbance == "scale 2 to 3"
+    assert judged(scaled_during_the_first_start(), operations[0]).violations[0].disturbance == ""
