@@ -96,11 +96,15 @@ def _uncounted(update: Update, slot: Slot) -> list[Task]:
     """The slot's first failure, unless `restart` has handled it or a failure of the slot was already counted."""
     if any(task.id in update.status.failed_task_ids for task in slot.tasks):
         return []
-    return [
-        task
-        for task in slot.desired
-        if update.has_created(task) and (_terminated_early(update, task) or missed_readiness_timeout(task))
-    ][:1]
+    return [task for task in slot.desired if _has_failed(update, slot, task)][:1]
+
+
+def _has_failed(update: Update, slot: Slot, task: Task) -> bool:
+    if update.has_created(task):
+        return _terminated_early(update, task) or missed_readiness_timeout(task)
+    # A scaling restarts the update. A replacement from before it counts if it fails afterwards.
+    is_recent = task.state_since >= update.status.started_at
+    return update.has_rolled_out(slot, task) and is_recent and _terminated_early(update, task)
 
 
 def _terminated_early(update: Update, task: Task) -> bool:
@@ -123,7 +127,7 @@ def _is_completed_one_off(task: Task) -> bool:
 def _affected_slots(state: ClusterState, update: Update) -> int:
     return sum(
         any(
-            update.has_created(task) or (task.is_desired and not is_current(state, update.service, task))
+            update.has_rolled_out(slot, task) or (task.is_desired and not is_current(state, update.service, task))
             for task in slot.tasks
         )
         for slot in update.slots

@@ -59,6 +59,22 @@ def test_a_failure_within_monitor_rolls_back_and_the_old_spec_returns() -> None:
     assert status.message == f"update rolled back due to failure or early termination of task {failed.id}"
 
 
+@pytest.mark.parametrize("order", UpdateOrder)
+def test_a_replacement_that_fails_after_a_scaling_counts(order) -> None:
+    rollout = Rollout(UpdateConfig(order=order))
+    rollout.update()
+    starting = rollout.task_in_slot(1)
+    rollout.report(starting, TaskState.STARTING)
+    rollout.wait(1.0)
+    rollout.scene.apply(UpdateService("web-id", rollout.service.version, replace(rollout.service.spec, replicas=4)))
+    rollout.wait(1.0)
+    assert state_of(rollout) is UpdateState.UPDATING
+
+    rollout.report(starting, TaskState.FAILED)
+
+    assert state_of(rollout) is UpdateState.PAUSED
+
+
 def test_an_update_that_cannot_be_rolled_back_is_paused_with_the_reason() -> None:
     rollout = Rollout(UpdateConfig(failure_action=FailureAction.ROLLBACK), ports=(PortConfig(80, 8080),))
     old_version = rollout.service.spec_version
