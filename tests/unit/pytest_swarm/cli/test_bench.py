@@ -56,9 +56,14 @@ class Machine:
         if error := self.events.get(("boot", engine)):
             raise error
         cluster = session.clusters[engine] = cluster_of(engine)
-        cluster.engine, cluster.reset = engines.engine_named(engine), lambda: self.actions.append("reset")
+        cluster.engine, cluster.reset = engines.engine_named(engine), self.reset
         cluster.engine.has_stand_in = cluster.engine.needs_ipvs and not self.has_ipvs
         yield cluster
+
+    def reset(self):
+        self.actions.append("reset")
+        if error := self.events.get("reset"):
+            raise error
 
     def measure(self, cluster, scenario, labels, configure):
         engine, config = cluster.engine, configure("load1")
@@ -182,6 +187,14 @@ def test_a_cluster_that_does_not_boot_leaves_no_earlier_report(machine: Machine,
 
     assert saved()["rows"][0]["errors"] == ["the cluster failed: n2 is not Ready"]
     assert [each.name for each in Path("bench-report").iterdir()] == ["bench.json"]
+
+
+def test_a_new_cluster_replaces_one_that_does_not_recover(machine: Machine, run) -> None:
+    machine.events["reset"] = ExceptionGroup("the cluster could not be reset", [DeadlineExceeded("n2 is not Ready")])
+
+    run("--scenario", "article,scaling", "--engine", "docker")
+
+    assert [len(row["runs"]) for row in saved()["rows"]] == [1, 1]
 
 
 def test_ctrl_c_keeps_the_runs_so_far(machine: Machine, run) -> None:
