@@ -24,7 +24,7 @@ from pytest_swarm.report.junit import shutdown_properties
 from pytest_swarm.report.model import ShutdownSummary
 
 _WARNINGS_KEY = pytest.StashKey[dict[str, tuple[str, Location]]]()
-"""The first warning of each fault, by its headline."""
+"""The first warning of each fault."""
 
 
 class ShutdownAfterTest:
@@ -94,7 +94,9 @@ class ShutdownAfterTest:
         """Repeat an earlier test's warning of the same fault: pytest prints equal warnings once, with their tests."""
         message = f"{audit.explain()}\nThe budget key abandoned=0 makes this a failure."
         earlier = self._item.config.stash.setdefault(_WARNINGS_KEY, {})
-        warn(*earlier.setdefault(audit.headline, (message, location)))
+        remedy = audit.fault.config if audit.fault else ""
+        fault = f"{audit.service} {audit.request} {audit.headline} {remedy}"
+        warn(*earlier.setdefault(fault, (message, location)))
 
     def _obstacle_after_teardown(self) -> str:
         if not self._has_passed:

@@ -16,6 +16,7 @@ from pathlib import Path
 from jinja2 import Environment, PackageLoader, StrictUndefined, Template
 
 from pytest_swarm.analysis.baseline import Comparison, Row
+from pytest_swarm.analysis.budget import VIOLATIONS_KEY
 from pytest_swarm.analysis.loss_groups import when_lost
 from pytest_swarm.analysis.scenario_names import name_with_file, run_title
 from pytest_swarm.cluster.engines import docker_named
@@ -63,10 +64,11 @@ class Chapter:
         return self.summary.scenario if title == self.summary.test else title
 
     @property
-    def severity(self) -> tuple[int, int]:
+    def severity(self) -> tuple[float, ...]:
         """Orders the repeated runs of a scenario."""
-        audits = self.summary.audits
-        return self.summary.lost, audits.policy.violation_count if audits and audits.policy else 0
+        metrics = self.summary.audits.metrics() if self.summary.audits else {}
+        duration = sum(step.seconds or 0.0 for step in self.summary.operations if not step.is_fault)
+        return self.summary.lost, metrics.get(VIOLATIONS_KEY, 0), metrics.get("dns_wrong", 0), duration
 
     @property
     def failed_limits(self) -> list[str]:

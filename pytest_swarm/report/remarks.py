@@ -13,7 +13,7 @@ from pytest_swarm.verdict.model import Conclusion, Word
 from pytest_swarm.verdict.text import footnotes, split_config, with_config
 
 _NAMES_SHOWN = 4
-_DURATION = re.compile(r"\d+(\.\d+)? m?s\b")
+_DURATION = re.compile(r"(\d+(?:\.\d+)?) (m?s)\b")
 
 
 class Remarks(NamedTuple):
@@ -27,7 +27,7 @@ class Remarks(NamedTuple):
 
 
 class _Group(NamedTuple):
-    """A remark in the words of the first run that has it, and all runs that do."""
+    """A remark in the words of the run with the longest duration, and all runs that have it, that one first."""
 
     text: str
     names: list[str]
@@ -41,11 +41,17 @@ class _Groups:
         self._varying: set[str] = set()
         for name, texts in texts_of_runs:
             for text in texts:
-                group = self._groups.setdefault(_key(text), _Group(text, []))
-                if text != group.text:
-                    self._varying.add(group.text)
-                if name not in group.names:
-                    group.names.append(name)
+                self._add(name, text)
+
+    def _add(self, name: str, text: str) -> None:
+        key = _key(text)
+        group = self._groups.setdefault(key, _Group(text, []))
+        if text != group.text:
+            self._varying.add(key)
+        if _longest_seconds(text) > _longest_seconds(group.text):
+            self._groups[key] = _Group(text, [name, *(other for other in group.names if other != name)])
+        elif name not in group.names:
+            group.names.append(name)
 
     def __iter__(self) -> Iterator[_Group]:
         return iter(self._groups.values())
@@ -54,14 +60,15 @@ class _Groups:
         return tuple(text for text in texts if len(self._groups[_key(text)].names) == 1)
 
     def varies(self, group: _Group) -> bool:
-        return group.text in self._varying
+        return _key(group.text) in self._varying
 
 
 class SharedRemarks:
     """A remark of several runs leaves their verdicts. A run without a verdict has its warnings printed here too."""
 
-    def __init__(self, runs: Sequence[Remarks]) -> None:
+    def __init__(self, runs: Sequence[Remarks], *, are_all_runs: bool) -> None:
         self._runs = runs
+        self._all = "all loads" if are_all_runs else "all other loads"
         self._warnings = _Groups((run.name, run.conclusion.warnings) for run in runs)
         self._notes = _Groups((run.name, run.conclusion.notes) for run in runs)
         self._untested = _Groups((run.name, run.untested) for run in runs)
@@ -110,13 +117,19 @@ class SharedRemarks:
     def _named(self, names: Sequence[str]) -> str:
         others = [run.name for run in self._runs if run.name not in names]
         if len(names) > 2 and len(others) < len(names) / 2:
-            return f"all loads except {_listed(others)}" if others else "all loads"
+            return f"{self._all} except {_listed(others)}" if others else self._all
         return _listed(names)
 
 
 def _key(text: str) -> str:
     sentence, _ = split_config(text)
     return _DURATION.sub("", sentence)
+
+
+def _longest_seconds(text: str) -> float:
+    sentence, _ = split_config(text)
+    durations = _DURATION.findall(sentence)
+    return max((float(number) / (1000 if unit == "ms" else 1) for number, unit in durations), default=0.0)
 
 
 def _listed(names: Sequence[str]) -> str:

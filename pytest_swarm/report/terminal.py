@@ -88,7 +88,7 @@ def _beyond_the_table(summary: Summary, verdicts: Sequence[TerminalVerdict]) -> 
             # A problem of a pass is one that its budget allows.
             has_verdict = result_word(run) != Word.PASSED or bool(run.problems)
             unexpected.append((run, verdict, Remarks(name, conclusion, untested, has_verdict)))
-    shared = SharedRemarks([remarks for _, _, remarks in unexpected])
+    shared = SharedRemarks([remarks for _, _, remarks in unexpected], are_all_runs=len(unexpected) == len(verdicts))
     yield from shared.lines()
     if omitted := shared.omitted():
         yield f"-v shows each verdict, with {counted(omitted, 'more note')}."

@@ -114,7 +114,7 @@ def test_warnings_that_differ_only_in_a_duration_are_one():
     runs = [passed(f"test_{name}", warnings=(text,)) for name, text in zip("abcd", warnings, strict=True)]
 
     assert printed(*runs)[5:] == [
-        "warning: took 2.1 s to listen (test_a; similarly test_b)",
+        "warning: took 2.5 s to listen (test_b; similarly test_a)",
         "warning: returns 500 (test_c)",
         "warning: returns 404 (test_d)",
     ]
