@@ -49,6 +49,8 @@ class SchemaCheck(Check):
     def on_state(self, release: Release, state: State) -> bool:
         # A reading after the migration would count as the old version's use of the tables.
         if self._watch is not None and state in _STEP_BEFORE:
+            if state is State.NEW and not release.migrations:
+                self._watch.count_as_update()
             self._watch.read_rows(_STEP_BEFORE[state])
         return False
 

@@ -91,9 +91,9 @@ class MigrationWatch:
         self.rewritten = [*rewritten_tables(self._service, self._before, after), *self._copied(probe, after)]
         counts = [*self._before[-1].items(), *after.items()]
         if unread := {table for (_, table), count in counts if count.rows is None}:
-            self.gaps.append(f"the rows of {_named(unread)} were not counted: locked, or hidden from the account")
-        if unfollowed := {table for (_, table), count in counts if count.key and count.rows and count.windows is None}:
-            self.gaps.append(f"the rows of {_named(unfollowed)} were only counted, because their keys were unreadable")
+            self.gaps.append(
+                f"the rows of {first_and_more(unread)} were not counted: locked, or hidden from the account"
+            )
         return after
 
     def _copied(self, probe: DatabaseProbe, after: Counts) -> list[RewrittenTable]:
@@ -138,5 +138,5 @@ class MigrationWatch:
             self.locks.append(LockWait(self._service, started, finished, wait.table, wait.statement, wait.behind))
 
 
-def _named(tables: Collection[str]) -> str:
+def first_and_more(tables: Collection[str]) -> str:
     return min(tables) + (f" and {len(tables) - 1} more" if len(tables) > 1 else "")

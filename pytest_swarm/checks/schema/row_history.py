@@ -20,8 +20,8 @@ _FEW_ROWS = 10
 """A table of schema versions, or of running workers, exchanges fewer rows than this in every release."""
 _USUAL_FACTOR = 3
 """A step lasts longer than the steady times, so it may lose this many times the usual rows."""
-_REPLACED_SHARE = 0.8
-"""If fewer rows have changed in most of their columns, they were edited, and their keys were not reused."""
+_REPLACED_SHARE = 0.75
+"""If a smaller share of the rows, or of their columns, has changed, the rows were only edited."""
 
 
 class Reading(NamedTuple):
@@ -30,26 +30,61 @@ class Reading(NamedTuple):
     """The step that has ended since the previous reading, if any."""
 
 
+class _Loss(NamedTuple):
+    """The rows that one table has lost between two readings."""
+
+    name: TableName
+    step: State | None
+    """The latest step so far."""
+    is_steady: bool
+    had: int
+    has: int
+    gone: int
+    settled: int
+    """How many of those were in the reading before too."""
+
+
 def vanished_rows(service: str, readings: Sequence[Reading]) -> Iterator[VanishedRows]:
     """Yield the tables from which a step has taken more rows than the steady times explain."""
     usual = Counter[TableName]()
-    for before, after in itertools.pairwise(readings):
-        for name in before.counts.keys() & after.counts.keys() if after.step is None else ():
-            usual[name] += _count_gone(name, before.counts, after.counts, settled=None)
+    suspects = []
+    for loss in _losses(readings):
+        # The new version may empty a table just after the update has ended.
+        is_late_wipe = not usual[loss.name] and loss.settled >= max(_FEW_ROWS, loss.had / 2)
+        if loss.step is not None and (not loss.is_steady or is_late_wipe):
+            suspects.append((loss, loss.step))
+        else:
+            usual[loss.name] += loss.gone
+    reported = set()
+    for loss, step in suspects:
+        is_routine = usual[loss.name] > 0 or loss.has >= loss.had
+        least = max(_FEW_ROWS, _USUAL_FACTOR * usual[loss.name]) if is_routine else 1
+        if loss.settled >= least and (loss.name, step) not in reported:
+            reported.add((loss.name, step))
+            database, table = loss.name
+            yield VanishedRows(
+                service=service,
+                database=database,
+                table=table,
+                before=loss.had,
+                after=loss.has,
+                step=step,
+                gone=loss.settled,
+            )
+
+
+def _losses(readings: Sequence[Reading]) -> Iterator[_Loss]:
+    step = None
     for number, (before, after) in enumerate(itertools.pairwise(readings)):
         earlier = readings[max(number - 1, 0)].counts
+        step = after.step or step
         # A dropped table is left to the comparison of the schemas.
-        for name in sorted(before.counts.keys() & after.counts.keys()) if after.step else ():
-            had = before.counts[name].rows or 0
-            has = after.counts[name].rows or 0
-            gone = _count_gone(name, before.counts, after.counts, settled=earlier.get(name))
-            is_routine = usual[name] > 0 or has >= had
-            if gone >= (max(_FEW_ROWS, _USUAL_FACTOR * usual[name]) if is_routine else 1):
-                assert after.step is not None
-                database, table = name
-                yield VanishedRows(
-                    service=service, database=database, table=table, before=had, after=has, step=after.step, gone=gone
-                )
+        for name in sorted(before.counts.keys() & after.counts.keys()):
+            if gone := _count_gone(name, before.counts, after.counts, settled=None):
+                settled = _count_gone(name, before.counts, after.counts, settled=earlier.get(name))
+                had = before.counts[name].rows or 0
+                has = after.counts[name].rows or 0
+                yield _Loss(name, step, after.step is None, had, has, gone, settled)
 
 
 def stranded_rows(service: str, readings: Sequence[Reading]) -> Iterator[StrandedRows]:
@@ -72,7 +107,11 @@ def stranded_rows(service: str, readings: Sequence[Reading]) -> Iterator[Strande
         is_abandoned = _rows_of(updated[name]) == _rows_of(last[name])
         # The migration has copied its rows there.
         copies = [other for other in successors if _moved(_rows_of(migrated[name]), [migrated.get(other)])]
-        if is_abandoned and copies and (left := written.keys() - _moved(written, [last[copies[0]]])):
+        if not (is_abandoned and copies):
+            continue
+        # Later rows may push these out of the copy's window.
+        later = [reading.counts.get(copies[0]) for reading in (readings[update], *on_new)]
+        if left := written.keys() - _moved(written, later):
             database, table = name
             yield StrandedRows(service=service, database=database, table=table, rows=len(left), successor=copies[0][1])
 
@@ -83,22 +122,31 @@ def _count_gone(name: TableName, before: Counts, after: Counts, settled: Count |
     new = after[name]
     if old.rows is None or new.rows is None:
         return 0
-    others = [count for other, count in after.items() if other != name]
+    had = min(old.rows, settled.rows or 0) if settled else old.rows
+    archives = [other for other in after if other != name and set(after[other].columns) >= set(old.columns)]
+    by_count = max(had - new.rows - _growth(archives, before, after), 0)
     if old.windows is None or new.windows is None or old.key != new.key:
-        had = min(old.rows, settled.rows or 0) if settled else old.rows
-        archived = sum(count.rows or 0 for other, count in after.items() if _is_archive(other, count, old, before))
-        return max(had - new.rows - archived, 0)
+        return by_count
     rows = _rows_of(old)
     gone = {key: rows[key] for key in _missing(old, new) | _replaced(rows, _rows_of(new))}
     if settled is not None and settled.windows is not None and settled.key == old.key:
         # A row that has only just appeared may be a job.
         earlier = _rows_of(settled)
         gone = {key: values for key, values in gone.items() if key in earlier}
-    return len(gone.keys() - _moved(gone, others))
+    moved = _moved(gone, [count for other, count in after.items() if other != name])
+    unseen = [other for other in archives if not _is_whole(after[other])]
+    by_key = max(len(gone.keys() - moved) - _growth(unseen, before, after), 0)
+    return by_key if _is_whole(old) or moved else max(by_key, by_count)
 
 
-def _is_archive(name: TableName, count: Count, original: Count, before: Counts) -> bool:
-    return name not in before and set(count.columns) == set(original.columns)
+def _growth(names: Sequence[TableName], before: Counts, after: Counts) -> int:
+    earlier = {name: before[name].rows or 0 for name in names if name in before}
+    return sum(max((after[name].rows or 0) - earlier.get(name, 0), 0) for name in names)
+
+
+def _is_whole(count: Count) -> bool:
+    """Whether the windows have every row of the table."""
+    return count.windows is not None and len(_rows_of(count)) < WINDOW_ROWS * len(count.windows)
 
 
 def _rows_of(count: Count | None) -> Window:
@@ -116,11 +164,10 @@ def _missing(old: Count, new: Count) -> set[str]:
     assert old.windows is not None
     assert new.windows is not None
     present = _rows_of(new)
-    is_whole = len(present) < WINDOW_ROWS * len(new.windows)
     missing: set[str] = set()
     for end, window in enumerate(old.windows):
         keys = list(window)
-        if not is_whole:
+        if not _is_whole(new):
             same_end = new.windows[min(end, len(new.windows) - 1)]
             keys = keys[: _depth_seen(keys, same_end, old, new, is_first_end=not end)]
         missing.update(key for key in keys if key not in present)
@@ -157,6 +204,6 @@ def _is_copy(row: Mapping[str, str], other: Mapping[str, str]) -> bool:
 
 
 def _is_another_row(row: Mapping[str, str], other: Mapping[str, str]) -> bool:
-    """Whether most columns differ. A backfill may change a row's only column, so that takes two."""
+    """Whether nearly all columns differ. A backfill may change a row's only column, so that takes two."""
     common = row.keys() & other.keys()
-    return sum(row[column] != other[column] for column in common) > max(len(common) / 2, 1)
+    return sum(row[column] != other[column] for column in common) >= max(_REPLACED_SHARE * len(common), 2)

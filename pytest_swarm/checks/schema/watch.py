@@ -23,7 +23,7 @@ from pytest_swarm.analysis.audits.release.schema import (
 )
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.schema.comparison import breaking_changes
-from pytest_swarm.checks.schema.migration_watch import QUERY_SECONDS, MigrationWatch
+from pytest_swarm.checks.schema.migration_watch import QUERY_SECONDS, MigrationWatch, first_and_more
 from pytest_swarm.checks.schema.probes import DatabaseProbe, ServerProbe, SqliteProbe
 from pytest_swarm.checks.schema.row_counts import Counts
 from pytest_swarm.checks.schema.row_history import Reading, stranded_rows, vanished_rows
@@ -112,9 +112,16 @@ class DatabaseWatch:
         for name, counts in counted.items():
             self._add_reading(name, counts)
 
+    def count_as_update(self) -> None:
+        """Note that `watching_migration` has just wrapped an update, because the release has no migration."""
+        for readings in self._readings.values():
+            if readings and readings[-1].step is State.MIGRATION:
+                readings[-1] = readings[-1]._replace(step=State.UPDATE)
+
     def row_counts(self) -> dict[str, int]:
         """Return the size of each table by its name, omitting tables that are unreadable or too large to count."""
         self.read_rows()
+        self._read_at = -math.inf  # the caller compares two results
         rows = Counter[str]()
         for name, readings in self._readings.items():
             counts = readings[-1].counts if readings and name not in self._unread_steps else {}
@@ -137,6 +144,11 @@ class DatabaseWatch:
         gaps = {name: list(watch.gaps) for name, watch in self._watches.items() if watch.gaps}
         for name, why in self._unwatched.items():
             gaps.setdefault(name, []).append(f"its rows were not counted: {why}")
+        for name, readings in self._readings.items():
+            counts = [(table, count) for reading in readings for (_, table), count in reading.counts.items()]
+            if tables := {table for table, count in counts if count.key and count.rows and count.windows is None}:
+                gap = f"the rows of {first_and_more(tables)} were only counted, because their keys were unreadable"
+                gaps.setdefault(name, []).append(gap)
         for name, step in self._unread_steps.items():
             if name not in self._unwatched:
                 gaps.setdefault(name, []).append(f"its rows could not be read after the {step}")

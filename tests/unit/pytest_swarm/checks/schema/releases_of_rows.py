@@ -41,6 +41,12 @@ RELEASES = {
         ["events has other rows in place of at least 50"],
     ),
     "new rows of a large table": ("", "DELETE FROM events WHERE id >= 990", ["events went from 1000 rows to 990"]),
+    "the middle of a large table": (
+        "",
+        "DELETE FROM events WHERE id BETWEEN 400 AND 599",
+        ["events went from 1000 rows to 800"],
+    ),
+    "archive without a key": ("", "CREATE TABLE people AS SELECT * FROM users; DELETE FROM users", []),
     "without a key": ("", "DELETE FROM tags", ["tags went from 2 rows to 0"]),
     "far more than usual": ("DELETE FROM users WHERE id = 1", "DELETE FROM users", ["users went from 19 rows to 0"]),
     "as usual": ("DELETE FROM users WHERE id = 1", "DELETE FROM users WHERE id IN (2, 3)", []),

@@ -8,7 +8,14 @@ import pytest
 from pytest_swarm.analysis.audits.release.schema import SchemaAudit, VanishedRows
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.schema.probes import sqlite_counts
-from tests.unit.pytest_swarm.checks.schema.releases_of_rows import MOVES, RELEASES, check_move, check_release
+from pytest_swarm.checks.schema.row_history import vanished_rows
+from tests.unit.pytest_swarm.checks.schema.releases_of_rows import (
+    MOVES,
+    RELEASES,
+    check_move,
+    check_release,
+    readings_of,
+)
 
 
 @pytest.fixture
@@ -28,6 +35,13 @@ def test_only_rows_that_a_step_removed_have_vanished(database, name):
 @pytest.mark.parametrize("name", MOVES)
 def test_rows_that_the_new_version_cannot_see_are_stranded(database, name):
     check_move(*database, name)
+
+
+@pytest.mark.parametrize(("control", "expected"), [("", [State.UPDATE]), ("DELETE FROM users WHERE id = 1", [])])
+def test_a_table_that_is_emptied_just_after_the_update_counts_unless_it_is_a_queue(database, control, expected):
+    readings = readings_of(*database, (None, control), (State.UPDATE, ""), (None, "DELETE FROM users"))
+
+    assert [each.step for each in vanished_rows("db", readings)] == expected
 
 
 def test_the_warning_names_the_table_and_the_step():
