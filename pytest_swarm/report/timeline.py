@@ -249,13 +249,23 @@ def _task_bar(task: TaskSpan, span: Span, row: int, run: _Window) -> TaskBar:
 def _bands(operations: Sequence[Operation], run: _Window) -> tuple[Band, ...]:
     within = [(operation, span) for operation in operations if (span := run.clip(operation))]
     wholes = [(operation.name, span, FAULT if operation.is_fault else OPERATION) for operation, span in within]
-    parts = [
-        (part.slot, span, PART)
-        for operation, _ in within
-        for part in operation.replacements
-        if (span := run.clip(part))
-    ]
+    replacements = _merged(part for operation, _ in within for part in operation.replacements)
+    parts = [(part.slot, span, PART) for part in replacements if (span := run.clip(part))]
     return tuple(Band(name, *span, kind) for name, span, kind in (*wholes, *parts))
+
+
+def _merged(replacements: Iterable[Replacement]) -> list[Replacement]:
+    """Join the overlapping replacements of a slot, which concurrent operations have each recorded."""
+    merged: list[Replacement] = []
+    latest: dict[str, int] = {}
+    for part in sorted(replacements, key=lambda part: part.started):
+        index = latest.get(part.slot)
+        if index is not None and part.started < merged[index].finished:
+            merged[index] = Replacement(part.slot, merged[index].started, max(merged[index].finished, part.finished))
+        else:
+            latest[part.slot] = len(merged)
+            merged.append(part)
+    return merged
 
 
 def _bins(entries: Iterable[Entry], run: _Window) -> tuple[Bin, ...]:

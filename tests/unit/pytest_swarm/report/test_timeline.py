@@ -108,6 +108,16 @@ def test_operations_are_bands_cut_to_the_run_and_so_are_their_parts() -> None:
     ]
 
 
+def test_a_replacement_that_two_operations_saw_is_one_band() -> None:
+    update = Operation("update", 2.0, 8.0, (Replacement("slot 1", 2.5, 6.0),))
+    scaling = Operation("scale 2 to 3", 4.0, 8.0, (Replacement("slot 1", 4.0, 6.5),))
+    records = [record(number, at=float(number)) for number in range(10)]
+
+    bands = build_timeline(_ledger(records), [update, scaling]).bands
+
+    assert [(band.started, band.finished) for band in bands if band.kind == PART] == [(0.5, 4.5)]
+
+
 def test_what_lies_outside_the_run_is_no_band() -> None:
     assert (
         build_timeline(_ledger([record(1)]), [Operation("scale", 5.0, 6.0), Operation("drain", -2.0, -1.0)]).bands == ()
