@@ -36,7 +36,9 @@ def described(runs):
         return ""
     row = cells(ScenarioRow(scenario="", description="", engine="docker", runs=runs))
     parts = [spread([100 * run.lost / run.sent for run in runs], "{:.2g}") + "%", row["fewest replicas"]]
-    parts.append(row["policy"] if len(runs) == 1 or "/" in row["policy"] else f"{row['policy']} {len(runs)}/{len(runs)}")
+    parts.append(
+        row["policy"] if len(runs) == 1 or "/" in row["policy"] else f"{row['policy']} {len(runs)}/{len(runs)}"
+    )
     if unfinished := sum(run.is_unfinished for run in runs):
         parts.append(UNFINISHED if len(runs) == 1 else f"{UNFINISHED} {unfinished}/{len(runs)}")
     return "; ".join(parts)
