@@ -512,7 +512,7 @@ class Cluster(Swarm, FaultMethods):
         return Done(None)
 
     def _find_leader(self) -> Done[Node] | NotYet:
-        leader = poll_leader(self)
+        leader = poll_leader(self.faults, self.orchestration)
         return Done(self.node(leader)) if leader else NotYet("no manager reports a leader")
 
 

@@ -1,4 +1,4 @@
-"""Packs the chart of a run, or of what a test observed without a load. Pure."""
+"""Packs the chart of a run, or of what a test observed without a load."""
 
 from __future__ import annotations
 

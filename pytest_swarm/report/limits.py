@@ -1,4 +1,4 @@
-"""Joins a run's budget and its baseline by their keys, for the page's table and for the lines in its chart. Pure."""
+"""Joins a run's budget and its baseline by their keys, for the page's table and for the lines in its chart."""
 
 from __future__ import annotations
 

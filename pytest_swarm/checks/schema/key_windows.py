@@ -6,7 +6,6 @@ An index finds those rows at once, however large the table is. The server return
 from __future__ import annotations
 
 import hashlib
-import secrets
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
@@ -18,8 +17,6 @@ _MAX_COLUMNS = 12
 _KEY_DIGITS = 12
 _COLUMN_DIGITS = 3
 _QUERIES_PER_COMMAND = 40  # a command's arguments have a limited length
-_SALT = secrets.token_hex(16)
-"""The same for all reads of one process, and never saved."""
 
 Window = Mapping[str, Mapping[str, str]]
 """The hash of each column's value, by the hash of the row's key, from one end of the table inwards."""
@@ -47,10 +44,10 @@ def quoted(name: str, mark: str = '"') -> str:
     return mark + name.replace(mark, 2 * mark) + mark
 
 
-def window_queries(dialect: str, tables: Sequence[KeyedTable]) -> Iterator[list[str]]:
+def window_queries(dialect: str, tables: Sequence[KeyedTable], salt: str) -> Iterator[list[str]]:
     """Yield the queries for one command at a time. Each row has its table's index, its end and its hashes."""
     queries = [
-        _query(dialect, table, f"{number}, {end}", direction)
+        _query(dialect, table, f"{number}, {end}", direction, salt)
         for number, table in enumerate(tables)
         for end, direction in enumerate(table.directions)
     ]
@@ -58,30 +55,30 @@ def window_queries(dialect: str, tables: Sequence[KeyedTable]) -> Iterator[list[
         yield queries[start : start + _QUERIES_PER_COMMAND]
 
 
-def _query(dialect: str, table: KeyedTable, position: str, direction: str) -> str:
+def _query(dialect: str, table: KeyedTable, position: str, direction: str, salt: str) -> str:
     mark = '"' if dialect == POSTGRES else "`"
     key = [quoted(column, mark) for column in table.key]
-    hashes = [_hash(dialect, key, _KEY_DIGITS)]
-    hashes += [_hash(dialect, [*key, quoted(column, mark)], _COLUMN_DIGITS) for column in table.values]
+    hashes = [_hash(dialect, key, _KEY_DIGITS, salt)]
+    hashes += [_hash(dialect, [*key, quoted(column, mark)], _COLUMN_DIGITS, salt) for column in table.values]
     array = "json_build_array" if dialect == POSTGRES else "JSON_ARRAY"
     order = ", ".join(f"{column} {direction}" for column in key)
     row = f"{array}({position}, concat({', '.join(hashes)}))"
     return f"SELECT {row} FROM {table.name} ORDER BY {order} LIMIT {WINDOW_ROWS}"
 
 
-def _hash(dialect: str, columns: Sequence[str], digits: int) -> str:
+def _hash(dialect: str, columns: Sequence[str], digits: int, salt: str) -> str:
     if dialect == POSTGRES:
-        return f"left(md5('{_SALT}' || ROW({', '.join(columns)})::text), {digits})"
+        return f"left(md5('{salt}' || ROW({', '.join(columns)})::text), {digits})"
     # The inner hashes keep the columns' character sets from clashing.
     values = ", ".join(f"SHA2({column}, 256)" for column in columns)
-    return f"LEFT(SHA2(CONCAT_WS('', '{_SALT}', {values}), 256), {digits})"
+    return f"LEFT(SHA2(CONCAT_WS('', '{salt}', {values}), 256), {digits})"
 
 
-def hashes_of(key: Sequence[object], values: Iterable[object]) -> str:
+def hashes_of(key: Sequence[object], values: Iterable[object], salt: str) -> str:
     """Hash a row that was read from a file, in the form in which a server returns it."""
 
     def digest(*parts: object) -> str:
-        return hashlib.sha256(repr((_SALT, *parts)).encode()).hexdigest()
+        return hashlib.sha256(repr((salt, *parts)).encode()).hexdigest()
 
     return digest(*key)[:_KEY_DIGITS] + "".join(digest(*key, value)[:_COLUMN_DIGITS] for value in values)
 

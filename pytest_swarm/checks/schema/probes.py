@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import secrets
 import sqlite3
 from collections.abc import Collection, Mapping
 from typing import Any, Protocol
@@ -36,6 +37,8 @@ for path in sys.argv[1:]:
             if kind == fcntl.F_WRLCK and process <= 0:
                 print(path)
 """
+_SALT = secrets.token_hex(16)
+"""The same for all reads of one process, and never saved."""
 
 
 class DatabaseProbe(Protocol):
@@ -93,7 +96,7 @@ class ServerProbe:
         tables = list(keyed.values())
         prefix = [] if dialect == POSTGRES else [row_counts.MYSQL_LOCK_TIMEOUT]
         try:
-            commands = key_windows.window_queries(dialect, tables)
+            commands = key_windows.window_queries(dialect, tables, _SALT)
             rows = [row for queries in commands for row in self._rows([*prefix, *queries], database)]
         except Unreadable:
             return dict(counts)
@@ -187,5 +190,5 @@ def _sqlite_windows(connection: sqlite3.Connection, table: KeyedTable) -> tuple[
     for end, direction in enumerate(table.directions):
         order = ", ".join(f"{quoted(column)} {direction}" for column in table.key)
         for row in connection.execute(f"SELECT {columns} FROM {table.name} ORDER BY {order} LIMIT {WINDOW_ROWS}"):
-            rows.append((0, end, key_windows.hashes_of(row[:size], row[size:])))
+            rows.append((0, end, key_windows.hashes_of(row[:size], row[size:], _SALT)))
     return key_windows.windows_of([table], rows)[0]

@@ -24,10 +24,10 @@ def watching_leader(swarm: Cluster) -> Iterator[None]:
     has_ended = threading.Event()
 
     def poll() -> None:
-        poll_leader(swarm)
+        poll_leader(swarm.faults, swarm.orchestration)
         while not has_ended.wait(_POLL_SECONDS):
             if sum(operation.is_fault for operation in swarm.operations) > healed:
-                poll_leader(swarm)
+                poll_leader(swarm.faults, swarm.orchestration)
 
     polling = in_background(poll, "leader")
     try:
