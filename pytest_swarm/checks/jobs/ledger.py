@@ -38,6 +38,7 @@ class StackTask:
     version: OldOrNew = ""
     is_copy: bool = False
     ended: float = math.inf
+    started: float = 0.0
 
 
 @dataclasses.dataclass(frozen=True)

@@ -12,7 +12,7 @@ from pytest_swarm.checks.jobs.logged_jobs import Mention, mentions_in
 from pytest_swarm.cluster.inspection_errors import inspection_errors
 from pytest_swarm.cluster.logs.log_lines import parse_lines, split_lines
 from pytest_swarm.cluster.logs.task_logs import LogReader
-from pytest_swarm.cluster.services.conditions import ApiObject, is_live, parse_timestamp, task_addresses
+from pytest_swarm.cluster.services.conditions import ApiObject, is_live, parse_timestamp, state_of, task_addresses
 from pytest_swarm.cluster.services.listening_ports import source_ports
 from pytest_swarm.cluster.services.task_failures import changed_at
 from pytest_swarm.cluster.services.task_ports import socket_tables
@@ -54,6 +54,7 @@ class ReleaseTasks:
                 name = names[task["ServiceID"]]
                 version = version_of(self._release, name, {"TaskTemplate": task["Spec"]})
                 self.tasks[key] = StackTask(key, name, version, task["ServiceID"] in self.copies)
+                self.tasks[key].started = _started_at(task)
             self._addresses[key] |= task_addresses(task)
             if not is_live(task):
                 self.tasks[key].ended = min(self.tasks[key].ended, changed_at(task))
@@ -117,3 +118,8 @@ class ReleaseTasks:
                 for port in source_ports(socket_tables(self._swarm, self._latest[key])):
                     owners[port].append(task)
         self._by_port |= {port: None if others else first for port, (first, *others) in owners.items()}
+
+
+def _started_at(task: ApiObject) -> float:
+    """Return when a task began to run, or else the earliest time at which it may have."""
+    return changed_at(task) if state_of(task) == "running" else parse_timestamp(task["CreatedAt"])

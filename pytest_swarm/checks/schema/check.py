@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from pytest_swarm.checks.schema.watch import DatabaseWatch
     from pytest_swarm.measure.service_load import ServiceLoad
     from pytest_swarm.measure.service_observers import ServiceObservers
+    from pytest_swarm.stack.database.schemas import Schemas
     from pytest_swarm.stack.release import Release
 
 _STEP_BEFORE = {State.OLD: None, State.NEW: State.UPDATE, State.ROLLED_BACK: State.ROLLBACK}
@@ -28,6 +29,8 @@ class SchemaCheck(Check):
 
     def __init__(self) -> None:
         self._watch: DatabaseWatch | None = None  # stays None for a service outside a stack
+        self.schemas: Schemas | None = None
+        """The databases of the stack, as they were found before the load."""
 
     @contextlib.contextmanager
     def during_load(self, load: ServiceLoad, observers: ServiceObservers) -> Iterator[None]:
@@ -36,9 +39,9 @@ class SchemaCheck(Check):
             from pytest_swarm.checks.schema.watch import DatabaseWatch
             from pytest_swarm.stack.database.schemas import StackSchemas
 
-            schemas = StackSchemas(load.swarm, namespace)
-            schemas.read_before()
-            self._watch = DatabaseWatch(schemas)
+            self.schemas = StackSchemas(load.swarm, namespace)
+            self.schemas.read_before()
+            self._watch = DatabaseWatch(self.schemas)
         yield
 
     def during_state(self, state: State) -> contextlib.AbstractContextManager[None]:

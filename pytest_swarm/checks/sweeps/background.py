@@ -6,7 +6,7 @@ import contextlib
 import math
 import time
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from pytest_swarm.analysis.audits.release.jobs import UNFINISHED, JobsAudit, WorkerStop
 from pytest_swarm.analysis.audits.release.observations import Aspect, Cell, Row, Subject, gap
@@ -18,6 +18,7 @@ from pytest_swarm.checks.jobs.brokers.watch import Brokers
 from pytest_swarm.checks.jobs.containers import is_any_busy
 from pytest_swarm.checks.jobs.job_watch import JobWatch
 from pytest_swarm.checks.jobs.ledger import Delivery, audit_of, with_doubts
+from pytest_swarm.checks.sweeps.queue_search import find_queues
 from pytest_swarm.checks.sweeps.service_roles import ServiceRoles
 from pytest_swarm.checks.sweeps.stalled_queues import GrowingQueues
 from pytest_swarm.cluster.local import Cluster
@@ -26,6 +27,7 @@ from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_un
 from pytest_swarm.stack.client.versions import JOB_SECONDS, LOG_DELAY_SECONDS
 from pytest_swarm.stack.release import Release
 from pytest_swarm.verdict.wording import listed
+from swarm_loadgen.record import ClientRecord
 
 SWEEPS_FOR_A_JOB = 3
 """The number of sweeps to wait for a worker's first job, because a task may enqueue one only sometimes."""
@@ -69,6 +71,23 @@ class BackgroundWork:
             yield
         finally:
             self._periods[state] = began, clock.now()
+
+    def follow_tables(self) -> None:
+        """Begin to look for queues in the databases, if there is a worker that no broker has seen."""
+        self.jobs.refresh()
+        self.roles.update()
+        if self.roles.unobserved:
+            self._brokers.tables.start()
+
+    def find_table_queues(self, records: Callable[[], Iterable[ClientRecord]]) -> None:
+        """End that search, after the control's sweeps. `records` returns the load's requests so far."""
+        if not self._brokers.tables.is_searching:
+            return
+        find_queues(self._brokers.tables, records, has_other_queue=bool(self.jobs.refresh()))
+        self.jobs.refresh()
+        candidates = self.roles.unobserved - {self.jobs.producer_of(each) for each in self.jobs.deliveries}
+        if self._brokers.tables.names and len(candidates) == 1:
+            self.jobs.table_worker = candidates.pop()
 
     def discard(self, state: State) -> None:
         """Forget the sweeps of this state. Their jobs get no rows."""
@@ -164,8 +183,7 @@ class BackgroundWork:
         changed = {*self._release.changes, *self._release.added}
         producers = {self.jobs.producer_of(each) for each in self.jobs.deliveries}
         if names := listed(sorted(self.roles.unobserved & changed - producers)):
-            reason = f"{names} took no job from Redis or RabbitMQ: jobs in a database or another broker are not counted"
-            yield names, swept, reason
+            yield names, swept, _why_unobserved(names, self._brokers.tables.names, self.jobs.table_worker)
         if names := listed(sorted(self.jobs.workers.difference(self.active_workers(), self.roles.both))):
             yield names, swept, f"the Locust file caused no job for {names}: add a Locust task that does"
         idle = defaultdict(list)
@@ -226,6 +244,12 @@ class BackgroundWork:
             if began <= moment <= ended:
                 return state
         return self._state_of_stack(moment) or State.AFTER_LOAD
+
+
+def _why_unobserved(services: str, tables: Sequence[str], table_worker: str) -> str:
+    if tables and not table_worker:
+        return f"several services may take the jobs of {listed(tables)}, so those of {services} were not told apart"
+    return f"{services} took no job from Redis, RabbitMQ or a table that behaves as a queue, so none was counted"
 
 
 def _span(delivery: Delivery) -> tuple[float, float]:

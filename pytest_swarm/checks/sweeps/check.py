@@ -23,7 +23,6 @@ from pytest_swarm.checks.sweeps.files import LocustFiles
 from pytest_swarm.checks.sweeps.old_file import OldFile, old_project
 from pytest_swarm.checks.sweeps.problems import SweepExplainer
 from pytest_swarm.checks.sweeps.sweeps import ReleaseSweeps, sweep_errors
-from pytest_swarm.checks.sweeps.tables import TableGrowth
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.load.user_file import UserFileGenerator
 from pytest_swarm.measure.check import Check, EndedLoad
@@ -36,7 +35,7 @@ from swarm_loadgen.ids import without_ids
 
 
 class SweepsCheck(Check):
-    """The sweeps of one load with a Locust file. They count rows through the schema check."""
+    """The sweeps of one load with a Locust file. They read the databases through the schema check."""
 
     explainers = (SweepExplainer(),)
 
@@ -151,7 +150,7 @@ class SweepsCheck(Check):
         files = LocustFiles(self._generator.sweeps, old, swarm.confidential)
         try:
             with self._generator.outside_duration(), contextlib.ExitStack() as on_failure:
-                sweeps = ReleaseSweeps(swarm, release, self._load, files, TableGrowth(self._schema.row_counts))
+                sweeps = ReleaseSweeps(swarm, release, self._load, files, self._schema)
                 on_failure.callback(sweeps.close)
                 sweeps.control()
                 on_failure.pop_all()

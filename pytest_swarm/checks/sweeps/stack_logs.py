@@ -63,6 +63,8 @@ class StackLogs:
         self._of_control: dict[str, Templates] = defaultdict(Templates)
         self._new: dict[str, Templates] = defaultdict(Templates)
         self._read_until: dict[str, float] = {}
+        self._mix_of: dict[str, State] = {}
+        """The state in which each copy of a worker has run, by the path of its log."""
 
     def observe(self, attempt: SweepAttempt) -> list[Row]:
         """Read the logs, and return the rows of this attempt and of the time before it."""
@@ -120,6 +122,9 @@ class StackLogs:
             reason = "it grew by more than 5,000 lines or 1 MB between two reads; log less in this test"
             yield gap(attempt.state, self._subject(name), f"the log of {name} was not judged whole: {reason}")
         lines = [line for line in lines if line.time < stopped]
+        if log.source.role and name in self._workers:
+            yield from self._of_worker_copy(name, log, lines, attempt)
+            return
         is_provoked = attempt.expects_errors and name not in self._workers
         if not is_provoked and (attempt.state.is_mix or not log.source.role):
             swept = [line for line in lines if line.time >= attempt.since]
@@ -131,6 +136,13 @@ class StackLogs:
                     yield from self._learn(name, list(own))
                 elif state is not None:
                     yield from self._failures(name, log, list(own), state, None)
+
+    def _of_worker_copy(self, name: str, log: RawLog, lines: Sequence[LogLine], attempt: SweepAttempt) -> Iterator[Row]:
+        """Judge all lines: a copy takes jobs from its start, before any sweep, and until it is removed."""
+        if attempt.state.is_mix:
+            self._mix_of.setdefault(log.source.path, attempt.state)
+        if state := self._mix_of.get(log.source.path):
+            yield from self._failures(name, log, lines, state, attempt if state is attempt.state else None)
 
     def _learn(self, name: str, lines: Sequence[LogLine]) -> Iterator[Row]:
         for logged in failures_in([line.text for line in lines]):

@@ -29,6 +29,7 @@ from pytest_swarm.analysis.audits.release.sweeps import NOT_UPDATED, SweepAudit
 from pytest_swarm.analysis.responses.changes import format_paths
 from pytest_swarm.checks.jobs.brokers.watch import Brokers
 from pytest_swarm.checks.jobs.containers import containers_of
+from pytest_swarm.checks.schema.check import SchemaCheck
 from pytest_swarm.checks.sweeps.accepted_restarts import AcceptedRestarts
 from pytest_swarm.checks.sweeps.background import BackgroundWork
 from pytest_swarm.checks.sweeps.container_files import ContainerFiles
@@ -57,6 +58,7 @@ from pytest_swarm.runtime.waiting import DeadlineExceeded
 from pytest_swarm.stack.client.versions import CopyFailed
 from pytest_swarm.stack.release import Release
 from swarm_loadgen.masking import Mask
+from swarm_loadgen.record import ClientRecord
 from swarm_loadgen.user_file.accepted import route_of
 
 _GONE = (HTTPStatus.NOT_FOUND, HTTPStatus.GONE)
@@ -69,14 +71,14 @@ def sweep_errors() -> tuple[type[Exception], ...]:
 
 class ReleaseSweeps:
     def __init__(
-        self, cluster: Cluster, release: Release, load: ServiceLoad, files: LocustFiles, tables: TableGrowth
+        self, cluster: Cluster, release: Release, load: ServiceLoad, files: LocustFiles, schema: SchemaCheck
     ) -> None:
         self._cluster = cluster
         self._release = release
         self._load = load
         self._files = files
-        self._tables = tables
-        brokers = Brokers(cluster, load.service.deployment.stack)
+        self._tables = TableGrowth(schema.row_counts)
+        self._brokers = brokers = Brokers(cluster, load.service.deployment.stack, schema.schemas)
         self._background = BackgroundWork(cluster, release, brokers, self._state_at)
         self._workers = self._background.roles.workers
         self._restarts = AcceptedRestarts(release, load.config.budget.downtimes)
@@ -100,13 +102,15 @@ class ReleaseSweeps:
         """Sweep the old version. Raises SweepFailed if no task can show a fault."""
         load = self._load
 
+        def records() -> list[ClientRecord]:
+            return self._guard.undisturbed(load.generator.reader.records())
+
         def between_sweeps() -> None:
             self._tables.begin()
             self._written.begin()
 
         with self._guard.sweeping(State.OLD), self._step(State.OLD.description):
-            of_load = self._guard.undisturbed(load.generator.reader.records())
-            self._trials.control(of_load, between_sweeps, status_only=load.workload.status_only)
+            self._trials.control(records, between_sweeps, status_only=load.workload.status_only)
             self._tables.end(State.OLD)
             self._written.end()
         if not self._trials.successful_tasks(State.OLD):
@@ -135,7 +139,8 @@ class ReleaseSweeps:
             if state is State.NEW:
                 self._overload = self._read_overload()
                 self._find_lost_files(revisited)
-                self.rows += self._tables.end(state)
+                queues = self._brokers.tables.names
+                self.rows += [row for row in self._tables.end(state) if row.subject.name not in queues]
 
     def has_passed(self, state: State) -> bool:
         judgments = {cell.judgment for cell in self._trials.cells(state)}

@@ -83,12 +83,17 @@ class Trials:
         cells = self.cells(state)
         return {cell.subject.task for cell in cells if cell.subject.aspect is Aspect.STATUS and not cell.symptom} - {""}
 
-    def control(self, of_load: Sequence[ClientRecord], between: Callable[[], None], *, status_only: bool) -> None:
-        """Learn what is normal from two sweeps of the old version, and from the load so far."""
+    def control(
+        self, records: Callable[[], Sequence[ClientRecord]], between: Callable[[], None], *, status_only: bool
+    ) -> None:
+        """Learn what is normal from two sweeps of the old version, and from the load's `records` so far."""
+        of_load = records()
         with self._background.watching(State.OLD):
             first = self._files.warm_up()
+            self._background.follow_tables()
             between()
             self.rows += self._files.learn(first, of_load, status_only=status_only)
+            self._background.find_table_queues(records)
             self.rows += self._background.settle(State.OLD, 0.0)
         self.rows += self._logs.observe(SweepAttempt(State.OLD, 0.0))
 

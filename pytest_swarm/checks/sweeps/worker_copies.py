@@ -61,11 +61,13 @@ class WorkerCopies:
     def release_locks(self) -> None:
         """Let the paused workers run for a moment. One may have been paused in a transaction that blocks requests."""
         if self._paused:
+            self._jobs.end_pause()
             resume(self._paused)
             _wait_while_busy(self._paused)
             self._pause()
 
     def resume(self) -> None:
+        self._jobs.end_pause()
         resume(self._paused)
         self._paused = []
 
@@ -98,7 +100,7 @@ class WorkerCopies:
         self._jobs.refresh()
         consuming = {task.id for task in self._jobs.consumers.values()}
         booting = {name: copy for name, copy in self.containers.items() if copy.task not in consuming}
-        if not self._jobs.workers.isdisjoint(booting) or is_any_busy(list(booting.values())):
+        if not self._jobs.broker_workers.isdisjoint(booting) or is_any_busy(list(booting.values())):
             return NotYet("they take no jobs yet")
         return Done(None)
 

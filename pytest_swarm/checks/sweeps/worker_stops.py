@@ -6,6 +6,8 @@ import contextlib
 import time
 from collections.abc import Sequence
 
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.checks.jobs.brokers.probe.job import Fate
 from pytest_swarm.checks.jobs.job_watch import JobWatch
 from pytest_swarm.checks.jobs.worker_stop import StopTrial
 from pytest_swarm.checks.sweeps.background import SWEEPS_BESIDE_PAUSED, SWEEPS_FOR_A_JOB, BackgroundWork
@@ -19,7 +21,8 @@ from pytest_swarm.stack.release import Release, new_spec_of
 
 _POLL_SECONDS = 0.05
 _FETCH_SECONDS = 1.5
-"""How long after a sweep a worker that polls its queue may still take a job."""
+"""How long after a sweep a worker may still take a job that no queue shows as waiting."""
+_WAITING_SECONDS = 12.0
 
 
 def stop_workers(
@@ -57,14 +60,21 @@ def _sweep_and_stop(files: LocustFiles, jobs: JobWatch, trials: Sequence[StopTri
     """Cause jobs with a sweep, and stop each copy once it has taken one."""
     # A task may wait for its job's result, so the stops begin during the sweep, which has its own time limit.
     sweep = in_background(files.cause_jobs, "jobs")
-    deadline = time.monotonic() + _FETCH_SECONDS
+    swept = time.monotonic()
     try:
-        while time.monotonic() < deadline and not all(trial.is_stopping for trial in trials):
+        while time.monotonic() < swept + _patience(jobs) and not all(trial.is_stopping for trial in trials):
             time.sleep(_POLL_SECONDS)
             jobs.refresh()
             for trial in trials:
                 trial.stop_if_busy()
             if not sweep.done():
-                deadline = time.monotonic() + _FETCH_SECONDS
+                swept = time.monotonic()
     finally:
         sweep.result()
+
+
+def _patience(jobs: JobWatch) -> float:
+    """Return how long to wait after a sweep. A worker that polls a table may sleep for seconds."""
+    tables = jobs.brokers.tables.names
+    own = [each for each in jobs.deliveries if each.state is State.WORKER_STOP and each.job.queue in tables]
+    return _WAITING_SECONDS if any(each.is_due and each.fate is Fate.WAITING for each in own) else _FETCH_SECONDS

@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from pytest_swarm.checks.jobs.brokers.probe.job import Fate, Job
+from pytest_swarm.checks.jobs.brokers.probe.table_rows import Activity
 from pytest_swarm.checks.jobs.brokers.states import QueueState
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.node_program import NodeProgram
@@ -19,7 +20,10 @@ class Report(msgspec.Struct):
     queues: list[tuple[int, str, str, QueueState]] = []
     jobs: list[Job] = []
     consumers: dict[str, float] = {}
+    tables: dict[str, Activity] = {}
     is_full: bool = False
+    unread: str = ""
+    """Why the broker has not been read for a while. Unlike a `problem`, this does not end the probe."""
     problem: str = ""
 
 
@@ -43,8 +47,9 @@ class BrokerProbe:
     def is_running(self) -> bool:
         return self._program is not None
 
-    def start(self, plan: Mapping[str, object]) -> None:
-        self._program = NodeProgram(self._node, self.container.details["State"]["Pid"], self._modules)
+    def start(self, plan: Mapping[str, object], pid: int | None = None) -> None:
+        """Start the probe in the network namespace of this process, or else of the container."""
+        self._program = NodeProgram(self._node, pid or self.container.details["State"]["Pid"], self._modules)
         self.request(plan)
 
     def request(self, request: Mapping[str, object]) -> Report:

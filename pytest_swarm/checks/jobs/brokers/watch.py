@@ -13,13 +13,14 @@ from pytest_swarm.checks.jobs.brokers.rabbitmq_watch import RabbitWatch
 from pytest_swarm.checks.jobs.brokers.recognition import RABBITMQ, REDIS, broker_among
 from pytest_swarm.checks.jobs.brokers.redis_watch import KnownKeys, RedisWatch
 from pytest_swarm.checks.jobs.brokers.states import QueueName, Queues, QueueState, merged
+from pytest_swarm.checks.jobs.brokers.table_watch import TableWatch
 from pytest_swarm.cluster.confidential import OutputFilter, secrets_in_spec
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.measure.observers.stack_tasks import stack_services
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.stack.database.catalog import name_of
 from pytest_swarm.stack.database.container_access import Container, Unreadable, read_errors
-from pytest_swarm.stack.database.schemas import stack_containers
+from pytest_swarm.stack.database.schemas import Schemas, stack_containers
 
 _MAX_THREADS = 6  # docker-py keeps ten connections
 _MAX_LENGTH = 200
@@ -45,7 +46,7 @@ class Brokers:
     Jobs are followed from the first period until `close`, and queues within each period.
     """
 
-    def __init__(self, cluster: Cluster, namespace: str) -> None:
+    def __init__(self, cluster: Cluster, namespace: str, schemas: Schemas | None = None) -> None:
         self._cluster = cluster
         self._namespace = namespace
         self._known: dict[str, KnownKeys] = {}
@@ -54,10 +55,18 @@ class Brokers:
         self._watches: dict[str, _BrokerWatch] = {}
         self._probes: list[BrokerProbe] = []
         """All probes, including the ones for brokers that have been replaced."""
-        self.problems: dict[str, str] = {}
-        """Why a broker could not be read, by service. The first problem stays: that watch had a gap."""
+        self._problems: dict[str, str] = {}
+        self.tables = TableWatch(cluster, schemas)
+        """The databases in `schemas`, whose queues count once its search has ended."""
         self.pushing: dict[str, Container] = {}
         """The brokers that push jobs to their consumers, and therefore also to a paused worker."""
+
+    @property
+    def problems(self) -> dict[str, str]:
+        """Why a broker could not be read, by service. The first problem stays: that watch had a gap."""
+        for service, problem in self.tables.problems.items():
+            self._note(service, problem)
+        return self._problems
 
     def begin_period(self) -> None:
         """Watch the brokers' current containers, and forget what has happened to their queues."""
@@ -67,6 +76,7 @@ class Brokers:
                 self._secrets.update(secrets_in_spec(service["Spec"]))
             with ThreadPoolExecutor(_MAX_THREADS, "queues") as threads:
                 list(threads.map(lambda container: self._begin(container, containers), containers))
+        self.tables.begin_period()
 
     def queues(self, *, is_final: bool = False) -> Queues:
         """Return the state since the period began, without the queues of a broker that cannot be read now.
@@ -78,13 +88,17 @@ class Brokers:
             with self._reading(service):
                 for name, state in watch.read(is_final=is_final):
                     states.append((QueueName(service, self._shown(service, name)), state))
+        for service, name, state in self.tables.queues():
+            states.append((QueueName(service, self._shown(service, name)), state))
         return merged(states)
 
     def jobs(self) -> list[tuple[str, Job]]:
         """Return every job so far, with the service of its broker. The numbers are unique among all brokers."""
         self._request({})
         jobs = []
-        for index, probe in enumerate(self._probes):
+        # A restarted broker adds a probe, which must not change the numbers of the tables' jobs.
+        of_tables = [(-1 - index, probe) for index, probe in enumerate(self.tables.refreshed())]
+        for index, probe in (*enumerate(self._probes), *of_tables):
             service = probe.container.service
             for job in probe.jobs.values():
                 shown = job._replace(queue=self._shown(service, job.queue), place=self._shown(service, job.place))
@@ -103,6 +117,7 @@ class Brokers:
     def close(self) -> None:
         for probe in self._probes:
             probe.close()
+        self.tables.close()
 
     def _request(self, request: Mapping[str, object]) -> None:
         for service, watch in self._watches.items():
@@ -116,7 +131,7 @@ class Brokers:
         if watch is not None and (watch.probe.container.id != container.id or not watch.probe.is_running):
             self._watches.pop(service).probe.abandon()
             if watch.probe.container.id != container.id:
-                self.problems[service] = "it has restarted, and the jobs of that time were not seen"
+                self._problems[service] = "it has restarted, and the jobs of that time were not seen"
         if service not in self._watches:
             with self._reading(service):
                 self._start(container, neighbours)
@@ -163,9 +178,9 @@ class Brokers:
         return self._names.get((service, name), "")
 
     def _note(self, service: str, problem: Exception | str) -> None:
-        if service not in self.problems:
+        if service not in self._problems:
             reason = getattr(problem, "explanation", None) or problem
-            self.problems[service] = one_line(self._mask(service)(str(reason) or one_line(problem)))[:_MAX_LENGTH]
+            self._problems[service] = one_line(self._mask(service)(str(reason) or one_line(problem)))[:_MAX_LENGTH]
 
     def _mask(self, service: str) -> OutputFilter:
         return OutputFilter({"Name": service}, self._secrets | self._cluster.confidential)

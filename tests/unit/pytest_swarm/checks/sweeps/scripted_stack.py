@@ -179,6 +179,7 @@ class Site:
             migrations=self.has_migration,
         )
         tables = Fake(row_counts=lambda: {"tickets": self.table(self.live)}, may_break_old_version=lambda: False)
+        tables.schemas = None
         self.sweeps = check.SweepsCheck(tables, None)
         self.sweeps._load = load
         if self.old_tasks:
@@ -256,6 +257,7 @@ class Site:
         brokers = Fake(problems=self.unread, pushing={}, begin_period=nothing, withhold_jobs=nothing, close=nothing)
         brokers.queues = lambda **_: self.queues(self.live)
         brokers.jobs = self.enqueued.copy
+        brokers.tables = Fake(start=nothing, is_searching=False, names=[])
         brokers.consumers = lambda: {"old": 0.0}
         tasks = Fake(
             tasks=self.workers, clients=self.workers, mentions={}, copies={}, refresh=nothing, identify=nothing

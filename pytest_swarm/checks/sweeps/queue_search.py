@@ -1,0 +1,42 @@
+"""Waits in the control until the load has shown which tables are queues."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Iterable
+
+from pytest_swarm.checks.jobs.brokers.table_queues import Traffic
+from pytest_swarm.checks.jobs.brokers.table_watch import TableWatch
+from pytest_swarm.runtime import clock
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
+from pytest_swarm.stack.client.versions import JOB_SECONDS
+from swarm_loadgen.record import ClientRecord
+
+_FIRST_JOB_SECONDS = 12.0
+"""How long a worker may sleep between two polls."""
+_EVIDENCE_SECONDS = 30.0
+_RECORD_SECONDS = 1.5
+"""A request is recorded only after its end, so the requests of this latest time are not all known."""
+_POLL_SECONDS = 0.3
+
+
+def find_queues(tables: TableWatch, records: Callable[[], Iterable[ClientRecord]], *, has_other_queue: bool) -> None:
+    """End the search of `tables`. No sweep may run meanwhile, because only the load's requests are known."""
+    began = clock.now()
+
+    def look() -> Done[None] | NotYet:
+        now = clock.now()
+        requests = [(record.scheduled, record.finished) for record in records() if record.finished >= began - 1]
+        progress = tables.search(Traffic((began, now - _RECORD_SECONDS), requests), has_other_queue=has_other_queue)
+        if progress.is_undecided:
+            return NotYet("rows are changed or deleted, but possibly by requests")
+        if progress.has_queue:
+            return Done(None)
+        may_be_asleep = progress.has_new_rows and not has_other_queue
+        if now - began < (_FIRST_JOB_SECONDS if may_be_asleep else JOB_SECONDS):
+            return NotYet("no new row has been changed or deleted")
+        return Done(None)
+
+    with contextlib.suppress(DeadlineExceeded):  # the verdict says that the worker's jobs were not counted
+        wait_until(look, what="the tables' workers", timeout=_EVIDENCE_SECONDS, interval=_POLL_SECONDS)
+    tables.end_search()
