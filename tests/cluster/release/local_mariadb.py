@@ -20,10 +20,10 @@ class _Host:
     details = {"Config": {}}  # noqa: RUF012
 
     def __init__(self, socket):
-        self._socket = socket
+        self.address = {"MYSQL_UNIX_PORT": str(socket)}
 
     def run(self, command, environment, seconds=60):
-        variables = {**environment, "PATH": os.defpath, "MYSQL_UNIX_PORT": str(self._socket)}
+        variables = {**environment, "PATH": os.defpath, **self.address}
         arguments = [command[0], "--no-defaults", *command[1:]]
         done = subprocess.run(arguments, env=variables, capture_output=True, text=True, timeout=seconds, check=False)
         return Output(done.returncode, done.stdout, done.stderr)

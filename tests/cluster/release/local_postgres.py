@@ -24,6 +24,7 @@ class _Host:
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
+        self.address = {"PGHOST": str(folder)}
 
     def run(self, command: Sequence[str], environment: Mapping[str, str], seconds: float = 30) -> Output:
         return self.feed(command, environment, (), seconds)
@@ -31,7 +32,7 @@ class _Host:
     def feed(
         self, command: Sequence[str], environment: Mapping[str, str], data: Iterable[bytes], seconds: float
     ) -> Output:
-        variables = {**environment, "PATH": os.defpath, "PGHOST": str(self._folder)}
+        variables = {**environment, "PATH": os.defpath, **self.address}
         done = subprocess.run(
             command, input=b"".join(data), env=variables, capture_output=True, timeout=seconds, check=False
         )

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import dataclasses
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
@@ -144,7 +143,10 @@ class TableWatch:
         known = self._schemas.servers().get(database.service)
         if known is None:
             return container, {"path": source_of(container, database.name)}
-        return container, _client_of(dataclasses.replace(known.server, container=container), database.name)
+        client, environment = lasting_client(known.server, database.name)
+        variables = [f"--env={name}" for name in environment]
+        command = ["docker", "exec", "--interactive", *variables, container.id, *client]
+        return container, {"dialect": known.server.dialect, "command": command, "environment": environment}
 
     def _request(self, database: _Database, request: Mapping[str, object]) -> Report:
         with self._reading(database):
@@ -164,13 +166,11 @@ class TableWatch:
             self.problems.setdefault(database.service, one_line(error))
 
 
-def _client_of(server: DatabaseServer, database: str) -> dict[str, object]:
-    """Return the command of a client that runs each statement of its input at once, and continues after errors."""
+def lasting_client(server: DatabaseServer, database: str) -> tuple[list[str], dict[str, str]]:
+    """Return the arguments and variables of a client that runs each statement at once, and continues after errors."""
     client, environment = server.command(database)
     options = ["--quiet"] if server.dialect == POSTGRES else ["--raw", "--unbuffered", "--force"]
-    variables = [f"--env={name}" for name in environment]
-    command = ["docker", "exec", "--interactive", *variables, server.container.id, *client, *options]
-    return {"dialect": server.dialect, "command": command, "environment": environment}
+    return [*client, *options], environment
 
 
 def _by_table(probe: BrokerProbe) -> dict[str, list[Job]]:

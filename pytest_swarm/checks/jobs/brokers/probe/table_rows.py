@@ -63,7 +63,8 @@ class TableRows:
     def add(self, reading: Reading, since: float, now: float) -> None:
         """Add a reading that has ended `now`. The previous one, even if it showed no change, began at `since`."""
         has_changed = False
-        for key in _within(self._latest, reading):
+        is_whole = len(reading) < WINDOW_ROWS
+        for key in list(self._present) if is_whole else _within(self._latest, reading):
             if key not in reading and key in self._present:
                 self._delete(self._present.pop(key), now)
                 has_changed = True
@@ -90,11 +91,11 @@ class TableRows:
 
     def jobs(self) -> Iterator[Job]:
         shows_ends = self._shows_ends()
-        left_until = self._last_taken() + _TOGETHER_SECONDS if self._keeps_some else 0.0
+        left_until = self._last_taken() + _TOGETHER_SECONDS
         for row in self._rows:
             job = Job(row.number, row.number, self._name, row.fate, row.enqueued, row.taken, row.ended)
             if row.fate is Fate.WAITING:
-                yield job._replace(is_delayed=row.enqueued <= left_until)
+                yield job._replace(is_delayed=self._keeps_some and row.enqueued <= left_until)
             elif shows_ends or row.fate is Fate.FAILED:
                 yield job._replace(consumer=UNIDENTIFIED)
             else:

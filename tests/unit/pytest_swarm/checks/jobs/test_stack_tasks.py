@@ -20,7 +20,11 @@ TASK = {
     "ID": "task",
     "ServiceID": "service",
     "Spec": {},
-    "Status": {"State": "running", "ContainerStatus": {"ContainerID": "container"}},
+    "Status": {
+        "State": "running",
+        "Timestamp": "2027-01-01T00:00:00Z",
+        "ContainerStatus": {"ContainerID": "container"},
+    },
 }
 
 

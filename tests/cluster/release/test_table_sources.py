@@ -1,0 +1,74 @@
+"""The probe of table queues reads a real PostgreSQL and a real MariaDB through one client each."""
+
+import contextlib
+
+import pytest
+
+from pytest_swarm.checks.jobs.brokers.probe.table_sources import ServerSource
+from pytest_swarm.checks.jobs.brokers.table_watch import lasting_client
+from pytest_swarm.stack.database.logins import POSTGRES
+from tests.cluster.release.local_mariadb import SERVER, local_mariadb
+from tests.cluster.release.local_postgres import PROGRAMS, local_postgres
+
+pytestmark = [pytest.mark.cluster, pytest.mark.soak]
+
+
+@pytest.fixture(scope="module", params=["postgresql", "mariadb"])
+def server(request):
+    is_postgres = request.param == "postgresql"
+    if (PROGRAMS if is_postgres else SERVER) is None:
+        pytest.skip(f"needs {request.param}")
+    with local_postgres() if is_postgres else local_mariadb() as running:
+        yield running
+
+
+@pytest.fixture
+def run_sql(server):
+    def run(statements):
+        if server.dialect == POSTGRES:
+            assert server.container.run([server.client, "-U", "postgres", "-c", statements], {}).status == 0
+        else:
+            server.query(f"USE app; SET sql_mode = ANSI_QUOTES; {statements}")
+
+    return run
+
+
+@pytest.fixture
+def source(server):
+    command, environment = lasting_client(server, "")
+    if server.dialect != POSTGRES:
+        command.insert(1, "--no-defaults")
+    plan = {"dialect": server.dialect, "command": command, "environment": environment | server.container.address}
+    with contextlib.closing(ServerSource(plan)) as opened:
+        yield opened
+
+
+def test_a_table_is_read_when_it_has_changed(run_sql, source):
+    run_sql("CREATE TABLE jobs (id int PRIMARY KEY, line text, run_at date); CREATE TABLE keyless (id int)")
+    assert source.read(["jobs", "keyless"]) == {"jobs": {}}
+
+    run_sql("INSERT INTO jobs VALUES (9, 'a,\nb', NULL), (10, 'end', '2027-01-01')")
+    assert list(source.read(["jobs"])["jobs"].values()) == [
+        {"id": "10", "line": "end", "run_at": "2027-01-01"},
+        {"id": "9", "line": "a,\nb", "run_at": ""},
+    ]
+    assert source.read(["jobs"]) == {}
+
+    run_sql("DELETE FROM jobs")
+    assert source.read(["jobs"]) == {"jobs": {}}
+
+
+def test_any_name_and_key_can_be_read(run_sql, source):
+    run_sql("""CREATE TABLE "a's ""B" ("x;y" varchar(9), ":z" int, data json, PRIMARY KEY (":z", "x;y"))""")
+    run_sql("""INSERT INTO "a's ""B" VALUES ('a', 1, '{}'), ('b', 1, NULL)""")
+
+    assert len(source.read(None)["a's \"B"]) == 2
+
+
+def test_a_failed_query_empties_no_table_and_hides_no_other(run_sql, source):
+    run_sql("CREATE TABLE altered (id int PRIMARY KEY, a int); CREATE TABLE other (id int PRIMARY KEY)")
+    source.read(None)
+
+    run_sql("ALTER TABLE altered DROP a; INSERT INTO altered VALUES (1); INSERT INTO other VALUES (1)")
+
+    assert list(source.read(["altered", "other"])) == ["other"]
