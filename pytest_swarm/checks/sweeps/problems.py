@@ -15,7 +15,14 @@ from pytest_swarm.analysis.audits.release.observations import (
 )
 from pytest_swarm.analysis.audits.release.skew import CODES
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.audits.release.sweeps import KEY_OF, GrowingQueue, SweepAudit, SweepProblem, TaskFailure
+from pytest_swarm.analysis.audits.release.sweeps import (
+    KEY_OF,
+    GrowingQueue,
+    ServiceError,
+    SweepAudit,
+    SweepProblem,
+    TaskFailure,
+)
 from pytest_swarm.analysis.budget import JOBS_FAILED_KEY, QUEUES_KEY
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.log_errors import shows_missing_schema
@@ -55,7 +62,7 @@ class SweepExplainer(Explainer):
     def symptoms(self, run: ExplainedRun) -> Iterator[Draft]:
         audit = _audit_of(run)
         yield from (_of_problem(problem, audit.jobs) for problem in audit.problems)
-        yield from map(_of_queue, audit.stalled_queues)
+        yield from (_of_queue(queue, audit.other_errors) for queue in audit.stalled_queues)
         if audit.missing_assets and _counts_assets(run):
             cause = SkewCause.ASSETS
             draft = Draft(Rank.RELEASE, "address", capitalized(cause.message), sentence(cause.fix))
@@ -265,9 +272,12 @@ def _routes_of(failures: Sequence[TaskFailure]) -> Iterator[tuple[str, str, int]
             yield method, path, failure.status
 
 
-def _of_queue(queue: GrowingQueue) -> Draft:
+def _of_queue(queue: GrowingQueue, errors: Sequence[ServiceError]) -> Draft:
     title = f"The new version's workers no longer consume the queue {queue.name}"
     draft = Draft(Rank.RELEASE, "queue-stalled", title, _QUEUE_FIX, steps={Step.ROLLOUT}, keys={QUEUES_KEY})
-    draft.add("fails", f"{counted(queue.waiting, 'job')} waited in {queue.service}, and nothing tried to take one")
+    draft.add("fails", f"{counted(queue.waiting, 'job')} waited in {queue.service}, and no worker took one")
     draft.add("when", f"{queue.state.description}; before the release, a worker took them")
+    if of_workers := [error for error in errors if error.is_of_job and error.version == "new"]:
+        draft.logged = [LoggedLine(error.source, error.line) for error in of_workers[:_ERRORS_SHOWN]]
+        draft.fix = f"Check whether the logged error has stopped the worker from taking jobs. {_QUEUE_FIX}"
     return draft

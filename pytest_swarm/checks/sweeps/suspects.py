@@ -60,6 +60,8 @@ class _KnownProblems:
     def _belongs_to_a_problem(self, error: Cell) -> bool:
         if error.judgment is Judgment.FAILED or error.state in self._failed_steps:
             return True
+        if error.subject.is_worker and error.example.version == "new" and _names(self._failed, Aspect.QUEUE):
+            return True  # the problem of the stalled queue quotes it
         return any(problem.state is error.state and _may_log(problem, error) for problem in self._problems)
 
 

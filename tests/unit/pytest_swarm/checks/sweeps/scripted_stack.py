@@ -248,9 +248,11 @@ class Site:
     def write_logs(self, state):
         for service, line in self.log(state):
             is_new = state.versions.is_web_new if service == "web" else state.versions.are_workers_new
-            source = service, "new" if is_new else "old", "copy" if state.is_mix and not is_new else ""
-            stamp = datetime.datetime.fromtimestamp(self.advance(), datetime.UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
-            self.lines.setdefault(source, []).append(f"{stamp} {line}")
+            self.write_line(service, "new" if is_new else "old", line, "copy" if state.is_mix and not is_new else "")
+
+    def write_line(self, service, version, line, role=""):
+        stamp = datetime.datetime.fromtimestamp(self.advance(), datetime.UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+        self.lines.setdefault((service, version, role), []).append(f"{stamp} {line}")
 
     def _replace_the_cluster(self):
         replace = self.patch.setattr

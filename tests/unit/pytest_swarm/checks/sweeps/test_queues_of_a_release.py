@@ -24,6 +24,33 @@ def test_a_queue_without_its_consumer_has_stalled(stack):
     assert list(map(str, audit.stalled_queues)) == ["mail in redis, where 3 messages waited"]
 
 
+def test_a_stalled_queue_quotes_what_the_new_worker_logged_at_its_start(stack):
+    def log(state):
+        if state is State.UPDATE:
+            site.write_line("worker", "new", "KeyError: 'POOL_SIZE'")
+        return ()
+
+    site = stack(queues=queues({MAIL: EMPTY}, GROWING), log=log)
+    run = site.release()
+
+    (problem,) = run.problems
+    assert "new worker: KeyError: 'POOL_SIZE'" in str(problem)
+    assert run.audit.suspects == ()
+
+
+def test_an_error_of_the_old_workers_copy_counts_before_the_sweep(stack):
+    site = stack()
+
+    def start_copy(_):
+        site.has_worker_copy = True
+        site.write_line("worker", "old", "NameError: uninitialized constant ReceiptJob", role="copy")
+
+    site.cluster.create_service = start_copy
+    run = site.release()
+
+    assert [(cell.state, cell.subject.name) for cell in run.audit.suspects] == [(State.OLD_WORKERS, "worker")]
+
+
 @pytest.mark.parametrize("first", [GROWING, EMPTY])
 def test_a_worker_may_start_late(stack, first):
     assert stack(queues=queues({MAIL: EMPTY}, first, GROWING, GROWING, EMPTY)).release().rollout == "safe"
