@@ -2,6 +2,9 @@
 
 The first line of the input is the plan, after which the task's queries to its databases are suspended. The second says
 that the task has taken a job. The probe prints one line for each.
+
+A worker that takes its jobs from a database has to query it first. So it runs slowly between the two lines, and its
+queries are suspended only afterwards.
 """
 
 from __future__ import annotations
@@ -14,7 +17,7 @@ import select
 import signal
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -26,6 +29,8 @@ _GATHER_SECONDS = 0.3
 """How long to wait for the sweep's other jobs after the first query is suspended."""
 _UNHANDLED_SECONDS = 0.2
 _EXIT_SECONDS = 5.0
+_RUN_SECONDS = 0.002
+_HALT_SECONDS = 0.06
 
 
 def _held_queries(databases: Dependencies, seconds: float) -> int:
@@ -39,6 +44,36 @@ def _held_queries(databases: Dependencies, seconds: float) -> int:
     if waiting := databases.waiting():
         databases.hold_only(waiting)
     return len(waiting)
+
+
+def _suspend(pid: int, databases: Dependencies) -> None:
+    if has_own_network(pid):
+        with contextlib.suppress(OSError):  # without nftables, only a long job is caught
+            databases.hold_all()
+
+
+def _signal_all(pids: Sequence[int], number: int) -> None:
+    for pid in pids:
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, number)
+
+
+def _slow_down(pid: int, is_done: Callable[[float], bool], suspend: Callable[[], None]) -> None:
+    """Let the task run only for moments. `is_done` waits for some seconds. `suspend` is called while it is halted."""
+    pids = [process.node_pid for process in processes_of(pid)]
+    try:
+        _signal_all(pids, signal.SIGSTOP)
+        while not is_done(_HALT_SECONDS):
+            _signal_all(pids, signal.SIGCONT)
+            time.sleep(_RUN_SECONDS)
+            _signal_all(pids, signal.SIGSTOP)
+        suspend()
+    finally:
+        _signal_all(pids, signal.SIGCONT)
+
+
+def _has_input(seconds: float) -> bool:
+    return bool(select.select([sys.stdin], [], [], seconds)[0])
 
 
 def _waits_for_signals(pid: int) -> bool:
@@ -94,10 +129,12 @@ def main() -> None:
     try:
         with opened_process(plan["pid"]) as process:
             databases = Dependencies(plan["pid"], plan["deadline"], Destinations(plan["ports"], plan["brokers"]))
-            if has_own_network(plan["pid"]):
-                with contextlib.suppress(OSError):  # without nftables, only a long job is caught
-                    databases.hold_all()
-            _print({})
+            if plan["queries_its_queue"]:
+                _print({})
+                _slow_down(plan["pid"], _has_input, lambda: _suspend(plan["pid"], databases))
+            else:
+                _suspend(plan["pid"], databases)
+                _print({})
             if sys.stdin.readline():
                 _print(_stop(plan, process, databases))
     except OSError as error:

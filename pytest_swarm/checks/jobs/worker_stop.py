@@ -46,6 +46,9 @@ class StopTrial:
         self._earlier = [each for each in watch.deliveries if each.service == service]
         finished = [each for each in self._earlier if each.fate is Fate.FINISHED and each.is_due]
         self._durations = [each.ended - each.job.taken for each in finished if each.ended < watch.first_pause] or [0.0]
+        # If a row does not show that its job is running, a suspended query may be a mere poll.
+        claimed = {each.job.queue for each in finished if each.job.taken < each.ended}
+        self._queries_its_queue = not claimed.isdisjoint(watch.brokers.tables.on_servers)
         self._details = copy.node.client.api.inspect_container(copy.id)
         self._probe = NodeProgram(copy.node, self._details["State"]["Pid"], _MODULES)
         self.is_stopping = False
@@ -60,7 +63,8 @@ class StopTrial:
             "hold_seconds": max(min(HOLD_SECONDS, self._grace / 2) - usual, 0.0),
             "query_seconds": _QUERY_SECONDS if usual < _CATCHABLE_SECONDS else min(usual / 3, _QUERY_SECONDS),
             "ports": sorted(STORE_PORTS),
-            "brokers": self._broker_addresses(),
+            "brokers": [] if self._queries_its_queue else self._broker_addresses(),
+            "queries_its_queue": self._queries_its_queue,
             "inits": INITS,
             "deadline": _LIFE_SECONDS,
         }
@@ -69,7 +73,8 @@ class StopTrial:
 
     def stop_if_busy(self) -> None:
         """Begin the stop if the ledger's latest read shows a job of the new sweep on the copy."""
-        if not self.is_stopping and any(each.is_due and each.state is State.WORKER_STOP for each in self._taken()):
+        jobs = [each for each in self._taken() if each.is_due and each.state is State.WORKER_STOP]
+        if not self.is_stopping and any(each.is_open or not self._queries_its_queue for each in jobs):
             self._probe.send({})
             self.is_stopping = True
 

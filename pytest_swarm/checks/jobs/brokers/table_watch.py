@@ -58,6 +58,12 @@ class TableWatch:
         """The tables that are queues."""
         return [name_of(name) for _, name in self._queues]
 
+    @property
+    def on_servers(self) -> list[str]:
+        """The queues that are not in a file."""
+        servers = self._schemas.servers() if self._schemas else {}
+        return [name_of(name) for database, name in self._queues if database.service in servers]
+
     def start(self) -> None:
         """Follow the rows of all tables, until `end_search`."""
         self._period = clock.now()

@@ -2,6 +2,8 @@
 
 import subprocess
 import sys
+import time
+from pathlib import Path
 from unittest import mock
 
 import pytest
@@ -35,3 +37,16 @@ def test_what_a_stop_shows(monkeypatch, handler, hold, grace, seen):
 
     assert {name for name, value in result.items() if value is True} == seen
     assert result["exit_seconds"] < 20
+
+
+def test_a_slowed_worker_is_halted_while_its_queries_are_suspended():
+    def state():
+        time.sleep(0.05)  # signals are delivered asynchronously
+        return Path(f"/proc/{worker.pid}/stat").read_text().rpartition(") ")[2][0]
+
+    states = []
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as worker:
+        stop_probe._slow_down(worker.pid, mock.Mock(side_effect=[False, True]), lambda: states.append(state()))
+        states.append(state())
+
+    assert states[0] == "T" != states[1]
