@@ -16,7 +16,7 @@ from tests.benchmarks.pull_requests.cases import GIT, commit_all
 from tests.benchmarks.releases.programs import ProgramError, run, say
 
 FOLDER = Path(__file__).parent
-KINDS = CORRECT, OLD_WORKER, LOST_AT_STOP = "correct", "old-worker", "lost-at-stop"
+KINDS = CORRECT, OLD_WORKER, LOST_AT_STOP, NO_JOB = "correct", "old-worker", "lost-at-stop", "no-job"
 SHARED_PACKAGES = ("gunicorn==23.*", "redis", "async-timeout")
 
 
@@ -49,7 +49,8 @@ class Case:
 
 def select(names: Sequence[str] = ()) -> list[Case]:
     """Return the cases whose names start with one of `names`."""
-    known = [Case(file.parent.name, kind) for file in sorted(FOLDER.glob("libraries/*/library.yml")) for kind in KINDS]
+    cases = [Case(file.parent.name, kind) for file in sorted(FOLDER.glob("libraries/*/library.yml")) for kind in KINDS]
+    known = [case for case in cases if case.kind == CORRECT or case.kind in case.settings]
     selected = []
     for name in names or [""]:
         if not (found := [case for case in known if case.name.startswith(name)]):
@@ -66,8 +67,9 @@ def create_repository(case: Case, folder: Path) -> None:
     (app / "Dockerfile").write_text(
         "FROM {image}\nENV JOB_SECONDS={job_seconds}\nCOPY . /app\n".format(**case.settings)
     )
-    (folder / "compose.yml").write_text(yaml.safe_dump(_compose(case), sort_keys=False))
+    _write_compose(case, folder)
     if case.kind == LOST_AT_STOP:
+        _write_compose(case, folder, case.fault.get("worker"))
         _edit_tasks(app, case.fault.get("edits", {}))
     run(*GIT, "init", "--initial-branch=main", folder=folder)
     commit_all(folder, "Add the stack")
@@ -76,17 +78,24 @@ def create_repository(case: Case, folder: Path) -> None:
         _edit_tasks(app, case.fault["edits"])
     else:
         (app / "home.txt").write_text("Welcome back\n")
+    if case.kind == NO_JOB:
+        _write_compose(case, folder, case.fault["worker"])
     commit_all(folder, "Change the application")
 
 
-def _compose(case: Case) -> dict[str, Any]:
+def _write_compose(case: Case, folder: Path, worker: Mapping[str, Any] | None = None) -> None:
     compose = yaml.safe_load((FOLDER / "stack/compose.yml").read_text())
     services = compose["services"]
-    services["web"]["image"] = services["worker"]["image"] = f"jobs-{case.library}"
     for name, keys in case.settings["services"].items():
-        services.setdefault(name, {}).update(keys)
-    services["worker"].update(case.fault.get("worker", {}))
-    return compose
+        if keys is None:
+            del services[name]
+        else:
+            services.setdefault(name, {}).update(keys)
+    services["worker"].update(worker or {})
+    for service in services.values():
+        if "build" in service:
+            service["image"] = f"jobs-{case.library}"
+    (folder / "compose.yml").write_text(yaml.safe_dump(compose, sort_keys=False))
 
 
 def _edit_tasks(app: Path, edits: Mapping[str, str]) -> None:

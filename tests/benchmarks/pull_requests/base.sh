@@ -28,15 +28,29 @@ finish() {  # INSTRUCTION...
   docker rmi "$image-files"
 }
 
+begin_ruby() {  # PATTERN...: as begin, with Ruby, Puma, Rake and the gems
+  begin usr/bin/{ruby,ruby3.1,puma,rake} usr/lib/ruby 'usr/lib/*/ruby' 'usr/lib/*/rubygems-integration' \
+    usr/share/rubygems-integration usr/share/zoneinfo/{UTC,Etc,iso3166.tab,zone1970.tab} "$@"
+}
+
 case $name in
 nginx)
   begin usr/sbin/nginx etc/nginx/mime.types
   mkdir -p "$root"/var/{lib,log}/nginx
   finish 'STOPSIGNAL SIGQUIT' 'EXPOSE 80' 'CMD ["nginx", "-g", "daemon off;"]'
   ;;
+caddy)
+  begin usr/bin/caddy
+  finish 'ENV XDG_CONFIG_HOME=/config XDG_DATA_HOME=/data' 'EXPOSE 80' \
+    'CMD ["caddy", "run", "--config", "/etc/caddy/Caddyfile", "--adapter", "caddyfile"]'
+  ;;
 redis)
   begin usr/bin/redis-{server,check-rdb,cli}
   finish 'WORKDIR /data' 'EXPOSE 6379' 'CMD ["redis-server", "--protected-mode", "no"]'
+  ;;
+memcached)
+  begin usr/bin/memcached
+  finish 'USER nobody' 'EXPOSE 11211' 'CMD ["memcached"]'
   ;;
 postgres)
   begin usr/lib/postgresql/15/bin/{postgres,initdb,psql,pg_isready,pg_dump} \
@@ -59,6 +73,32 @@ END
   finish 'ENV PGDATA=/var/lib/postgresql/data' 'USER postgres' 'STOPSIGNAL SIGINT' 'EXPOSE 5432' \
     'ENTRYPOINT ["docker-entrypoint.sh"]' 'CMD ["postgres"]'
   ;;
+mariadb)
+  begin usr/sbin/mariadbd usr/bin/{mariadb,mariadb-admin,mariadb-dump,mariadb-install-db,my_print_defaults} \
+    usr/share/mysql/{english,charsets,'*.sql'}
+  sed -i s/^postgres:/mysql:/ "$root"/etc/{passwd,group}
+  install -d -o 999 -g 999 "$root"/{var/lib/mysql,run/mysqld}; mkdir -p "$root"/{etc/mysql,usr/lib/mysql/plugin}
+  printf '%s\n' '[client-server]' socket=/run/mysqld/mysqld.sock '[mariadbd]' skip-name-resolve character-set-server=utf8mb4 \
+    innodb_use_native_aio=0 innodb_log_file_size=8M innodb_flush_log_at_trx_commit=0 >"$root/etc/mysql/my.cnf"
+  cat >"$root/usr/local/bin/docker-entrypoint.sh" <<'END'
+#!/bin/sh
+set -e
+if [ "$1" = mariadbd ] && [ ! -d /var/lib/mysql/mysql ]; then
+  mariadb-install-db --datadir=/var/lib/mysql --force --skip-name-resolve --skip-test-db --auth-root-authentication-method=normal >/dev/null
+  mariadbd --bootstrap <<SQL
+FLUSH PRIVILEGES;
+CREATE DATABASE $MARIADB_DATABASE;
+GRANT ALL ON $MARIADB_DATABASE.* TO '$MARIADB_USER'@'%' IDENTIFIED BY '$MARIADB_PASSWORD';
+GRANT ALL ON *.* TO root@'%' IDENTIFIED BY '$MARIADB_ROOT_PASSWORD' WITH GRANT OPTION;
+ALTER USER root@localhost IDENTIFIED BY '$MARIADB_ROOT_PASSWORD';
+DROP USER IF EXISTS root@'127.0.0.1', root@'::1';
+SQL
+fi
+exec "$@"
+END
+  chmod +x "$root/usr/local/bin/docker-entrypoint.sh"
+  finish 'USER mysql' 'VOLUME /var/lib/mysql' 'EXPOSE 3306' 'ENTRYPOINT ["docker-entrypoint.sh"]' 'CMD ["mariadbd"]'
+  ;;
 python)
   begin usr/bin/python3 usr/bin/python3.11 usr/lib/python3.11 usr/share/zoneinfo/{UTC,Etc}
   site=$root/usr/local/lib/python3.11/dist-packages; mkdir -p "${site%/*}"; cp -a "$debian/pip" "$site"
@@ -72,12 +112,17 @@ python)
   finish 'ENV PYTHONUNBUFFERED=1 PYTHONUTF8=1' 'WORKDIR /app'
   ;;
 ruby)
-  begin usr/bin/{ruby,ruby3.1,puma,sidekiq,rake} usr/lib/ruby 'usr/lib/*/ruby' 'usr/lib/*/rubygems-integration' \
-    usr/share/rubygems-integration usr/share/zoneinfo/{UTC,Etc,iso3166.tab,zone1970.tab}
+  begin_ruby usr/bin/sidekiq
   rm -rf "$root"/usr/lib/ruby/{3.1.0/{bundler,irb,rdoc,reline,rubygems,rubygems.rb},vendor_ruby/rubygems/commands} \
     "$root"/usr/lib/ruby/gems/3.1.0/{gems,specifications}/{debug,net-imap,rake,rbs,rexml,rss,test-unit,typeprof}-* \
     "$root"/usr/share/rubygems-integration/all/{gems,specifications}/{concurrent-ruby-edge,webrick,xmlrpc}-* \
     "$root"/usr/share/rubygems-integration/all/gems/{sidekiq-*/web,activerecord-*/lib/rails}
+  finish 'ENV LANG=C.UTF-8 RUBYOPT=-Eutf-8' 'WORKDIR /app'
+  ;;
+rails)
+  begin_ruby usr/share/zoneinfo/zone.tab 'usr/lib/*/libgcc_s.so.1'
+  rm -rf "$root"/usr/lib/ruby/3.1.0/{bundler,irb,rdoc} "$root"/usr/lib/ruby/gems/3.1.0/{gems,specifications}/{debug,rbs,typeprof}-*
+  find "$root"/usr/share/rubygems-integration/all/gems/railties-*/lib/rails/generators -name templates -prune -exec rm -rf {} +
   finish 'ENV LANG=C.UTF-8 RUBYOPT=-Eutf-8' 'WORKDIR /app'
   ;;
 node)

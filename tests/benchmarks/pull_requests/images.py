@@ -18,6 +18,13 @@ DEBIAN_PACKAGES = {
     "node": ("nodejs", "node-express", "node-pg", "node-redis", "node-winston"),
     "rabbitmq": ("rabbitmq-server",),
     "ruby": ("ruby", "puma", "ruby-sinatra", "ruby-erubi", "ruby-activerecord", "ruby-pg", "ruby-sidekiq", "tzdata"),
+    "rails": (
+        *("ruby", "puma", "ruby-railties", "ruby-activerecord", "ruby-activejob", "ruby-bcrypt", "ruby-bootsnap"),
+        *("ruby-delayed-job-active-record", "ruby-mysql2", "ruby-dalli", "ruby-redis", "tzdata"),
+    ),
+    "mariadb": ("mariadb-server-core", "mariadb-client"),
+    "memcached": ("memcached",),
+    "caddy": ("caddy",),
 }
 PYTHON_PACKAGES = (
     *("django==5.2.*", "gunicorn==23.*", "celery[redis]==5.5.*"),
@@ -27,7 +34,7 @@ PYTHON_PACKAGES = (
 
 def missing(stack: Path) -> dict[str, str]:
     """Return the base images that a stack names and the engine lacks, by their program."""
-    text = (stack / "compose.yml").read_text() + (stack / "app/Dockerfile").read_text()
+    text = "".join(file.read_text() for file in (stack / "compose.yml", *stack.rglob("Dockerfile")))
     named = {name: image for name in DEBIAN_PACKAGES if (image := f"pr-{name}:1") in text}
     return {name: image for name, image in named.items() if not exists(image)}
 

@@ -2,8 +2,9 @@ import ast
 from pathlib import Path
 
 import pytest
+import yaml
 
-from tests.benchmarks.jobs.cases import CORRECT, LOST_AT_STOP, OLD_WORKER, Case, create_repository, select
+from tests.benchmarks.jobs.cases import CORRECT, LOST_AT_STOP, NO_JOB, OLD_WORKER, Case, create_repository, select
 from tests.benchmarks.jobs.outcomes import row_of
 from tests.benchmarks.releases.programs import run
 
@@ -12,11 +13,27 @@ from tests.benchmarks.releases.programs import run
 def test_only_old_worker_cases_change_the_jobs(case: Case, tmp_path: Path) -> None:
     create_repository(case, tmp_path / "stack")
 
-    (changed,) = run("git", "diff", "--name-only", "main", folder=tmp_path / "stack").split()
+    changed, *others = run("git", "diff", "--name-only", "main", folder=tmp_path / "stack").split()
+    assert others == (["compose.yml"] if case.kind == NO_JOB else [])
     assert changed.startswith("app/tasks.") == (case.kind == OLD_WORKER)
     assert bool(case.code) == ("truth" in case.fault) == (case.kind != CORRECT)
     for file in tmp_path.glob("stack/app/*.py"):
         ast.parse(file.read_text())
+    services = yaml.safe_load((tmp_path / "stack/compose.yml").read_text())["services"]
+    for service in services.values():
+        assert service["image"]
+        assert set(service.get("depends_on", ())) <= set(services)
+
+
+def test_library_has_only_the_kinds_that_it_defines() -> None:
+    assert [case.kind for case in select(["huey/"])] == [CORRECT, OLD_WORKER, LOST_AT_STOP]
+    assert [case.kind for case in select(["huey-sqlite/"])] == [CORRECT, OLD_WORKER, NO_JOB]
+
+
+def test_both_versions_get_the_faulty_stop(tmp_path: Path) -> None:
+    create_repository(Case("huey", LOST_AT_STOP), tmp_path / "stack")
+
+    assert "SIGTERM" in run("git", "show", "main:compose.yml", folder=tmp_path / "stack")
 
 
 @pytest.mark.parametrize(

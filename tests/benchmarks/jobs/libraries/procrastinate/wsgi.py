@@ -1,0 +1,5 @@
+import tasks
+import web
+
+tasks.app.open()
+application = web.application
