@@ -13,7 +13,17 @@ from pytest_swarm.checks.jobs.brokers.states import QueueState
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.stack.database.container_access import Container, read_errors
 
-MODULES = ("redis_client", "redis_commands", "redis_keys", "redis_claims", "redis_jobs", "redis_monitor")
+MODULES = (
+    "redis_client",
+    "redis_commands",
+    "redis_keys",
+    "redis_claims",
+    "redis_model",
+    "redis_fates",
+    "redis_streams",
+    "redis_jobs",
+    "redis_monitor",
+)
 _MAX_FILE_BYTES = 256 << 10  # the sample redis.conf has 100 KiB
 _MAX_KNOWN = 500
 
