@@ -1,67 +1,11 @@
-"""Who led the swarm, and what each node's DNS queries returned, over time. Pure.
-
-All times are seconds since the epoch.
-"""
+"""The orchestrator's lanes in the report's chart. Pure."""
 
 from __future__ import annotations
 
 import dataclasses
-import enum
-import itertools
-import math
-from collections.abc import Iterator, Sequence
 
-_INJECTION_SECONDS = 1.0
-"""A fault counts from when its injection began, and the leader may respond for this long after that."""
-
-
-class DnsFault(enum.StrEnum):
-    """What is wrong with a DNS response, the worst first."""
-
-    WRONG = "wrong"
-    MISSING = "missing"
-    INCOMPLETE = "incomplete"
-    STALE = "stale"
-
-
-@dataclasses.dataclass(frozen=True)
-class DnsSpan:
-    """Consecutive queries of one node that had the same response. A pause of the node has no queries."""
-
-    started: float
-    finished: float
-    queries: int
-    addresses: tuple[str, ...] = ()
-    faults: tuple[DnsFault, ...] = ()
-
-
-@dataclasses.dataclass(frozen=True)
-class DnsLane:
-    """The responses that one node got for one name."""
-
-    name: str
-    node: str
-    spans: tuple[DnsSpan, ...]
-
-
-@dataclasses.dataclass(frozen=True)
-class Term:
-    """The first and the last poll that showed one leader without an interruption."""
-
-    node: str
-    first_seen: float
-    last_seen: float
-    has_ended: bool = False
-    """Whether a later poll has shown no leader."""
-
-
-@dataclasses.dataclass(frozen=True)
-class LeaderSpan:
-    """`node` is empty while no manager reported a leader."""
-
-    node: str
-    started: float
-    finished: float
+from pytest_swarm.analysis.dns_spans import DnsLane
+from pytest_swarm.analysis.leader_spans import LeaderSpan
 
 
 @dataclasses.dataclass(frozen=True)
@@ -70,18 +14,3 @@ class ClusterLanes:
 
     leaders: tuple[LeaderSpan, ...] = ()
     dns: tuple[DnsLane, ...] = ()
-
-
-def leader_spans(terms: Sequence[Term], fault_starts: Sequence[float]) -> Iterator[LeaderSpan]:
-    """Yield the leaders, and the times between them. A term that was interrupted lasted until the next fault."""
-    if terms and fault_starts and min(fault_starts) < terms[0].first_seen:
-        yield LeaderSpan("", min(fault_starts), terms[0].first_seen)
-    for term, following in itertools.zip_longest(terms, terms[1:]):
-        if following is None and not term.has_ended:
-            yield LeaderSpan(term.node, term.first_seen, math.inf)
-            return
-        elected = following.first_seen if following else math.inf
-        earliest = max(term.last_seen - _INJECTION_SECONDS, term.first_seen)
-        ended = min((start for start in fault_starts if earliest <= start <= elected), default=term.last_seen)
-        yield LeaderSpan(term.node, term.first_seen, ended)
-        yield LeaderSpan("", ended, elected)

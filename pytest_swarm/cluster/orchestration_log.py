@@ -7,7 +7,9 @@ import threading
 from collections.abc import Sequence
 
 from pytest_swarm.analysis.audits.orchestration import DnsCounts, OrchestrationAudit
-from pytest_swarm.analysis.cluster_lanes import ClusterLanes, DnsLane, Term, leader_spans
+from pytest_swarm.analysis.cluster_lanes import ClusterLanes
+from pytest_swarm.analysis.dns_spans import DnsLane
+from pytest_swarm.analysis.leader_spans import Term, leader_spans
 
 _BLOCKED_SECONDS = 2.0
 """A manager that takes longer to name the leader has waited for an election."""

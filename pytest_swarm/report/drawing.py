@@ -6,7 +6,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.analysis.audits.policy import ServicePolicy
-from pytest_swarm.analysis.cluster_lanes import ClusterLanes, DnsSpan, LeaderSpan
+from pytest_swarm.analysis.cluster_lanes import ClusterLanes
+from pytest_swarm.analysis.dns_spans import DnsSpan
+from pytest_swarm.analysis.leader_spans import LeaderSpan
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.report.figure import figure_of, packed, rounded
 from pytest_swarm.report.process_outcome import Drawing

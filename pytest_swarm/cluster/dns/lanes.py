@@ -6,29 +6,29 @@ import dataclasses
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 
-from pytest_swarm.analysis.cluster_lanes import DnsFault, DnsLane, DnsSpan
+from pytest_swarm.analysis.dns_spans import DnsFault, DnsLane, DnsSpan
 from pytest_swarm.cluster.dns.ledger import MAX_PAUSE_SECONDS, BadAnswer, Sample, Span
 
 
-def dns_lanes(name: str, samples: Iterable[Sample], answers: Iterable[BadAnswer], watch: Span) -> tuple[DnsLane, ...]:
-    """Return a lane for each watcher. `answers` are the faults that the ledger has found."""
-    faults: dict[Sample, set[DnsFault]] = defaultdict(set)
-    for answer in answers:
-        faults[answer.sample].add(answer.kind)
+def dns_lanes(name: str, samples: Iterable[Sample], faults: Iterable[BadAnswer], watch: Span) -> tuple[DnsLane, ...]:
+    """Return a lane for each watcher. `faults` are those that the ledger has found."""
+    kinds: dict[Sample, set[DnsFault]] = defaultdict(set)
+    for fault in faults:
+        kinds[fault.sample].add(fault.kind)
     by_node: dict[str, list[Sample]] = {node: [] for node in watch.watchers}
     for sample in sorted(samples, key=lambda sample: sample.asked):
         by_node.setdefault(sample.watcher, []).append(sample)
-    return tuple(DnsLane(name, node, _spans(own, faults, watch)) for node, own in by_node.items())
+    return tuple(DnsLane(name, node, _spans(own, kinds, watch)) for node, own in by_node.items())
 
 
-def _spans(samples: Sequence[Sample], faults: Mapping[Sample, set[DnsFault]], watch: Span) -> tuple[DnsSpan, ...]:
+def _spans(samples: Sequence[Sample], kinds: Mapping[Sample, set[DnsFault]], watch: Span) -> tuple[DnsSpan, ...]:
     spans: list[DnsSpan] = []
     reached = min(watch.began, samples[0].asked) if samples else watch.began
     for sample in samples:
         if sample.asked - reached > MAX_PAUSE_SECONDS:
             spans.append(_pause(reached, sample.asked))
             reached = sample.asked
-        found = faults.get(sample, set()) if sample.is_useful else {DnsFault.MISSING}
+        found = kinds.get(sample, set()) if sample.is_useful else {DnsFault.MISSING}
         span = DnsSpan(reached, sample.answered, 1, sample.addresses, tuple(each for each in DnsFault if each in found))
         if spans and spans[-1].queries and (spans[-1].addresses, spans[-1].faults) == (span.addresses, span.faults):
             last = spans.pop()

@@ -16,7 +16,7 @@ import itertools
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from pytest_swarm.analysis.cluster_lanes import DnsFault
+from pytest_swarm.analysis.dns_spans import DnsFault
 
 MAX_PAUSE_SECONDS = 2.0
 """A longer pause between queries is a gap. A watcher sends 20 queries per second, fewer on a busy machine."""

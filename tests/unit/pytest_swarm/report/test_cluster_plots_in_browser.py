@@ -9,7 +9,9 @@ from msgspec.structs import replace
 
 from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit
 from pytest_swarm.analysis.baseline import compare, parse_tolerances
-from pytest_swarm.analysis.cluster_lanes import ClusterLanes, DnsFault, DnsLane, DnsSpan, LeaderSpan
+from pytest_swarm.analysis.cluster_lanes import ClusterLanes
+from pytest_swarm.analysis.dns_spans import DnsFault, DnsLane, DnsSpan
+from pytest_swarm.analysis.leader_spans import LeaderSpan
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.report.drawing import draw, draw_without_load
 from pytest_swarm.report.model import OrchestrationSummary

@@ -1,0 +1,49 @@
+"""Which manager led the swarm over time. Pure.
+
+All times are seconds since the epoch.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import itertools
+import math
+from collections.abc import Iterator, Sequence
+
+_INJECTION_SECONDS = 1.0
+"""A fault counts from when its injection began, and the leader may respond for this long after that."""
+
+
+@dataclasses.dataclass(frozen=True)
+class Term:
+    """The first and the last poll that showed one leader without an interruption."""
+
+    node: str
+    first_seen: float
+    last_seen: float
+    has_ended: bool = False
+    """Whether a later poll has shown no leader."""
+
+
+@dataclasses.dataclass(frozen=True)
+class LeaderSpan:
+    """`node` is empty while no manager reported a leader."""
+
+    node: str
+    started: float
+    finished: float
+
+
+def leader_spans(terms: Sequence[Term], fault_starts: Sequence[float]) -> Iterator[LeaderSpan]:
+    """Yield the leaders, and the times between them. A term that was interrupted lasted until the next fault."""
+    if terms and fault_starts and min(fault_starts) < terms[0].first_seen:
+        yield LeaderSpan("", min(fault_starts), terms[0].first_seen)
+    for term, following in itertools.zip_longest(terms, terms[1:]):
+        if following is None and not term.has_ended:
+            yield LeaderSpan(term.node, term.first_seen, math.inf)
+            return
+        elected = following.first_seen if following else math.inf
+        earliest = max(term.last_seen - _INJECTION_SECONDS, term.first_seen)
+        ended = min((start for start in fault_starts if earliest <= start <= elected), default=term.last_seen)
+        yield LeaderSpan(term.node, term.first_seen, ended)
+        yield LeaderSpan("", ended, elected)
