@@ -74,7 +74,10 @@ class Check:
         return contextlib.nullcontext()
 
     def during_state(self, state: State) -> contextlib.AbstractContextManager[None]:
-        """Return a context that lasts while a release migrates (MIGRATION), or serves the migrated data (MIGRATED)."""
+        """Return a context that lasts while a release migrates (MIGRATION), or serves the migrated data (MIGRATED).
+
+        Without a migration, it lasts during the UPDATE, because the new version may migrate as it starts.
+        """
         return contextlib.nullcontext()
 
     def on_state(self, release: Any, state: State) -> bool:

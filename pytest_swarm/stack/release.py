@@ -151,7 +151,10 @@ class Release:
         self._join_loads()
         if not self.migrations:
             return []
-        with self.under_load.watching_migration(), self.swarm.progress.durations.of("release: migration"):
+        with (
+            self.under_load.watching_migration(State.MIGRATION),
+            self.swarm.progress.durations.of("release: migration"),
+        ):
             operations = [self._migrate(migration, timeout) for migration in self.migrations]
             self.under_load.end_step()
         return operations
@@ -202,7 +205,7 @@ class Release:
         if hold:
             self._unheld = tuple(name for name, change in self.changes.items() if len(_live_tasks(change.service)) == 1)
         # Without a migration, the new version may migrate as it starts.
-        with self.under_load.watching_migration(), self.swarm.progress.durations.of("release: update"):
+        with self.under_load.watching_migration(State.UPDATE), self.swarm.progress.durations.of("release: update"):
             operation = self._update_for_migration
             # If that has changed everything, another update would end before any request, which makes a load invalid.
             if operation is None or during or self.added or self._old_tasks.keys() != self.changes.keys():

@@ -56,13 +56,13 @@ class UnderLoad:
             self._settled = 0.0
 
     @contextlib.contextmanager
-    def watching_migration(self) -> Iterator[None]:
-        """Sample the locks during the block, and count the rows around it."""
+    def watching_migration(self, step: State) -> Iterator[None]:
+        """Sample the locks during the first step that may migrate, and count the rows around it."""
         with contextlib.ExitStack() as watches:
             if not self._has_watched:
                 self._has_watched = True
                 for load in self.loads:
-                    watches.enter_context(load.during_state(State.MIGRATION))
+                    watches.enter_context(load.during_state(step))
             yield
 
     @contextlib.contextmanager

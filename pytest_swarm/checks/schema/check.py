@@ -44,13 +44,11 @@ class SchemaCheck(Check):
     def during_state(self, state: State) -> contextlib.AbstractContextManager[None]:
         if self._watch is None:
             return contextlib.nullcontext()
-        return self._watch.watching_migration() if state is State.MIGRATION else self._watch.counting_table_use()
+        return self._watch.watching_migration(state) if state.is_step else self._watch.counting_table_use()
 
     def on_state(self, release: Release, state: State) -> bool:
         # A reading after the migration would count as the old version's use of the tables.
         if self._watch is not None and state in _STEP_BEFORE:
-            if state is State.NEW and not release.migrations:
-                self._watch.count_as_update()
             self._watch.read_rows(_STEP_BEFORE[state])
         return False
 
@@ -84,7 +82,11 @@ class SchemaCheck(Check):
 
     def row_counts(self) -> Mapping[str, int]:
         """Return the size of each table that can be counted, by name."""
-        return self._watch.row_counts() if self._watch else {}
+        if self._watch is None:
+            return {}
+        self._watch.read_rows()
+        self._watch.expire_reading()  # the caller compares two results, which must not share a reading
+        return self._watch.row_counts()
 
 
 def _errors_of_failed_routes(audits: Audits) -> list[str]:

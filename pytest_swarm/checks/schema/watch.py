@@ -34,7 +34,7 @@ from pytest_swarm.stack.database.schemas import QUICK_SECONDS, Schemas, gather
 from pytest_swarm.stack.database.snapshot import Snapshot
 
 _FRESH_SECONDS = 0.5
-"""A reading of this age is not repeated."""
+"""How long a reading may stand in for a new one."""
 
 
 class DatabaseWatch:
@@ -48,13 +48,13 @@ class DatabaseWatch:
         self._readings: dict[str, list[Reading]] = defaultdict(list)
         self._unread_steps: dict[str, State] = {}
         """For each service, a step that has ended since its last reading."""
-        self._read_at = -math.inf
+        self._reusable_until = -math.inf
         self._rewritten: list[RewrittenTable] = []
         self._unwatched: dict[str, str] = {}
 
     @contextlib.contextmanager
-    def watching_migration(self) -> Iterator[None]:
-        """Count the rows around the block, and sample the locks during it. A later use adds to the result."""
+    def watching_migration(self, step: State = State.MIGRATION) -> Iterator[None]:
+        """Count the rows around a step that may migrate, and sample its locks. A later use adds to the result."""
         self._earlier_locks = self._locks()
         probes, problems = self._probes(self._schemas.before)
         watches = self._watches = {name: MigrationWatch(name, probe) for name, probe in probes.items()}
@@ -72,9 +72,9 @@ class DatabaseWatch:
                     sampling.enter_context(watch.sampling_locks(functools.partial(self._probe_now, name)))
                 yield
         except Exception:  # a failed migration may have deleted rows too, but an interruption must not wait
-            self._count_after(counted)
+            self._count_after(counted, step)
             raise
-        self._count_after(counted)
+        self._count_after(counted, step)
 
     @contextlib.contextmanager
     def counting_table_use(self) -> Iterator[None]:
@@ -103,7 +103,7 @@ class DatabaseWatch:
 
     def read_rows(self, step: State | None = None) -> None:
         """Add a reading of each service's rows. `step` is the step of the release that has just ended, if any."""
-        if step is None and time.monotonic() - self._read_at < _FRESH_SECONDS:
+        if step is None and time.monotonic() < self._reusable_until:
             return
         if step is not None:
             self._unread_steps |= dict.fromkeys(self._schemas.before, step)
@@ -112,16 +112,12 @@ class DatabaseWatch:
         for name, counts in counted.items():
             self._add_reading(name, counts)
 
-    def count_as_update(self) -> None:
-        """Note that `watching_migration` has just wrapped an update, because the release has no migration."""
-        for readings in self._readings.values():
-            if readings and readings[-1].step is State.MIGRATION:
-                readings[-1] = readings[-1]._replace(step=State.UPDATE)
+    def expire_reading(self) -> None:
+        """Make the next `read_rows` read the databases, however fresh the last reading is."""
+        self._reusable_until = -math.inf
 
     def row_counts(self) -> dict[str, int]:
-        """Return the size of each table by its name, omitting tables that are unreadable or too large to count."""
-        self.read_rows()
-        self._read_at = -math.inf  # the caller compares two results
+        """Return the size of each table in the last reading, omitting those that are unreadable or too large."""
         rows = Counter[str]()
         for name, readings in self._readings.items():
             counts = readings[-1].counts if readings and name not in self._unread_steps else {}
@@ -170,7 +166,7 @@ class DatabaseWatch:
 
     def _add_reading(self, service: str, counts: Counts) -> None:
         self._readings[service].append(Reading(counts, self._unread_steps.pop(service, None)))
-        self._read_at = time.monotonic()
+        self._reusable_until = time.monotonic() + _FRESH_SECONDS
 
     def _vanished(self) -> tuple[VanishedRows, ...]:
         return tuple(rows for name, each in sorted(self._readings.items()) for rows in vanished_rows(name, each))
@@ -197,11 +193,11 @@ class DatabaseWatch:
         probes, _ = self._probes([service])
         return probes.get(service)
 
-    def _count_after(self, services: Collection[str]) -> None:
+    def _count_after(self, services: Collection[str], step: State) -> None:
         probes, problems = self._probes(services)
         jobs = {name: functools.partial(self._watches[name].count_after, probe) for name, probe in probes.items()}
         found, uncounted = gather(jobs)
-        self._unread_steps |= dict.fromkeys(services, State.MIGRATION)
+        self._unread_steps |= dict.fromkeys(services, step)
         for name, counts in found.items():
             self._add_reading(name, counts)
         self._rewritten += [table for name in sorted(found) for table in self._watches[name].rewritten]

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 from pytest_swarm.analysis.audits.release.release import ReleaseAudit
+from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.checks.skew.core.backend import UNNAMED, Copy
 from pytest_swarm.checks.skew.core.plan import Layout
@@ -139,7 +140,8 @@ class SwarmBackend:
         return self._release.under_load.counting_table_use()
 
     def watching_migration(self) -> contextlib.AbstractContextManager[None]:
-        return self._release.under_load.watching_migration()
+        step = State.MIGRATION if self._release.migrations else State.UPDATE
+        return self._release.under_load.watching_migration(step)
 
     def _read_log(self, since: float, service_id: str, name: str, is_new: bool | None) -> list[ServiceLine]:
         swarm = self._release.swarm

@@ -46,7 +46,7 @@ class FakeLoad:
         self.seen.append((what, *(operation.name for operation in self.swarm.operations[earlier:])))
 
     def during_state(self, state):
-        return self.observing("locks and rows" if state == "migration" else "table use")
+        return self.observing(f"locks and rows of the {state}" if state.is_step else "table use")
 
 
 @pytest.fixture
@@ -77,7 +77,7 @@ def test_the_migration_is_watched_and_each_version_serves_alone(stack, running, 
     release.rollback()
 
     migration, update, rollback = running.swarm.operations
-    assert running.seen == [("locks and rows", "migration"), ("table use",)]
+    assert running.seen == [("locks and rows of the migration", "migration"), ("table use",)]
     assert min(update.started - migration.finished, rollback.started - update.finished) > 0.19
     assert running.codes() == []
     assert [entry for entry in running.swept if entry[0] != "old" or len(entry) == 1] == [
@@ -142,7 +142,7 @@ def test_without_a_load_such_a_hold_is_a_warning(stack):
 def test_a_skipped_migration_reaches_the_load_until_a_later_release_runs_it(stack, running):
     stack.release(update={"web": "shop:2"})
 
-    assert running.seen == [("locks and rows", "update")]
+    assert running.seen == [("locks and rows of the update", "update")]
     assert running.codes() == ["migration-not-run"]
 
     running.swarm.api.next_states = ["complete"]
