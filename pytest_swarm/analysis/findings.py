@@ -35,7 +35,7 @@ class Code(FindingKind):
 
     CUT_SHORT = _INVALID, "{reason}"
     TEST_RAISED = _INVALID, "the load ended early, because the test raised {error} inside the with block"
-    IN_FLIGHT = _INVALID, "{count} requests were still in flight when the load ended"
+    IN_FLIGHT = _INVALID, "{count} {plural.count:request was|requests were} still in flight when the load ended"
     WORKER_LOST = _INVALID, "{reason}, so its last requests are unknown"
     UNSENT = _INVALID, "{count} of {requested} requests were never sent{reason}"
     TOO_FEW_REQUESTS = _INVALID, "only {sent} requests were sent, at least {minimum} are needed"
@@ -104,7 +104,7 @@ class Code(FindingKind):
         "requests were lost only before the change began: the service was not ready, or fails without any change",
     )
     LOST_BEFORE = _UNPROVEN, "{lost} of {sent} requests were lost before the deploy began"
-    CUT_BEFORE = _UNPROVEN, "{connections} were cut {count} times before the deploy began"
+    CUT_BEFORE = _UNPROVEN, "{connections} were cut {count} {plural.count:time|times} before the deploy began"
     NO_CHANGE_SEEN = _UNPROVEN, "no change was detected"
     ONLY_CACHED = _UNPROVEN, "a cache served all responses since the deploy began"
     VERSIONS_STILL_MIXED = _UNPROVEN, "both the old and the new version were still responding when the run ended"
@@ -113,12 +113,15 @@ class Code(FindingKind):
         "{route} is rejected since the change, because of the release, an expired session or a quota: let sessions "
         "last longer, raise the quota, or leave the route out with --exclude",
     )
-    MOSTLY_NOT_JUDGED = _UNPROVEN, "{count} denied requests were not judged: extend the token lifetime or quota"
+    MOSTLY_NOT_JUDGED = (
+        _UNPROVEN,
+        "{count} denied {plural.count:request was|requests were} not judged: extend the token lifetime or quota",
+    )
 
     NOT_JUDGED = (
         _CAVEAT,
-        "{count} requests were denied (first: {first}) and not judged: the recorded credentials may have expired, or "
-        "the load may have used up a quota",
+        "{count} {plural.count:request was|requests were} denied (first: {first}) and not judged: the recorded "
+        "credentials may have expired, or the load may have used up a quota",
     )
     REACH_UNKNOWN = _CAVEAT, "it is unknown whether requests reached {service} behind {proxy}"
     UPSTREAMS_UNKNOWN = _CAVEAT, "it is unknown whether {proxy} still sends requests to stopped tasks of {service}"

@@ -268,7 +268,7 @@ class Ledger:
         """Descriptions of the first changes, and the number of further ones."""
         shown = list(map(str, self.changes[:_CHANGES_SHOWN]))
         more = len(self.changes) - _CHANGES_SHOWN
-        return [*shown, f"{more} more differences"] if more > 0 else shown
+        return [*shown, counted(more, "more difference")] if more > 0 else shown
 
     def verdict(self) -> str:
         """Format the number of lost requests. If it is zero, add how many changes were measured."""
@@ -369,7 +369,7 @@ def _in_order(records: Sequence[ClientRecord]) -> list[ClientRecord]:
     ordered = sorted(records, key=functools.partial(next, iter(ids)))
     ids.sort()
     if repeated := {request_id for request_id, following in itertools.pairwise(ids) if request_id == following}:
-        raise LedgerError(f"{len(repeated)} requests have more than one record, first {min(repeated)}")
+        raise LedgerError(f"{counted(len(repeated), 'request')} had more than one record, first {min(repeated)}")
     return ordered
 
 

@@ -25,7 +25,7 @@ from pytest_swarm.load.node_targets import NodeTargets, stale_targets_reason
 from pytest_swarm.load.overload import DECISION_SECONDS, LoadCapacity, Overload, assess
 from pytest_swarm.load.record_reader import RecordReader
 from pytest_swarm.runtime.errors import ExpectedError, SwarmError
-from pytest_swarm.runtime.messages import Message
+from pytest_swarm.runtime.messages import Message, counted
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from swarm_loadgen.config import CONTROL_FILE, REQUESTS_FILE, SUMMARY_FILE, Config, UrlClients
 from swarm_loadgen.masking import Mask
@@ -280,7 +280,7 @@ class LoadGenerator:
             (self._files / CONFIG_FILE).unlink(missing_ok=True)
         if len(records) < self._warm_up:
             failure = self._start_failure()
-            return Done(failure) if failure else NotYet(f"{len(records)} requests have ended")
+            return Done(failure) if failure else NotYet(f"{counted(len(records), 'request')} ended")
         return Done(None)
 
     def _start_failure(self) -> LoadFailed | InvalidRun | None:
@@ -319,7 +319,7 @@ class LoadGenerator:
     def _ended(self) -> Done[None] | NotYet:
         # A built-in load is complete with its summary. A user's file may still set Locust's exit code.
         if (self._has_user_file or not self.has_output) and self._launcher.is_running():
-            return NotYet(f"{self.reader.counts().total()} requests have ended")
+            return NotYet(f"{counted(self.reader.counts().total(), 'request')} ended")
         if failure := self._early_exit():
             raise failure
         return Done(None)

@@ -20,7 +20,8 @@ class WriteFinding(FindingKind):
     WRITES_NOT_READ = Severity.UNPROVEN, "the run ended before its writes were read back"
     ACCEPTED_ONLY = (
         Severity.CAVEAT,
-        "{count} responses were 202, which proves acceptance only: check that the work was done with {use.read_back}",
+        "{count} {plural.count:response was|responses were} 202, which proves acceptance only: check that the work "
+        "was done with {use.read_back}",
     )
 
 

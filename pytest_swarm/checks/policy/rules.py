@@ -273,7 +273,7 @@ def _completion(
             wrong = f"{counted(len(outdated), 'task')} of another version served"
             events = [_event(now, task, "the task", "ran another version") for task in outdated[:_SLOTS_SHOWN]]
         elif revision.replicas is not None and len(serving) > revision.replicas:
-            wrong = f"{len(serving)} tasks served instead of {revision.replicas}"
+            wrong = f"{counted(len(serving), 'task')} served instead of {revision.replicas}"
             events = []
         else:
             continue

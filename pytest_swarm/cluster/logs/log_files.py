@@ -11,6 +11,7 @@ from typing import Any
 from pytest_swarm.analysis.audits.release.quotes import LogLine
 from pytest_swarm.cluster.confidential import OutputFilter, secrets_in_spec
 from pytest_swarm.cluster.logs.log_lines import parse_lines, with_timestamp
+from pytest_swarm.runtime.messages import counted
 
 _MAX_LINE_CHARACTERS = 8000
 _MARGIN_CHARACTERS = 200  # removed from a cut line after masking, because half of a secret is not recognised
@@ -74,7 +75,7 @@ def _file(
         label = named(log.source.label)
         earlier = _cut_from(log, quoted.get(log.source.path, ()))
         if log.is_cut:
-            around = f", and {len(earlier)} earlier lines around its errors" if earlier else ""
+            around = f", and {counted(len(earlier), 'earlier line')} around its errors" if earlier else ""
             notes.append(f"[cut: only the last {len(log.lines)} lines of {label} are saved{around}]\n")
         if log.error:
             notes.append(f"[incomplete: {label} could not be read: {redact(log.error)}]\n")

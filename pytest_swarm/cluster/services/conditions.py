@@ -10,6 +10,7 @@ from typing import Any
 from pytest_swarm.cluster.image_names import satisfies
 from pytest_swarm.cluster.services.service_spec import differ, replaces_tasks
 from pytest_swarm.runtime.errors import ExpectedError, is_expected
+from pytest_swarm.runtime.messages import counted
 from pytest_swarm.runtime.waiting import Done, NotYet
 
 __tracebackhide__ = is_expected
@@ -76,7 +77,7 @@ def service_converged(
     if len(current) != desired or len(running) != desired:
         return NotYet(f"{len(current)} of {desired} tasks are up to date; {describe_tasks(tasks)}")
     if stopping := [task for task in stopping_tasks(tasks) if task.get("NodeID") not in down]:
-        return NotYet(f"{len(stopping)} old tasks have not stopped; {describe_tasks(stopping)}")
+        return NotYet(f"{counted(len(stopping), 'old task')} not yet stopped; {describe_tasks(stopping)}")
     return NotYet(f"update status is {state}") if state in _IN_PROGRESS else Done(None)
 
 
@@ -103,7 +104,7 @@ def up_to_date(
 
 def node_is_empty(tasks: Sequence[ApiObject], node_id: str) -> Done[None] | NotYet:
     if left := [task for task in tasks if task.get("NodeID") == node_id and is_live(task)]:
-        return NotYet(f"{len(left)} tasks are still there; {describe_tasks(left, with_nodes=False)}")
+        return NotYet(f"{counted(len(left), 'task')} still there; {describe_tasks(left, with_nodes=False)}")
     return Done(None)
 
 
@@ -115,7 +116,7 @@ def no_stale_tasks(tasks: Sequence[ApiObject], node_id: str, started: float) -> 
     running = [task for task in tasks if task.get("NodeID") == node_id and state_of(task) == "running"]
     if stale := [task for task in running if parse_timestamp(task["Status"]["Timestamp"]) < started]:
         described = describe_tasks(stale, with_nodes=False)
-        return NotYet(f"{len(stale)} tasks that ended with their node are still reported as running; {described}")
+        return NotYet(f"{counted(len(stale), 'task')} from before the restart still reported as running; {described}")
     return Done(None)
 
 

@@ -9,6 +9,7 @@ from pytest_swarm.cluster.services.conditions import ApiObject, describe_tasks, 
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.services.task_failures import is_unplaced
 from pytest_swarm.runtime.errors import is_expected
+from pytest_swarm.runtime.messages import counted
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
@@ -25,13 +26,15 @@ def evacuated(tasks: Sequence[ApiObject], node_id: str) -> Done[set[str]] | NotY
     own = [task for task in tasks if task.get("NodeID") == node_id]
     wanted = [task for task in tasks if task["DesiredState"] in _WANTED and is_live(task)]
     if left := [task for task in own if task in wanted]:
-        return NotYet(f"{len(left)} tasks are still assigned to it; {describe_tasks(left, with_nodes=False)}")
+        return NotYet(f"{counted(len(left), 'task')} still assigned to it; {describe_tasks(left, with_nodes=False)}")
     services = {task["ServiceID"] for task in own}
     pending = [task for task in wanted if task["ServiceID"] in services and not is_running(task)]
     stranded = {task["ServiceID"] for task in pending if is_unplaced(task)}
     if stranded:
         pending = [task for task in pending if not (task.get("NodeID") or is_unplaced(task))]
-    return NotYet(f"{len(pending)} tasks do not run yet; {describe_tasks(pending)}") if pending else Done(stranded)
+    if pending:
+        return NotYet(f"{counted(len(pending), 'task')} not yet running; {describe_tasks(pending)}")
+    return Done(stranded)
 
 
 def wait_evacuated(cluster: SwarmAccess, node: str, node_ids: dict[str, str], timeout: float) -> set[str]:

@@ -26,8 +26,8 @@ class ReplayCode(FindingKind):
     )
     SESSION_EXPIRED = (
         Severity.UNPROVEN,
-        "the recorded session has expired, so {count} routes were not replayed: do not log out, and let sessions last "
-        "ten minutes",
+        "the recorded session has expired, so {count} {plural.count:route was|routes were} not replayed: do not log "
+        "out, and let sessions last ten minutes",
     )
     MOSTLY_EXCLUDED = (
         Severity.UNPROVEN,
@@ -51,7 +51,8 @@ class ReplayCode(FindingKind):
     )
     NOT_ON_COPIES = (
         Severity.NOTE,
-        "{count} routes fail on a second task of the old version, so only the stack's own tasks got them: {routes}",
+        "{count} {plural.count:route fails|routes fail} on a second task of the old version, so only the stack's own "
+        "tasks got {plural.count:it|them}: {routes}",
     )
     RESTART_UNTESTED = Severity.NOTE, "no task of the old version was started after the migration: {reason}"
     NEW_TESTS_FAILED = (

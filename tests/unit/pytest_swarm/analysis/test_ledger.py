@@ -42,7 +42,7 @@ def test_a_missing_record_does_not_balance() -> None:
 
 
 def test_a_doubled_record_does_not_balance() -> None:
-    with pytest.raises(LedgerError, match="1 requests have more than one record, first run-000001"):
+    with pytest.raises(LedgerError, match="1 request had more than one record, first run-000001"):
         balance([record(1), record(1)], [], STEADY, 2)
 
 

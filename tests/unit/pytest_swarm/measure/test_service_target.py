@@ -111,7 +111,7 @@ def test_a_locust_file_that_fails_is_reported_with_its_own_line(
 def test_a_load_that_never_warms_up_leaves_nothing_running(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(pytest_swarm.load.generator, "START_SECONDS", 0.0)
 
-    with pytest.raises(DeadlineExceeded, match="0 requests have ended"), stage.run:
+    with pytest.raises(DeadlineExceeded, match="no requests ended"), stage.run:
         pytest.fail("there is no load")
 
     assert sorted(stage.actions[-3:]) == ENDED

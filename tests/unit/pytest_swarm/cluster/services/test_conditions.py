@@ -72,7 +72,7 @@ def test_a_stopping_task_on_a_node_that_is_down_is_not_awaited() -> None:
     nodes = [{**node("n1"), "ID": "a"}, {**node("n2", "down"), "ID": "dead"}]
 
     assert service_converged(service(), tasks, down=nodes_down(nodes)) == Done(None)
-    assert reason(service_converged(service(), tasks)).startswith("1 old tasks have not stopped")
+    assert reason(service_converged(service(), tasks)).startswith("1 old task not yet stopped")
 
 
 def test_tasks_have_to_run_the_digest_of_the_service() -> None:
@@ -93,7 +93,7 @@ def test_tasks_have_to_run_the_digest_of_the_service() -> None:
         ([task("a")], "1 of 2 tasks are up to date"),
         ([task("a"), task("b", image="web:1")], "1 of 2 tasks are up to date"),
         ([task("a"), task("b"), task("c")], "3 of 2 tasks are up to date"),
-        ([task("a"), task("b"), task("old", "running", "shutdown", "web:1")], "1 old tasks have not stopped"),
+        ([task("a"), task("b"), task("old", "running", "shutdown", "web:1")], "1 old task not yet stopped"),
     ],
 )
 def test_a_service_that_has_not_converged_reports_why(tasks: list[dict[str, Any]], words: str) -> None:
@@ -215,7 +215,7 @@ def test_the_outcome_of_an_earlier_update_can_be_ignored(state: str) -> None:
 
 def test_a_node_is_empty_once_its_tasks_have_stopped() -> None:
     assert node_is_empty([task("a", node_id="x"), task("b", "shutdown", node_id="y")], "y") == Done(None)
-    assert reason(node_is_empty([task("a", node_id="x")], "x")).startswith("1 tasks are still there")
+    assert reason(node_is_empty([task("a", node_id="x")], "x")).startswith("1 task still there")
 
 
 @pytest.mark.parametrize(
