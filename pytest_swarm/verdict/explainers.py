@@ -8,9 +8,11 @@ from collections.abc import Iterable, Iterator, Mapping
 from pytest_swarm.analysis.audits.release.observations import Aspect
 from pytest_swarm.analysis.budget import format_figure
 from pytest_swarm.analysis.causes import fixes
+from pytest_swarm.analysis.cpu_pressure import describe_shortage
 from pytest_swarm.analysis.findings import Code, FindingKind, Severity
 from pytest_swarm.analysis.resolution import resolution_line
 from pytest_swarm.analysis.responses.changes import Change
+from pytest_swarm.analysis.responses.differences import DifferenceCode
 from pytest_swarm.runtime.messages import Dialect, Message, counted
 from pytest_swarm.verdict import clients
 from pytest_swarm.verdict.downtime_budget import line_that_accepts
@@ -81,8 +83,22 @@ class ChangedResponsesExplainer(Explainer):
     topic = Topic.RESPONSES
 
     def warnings(self, run: ExplainedRun, dialect: Dialect) -> Iterable[str]:
-        changes = tuple(change for change in run.ledger.changes if not _is_reported_by_sweeps(run, change))
+        unreported = [change for change in run.ledger.changes if not _is_reported_by_sweeps(run, change)]
+        changes = tuple(change for change in unreported if not _shortage_during(run, change))
         return dataclasses.replace(run.ledger, changes=changes).change_lines()
+
+    def notes(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
+        for change in run.ledger.changes:
+            if shortage := _shortage_during(run, change):
+                yield f"the latency was not judged, because the machine was short of CPU ({shortage}): {change}"
+
+
+def _shortage_during(run: Measured, change: Change) -> str:
+    """Return the machine's shortage of CPU while responses were slower, if any: that delays any version."""
+    if run.service is None or change.difference.code is not DifferenceCode.SLOWER:
+        return ""
+    ended = max(entry.record.finished for entry in run.ledger.entries)
+    return describe_shortage(run.service.cpu_samples, [(change.first, ended)])
 
 
 def _is_reported_by_sweeps(run: Measured, change: Change) -> bool:

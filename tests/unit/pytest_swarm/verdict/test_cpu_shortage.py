@@ -1,4 +1,4 @@
-"""A latency limit that fails on a busy machine. The requests from 20 s to 25 s take 3 s, on a machine with 2 cores."""
+"""Slow requests on a busy machine with 2 cores. Those from 20 s to 25 s take 3 s."""
 
 from __future__ import annotations
 
@@ -9,9 +9,12 @@ import pytest
 from pytest_swarm.analysis.cpu_pressure import CpuSample, parse_sample
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import Operation, split_into_phases
+from pytest_swarm.analysis.responses.changes import Change
+from pytest_swarm.analysis.responses.differences import Difference, DifferenceCode
 from pytest_swarm.measure.result import Result, Status
 from tests.unit.pytest_swarm.books import record
 from tests.unit.pytest_swarm.rollouts import load_run
+from tests.unit.pytest_swarm.verdicts import conclusion_of
 
 COUNTERS = """\
 some avg10=87.28 avg60=61.72 avg300=20.48 total=70441997
@@ -82,3 +85,26 @@ def test_a_machine_with_enough_cpu_is_no_excuse(cpu_samples: list[CpuSample]) ->
 def test_the_counters_are_read_from_the_kernel_files() -> None:
     assert parse_sample(COUNTERS, 7.0) == CpuSample(7.0, 70.441997, idle_ticks=1050, ticks=1900, cores=2)
     assert parse_sample(COUNTERS.partition("\n")[2], 7.0) is None
+
+
+@pytest.mark.parametrize(
+    ("code", "busy", "is_warning"),
+    [
+        (DifferenceCode.SLOWER, range(40, 45), False),
+        (DifferenceCode.SLOWER, range(20, 40), True),
+        (DifferenceCode.SLOWER, range(0), True),
+        (DifferenceCode.LARGER, range(40, 45), True),
+    ],
+)
+def test_a_route_that_is_slower_during_a_shortage_is_only_a_note(
+    code: DifferenceCode, busy: range, is_warning: bool
+) -> None:
+    change = Change("/tickets", Difference(code), count=20, first=40.0, is_lasting=True)
+    run = slow_run(samples(busy))
+    run = replace(run, ledger=replace(run.ledger, changes=(change,)))
+
+    conclusion = conclusion_of(run)
+
+    assert any(str(change) in warning for warning in conclusion.warnings) == is_warning
+    assert any(str(change) in note and "short of CPU" in note for note in conclusion.notes) != is_warning
+    assert run.ledger.changed == 20
