@@ -34,7 +34,7 @@ bench-latency: images
 # The benchmarks that are not part of docs/results.md. Each writes its figures to the report folder.
 bench-parts: images
 	$(CLUSTER) -m benchmark \
-	  $(addprefix tests/benchmarks/test_,agents.py diagnosis_cost.py keep_alive.py long_runs.py masking_cost.py overhead.py replaced_tasks.py ruler.py scale.py statement_log.py workers.py)
+	  $(addprefix tests/benchmarks/test_,agents.py diagnosis_cost.py followed_rows.py keep_alive.py long_runs.py masking_cost.py overhead.py replaced_tasks.py ruler.py scale.py statement_log.py workers.py)
 
 ## Rewrite the proxy section of docs/results.md: losses behind Traefik, nginx, haproxy and Caddy.
 # PROXY=traefik measures only that one. An interrupted run keeps its results so far.

@@ -3,19 +3,25 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import secrets
 import sqlite3
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Any, Protocol
 
-from pytest_swarm.checks.schema import key_windows, locks, row_counts
-from pytest_swarm.checks.schema.key_windows import WINDOW_ROWS, KeyedTable, quoted
+import msgspec
+
+from pytest_swarm.analysis.audits.release.schema import MAX_ROWS
+from pytest_swarm.checks.schema import key_windows, keyed_tables, locks, row_counts, sqlite_rows
+from pytest_swarm.checks.schema.keyed_tables import KeyedTable
 from pytest_swarm.checks.schema.row_counts import Count, Counts, TableName
+from pytest_swarm.checks.schema.sqlite_rows import SqliteTable
+from pytest_swarm.cluster.node_program import invocation
+from pytest_swarm.runtime.one_line import failure_line
 from pytest_swarm.stack.database import catalog, sqlite_files
 from pytest_swarm.stack.database.container_access import Container, Unreadable
 from pytest_swarm.stack.database.logins import POSTGRES
 from pytest_swarm.stack.database.servers import DatabaseServer
-from pytest_swarm.stack.database.sqlite_catalog import rows_in
 
 # SQLite's writer locks one byte of the file, or of the index of its write-ahead log. F_GETLK takes no lock itself,
 # and reports process 0 for a holder in another container. Each program prints the files with such a holder.
@@ -146,12 +152,27 @@ class SqliteProbe:
         self._locked: set[str] = set()
 
     def counts(self) -> Counts:
-        files = {path: sqlite_files.read_copy(self._container, path, sqlite_counts) for path in self._paths}
+        node = self._container.node
+        files = self._read_on(node) if node else self._download()
         return {
             (catalog.name_of(path), catalog.name_of(table)): count
             for path, counts in files.items()
             for table, count in counts.items()
         }
+
+    def _read_on(self, node: Container) -> dict[str, dict[str, Count]]:
+        """Only hashes leave the node."""
+        root = f"/proc/{self._container.details['State']['Pid']}/root"
+        plan = {"root": root, "paths": list(self._paths), "salt": _SALT, "max_rows": MAX_ROWS}
+        arguments, variables = invocation([keyed_tables.__name__, sqlite_rows.__name__])
+        output = node.run(["python3", *arguments], variables | {"PLAN": json.dumps(plan)})
+        if output.status:
+            raise Unreadable(failure_line(output.errors.encode()))
+        files = msgspec.json.decode(output.text, type=dict[str, list[SqliteTable]])
+        return {path: _counts_of(tables) for path, tables in files.items()}
+
+    def _download(self) -> dict[str, dict[str, Count]]:
+        return {path: sqlite_files.read_copy(self._container, path, sqlite_counts) for path in self._paths}
 
     def innodb_ids(self) -> Mapping[str, int]:
         return {}
@@ -172,23 +193,15 @@ class SqliteProbe:
 
 def sqlite_counts(connection: sqlite3.Connection) -> dict[str, Count]:
     """Return each table of a file by its name. Raises sqlite3.Error."""
+    return _counts_of(sqlite_rows.rows_in(connection, _SALT, MAX_ROWS))
+
+
+def _counts_of(tables: Iterable[SqliteTable]) -> dict[str, Count]:
     counts = {}
-    for name, columns, key, rows in rows_in(connection):
-        counts[name] = Count(columns, rows, key=key)
-        if key and rows is not None:
-            with contextlib.suppress(sqlite3.OperationalError):  # its key may need a collation of the application
-                table = KeyedTable(quoted(name), key, columns, rows)
-                counts[name] = counts[name]._replace(windows=_sqlite_windows(connection, table))
+    for name, columns, key, rows, hashes in tables:
+        windows = None
+        if rows is not None and hashes is not None:
+            keyed = KeyedTable(name, key, columns, rows)
+            (windows,) = key_windows.windows_of([keyed], [(0, *row) for row in hashes])
+        counts[name] = Count(columns, rows, key=key, windows=windows)
     return counts
-
-
-def _sqlite_windows(connection: sqlite3.Connection, table: KeyedTable) -> tuple[key_windows.Window, ...]:
-    # As blobs, because a text may not be valid UTF-8.
-    columns = ", ".join(f"CAST({quoted(column)} AS BLOB)" for column in (*table.key, *table.values))
-    size = len(table.key)
-    rows = []
-    for end, direction in enumerate(table.directions):
-        order = ", ".join(f"{quoted(column)} {direction}" for column in table.key)
-        for row in connection.execute(f"SELECT {columns} FROM {table.name} ORDER BY {order} LIMIT {WINDOW_ROWS}"):
-            rows.append((0, end, key_windows.hashes_of(row[:size], row[size:], _SALT)))
-    return key_windows.windows_of([table], rows)[0]

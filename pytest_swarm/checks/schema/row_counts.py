@@ -7,7 +7,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from pytest_swarm.analysis.audits.release.schema import MAX_ROWS, RewrittenTable
-from pytest_swarm.checks.schema.key_windows import Window, quoted
+from pytest_swarm.checks.schema.key_windows import Window
+from pytest_swarm.checks.schema.keyed_tables import quoted
 from pytest_swarm.stack.database.catalog import checked, name_of
 
 _TABLES_PER_QUERY = 100  # a query is one argument of a command, and their length is limited

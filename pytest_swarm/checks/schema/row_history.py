@@ -13,7 +13,8 @@ from typing import NamedTuple
 
 from pytest_swarm.analysis.audits.release.schema import MAX_ROWS, StrandedRows, VanishedRows
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.checks.schema.key_windows import WINDOW_ROWS, Window
+from pytest_swarm.checks.schema.key_windows import Window
+from pytest_swarm.checks.schema.keyed_tables import WINDOW_ROWS
 from pytest_swarm.checks.schema.row_counts import Count, Counts, TableName
 
 _FEW_ROWS = 10

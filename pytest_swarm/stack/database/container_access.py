@@ -58,6 +58,8 @@ class Container:
     service: str
     api: docker.APIClient
     id: str
+    node: Container | None = None
+    """The container of the cluster's node that runs it, which has Python. None on a plain engine."""
 
     @functools.cached_property
     def details(self) -> Mapping[str, Any]:

@@ -8,8 +8,10 @@ import re
 import threading
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from concurrent.futures import wait
-from typing import NamedTuple, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
+from pytest_swarm.cluster.access import SwarmNode
+from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services.conditions import is_running
 from pytest_swarm.cluster.services.service_spec import image_of
 from pytest_swarm.cluster.swarm import Swarm
@@ -159,8 +161,13 @@ def stack_containers(swarm: Swarm, namespace: str) -> list[Container]:
         node = nodes.get(task.get("NodeID", ""))
         if is_running(task) and node is not None and not node.is_down:
             name = names[task["ServiceID"]]
-            found[name] = Container(name, node.client.api, task["Status"]["ContainerStatus"]["ContainerID"])
+            found[name] = task_container(name, node, task)
     return list(found.values())
+
+
+def task_container(service: str, node: SwarmNode, task: Mapping[str, Any]) -> Container:
+    outer = Container(node.name, node.container.client.api, node.container.id) if isinstance(node, Node) else None
+    return Container(service, node.client.api, task["Status"]["ContainerStatus"]["ContainerID"], outer)
 
 
 def _processes(container: Container) -> list[tuple[str, str]] | None:

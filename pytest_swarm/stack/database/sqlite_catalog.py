@@ -10,7 +10,6 @@ import re
 import sqlite3
 from collections.abc import Collection, Iterator, Sequence
 
-from pytest_swarm.analysis.audits.release.schema import MAX_ROWS
 from pytest_swarm.stack.database.catalog import name_of
 from pytest_swarm.stack.database.snapshot import CHECK, UNIQUE, Column, Constraint, Table
 
@@ -19,7 +18,6 @@ _TOKEN = re.compile(
 )
 # SQLite enforces no length or range: a declared type only selects how values are converted.
 _AFFINITIES = (("INT", "numeric"), ("CHAR|CLOB|TEXT", "text"), ("BLOB|^$", "blob"), ("REAL|FLOA|DOUB", "real"))
-_SHADOW_SUFFIXES = ("_data", "_idx", "_docsize", "_segments", "_segdir", "_stat", "_node", "_parent")
 _TABLES = r"SELECT name, type, sql FROM sqlite_master WHERE type IN ('table', 'view') AND name NOT GLOB 'sqlite_*'"
 
 
@@ -35,26 +33,6 @@ def tables_in(connection: sqlite3.Connection) -> dict[str, Table]:
         with contextlib.suppress(*(() if is_plain else (sqlite3.OperationalError,))):
             _fill(connection, name, words, table)
     return tables
-
-
-def rows_in(connection: sqlite3.Connection) -> list[tuple[str, tuple[str, ...], tuple[str, ...], int | None]]:
-    """Return the name, the columns, the primary key and the row count of each table. Raises sqlite3.Error."""
-    connection.execute("PRAGMA trusted_schema = OFF")
-    tables = {name: sql for name, kind, sql in connection.execute(_TABLES) if kind == "table"}
-    virtual = [name for name, sql in tables.items() if _words(sql, name)[1] == "virtual"]
-    # The storage of a search index shrinks whenever it is merged or rebuilt.
-    internal = {name + suffix for name in virtual for suffix in ("", *_SHADOW_SUFFIXES)}
-    rows = []
-    for name in sorted(tables.keys() - internal):
-        positions = dict(connection.execute("SELECT name, pk FROM pragma_table_info(?)", [name]))
-        key = sorted((column for column in positions if positions[column]), key=positions.__getitem__)
-        quoted = name.replace('"', '""')
-        count = None
-        with contextlib.suppress(sqlite3.OperationalError):  # it may need a collation that only the application has
-            query = f'SELECT count(*) FROM (SELECT 1 FROM "{quoted}" NOT INDEXED LIMIT {MAX_ROWS})'
-            (count,) = connection.execute(query).fetchone()
-        rows.append((name, tuple(positions), tuple(key), count))
-    return rows
 
 
 def _fill(connection: sqlite3.Connection, name: str, words: Sequence[str], table: Table) -> None:

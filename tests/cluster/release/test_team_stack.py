@@ -73,6 +73,8 @@ def test_each_version_mounts_its_own_code_and_both_use_the_seeded_database(swarm
     assert run.versions == {"1", "mounted"}
     assert run.result.status == "passed"
     assert [migration.is_command for migration in run.result.audits.release.migrations] == [True]
+    assert run.result.audits.schema.compared
+    assert run.result.audits.schema.not_watched == {}
 
 
 def rename_a_column(shop: Path) -> None:

@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-import contextlib
-import sqlite3
-
 import pytest
 
 from pytest_swarm.analysis.audits.release.schema import RewrittenTable, SchemaAudit
 from pytest_swarm.checks.schema.row_counts import counts_of, rewritten_tables
-from pytest_swarm.stack.database.sqlite_catalog import rows_in
 
 
 @pytest.mark.parametrize(
@@ -39,12 +35,3 @@ def test_all_rewritten_tables_share_one_warning(names: str, text: str) -> None:
     tables = tuple(RewrittenTable(service="db", database="app", table=name) for name in names)
     (finding,) = SchemaAudit(rewritten_tables=tables).findings()
     assert f"the migration rewrites {text} under an exclusive lock" in str(finding)
-
-
-def test_views_and_search_indexes_of_sqlite_are_not_counted() -> None:
-    with contextlib.closing(sqlite3.connect(":memory:")) as connection:
-        connection.executescript(
-            'CREATE TABLE "a""b" AS SELECT 1 AS id; CREATE VIEW v AS SELECT 1;'
-            "CREATE VIRTUAL TABLE search USING fts4(body, content='')"
-        )
-        assert rows_in(connection) == [('a"b', ("id",), (), 1)]

@@ -1,0 +1,103 @@
+"""Counts and fingerprints the rows of SQLite files. It also runs on a node, so it uses only the standard library.
+
+It reads a copy. A reader of the file itself would lock it, and fail the writes of a client without a busy timeout.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import shutil
+import sqlite3
+import sys
+import tempfile
+from pathlib import Path
+from typing import NamedTuple
+
+from pytest_swarm.checks.schema.keyed_tables import WINDOW_ROWS, KeyedTable, hashes_of, quoted
+
+_COPY_ATTEMPTS = 3
+_SHADOW_SUFFIXES = ("_data", "_idx", "_docsize", "_segments", "_segdir", "_stat", "_node", "_parent")
+_TABLES = """
+SELECT name, sql LIKE 'CREATE VIRTUAL %' FROM sqlite_master WHERE type = 'table' AND name NOT GLOB 'sqlite_*'
+"""
+
+
+class SqliteTable(NamedTuple):
+    name: str
+    columns: tuple[str, ...]
+    key: tuple[str, ...]
+    rows: int | None = None
+    hashes: list[tuple[int, str]] | None = None
+    """The end of the key and the hashes of each row in the table's windows; None if they are unknown."""
+
+
+def rows_in(connection: sqlite3.Connection, salt: str, max_rows: int) -> list[SqliteTable]:
+    """Raises sqlite3.Error."""
+    connection.execute("PRAGMA trusted_schema = OFF")
+    is_virtual = dict(connection.execute(_TABLES))
+    # The storage of a search index shrinks whenever it is merged or rebuilt.
+    internal = {name + suffix for name in is_virtual if is_virtual[name] for suffix in ("", *_SHADOW_SUFFIXES)}
+    return [_read_table(connection, name, salt, max_rows) for name in sorted(is_virtual.keys() - internal)]
+
+
+def _read_table(connection: sqlite3.Connection, name: str, salt: str, max_rows: int) -> SqliteTable:
+    positions = dict(connection.execute("SELECT name, pk FROM pragma_table_info(?)", [name]))
+    columns = tuple(positions)
+    key = tuple(sorted((column for column in columns if positions[column]), key=positions.__getitem__))
+    rows = None
+    hashes = None
+    with contextlib.suppress(sqlite3.OperationalError):  # it may need a collation that only the application has
+        query = f"SELECT count(*) FROM (SELECT 1 FROM {quoted(name)} NOT INDEXED LIMIT {max_rows})"
+        (rows,) = connection.execute(query).fetchone()
+        if key:
+            hashes = _hashes(connection, KeyedTable(quoted(name), key, columns, rows), salt)
+    return SqliteTable(name, columns, key, rows, hashes)
+
+
+def _hashes(connection: sqlite3.Connection, table: KeyedTable, salt: str) -> list[tuple[int, str]]:
+    # As blobs, because a text may not be valid UTF-8.
+    columns = ", ".join(f"CAST({quoted(column)} AS BLOB)" for column in (*table.key, *table.values))
+    size = len(table.key)
+    hashes = []
+    for end, direction in enumerate(table.directions):
+        order = ", ".join(f"{quoted(column)} {direction}" for column in table.key)
+        for row in connection.execute(f"SELECT {columns} FROM {table.name} ORDER BY {order} LIMIT {WINDOW_ROWS}"):
+            hashes.append((end, hashes_of(row[:size], row[size:], salt)))
+    return hashes
+
+
+def _copy(file: Path, target: Path) -> bool:
+    """Copy a database with its write-ahead log, and return whether they fit: no checkpoint came in between."""
+    before = file.stat().st_mtime_ns
+    shutil.copyfile(file, target)
+    try:
+        shutil.copyfile(f"{file}-wal", f"{target}-wal")
+    except FileNotFoundError:
+        return True
+    return file.stat().st_mtime_ns == before
+
+
+def _read_file(root: str, path: str, salt: str, max_rows: int) -> list[SqliteTable]:
+    problem = ""
+    for _ in range(_COPY_ATTEMPTS):
+        with tempfile.TemporaryDirectory(prefix="swarm-sqlite-") as folder:
+            copy = Path(folder, "copy")
+            try:
+                if _copy(Path(root + path), copy):
+                    with contextlib.closing(sqlite3.connect(copy)) as connection:
+                        return rows_in(connection, salt, max_rows)
+                problem = "it kept changing"
+            except FileNotFoundError:
+                sys.exit(f"{path} is gone")
+            except (OSError, sqlite3.Error) as error:
+                problem = str(error)
+    sys.exit(f"{path} could not be read: {problem}")
+
+
+def main() -> None:
+    """Print the tables of each file of the `PLAN` as JSON, or exit with the problem."""
+    plan = json.loads(os.environ["PLAN"])
+    files = {path: _read_file(plan["root"], path, plan["salt"], plan["max_rows"]) for path in plan["paths"]}
+    json.dump(files, sys.stdout)
