@@ -29,8 +29,9 @@ _GATHER_SECONDS = 0.3
 """How long to wait for the sweep's other jobs after the first query is suspended."""
 _UNHANDLED_SECONDS = 0.2
 _EXIT_SECONDS = 5.0
-_RUN_SECONDS = 0.002
-_HALT_SECONDS = 0.06
+_SLICE_SECONDS = 0.001
+_HALT_SECONDS = 0.1
+_SCHEDULER_CLOCK = 2
 
 
 def _held_queries(databases: Dependencies, seconds: float) -> int:
@@ -58,15 +59,31 @@ def _signal_all(pids: Sequence[int], number: int) -> None:
             os.kill(pid, number)
 
 
+def _cpu_seconds(pids: Sequence[int]) -> float:
+    """Read the clocks of clock_getcpuclockid(3). The ticks in /proc are too coarse."""
+    seconds = 0.0
+    for pid in pids:
+        with contextlib.suppress(OSError):  # it has exited
+            seconds += time.clock_gettime(~pid << 3 | _SCHEDULER_CLOCK)
+    return seconds
+
+
 def _slow_down(pid: int, is_done: Callable[[float], bool], suspend: Callable[[], None]) -> None:
-    """Let the task run only for moments. `is_done` waits for some seconds. `suspend` is called while it is halted."""
+    """Halt the task after each slice of CPU time, until `is_done`, which waits for some seconds. Then call `suspend`.
+
+    A sleeping task is left alone, because a halt would lengthen its sleep.
+    """
     pids = [process.node_pid for process in processes_of(pid)]
+    used = _cpu_seconds(pids)
     try:
+        while not is_done(_SLICE_SECONDS):
+            if abs(_cpu_seconds(pids) - used) > _SLICE_SECONDS:
+                _signal_all(pids, signal.SIGSTOP)
+                if is_done(_HALT_SECONDS):
+                    break
+                used = _cpu_seconds(pids)
+                _signal_all(pids, signal.SIGCONT)
         _signal_all(pids, signal.SIGSTOP)
-        while not is_done(_HALT_SECONDS):
-            _signal_all(pids, signal.SIGCONT)
-            time.sleep(_RUN_SECONDS)
-            _signal_all(pids, signal.SIGSTOP)
         suspend()
     finally:
         _signal_all(pids, signal.SIGCONT)

@@ -50,3 +50,21 @@ def test_a_slowed_worker_is_halted_while_its_queries_are_suspended():
         states.append(state())
 
     assert states[0] == "T" != states[1]
+
+
+@pytest.mark.parametrize(("work", "is_slowed"), [("time.sleep(60)", False), ("sum(range(10**8))", True)])
+def test_only_a_worker_that_uses_the_cpu_is_slowed(work, is_slowed):
+    command = [sys.executable, "-ISc", f"import time; print(flush=True); {work}"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as worker:
+        worker.stdout.readline()
+        waits = []
+
+        def is_done(seconds):
+            time.sleep(seconds)
+            waits.append(seconds)
+            return sum(waits) > 0.25
+
+        stop_probe._slow_down(worker.pid, is_done, lambda: None)
+        worker.kill()
+
+    assert (stop_probe._HALT_SECONDS in waits) == is_slowed
