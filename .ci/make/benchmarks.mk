@@ -55,13 +55,13 @@ bench-deploys: images
 bench-releases: images browser
 	.venv/bin/python -m tests.benchmarks.releases $(PAIR) --times $(TIMES) --remark '$(REMARK)'
 
-## Run the README's release test on 49 harmful and ordinary pull requests. Takes two hours, and needs root.
+## Run the README's release test on 58 harmful and ordinary pull requests. Takes about three hours, and needs root.
 # OPTIONS='--stack bookshop 03' runs only that case.
 bench-pull-requests: images
 	.venv/bin/python -m tests.benchmarks.pull_requests --output $(BENCH_REPORT)/pull-requests $(OPTIONS)
 
 ## Run the README's release test on correct and faulty releases with real job libraries. Needs root.
-# OPTIONS='rq arq/correct' runs only those cases.
+# Their queues are in Redis, RabbitMQ or a database table. OPTIONS='rq arq/correct' runs only those cases.
 bench-jobs: images
 	.venv/bin/python -m tests.benchmarks.jobs --output $(BENCH_REPORT)/jobs $(OPTIONS)
 

@@ -3,7 +3,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.benchmarks.pull_requests.cases import Case, create_repository, select
+from tests.benchmarks.pull_requests.cases import STACKS, Case, create_repository, select
 from tests.benchmarks.releases.programs import run
 
 
@@ -39,7 +39,7 @@ def test_selection(tmp_path: Path) -> None:
     patch = tmp_path / "own.patch"
     patch.touch()
 
-    assert [case.stack for case in select(names=["06", "bookshop/06"])] == ["helpdesk", "bookshop", "invoices"]
+    assert [case.stack for case in select(names=["06", "bookshop/06"])] == list(STACKS)
     assert [case.name for case in select("helpdesk", ["06", str(patch)])] == [
         "helpdesk/06-job-argument",
         "helpdesk/own",
