@@ -8,7 +8,7 @@ root=$(mktemp -d); trap 'rm -rf "$root"' EXIT; chmod 755 "$root"
 begin() {  # PATTERN...: fill the root with these paths and the libraries that they need
   mkdir -p "$root"/{etc,tmp,run,root,usr/{bin,lib,lib64,local/bin}}; chmod 1777 "$root/tmp"
   ln -s usr/{bin,lib,lib64} "$root"
-  (cd "$debian"; cp -a --parents usr/bin/{busybox,dash} usr/lib/*/lib{pthread.so.0,dl.so.2,rt.so.1,resolv.so.2} $* "$root")
+  (cd "$debian"; cp -a --parents usr/bin/{busybox,dash} usr/lib/*/lib{pthread.so.0,dl.so.2,rt.so.1,resolv.so.2,gcc_s.so.1} $* "$root")
   loader=$(cd "$debian"; echo usr/lib/*/ld-linux*)
   (cd "$root"; find . -type f \( -perm -100 -o -name '*.so' \)) | while read -r file; do
     chroot "$debian" "/$loader" --list "${file#.}" 2>/dev/null | grep -oE '/[^ ]+' || true
