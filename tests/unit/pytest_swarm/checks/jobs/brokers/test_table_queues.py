@@ -83,3 +83,9 @@ def test_a_job_of_several_possible_tasks_is_lost_only_when_all_have_ended():
     either = worker_at(17, "worker", TASKS, PAUSES)
 
     assert (either.service, either.version, either.ended) == ("worker", "", math.inf)
+
+
+def test_a_job_that_may_be_a_copys_ends_with_the_copy():
+    either = worker_at(47, "worker", TASKS, PAUSES)
+
+    assert (either.is_copy, either.ended) == (True, COPY.ended)
