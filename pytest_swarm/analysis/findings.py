@@ -143,6 +143,11 @@ class Code(FindingKind):
         _NOTE,
         "this kernel has no IPVS, so nftables balanced Docker's mesh, at most {lag:.3f} s behind its decisions",
     )
+    STALLED_WITHOUT_CPU = (
+        _NOTE,
+        "{route} took {seconds:.1f} s during the migration, but no lock was seen, and the machine was short of CPU "
+        "({shortage})",
+    )
     ALL_FAILED = _NOTE, "no request succeeded: {reason}"
     REDIRECT_FOLLOWED = _NOTE, "/ redirects, so the requests went to {path}: choose another page with {use.path}"
     LOCUSTFILE_ERROR = _NOTE, "a Locust task failed, so its later requests were not sent: {error}"

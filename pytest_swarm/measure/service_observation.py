@@ -89,7 +89,7 @@ def observe(
     service = _service_info(load, observers, ended)
     judged = ended.outside_downtime or ledger
     audits = ended.audits.merged(observers.stack.audits(judged, collected.warmed_up, operations, observers.logs))
-    findings += migration_stalls(ledger, audits.metrics())
+    findings += migration_stalls(ledger, audits.metrics(), cpu_samples=observers.cpu.samples)
     records = load.swarm.orchestration.take(observers.earlier_orchestration)
     fault_starts = [operation.started for operation in operations if operation.is_fault]
     # The load's first and last request bound the decisions that can have affected it.

@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from statistics import median
 
 from pytest_swarm.analysis.budget import LOCK_KEY, LOCK_SECONDS
+from pytest_swarm.analysis.cpu_pressure import CpuSample, describe_shortage
 from pytest_swarm.analysis.findings import Code, RunFinding
 from pytest_swarm.analysis.ledger import Ledger, nearest_rank
 from pytest_swarm.analysis.phases import MIGRATION, Operation, is_named, operations_in
@@ -22,7 +23,10 @@ _NO_LOCK = "no lock was seen in the database, so the machine may have been busy"
 
 
 def migration_stalls(
-    ledger: Ledger, audited: Mapping[str, float] | None = None, event: str = "the migration ran"
+    ledger: Ledger,
+    audited: Mapping[str, float] | None = None,
+    event: str = "the migration ran",
+    cpu_samples: Sequence[CpuSample] = (),
 ) -> Iterator[RunFinding]:
     """Yield one finding that names the longest stall, unless the `audited` metrics make a problem of it."""
     migrations = [operation for operation in operations_in(ledger.phases) if is_named(operation, MIGRATION)]
@@ -46,10 +50,15 @@ def migration_stalls(
     if stalls:
         seconds, name, typical = max(stalls)
         more = len(stalls) - 1
+        had_no_lock = (audited or {}).get(LOCK_KEY) == 0
+        shortage = describe_shortage(cpu_samples, [(migration.started, migration.finished) for migration in migrations])
+        if had_no_lock and shortage:
+            yield Code.STALLED_WITHOUT_CPU(route=name, seconds=seconds, shortage=shortage)
+            return
         yield Code.STALLED_DURING_MIGRATION(
             route=name,
             event=event,
-            advice=_NO_LOCK if (audited or {}).get(LOCK_KEY) == 0 else "check whether it locks a table",
+            advice=_NO_LOCK if had_no_lock else "check whether it locks a table",
             seconds=seconds,
             usual=f"{typical:.1f} s" if typical >= 1 else f"{max(1000 * typical, 1):.0f} ms",
             others=f", and {counted(more, 'more route')} stalled" if more else "",

@@ -8,6 +8,8 @@ import pytest
 
 from pytest_swarm.analysis.budget import LOCK_KEY
 from pytest_swarm.analysis.causes.stalls import migration_stalls
+from pytest_swarm.analysis.cpu_pressure import CpuSample
+from pytest_swarm.analysis.findings import Code
 from pytest_swarm.analysis.guards import verdict
 from pytest_swarm.analysis.ledger import Ledger, balance
 from pytest_swarm.analysis.phases import Operation, split_into_phases
@@ -70,3 +72,16 @@ def test_a_stall_is_not_blamed_on_a_lock_that_the_database_did_not_show() -> Non
 
     assert "no lock was seen" in str(found)
     assert "locks a table" not in str(found)
+
+
+@pytest.mark.parametrize(
+    ("audited", "code"), [({LOCK_KEY: 0}, Code.STALLED_WITHOUT_CPU), ({}, Code.STALLED_DURING_MIGRATION)]
+)
+def test_a_shortage_of_cpu_explains_a_stall_only_if_the_locks_were_watched(
+    audited: dict[str, float], code: Code
+) -> None:
+    busy = [CpuSample(second, second, idle_ticks=0, ticks=200 * second, cores=2) for second in range(30)]
+
+    (found,) = migration_stalls(ledger_of(("GET /", 1, 0.01), ("GET /", 12, 3.0)), audited, cpu_samples=busy)
+
+    assert found.kind is code
