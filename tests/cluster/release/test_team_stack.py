@@ -115,3 +115,19 @@ def test_a_test_and_check_give_the_same_problem_codes(swarm, load, shop, tmp_pat
     of_check = {problem["code"] for problem in summary["runs"][0]["problems"]}
     assert {problem.code for problem in verdict_of(run.result, KEYWORDS)[1]} == of_check, checked.stdout + run.explain()
     assert code in of_check
+
+
+@pytest.mark.loss_budget(lost=0)
+def test_a_worker_that_takes_no_row_fails_and_deleted_rows_are_named(swarm, load, shop):
+    purge = 'with transaction() as db:\n    db.execute("DELETE FROM orders WHERE id < 15")\n'
+    edit(shop / "app/worker.py", "    run_jobs()\n", "")
+    edit(shop / "app/worker.py", "stopping = threading", f"{purge}stopping = threading")
+    stack = swarm.deploy_stack("compose.yml", from_ref="main")
+
+    with pytest.raises(BudgetBroken, match="queues_stalled"), load(stack, locustfile="locustfile.py") as run:
+        stack.release()
+
+    audits = run.result.audits
+    assert [queue.name for queue in audits.sweeps.stalled_queues] == ["jobs"]
+    assert {counts.queue for counts in audits.sweeps.jobs.counts} == {"jobs"}
+    assert [rows.table for rows in audits.schema.vanished_rows] == ["orders"]

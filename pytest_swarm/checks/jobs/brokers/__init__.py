@@ -1,1 +1,1 @@
-"""Watches a stack's Redis and RabbitMQ brokers: follows their jobs, and finds the queues that only grow."""
+"""Watches the queues in Redis, RabbitMQ and tables: follows their jobs, and finds the queues that only grow."""
