@@ -83,9 +83,11 @@ class BackgroundWork:
         """End that search, after the control's sweeps. `records` returns the load's requests so far."""
         if not self._brokers.tables.is_searching:
             return
-        find_queues(self._brokers.tables, records, has_other_queue=bool(self.jobs.refresh()))
-        self.jobs.refresh()
-        candidates = self.roles.unobserved - {self.jobs.producer_of(each) for each in self.jobs.deliveries}
+        of_brokers = self.jobs.refresh()
+        candidates = self.roles.unobserved - {self.jobs.producer_of(each) for each in of_brokers}
+        if candidates:
+            find_queues(self._brokers.tables, records, has_other_queue=bool(of_brokers))
+        self._brokers.tables.end_search()
         if self._brokers.tables.names and len(candidates) == 1:
             self.jobs.table_worker = candidates.pop()
 

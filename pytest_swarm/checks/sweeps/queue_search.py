@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Iterable
 
-from pytest_swarm.checks.jobs.brokers.table_queues import Traffic
+from pytest_swarm.checks.jobs.brokers.table_queues import KnownRequests
 from pytest_swarm.checks.jobs.brokers.table_watch import TableWatch
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
@@ -21,13 +21,15 @@ _POLL_SECONDS = 0.3
 
 
 def find_queues(tables: TableWatch, records: Callable[[], Iterable[ClientRecord]], *, has_other_queue: bool) -> None:
-    """End the search of `tables`. No sweep may run meanwhile, because only the load's requests are known."""
+    """Search until the queues are known. No sweep may run meanwhile, because only the load's requests are known."""
     began = clock.now()
 
     def look() -> Done[None] | NotYet:
         now = clock.now()
         requests = [(record.scheduled, record.finished) for record in records() if record.finished >= began - 1]
-        progress = tables.search(Traffic((began, now - _RECORD_SECONDS), requests), has_other_queue=has_other_queue)
+        progress = tables.search(
+            KnownRequests((began, now - _RECORD_SECONDS), requests), has_other_queue=has_other_queue
+        )
         if progress.is_undecided:
             return NotYet("rows are changed or deleted, but possibly by requests")
         if progress.has_queue:
@@ -39,4 +41,3 @@ def find_queues(tables: TableWatch, records: Callable[[], Iterable[ClientRecord]
 
     with contextlib.suppress(DeadlineExceeded):  # the verdict says that the worker's jobs were not counted
         wait_until(look, what="the tables' workers", timeout=_EVIDENCE_SECONDS, interval=_POLL_SECONDS)
-    tables.end_search()

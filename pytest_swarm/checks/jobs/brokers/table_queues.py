@@ -24,14 +24,14 @@ _ROUND_SECONDS = 1.0
 Span = tuple[float, float]
 
 
-class Traffic(NamedTuple):
+class KnownRequests(NamedTuple):
     """The requests that were in flight in a period in which all of them are known."""
 
     period: Span
     requests: Sequence[Span]
 
 
-class Table(NamedTuple):
+class GrownTable(NamedTuple):
     jobs: Sequence[Job]
     """One for each row that the table has gained."""
     activity: Activity
@@ -49,7 +49,7 @@ class Search(NamedTuple):
     """Their rows are changed or deleted, but possibly by requests."""
 
 
-def search(tables: Sequence[Table], traffic: Traffic, *, has_other_queue: bool) -> Search:
+def search(tables: Sequence[GrownTable], traffic: KnownRequests, *, has_other_queue: bool) -> Search:
     """Find the queues. Jobs also change the rows that they work on, so changes count only without another queue."""
     draining = [index for index, table in enumerate(tables) if _drains(table)]
     queues = [index for index in draining if _is_queue(tables[index], traffic)]
@@ -62,26 +62,26 @@ def search(tables: Sequence[Table], traffic: Traffic, *, has_other_queue: bool) 
     return Search(queues, undecided)
 
 
-def _drains(table: Table) -> bool:
+def _drains(table: GrownTable) -> bool:
     return sum(bool(job.taken) for job in table.jobs) > _TAKEN_SHARE * len(table.jobs)
 
 
-def _is_queue(table: Table, traffic: Traffic) -> bool:
+def _is_queue(table: GrownTable, traffic: KnownRequests) -> bool:
     # After a single round, the next may be an hour away, and the queue would seem to have stalled.
     taken = [job for job in table.jobs if job.taken]
     has_two_rounds = max(job.enqueued for job in taken) > min(job.taken for job in taken) + _ROUND_SECONDS
     return has_two_rounds and _count_unrequested(table, traffic) >= _UNREQUESTED_CHANGES
 
 
-def _may_be_queue(table: Table, traffic: Traffic) -> bool:
+def _may_be_queue(table: GrownTable, traffic: KnownRequests) -> bool:
     return len(_changes_in(table, traffic.period)) < _REFUTING_CHANGES
 
 
-def _changes_in(table: Table, period: Span) -> list[Span]:
+def _changes_in(table: GrownTable, period: Span) -> list[Span]:
     return [change for change in table.activity.changes if period[0] <= change[0] and change[1] <= period[1]]
 
 
-def _count_unrequested(table: Table, traffic: Traffic) -> int:
+def _count_unrequested(table: GrownTable, traffic: KnownRequests) -> int:
     changes = _changes_in(table, traffic.period)
     return sum(not any(_may_cause(request, change) for request in traffic.requests) for change in changes)
 

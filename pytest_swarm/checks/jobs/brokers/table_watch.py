@@ -11,7 +11,7 @@ from pytest_swarm.checks.jobs.brokers import table_queues
 from pytest_swarm.checks.jobs.brokers.broker_probe import BrokerProbe, Report
 from pytest_swarm.checks.jobs.brokers.probe.job import Job
 from pytest_swarm.checks.jobs.brokers.states import QueueState
-from pytest_swarm.checks.jobs.brokers.table_queues import Table, Traffic
+from pytest_swarm.checks.jobs.brokers.table_queues import GrownTable, KnownRequests
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.one_line import one_line
@@ -33,7 +33,7 @@ class _Database(NamedTuple):
     """A database of PostgreSQL, or a file of SQLite. One client of MySQL reads all databases."""
 
 
-class Progress(NamedTuple):
+class SearchProgress(NamedTuple):
     """How far the search for queues is."""
 
     has_new_rows: bool
@@ -79,7 +79,7 @@ class TableWatch:
                 self._probes[database].start({"source": source}, _NODE_PID)
         self.is_searching = bool(self._probes)
 
-    def search(self, traffic: Traffic, *, has_other_queue: bool) -> Progress:
+    def search(self, traffic: KnownRequests, *, has_other_queue: bool) -> SearchProgress:
         """Decide again which tables are queues."""
         names = []
         tables = []
@@ -88,10 +88,10 @@ class TableWatch:
             jobs = _by_table(probe)
             for name, activity in report.tables.items():
                 names.append((database, name))
-                tables.append(Table(jobs[name], activity))
+                tables.append(GrownTable(jobs[name], activity))
         found = table_queues.search(tables, traffic, has_other_queue=has_other_queue)
         self._queues = [names[index] for index in found.queues]
-        return Progress(any(table.jobs for table in tables), bool(found.queues), bool(found.undecided))
+        return SearchProgress(any(table.jobs for table in tables), bool(found.queues), bool(found.undecided))
 
     def end_search(self) -> None:
         """From now on, follow only the queues that the latest search has found."""

@@ -11,7 +11,7 @@ from typing import Any
 from pytest_swarm.checks.jobs.brokers.probe.job import MAX_JOBS
 from pytest_swarm.checks.jobs.brokers.probe.serving import serve
 from pytest_swarm.checks.jobs.brokers.probe.table_rows import TableRows
-from pytest_swarm.checks.jobs.brokers.probe.table_sources import ServerSource, Source, SqliteSource
+from pytest_swarm.checks.jobs.brokers.probe.table_sources import RowSource, ServerSource, SqliteSource
 
 _FILE_SECONDS = 0.005
 _SERVER_SECONDS = 0.03
@@ -24,7 +24,7 @@ _STALE_SECONDS = 5.0
 class Poller:
     def __init__(self, plan: Mapping[str, Any]) -> None:
         self._plan = plan["source"]
-        self._source: Source | None = None
+        self._source: RowSource | None = None
         self._tables: dict[str, TableRows] = {}
         self._queues: list[str] | None = None
         self._numbers = iter(range(1, MAX_JOBS + 1))

@@ -22,7 +22,7 @@ _RESPONSE_SECONDS = 5.0
 _END = "end"
 
 
-class Source(Protocol):
+class RowSource(Protocol):
     def read(self, wanted: Collection[str] | None) -> dict[str, Reading] | None:
         """Return those of the wanted tables that may have changed since the last call; None during a commit."""
 

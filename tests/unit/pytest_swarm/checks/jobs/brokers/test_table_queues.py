@@ -4,11 +4,11 @@ import math
 
 from pytest_swarm.checks.jobs.brokers.probe.job import Fate, Job
 from pytest_swarm.checks.jobs.brokers.probe.table_rows import Activity
-from pytest_swarm.checks.jobs.brokers.table_queues import Search, Table, Traffic, search, state_of
+from pytest_swarm.checks.jobs.brokers.table_queues import GrownTable, KnownRequests, Search, search, state_of
 from pytest_swarm.checks.jobs.ledger import StackTask
 from pytest_swarm.checks.jobs.table_workers import Pause, worker_at
 
-TRAFFIC = Traffic((0, 100), [(second, second + 0.1) for second in range(100)])
+TRAFFIC = KnownRequests((0, 100), [(second, second + 0.1) for second in range(100)])
 IN_A_REQUEST = 1.05
 BETWEEN_REQUESTS = 0.5
 
@@ -21,7 +21,7 @@ def table(delay, *, count=5, deletes=True, waiting=0):
     """One row is added each second, and changed or deleted after `delay`."""
     jobs = [job(second, second + delay) for second in range(count)]
     changes = [(each.taken - 0.02, each.taken) for each in jobs]
-    return Table([*jobs, *[job(1)] * waiting], Activity(count * deletes, changes))
+    return GrownTable([*jobs, *[job(1)] * waiting], Activity(count * deletes, changes))
 
 
 def found(*tables, traffic=TRAFFIC, has_other_queue=False):
@@ -38,7 +38,7 @@ def test_a_table_that_only_requests_change_is_none():
 
 
 def test_a_change_counts_only_while_all_requests_are_known():
-    assert found(table(IN_A_REQUEST), traffic=Traffic((50, 60), [])) == Search([], [0])
+    assert found(table(IN_A_REQUEST), traffic=KnownRequests((50, 60), [])) == Search([], [0])
 
 
 def test_a_table_that_keeps_most_rows_is_none():
@@ -48,7 +48,7 @@ def test_a_table_that_keeps_most_rows_is_none():
 def test_a_single_round_of_a_worker_is_not_enough():
     jobs = [job(second, 5.5) for second in range(5)]
 
-    assert found(Table(jobs, Activity(5, [(5.3, 5.4), (5.4, 5.5)]))) == Search([], [0])
+    assert found(GrownTable(jobs, Activity(5, [(5.3, 5.4), (5.4, 5.5)]))) == Search([], [0])
 
 
 def test_the_rows_that_jobs_work_on_are_not_counted_again():
