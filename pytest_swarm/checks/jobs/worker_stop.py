@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import statistics
 from typing import Any
@@ -19,6 +20,7 @@ from pytest_swarm.checks.shutdown.observation import HOLD_SECONDS
 from pytest_swarm.cluster.node_program import NodeProgram
 from pytest_swarm.cluster.services.conditions import service_addresses
 from pytest_swarm.cluster.services.service_spec import stop_grace_seconds
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from pytest_swarm.stack.release import Release, new_spec_of
 
 _MODULES = (
@@ -93,9 +95,9 @@ class StopTrial:
             raise RuntimeError(f"it was still running {_MAX_GRACE_SECONDS:g} s after {stop.signal}")
         # The engine has the whole log only once the container has ended.
         self._copy.node.client.api.wait(self._copy.id, timeout=_RESPONSE_SECONDS)
-        self._watch.refresh()
+        taken = self._taken_after_exit()
         fails_anyway = any(each.fate.is_failure for each in self._earlier)
-        stop, fates = judge_stop(stop, signalled, self._taken(), fails_anyway=fails_anyway)
+        stop, fates = judge_stop(stop, signalled, taken, fails_anyway=fails_anyway)
         self._watch.at_stops |= fates
         return stop
 
@@ -104,6 +106,23 @@ class StopTrial:
 
     def _taken(self) -> list[Delivery]:
         return [each for each in self._watch.deliveries if each.worker and each.worker.id == self._copy.task]
+
+    def _taken_after_exit(self) -> list[Delivery]:
+        """Return the copy's jobs. A row that ends only after the exit was another task's, or has been recovered."""
+        tables = self._watch.brokers.tables.names
+
+        def have_ended() -> Done[None] | NotYet:
+            self._watch.refresh()
+            is_open = any(each.is_open and each.job.queue in tables for each in self._taken())
+            return NotYet("a row is still claimed") if is_open else Done(None)
+
+        self._watch.refresh()
+        late = {each.job.number for each in self._taken() if each.is_open and each.job.queue in tables}
+        with contextlib.suppress(DeadlineExceeded):
+            if late:
+                seconds = min(2 * max(self._durations), _MAX_GRACE_SECONDS) + _QUERY_SECONDS
+                wait_until(have_ended, what="the claimed rows", timeout=seconds)
+        return [each for each in self._taken() if each.is_open or each.job.number not in late]
 
     def _response(self, timeout: float) -> dict[str, Any]:
         response = dict(json.loads(self._probe.receive(timeout)))

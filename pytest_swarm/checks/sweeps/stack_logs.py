@@ -63,7 +63,7 @@ class StackLogs:
         self._of_control: dict[str, Templates] = defaultdict(Templates)
         self._new: dict[str, Templates] = defaultdict(Templates)
         self._read_until: dict[str, float] = {}
-        self._mix_of: dict[str, State] = {}
+        self._mix_of: dict[str, State | None] = {}
         """The state in which each copy of a worker has run, by the path of its log."""
 
     def observe(self, attempt: SweepAttempt) -> list[Row]:
@@ -97,6 +97,11 @@ class StackLogs:
                 for row in self._of_task(name, log, attempt, stops.get(log.source.path, math.inf)):
                     rows.setdefault((row.state, row.subject, row.symptom, row.weight), row)
         return list(rows.values())
+
+    def begin_mix(self) -> None:
+        """Keep the logs of earlier copies out of this mix. One that no sweep has read did not start."""
+        for log in self._release.swarm.log_archive.logs():
+            self._mix_of.setdefault(log.source.path, None)
 
     def unmasked_since(self, moment: float) -> Iterator[str]:
         """Yield the errors that the changed services have logged since then. No report may show them."""

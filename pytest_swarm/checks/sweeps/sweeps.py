@@ -240,6 +240,7 @@ class ReleaseSweeps:
             mixes.check(mix)
 
         has_started = False
+        self._logs.begin_mix()
         try:
             with mixes.running(mix) as target, workers.running():
                 has_started = True

@@ -45,24 +45,24 @@ def source(server):
 
 def test_a_table_is_read_when_it_has_changed(run_sql, source):
     run_sql("CREATE TABLE jobs (id int PRIMARY KEY, line text, run_at date); CREATE TABLE keyless (id int)")
-    assert source.read(["jobs", "keyless"]) == {"jobs": {}}
+    assert source.read(["jobs", "keyless"]) == {"jobs": ({}, True)}
 
     run_sql("INSERT INTO jobs VALUES (9, 'a,\nb', NULL), (10, 'end', '2027-01-01')")
-    assert list(source.read(["jobs"])["jobs"].values()) == [
+    assert list(source.read(["jobs"])["jobs"].rows.values()) == [
         {"id": "10", "line": "end", "run_at": "2027-01-01"},
         {"id": "9", "line": "a,\nb", "run_at": ""},
     ]
     assert source.read(["jobs"]) == {}
 
     run_sql("DELETE FROM jobs")
-    assert source.read(["jobs"]) == {"jobs": {}}
+    assert source.read(["jobs"]) == {"jobs": ({}, True)}
 
 
 def test_any_name_and_key_can_be_read(run_sql, source):
     run_sql("""CREATE TABLE "a's ""B" ("x;y" varchar(9), ":z" int, data json, PRIMARY KEY (":z", "x;y"))""")
     run_sql("""INSERT INTO "a's ""B" VALUES ('a', 1, '{}'), ('b', 1, NULL)""")
 
-    assert len(source.read(None)["a's \"B"]) == 2
+    assert len(source.read(None)["a's \"B"].rows) == 2
 
 
 def test_a_failed_query_empties_no_table_and_hides_no_other(run_sql, source):

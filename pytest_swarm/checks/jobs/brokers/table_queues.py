@@ -93,8 +93,10 @@ def _may_cause(request: Span, change: Span) -> bool:
 def state_of(jobs: Sequence[Job], since: float) -> QueueState:
     """Return the state of a table's queue in a period. Unlike a broker, a table shows no attempt to take a job."""
     waiting = [job for job in jobs if job.fate is Fate.WAITING and not job.is_delayed]
+    # A worker may be taking the rows that are out of sight.
+    has_hidden = any(job.fate is Fate.UNKNOWN and not job.taken for job in jobs)
     return QueueState(
         waiting=len(waiting),
         has_grown=any(job.enqueued >= since for job in waiting),
-        is_consumed=any(max(job.taken, job.ended) >= since for job in jobs),
+        is_consumed=has_hidden or any(max(job.taken, job.ended) >= since for job in jobs),
     )

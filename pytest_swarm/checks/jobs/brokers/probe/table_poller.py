@@ -86,6 +86,9 @@ class Poller:
         if self._source is not None:
             self._source.close()
             self._source = None
+        # The next source reads every table that still exists.
+        for table in self._tables.values():
+            table.lose_sight()
 
 
 def main() -> None:

@@ -10,11 +10,12 @@ from typing import NamedTuple
 
 from pytest_swarm.checks.jobs.brokers.probe.job import UNIDENTIFIED, Fate, Job, implies_success
 
-WINDOW_ROWS = 200
-MAX_CHANGES = 200
+_MAX_CHANGES = 200
 _EMPTY = ("", "0", "f", "false", "null", "[]", "{}")
-_ERROR_COLUMN = re.compile(r"error|fail|exception|traceback", re.IGNORECASE)
-_FAILED_STATUS = re.compile(r"fail|error|dead|retr(?:y|ied)|discard|abort", re.IGNORECASE)
+_FAILED_COLUMN = re.compile(r"fail|discard", re.IGNORECASE)
+_ERROR_COLUMN = re.compile(r"error|exception|traceback", re.IGNORECASE)
+_FAILED_STATUS = re.compile(r"fail|error|dead|discard|abort", re.IGNORECASE)
+_RETRY_STATUS = re.compile(r"retr(?:y|ied)", re.IGNORECASE)
 _STATUS = re.compile(r"[A-Za-z_]{1,20}")
 _CLAIMED_SHARE = 0.2
 """The readings miss the claims of short jobs, so this share shows that a row stays while its job runs."""
@@ -23,8 +24,12 @@ _TOGETHER_SECONDS = 1.0
 
 Values = Mapping[str, str]
 """The beginning of each value by its column. NULL is empty."""
-Reading = Mapping[str, Values]
-"""At most `WINDOW_ROWS` rows by their keys, from the last key downwards."""
+
+
+class Reading(NamedTuple):
+    rows: Mapping[str, Values]
+    """The rows by their keys, from the last key downwards."""
+    is_whole: bool
 
 
 class Activity(NamedTuple):
@@ -37,12 +42,20 @@ class Activity(NamedTuple):
 
 @dataclasses.dataclass
 class _Row:
+    """One delivery of a row's job."""
+
     number: int
-    values: Values
+    origin: int
     enqueued: float
+    first: Values
+    values: Values
     fate: Fate = Fate.WAITING
     taken: float = 0.0
     ended: float = 0.0
+    changed: set[str] = dataclasses.field(default_factory=set)
+    is_unclear: bool = False
+    """Whether the row has changed again after its claim, which may be a heartbeat as well as the job's end."""
+    is_hidden: bool = False
     is_deleted: bool = False
 
 
@@ -55,36 +68,43 @@ class TableRows:
         self._latest = first
         self._present: dict[str, _Row] = {}
         self._rows: list[_Row] = []
+        self._control: list[_Row] = []
         self._changing: set[str] = set()
-        self._changes: deque[tuple[float, float]] = deque(maxlen=MAX_CHANGES)
+        self._changes: deque[tuple[float, float]] = deque(maxlen=_MAX_CHANGES)
         self._keeps_some = False
         self.is_full = False
 
     def add(self, reading: Reading, since: float, now: float) -> None:
         """Add a reading that has ended `now`. The previous one, even if it showed no change, began at `since`."""
         has_changed = False
-        is_whole = len(reading) < WINDOW_ROWS
-        for key in list(self._present) if is_whole else _within(self._latest, reading):
-            if key not in reading and key in self._present:
-                self._delete(self._present.pop(key), now)
+        for key in list(self._present) if reading.is_whole else _within(self._latest, reading):
+            if key not in reading.rows and key in self._present:
+                _delete(self._present.pop(key), now)
                 has_changed = True
         for key in _within(reading, self._latest):
-            if key not in self._latest and key not in self._present:
-                self._insert(key, reading[key], since)
-        for key, row in self._present.items():
-            if key in reading and not row.ended:
-                has_changed |= self._update(row, reading[key], now)
+            if key not in self._latest.rows and key not in self._present:
+                self._begin(key, reading.rows[key], since)
+        for key, row in list(self._present.items()):
+            row.is_hidden = key not in reading.rows
+            if not row.is_hidden and row.fate is not Fate.FINISHED:
+                has_changed |= self._update(key, reading.rows[key], since, now)
         for row in self._present.values():
-            if not row.ended:
-                self._end_by_status(row, now)
+            if not row.ended and (fate := self._outcome_of(row)):
+                _end(row, fate, now)
         self._latest = reading
         if has_changed:
             self._changes.append((since, now))
+
+    def lose_sight(self) -> None:
+        """Note that the table cannot be read, until the next reading."""
+        for row in self._present.values():
+            row.is_hidden = True
 
     def end_control(self) -> None:
         """Note whether the workers leave some rows waiting, as they do with jobs that are scheduled for later."""
         overtaken = self._last_taken() - _OVERTAKEN_SECONDS
         self._keeps_some = any(row.fate is Fate.WAITING and row.enqueued < overtaken for row in self._rows)
+        self._control = [row for row in self._rows if row.taken]
 
     def activity(self) -> Activity:
         return Activity(sum(row.is_deleted for row in self._rows), list(self._changes))
@@ -93,63 +113,66 @@ class TableRows:
         shows_ends = self._shows_ends()
         left_until = self._last_taken() + _TOGETHER_SECONDS
         for row in self._rows:
-            job = Job(row.number, row.number, self._name, row.fate, row.enqueued, row.taken, row.ended)
-            if row.fate is Fate.WAITING:
-                yield job._replace(is_delayed=self._keeps_some and row.enqueued <= left_until)
-            elif shows_ends or row.fate is Fate.FAILED:
-                yield job._replace(consumer=UNIDENTIFIED)
+            job = Job(row.number, row.origin, self._name, row.fate, row.enqueued, row.taken, row.ended)
+            job = job._replace(consumer=UNIDENTIFIED if row.taken else "")
+            is_unseen = not row.ended and (row.is_hidden or row.is_unclear)
+            if is_unseen or not (shows_ends or row.fate is Fate.WAITING or row.fate.is_failure):
+                yield job._replace(fate=Fate.UNKNOWN, ended=0.0)
             else:
-                yield job._replace(consumer=UNIDENTIFIED, fate=Fate.UNKNOWN, ended=0.0)
+                is_left = row.fate is Fate.WAITING and self._keeps_some and row.enqueued <= left_until
+                yield job._replace(is_delayed=is_left or row.origin != row.number)
 
     def _shows_ends(self) -> bool:
-        """Whether a finished row means a finished job. Some libraries delete the row before they run its job."""
+        """Whether rows end with their jobs. They may be deleted earlier, or stay with a status that is not known."""
         finished = [row for row in self._rows if row.fate is Fate.FINISHED]
         claimed = sum(row.taken < row.ended or not row.is_deleted for row in finished)
-        return claimed > _CLAIMED_SHARE * len(finished)
+        return claimed > _CLAIMED_SHARE * len(finished) and all(row.ended for row in self._control)
 
     def _last_taken(self) -> float:
         """Return when the latest job that a worker has taken was enqueued."""
         return max((row.enqueued for row in self._rows if row.taken), default=0.0)
 
-    def _insert(self, key: str, values: Values, since: float) -> None:
+    def _begin(self, key: str, values: Values, since: float) -> None:
+        """Begin the first delivery of a row, or the next."""
+        earlier = self._present.pop(key, None)
         number = next(self._numbers, None)
         if number is None:
             self.is_full = True
             return
-        self._present[key] = _Row(number, values, since)
+        self._present[key] = _Row(number, earlier.origin if earlier else number, since, values, values)
         self._rows.append(self._present[key])
 
-    def _update(self, row: _Row, values: Values, now: float) -> bool:
+    def _update(self, key: str, values: Values, since: float, now: float) -> bool:
         """Return whether the row has changed. A column that a migration adds or drops is no change."""
-        changed = {column for column in values.keys() & row.values.keys() if values[column] != row.values[column]}
-        row.values = values
-        if not changed:
+        earlier = self._present[key].values
+        changed = {column for column in values.keys() & earlier.keys() if values[column] != earlier[column]}
+        if changed and self._present[key].ended:
+            self._begin(key, earlier, since)
+        if not changed or key not in self._present:
             return False
-        self._changing |= changed
-        # A further change may be a new claim, after the first worker has put the job back.
-        if not (row.taken and self._status_of(row)):
-            row.taken = now
+        row = self._present[key]
+        row.values = values
+        row.changed |= changed
+        row.is_unclear = bool(row.taken) or row.origin != row.number
+        row.taken = row.taken or now
         row.fate = Fate.RUNNING
+        self._changing |= changed
         return True
 
-    def _delete(self, row: _Row, now: float) -> None:
-        row.is_deleted = True
-        if not row.ended:
-            _end(row, Fate.FINISHED, now)
-
-    def _end_by_status(self, row: _Row, now: float) -> None:
-        if fate := self._status_of(row):
-            _end(row, fate, now)
-
-    def _status_of(self, row: _Row) -> Fate | None:
+    def _outcome_of(self, row: _Row) -> Fate | None:
         """Return the outcome that the row states, by the name or by the value of a column that workers change."""
-        filled = {column: row.values[column] for column in self._changing if row.values.get(column, "") not in _EMPTY}
+        # A first delivery may have ended before its first reading, whereas a retry still has the earlier error.
+        columns = self._changing if row.origin == row.number else row.changed
+        filled = {column: row.values[column] for column in columns if row.values.get(column, "") not in _EMPTY}
         statuses = [value for value in filled.values() if _STATUS.fullmatch(value)]
-        if any(map(_ERROR_COLUMN.search, filled)) or any(map(_FAILED_STATUS.match, statuses)):
+        if any(map(_FAILED_COLUMN.search, filled)) or any(map(_FAILED_STATUS.match, statuses)):
             return Fate.FAILED
+        if any(map(_ERROR_COLUMN.search, filled)) or any(map(_RETRY_STATUS.match, statuses)):
+            return Fate.RETRIED
         if any(implies_success(word, "") for word in (*filled, *statuses)):
             return Fate.FINISHED
-        return None
+        is_released = any(row.values.get(column) == row.first.get(column) for column in row.changed)
+        return Fate.RETURNED if is_released else None
 
 
 def _end(row: _Row, fate: Fate, now: float) -> None:
@@ -158,10 +181,16 @@ def _end(row: _Row, fate: Fate, now: float) -> None:
     row.ended = now
 
 
+def _delete(row: _Row, now: float) -> None:
+    row.is_deleted = True
+    if not row.ended:
+        _end(row, Fate.FINISHED, now)
+
+
 def _within(reading: Reading, other: Reading) -> list[str]:
-    """Return the reading's keys that the other would show. A full reading hides the rows below its last."""
-    keys = list(reading)
-    if len(other) < WINDOW_ROWS:
+    """Return the reading's keys that the other would show. A partial reading hides the rows below its last."""
+    keys = list(reading.rows)
+    if other.is_whole:
         return keys
-    common = [depth for depth, key in enumerate(keys) if key in other]
+    common = [depth for depth, key in enumerate(keys) if key in other.rows]
     return keys[: max(common, default=0)]

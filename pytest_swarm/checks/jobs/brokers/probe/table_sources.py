@@ -14,8 +14,11 @@ from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol
 
-from pytest_swarm.checks.jobs.brokers.probe.table_rows import WINDOW_ROWS, Reading
+from pytest_swarm.checks.jobs.brokers.probe.table_rows import Reading
 
+_SEARCHED_ROWS = 200
+"""The number of rows that are read of each table, until only the queues are wanted."""
+_QUEUE_ROWS = 2000
 _VALUE_LENGTH = 40
 _MAX_TABLES = 300
 _RESPONSE_SECONDS = 5.0
@@ -75,7 +78,7 @@ _DIALECTS = {
 class _Table(NamedTuple):
     columns: Sequence[str]
     query: str
-    """Returns one line for each row: its key and its values, in hexadecimal and separated by commas."""
+    """A query without a limit. It returns each row as one line: its key and values in hexadecimal, with commas."""
 
 
 class ServerSource:
@@ -98,17 +101,18 @@ class ServerSource:
             self._tables = self._read_catalog()
         tables = {name: table for name, table in self._tables.items() if wanted is None or name in wanted}
         names = list(tables)
+        limit = _limit_for(wanted)
+        checksum = f"count(*), ' ', coalesce({self._dialect.checksum}, 0)"
         queries = [
-            f"SELECT concat({number}, ',', count(*), ' ', coalesce({self._dialect.checksum}, 0)) FROM ({table.query}) t"
+            f"SELECT concat({number}, ',', {checksum}) FROM ({table.query} LIMIT {limit}) t"
             for number, table in enumerate(tables.values())
         ]
         readings = {}
         for line in self._lines(queries):
-            number, _, checksum = line.partition(",")
-            name = names[int(number)]
-            if self._checksums.get(name) != checksum and (reading := self._read_table(tables[name])) is not None:
+            name = names[int(line.partition(",")[0])]
+            if self._checksums.get(name) != line and (reading := self._read_table(tables[name], limit)):
                 readings[name] = reading
-                self._checksums[name] = checksum
+                self._checksums[name] = line
         return readings
 
     def close(self) -> None:
@@ -140,18 +144,18 @@ class ServerSource:
         values = ", ".join(as_hex(column, _VALUE_LENGTH) for column in columns)
         order = ", ".join(f"t.{_quoted(column, self._dialect.quote)} DESC" for column in key)
         line = f"concat_ws(',', concat({whole_key}), {values})"
-        return f"SELECT {line} AS line FROM {table} t ORDER BY {order} LIMIT {WINDOW_ROWS}"
+        return f"SELECT {line} AS line FROM {table} t ORDER BY {order}"
 
-    def _read_table(self, table: _Table) -> Reading | None:
+    def _read_table(self, table: _Table, limit: int) -> Reading | None:
         """Return None if the query has failed. The last line tells that from an empty table."""
-        lines = self._lines([f"({table.query}) UNION ALL SELECT '.'"])
+        lines = self._lines([f"({table.query} LIMIT {limit}) UNION ALL SELECT '.'"])
         if "." not in lines:
             return None
-        reading = {}
+        rows = {}
         for key, *values in (line.split(",") for line in lines if line != "."):
             texts = (bytes.fromhex(value).decode(errors="replace") for value in values)
-            reading[key] = dict(zip(table.columns, texts, strict=True))
-        return reading
+            rows[key] = dict(zip(table.columns, texts, strict=True))
+        return Reading(rows, is_whole=len(rows) < limit)
 
     def _lines(self, queries: Sequence[str]) -> list[str]:
         """Return the output of the queries. One that fails prints nothing."""
@@ -223,15 +227,19 @@ def _sqlite_tables(connection: sqlite3.Connection, wanted: Collection[str] | Non
     connection.text_factory = lambda text: text.decode(errors="replace")
     listing = "SELECT name FROM pragma_table_list WHERE type = 'table' AND NOT wr AND name NOT GLOB 'sqlite_*'"
     names = [name for (name,) in connection.execute(listing) if wanted is None or name in wanted]
-    readings: dict[str, Reading] = {}
+    limit = _limit_for(wanted)
+    readings = {}
     for name in names[:_MAX_TABLES]:
         columns = [column for (column,) in connection.execute("SELECT name FROM pragma_table_info(?)", [name])]
-        values = ", ".join(
-            f"coalesce(substr(CAST({_quoted(each)} AS TEXT), 1, {_VALUE_LENGTH}), '')" for each in columns
-        )
-        rows = connection.execute(f"SELECT _rowid_, {values} FROM {_quoted(name)} ORDER BY 1 DESC LIMIT {WINDOW_ROWS}")
-        readings[name] = {str(key): dict(zip(columns, own, strict=True)) for key, *own in rows}
+        texts = [f"coalesce(substr(CAST({_quoted(column)} AS TEXT), 1, {_VALUE_LENGTH}), '')" for column in columns]
+        query = f"SELECT _rowid_, {', '.join(texts)} FROM {_quoted(name)} ORDER BY 1 DESC LIMIT {limit}"
+        rows = {str(key): dict(zip(columns, values, strict=True)) for key, *values in connection.execute(query)}
+        readings[name] = Reading(rows, is_whole=len(rows) < limit)
     return readings
+
+
+def _limit_for(wanted: Collection[str] | None) -> int:
+    return _SEARCHED_ROWS if wanted is None else _QUEUE_ROWS
 
 
 def _quoted(name: str, mark: str = '"') -> str:

@@ -21,14 +21,19 @@ def database(request, tmp_path):
         yield writer, SqliteSource(str(path))
 
 
+def rows_in(source):
+    readings = source.read(None)
+    return readings and {name: reading.rows for name, reading in readings.items()}
+
+
 def test_each_commit_is_read_once(database):
     writer, source = database
-    assert source.read(None) == {'a"b': {}}
+    assert rows_in(source) == {'a"b': {}}
 
     for key in range(1, 20):
         writer.execute("""REPLACE INTO "a""b" VALUES (1, ?)""", [key])
-        assert source.read(None) == {'a"b': {"1": {"id": "1", "data": str(key)}}}
-    assert source.read(None) == {}
+        assert rows_in(source) == {'a"b': {"1": {"id": "1", "data": str(key)}}}
+    assert rows_in(source) == {}
 
 
 def test_an_uncommitted_row_is_not_read(database):
@@ -36,9 +41,9 @@ def test_an_uncommitted_row_is_not_read(database):
     writer.execute("BEGIN EXCLUSIVE")
     writer.execute("""INSERT INTO "a""b" VALUES (1, x'ff00')""")
 
-    assert source.read(None) in (None, {'a"b': {}})
+    assert rows_in(source) in (None, {'a"b': {}})
     writer.execute("COMMIT")
-    assert list(source.read(None)['a"b']) == ["1"]
+    assert list(rows_in(source)['a"b']) == ["1"]
 
 
 def test_a_writer_without_a_timeout_can_commit_during_a_reading(database, monkeypatch):
@@ -53,6 +58,6 @@ def test_a_writer_without_a_timeout_can_commit_during_a_reading(database, monkey
 
     with monkeypatch.context() as patch:
         patch.setattr(table_sources, "_sqlite_tables", interrupted)
-        source.read(None)
+        rows_in(source)
 
-    assert source.read(None) == {'a"b': {"1": {"id": "1", "data": ""}}}
+    assert rows_in(source) == {'a"b': {"1": {"id": "1", "data": ""}}}

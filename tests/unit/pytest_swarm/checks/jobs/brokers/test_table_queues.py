@@ -65,6 +65,7 @@ def test_a_queue_is_consumed_only_if_a_job_was_taken_in_the_period():
     assert state_of(jobs, since=0) == (1, True, True)
     assert state_of(jobs, since=10) == (1, True, False)
     assert state_of(jobs, since=11.5) == (1, False, False)
+    assert state_of([*jobs, job(3)._replace(fate=Fate.UNKNOWN)], since=10).is_consumed
 
 
 OLD = StackTask("old", "worker", "old", started=0, ended=20)

@@ -5,14 +5,20 @@ import itertools
 import pytest
 
 from pytest_swarm.checks.jobs.brokers.probe.job import Fate
-from pytest_swarm.checks.jobs.brokers.probe.table_rows import WINDOW_ROWS, TableRows
+from pytest_swarm.checks.jobs.brokers.probe.table_rows import Reading, TableRows
+
+WINDOW_ROWS = 200
+
+
+def reading_of(rows):
+    return Reading(rows, is_whole=len(rows) < WINDOW_ROWS)
 
 
 def followed(*readings, first=None, numbers=None):
     """Reading n is taken from n - 1 to n seconds."""
-    table = TableRows("jobs", first or {}, numbers or itertools.count(1))
+    table = TableRows("jobs", reading_of(first or {}), numbers or itertools.count(1))
     for second, reading in enumerate(readings, start=1):
-        table.add(reading, second - 1, second)
+        table.add(reading_of(reading), second - 1, second)
     return table
 
 
@@ -42,7 +48,7 @@ TODO, DOING, SUCCEEDED, FAILED = ({"status": word} for word in ("todo", "doing",
     [
         ([[FREE]], [Fate.WAITING]),
         ([[FREE, LOCKED, None], [FREE, None], [FREE, LOCKED]], [Fate.FINISHED, Fate.FINISHED, Fate.RUNNING]),
-        ([[FREE, LOCKED, FREE | {"last_error": "KeyError: 'a'"}, None]], [Fate.FAILED]),
+        ([[FREE, LOCKED, FREE | {"last_error": "KeyError: 'a'"}, None]], [Fate.RETRIED]),
         ([[TODO, DOING, SUCCEEDED], [TODO, FAILED], [TODO, DOING]], [Fate.FINISHED, Fate.FAILED, Fate.RUNNING]),
         ([[SUCCEEDED], [DOING, SUCCEEDED], [FAILED]], [Fate.FINISHED, Fate.FINISHED, Fate.FAILED]),
         ([[{"finished_at": ""}, {"finished_at": "2027-01-01"}]], [Fate.FINISHED]),
@@ -68,10 +74,39 @@ def test_a_job_has_the_times_of_the_readings():
     assert table.activity().changes == [(1, 2), (2, 3)]
 
 
-def test_a_job_that_is_claimed_again_belongs_to_its_last_worker():
-    (job,) = followed(*lives([FREE, LOCKED, FREE, LOCKED, None])).jobs()
+@pytest.mark.parametrize(
+    ("versions", "expected"),
+    [
+        ([FREE, LOCKED, FREE], [Fate.RETURNED]),
+        ([FREE, LOCKED, FREE, LOCKED, None], [Fate.RETURNED, Fate.FINISHED]),
+        ([FREE, FREE | {"last_error": "a b"}, LOCKED | {"last_error": "a b"}, None], [Fate.RETRIED, Fate.FINISHED]),
+        ([TODO, {"status": "retryable"}, DOING, SUCCEEDED], [Fate.RETRIED, Fate.FINISHED]),
+        ([FREE, LOCKED, LOCKED | {"locked_by": "a later time"}], [Fate.UNKNOWN]),
+        ([TODO | LOCKED, FAILED | LOCKED, FAILED | FREE], [Fate.FAILED, Fate.UNKNOWN]),
+    ],
+)
+def test_a_row_that_changes_again_after_its_claim(versions, expected):
+    _, *jobs = followed(*lives([FREE, LOCKED, None], versions)).jobs()
 
-    assert job.taken == 4
+    assert [job.fate for job in jobs] == expected
+    assert {job.origin for job in jobs} == {2}
+
+
+def test_one_deleted_row_does_not_make_the_processed_ones_running():
+    processed = [{"status": "new"}, {"status": "sent"}]
+    table = followed(*lives(processed, [*processed, None], processed))
+
+    table.end_control()
+
+    assert set(fates(table)) == {Fate.UNKNOWN}
+
+
+def test_a_job_is_not_running_while_its_table_cannot_be_read():
+    table = followed(*lives([FREE, LOCKED, None], [FREE, LOCKED]))
+
+    table.lose_sight()
+
+    assert fates(table) == [Fate.FINISHED, Fate.UNKNOWN]
 
 
 def test_a_reused_key_is_another_job():
@@ -86,11 +121,12 @@ def last_rows(keys):
     return {str(key): FREE for key in sorted(keys, reverse=True)[:WINDOW_ROWS]}
 
 
-def test_rows_that_a_backlog_pushes_out_of_sight_are_still_waiting():
+def test_rows_that_a_backlog_pushes_out_of_sight_are_not_deleted():
     growing = [last_rows(range(size)) for size in (150, 300, 450)]
 
-    assert fates(followed(*growing)) == [Fate.WAITING] * 450
-    assert Fate.WAITING not in fates(followed(*growing, {}))
+    assert fates(followed(*growing)).count(Fate.WAITING) == WINDOW_ROWS
+    assert followed(*growing).activity().deleted == 0
+    assert followed(*growing, {}).activity().deleted == 450
 
 
 def test_old_rows_that_come_into_sight_are_no_jobs():
@@ -102,7 +138,7 @@ def test_rows_that_the_workers_pass_over_are_scheduled_for_later():
     assert not any(job.is_delayed for job in table.jobs())
 
     table.end_control()
-    table.add({"9": FREE, "0": FREE}, 20, 21)
+    table.add(reading_of({"9": FREE, "0": FREE}), 20, 21)
 
     assert [job.is_delayed for job in table.jobs() if job.fate is Fate.WAITING] == [True, False]
 
