@@ -69,12 +69,12 @@ lint: environment
 environment:
 	@.ci/set-up
 
-## Regenerate the reference of commands and findings, and the schema of summary.json, from the code.
+## Regenerate the reference of the API, the commands and the findings, and the schema of summary.json, from the code.
 reference: environment
 	@.venv/bin/python -m tests.manual.summary_schema
 	@.venv/bin/python -m tests.manual.reference
 
-## Build the manual as a site, in build/site, with the API reference from the docstrings. A broken link fails it.
+## Build the manual as a site, in build/site. A broken link fails it.
 site: environment
 	@UV_SYSTEM_CERTS=true .venv/bin/uv tool run --quiet --with-requirements .ci/site_versions.txt mkdocs build
 

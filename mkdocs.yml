@@ -5,28 +5,6 @@ repo_url: !ENV [REPOSITORY_URL, null]
 edit_uri: ""
 strict: true
 hooks: [.ci/source_links.py]
-plugins:
-  - search
-  - mkdocstrings:
-      handlers:
-        python:
-          paths: [.]
-          options:
-            docstring_section_style: list
-            docstring_options: {warn_missing_types: false} # the types of keywords are in a TypedDict
-            heading_level: 3
-            line_length: 100
-            members: false
-            separate_signature: true
-            show_bases: false
-            show_if_no_docstring: true
-            show_labels: false
-            show_root_full_path: false
-            show_root_heading: true
-            show_root_toc_entry: false
-            show_signature_annotations: true
-            show_source: false
-markdown_extensions: [pymdownx.superfences] # for the examples in docstrings
 extra_css: [site.css]
 theme:
   name: readthedocs
@@ -43,7 +21,7 @@ nav:
       - guide/test-a-release.md
       - guide/what-a-pass-means.md
       - guide/loads.md
-      - Scaling, DNS and failover: guide/scaling-dns-failover.md
+      - Policies, scaling, DNS and failover: guide/scaling-dns-failover.md
       - guide/read-a-failure.md
       - CI and machines: guide/ci.md
       - guide/recipes.md

@@ -11,11 +11,13 @@ from pathlib import Path
 
 import pytest_swarm
 from pytest_swarm.plugin import fixtures
-from tests.manual.documents import CHECKOUT, Example
+from tests.manual.documents import Example
 
-PAGE = CHECKOUT / "docs/reference/api.md"
-_LISTED = re.findall(r"^::: pytest_swarm\.(\S+)", PAGE.read_text("utf-8"), re.M)
-LISTED_FIXTURES = [name.rpartition(".")[2] for name in _LISTED if name.startswith("plugin.fixtures.")]
+OUTLINE = Path(__file__).with_name("api_outline.txt").read_text("utf-8")
+"""The page's Markdown, in which a line `::: NAME` stands for the documentation of a fixture, a class or a member."""
+ENTRY = re.compile(r"^::: (\S+)\n", re.M)
+_LISTED = ENTRY.findall(OUTLINE)
+LISTED_FIXTURES = [name for name in _LISTED if name.islower()]
 LISTED_MEMBERS = [tuple(name.split(".")) for name in _LISTED if name.count(".") == 1]
 """The name of each member, after that of its class."""
 

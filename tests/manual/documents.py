@@ -16,6 +16,7 @@ from tests.support.archives import extract
 from tests.support.earlier_code import source_at
 
 CHECKOUT = Path(__file__).parents[2]
+API_PAGE = CHECKOUT / "docs/reference/api.md"
 DOCUMENTS = (
     CHECKOUT / "README.md",
     CHECKOUT / "CONTRIBUTING.md",
@@ -54,10 +55,11 @@ def tokens(path: Path) -> tuple[Token, ...]:
 
 
 def examples(language: str, documents: Iterable[Path] = DOCUMENTS) -> list[Example]:
-    """All examples in a language."""
+    """All examples in a language, except those of the API page, which are tested in their docstrings."""
     return [
         Example(path, token.map[0] + 1, language, token.content)
         for path in documents
+        if path != API_PAGE
         for token in tokens(path)
         if token.type == "fence" and token.map and token.info.strip() == language
     ]
@@ -81,6 +83,12 @@ def commands() -> list[tuple[Example, str]]:
         for line in example.source.splitlines()
         if line.startswith("$ ")
     ]
+
+
+def commands_under(path: Path, heading: str) -> list[list[str]]:
+    """The commands of each console block in a section."""
+    section = path.read_text("utf-8").partition(f"\n## {heading}\n")[2].partition("\n## ")[0]
+    return [re.findall(r"^\$ (.+)", block, re.M) for block in re.findall(r"```console\n(.+?)```", section, re.S)]
 
 
 def inline(path: Path, kind: str) -> Iterator[Token]:

@@ -19,14 +19,18 @@ import pytest
 import pytest_swarm
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.watch.url_workload import WatchOptions
-from tests.manual import api
-from tests.manual.documents import DOCUMENTS, examples, inline
+from tests.manual import api, api_reference
+from tests.manual.documents import API_PAGE, DOCUMENTS, examples, inline
 
 FIXTURES = api.fixture_functions()
 CALLABLES = api.listed_callables()
 BORROWS_FROM = {"load": "Load.__call__", "deploy": "Cluster.deploy"}
 """The methods to which the entry `**settings` may refer for its keywords."""
 DEFAULT_SETTINGS = {"Load.__call__": LoadSettings(), "Watch.__call__": WatchOptions()}
+
+
+def test_the_page_is_that_of_the_docstrings() -> None:
+    assert API_PAGE.read_text("utf-8") == api_reference.page(), "run `make reference`"
 
 
 def test_the_page_lists_every_fixture_and_every_audit() -> None:
@@ -37,7 +41,7 @@ def test_the_page_lists_every_fixture_and_every_audit() -> None:
 
 
 def test_each_exported_name_is_on_the_page() -> None:
-    named = set(re.findall(r"(?:^::: pytest_swarm\.|`)(\w+)", api.PAGE.read_text("utf-8"), re.M))
+    named = set(re.findall(r"(?:^::: |`)(\w+)", api.OUTLINE, re.M))
 
     assert set(pytest_swarm.__all__) - named == set()
 
