@@ -14,29 +14,32 @@ MESH_PROXIES := (traefik or nginx) and first and not volume and not two
 INTERRUPTED := 130
 MESH := mesh-article mesh-changes mesh-proxies mesh-names mesh-latency
 
-## Rewrite docs/results.md: losses, DNS and costs. Takes an hour, and needs wrk.
-# A failure leaves the page as it is. BENCH=full tries all pairs of settings, and takes hours.
-bench-publish: images
-	@rm -f $(BENCH_REPORT)/rows.jsonl
+## Measure the benchmark suite three times, and rewrite its tables in docs/results.md and README.md.
+bench-suite: images
 	.venv/bin/swarm-rollout bench --nodes $(NODES) --repeat 3 --report-dir $(BENCH_REPORT)/suite
+	.venv/bin/python -m tests.benchmarks.suite_page $(BENCH_REPORT)/suite
+
+## Also rewrite tests/benchmarks/orchestrators.md: losses, DNS and costs. Takes an hour, and needs wrk.
+# A failure leaves the page as it is. BENCH=full tries all pairs of settings, and takes hours.
+bench-publish: bench-suite
+	@rm -f $(BENCH_REPORT)/rows.jsonl
 	BENCH=$(BENCH) $(BOTH) $(addprefix tests/benchmarks/test_,matrix.py costs.py published_ports.py shared_connections.py)
 	$(BOTH) --swarm-repeat=3 tests/benchmarks/test_names.py
-	.venv/bin/python -m tests.benchmarks.suite_page $(BENCH_REPORT)/suite
-	.venv/bin/python -m tests.benchmarks.results $(BENCH_REPORT) --write docs/results.md \
+	.venv/bin/python -m tests.benchmarks.results $(BENCH_REPORT) --write tests/benchmarks/orchestrators.md \
 	  --command "make bench-publish$(patsubst %, BENCH=%,$(filter-out short,$(BENCH)))"
 
-## Rewrite the latency section of docs/results.md.
+## Rewrite the latency section of tests/benchmarks/orchestrators.md.
 # The orchestrators take TURNS turns, on a quiet and on a busy machine.
 bench-latency: images
 	@$(call LATENCY,$(BENCH_REPORT)/latency)
 	@.venv/bin/python -m tests.benchmarks.latency_page $(BENCH_REPORT)/latency
 
-# The benchmarks that are not part of docs/results.md. Each writes its figures to the report folder.
+# The benchmarks that write no page. Each writes its figures to the report folder.
 bench-parts: images
 	$(CLUSTER) -m benchmark \
 	  $(addprefix tests/benchmarks/test_,agents.py diagnosis_cost.py keep_alive.py long_runs.py masking_cost.py overhead.py replaced_tasks.py ruler.py scale.py statement_log.py workers.py)
 
-## Rewrite the proxy section of docs/results.md: losses behind Traefik, nginx, haproxy and Caddy.
+## Rewrite tests/cluster/proxies/README.md: losses behind Traefik, nginx, haproxy and Caddy.
 # PROXY=traefik measures only that one. An interrupted run keeps its results so far.
 bench-proxies: images
 	@status=0; for proxy in $(or $(PROXY),traefik nginx haproxy caddy); do \
@@ -120,5 +123,5 @@ mesh-names:
 mesh-latency:
 	$(call LATENCY,$(BENCH_REPORT),-k "mesh and quiet")
 
-.PHONY: bench-publish bench-latency bench-parts bench-proxies bench-deploys bench-releases bench-pull-requests \
+.PHONY: bench-suite bench-publish bench-latency bench-parts bench-proxies bench-deploys bench-releases bench-pull-requests \
   bench-jobs bench-shutdown bench-mesh bench-stand-in mesh-docker mesh-article mesh-changes mesh-proxies mesh-names mesh-latency

@@ -1,4 +1,4 @@
-"""Writes the section of docs/results.md on the latency during an update.
+"""Writes the section of orchestrators.md on the latency during an update.
 
 python -m tests.benchmarks.latency_page FOLDER
 """

@@ -1,6 +1,6 @@
 """Renders a benchmark run as Markdown, an HTML heat map and results.json.
 
-python -m tests.benchmarks.results bench-report [--write docs/results.md]
+python -m tests.benchmarks.results bench-report [--write tests/benchmarks/orchestrators.md]
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from tests.benchmarks.markdown import narrow_table_of, replace_section, spread, 
 from tests.benchmarks.result_log import ENGINES, FILE_NAME, Row
 
 SCHEMA_FILE = Path(__file__).with_name("results.schema.json")
-PAGE = Path(__file__).parents[2] / "docs/results.md"
+PAGE = Path(__file__).with_name("orchestrators.md")
 
 
 def read_rows(directory: Path) -> list[dict[str, Any]]:
@@ -220,7 +220,7 @@ def _answered(runs: Sequence[Row]) -> str:
 
 
 def markdown(results: Mapping[str, Any]) -> str:
-    """Render docs/results.md."""
+    """Render the sections of orchestrators.md that these results cover."""
     rows, machine = results["rows"], results["machine"]
     day = time.strftime("%Y-%m-%d", time.gmtime(results["created"]))
     setup = [machine["system"], docker_of(rows), f"{machine['processors']} CPUs", f"Python {machine['python']}"]
@@ -231,8 +231,8 @@ def markdown(results: Mapping[str, Any]) -> str:
         f"Command: `{results['command']}`. Both orchestrators ran on the same nodes, in turn.",
         "",
         "- A cell with several runs shows min/median/max. No row with losses is omitted.",
-        "- Without IPVS, Docker's mesh runs on [the stand-in](reference/clusters.md#without-ipvs).",
-        "- The load avoids a killed node, unlike in [the fault tests](../tests/benchmarks/README.md#faults).",
+        "- Without IPVS, Docker's mesh runs on [the stand-in](../../docs/reference/clusters.md#without-ipvs).",
+        "- The load avoids a killed node, unlike in [the fault tests](README.md#faults).",
         "",
         *_section("The correctness matrix", _MATRIX_EXPLAINED, matrix_table(rows)),
         *(f"- {line}" for line in (*latency_differences(rows), *reasons(rows))),

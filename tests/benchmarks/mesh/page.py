@@ -86,19 +86,19 @@ Cells with three values show min/median/max.""",
     "changes": (
         "Planned changes",
         """\
-The scenarios come from [the matrix](../../../docs/results.md#the-correctness-matrix).
+The scenarios come from [the matrix](../orchestrators.md#the-correctness-matrix).
 Each load lasts as long as its change.""",
         changes,
     ),
     "names": (
         "DNS during changes",
-        "The columns are the same as [without IPVS](../../../docs/results.md#dns-during-changes).",
+        "The columns are the same as [without IPVS](../orchestrators.md#dns-during-changes).",
         names,
     ),
     "latency": (
         "Latency during an update",
         """\
-The setup is the same as [without IPVS](../../../docs/results.md#latency-during-an-update).""",
+The setup is the same as [without IPVS](../orchestrators.md#latency-during-an-update).""",
         lambda rows: table_of(latency_table(cost_table(rows))),
     ),
 }
@@ -136,7 +136,7 @@ def main(folder: Path) -> None:
 
 _PROXIES_EXPLAINED = """\
 Clients reach the proxy through the mesh, and nginx reaches the service at its virtual IP. Otherwise the setup is the
-same as [without IPVS](../../../docs/results.md#behind-a-real-proxy)."""
+same as [without IPVS](../../cluster/proxies/README.md)."""
 
 
 def measured_on(folder: Path, docker: str) -> str:

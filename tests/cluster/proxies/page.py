@@ -1,4 +1,4 @@
-"""Writes the proxy section of docs/results.md from the latest measurement of each proxy.
+"""Writes the table of this folder's README.md from the latest measurement of each proxy.
 
 python -m tests.cluster.proxies.page
 """
@@ -15,9 +15,10 @@ from pathlib import Path
 from tests.benchmarks.markdown import replace_section, spread, table_of, with_failures
 from tests.benchmarks.releases.machines import describe_machines
 from tests.benchmarks.result_log import ENGINES
-from tests.benchmarks.results import PAGE, docker_of
+from tests.benchmarks.results import docker_of
 from tests.benchmarks.watched import Row
 
+PAGE = Path(__file__).with_name("README.md")
 TITLE = "Behind a real proxy"
 MEASURED = Path(os.environ.get("MEASURED", Path(__file__).with_name("measured")))
 """One file per proxy, so that each can be remeasured separately."""
@@ -113,13 +114,13 @@ Losses while a three-replica service changes behind common proxies, at 100 reque
 Measured {dates} with {docker} on {machines}
 Command: `make bench-proxies`; `PROXY=nginx` selects one proxy.
 
-- The client is [`swarm-rollout watch`](commands/watch.md).
+- The client is [`swarm-rollout watch`](../../../docs/commands/watch.md).
 - The service responds after 50 ms. On SIGTERM it exits immediately, dropping in-flight requests.
 - Traefik uses its default settings; nginx, haproxy and Caddy use the configuration that the report suggests.
 - Traefik notices an update up to 15 s late, the others within a second or two. `swarmd`
-  [waits for that](swarmd/updates.md#behind-a-proxy), so its stop-first update takes longer.
+  [waits for that](../../../docs/swarmd/updates.md#behind-a-proxy), so its stop-first update takes longer.
 - On Docker, nginx gets the tasks' addresses here.
-  [With a virtual IP](../tests/benchmarks/mesh/README.md#behind-a-real-proxy), it loses requests.
+  [With a virtual IP](../../benchmarks/mesh/README.md#behind-a-real-proxy), it loses requests.
 
 {table}
 """
