@@ -23,14 +23,9 @@ EXAMPLES = {
     "docs/guide/loads.md": ("test_update", "test_orders_stay_fast"),
     "docs/guide/test-a-release.md": ("test_release_and_rollback_lose_nothing",),
     "docs/guide/what-a-pass-means.md": ("test_an_export_survives_a_stop",),
-    "docs/reference/shutdown.md": ("test_the_new_version_shuts_down_gracefully",),
-    "docs/reference/update-policy.md": ("test_the_policy_survives_a_scaling",),
     "docs/reference/services.md": (
         "test_a_new_setting_loses_nothing",
         "test_a_rollback_between_two_batches",
-        "test_names_during_an_update",
-        "test_a_worker_dies",
-        "test_failover",
     ),
 }
 COMPOSE_FILE = """
@@ -77,8 +72,6 @@ def test_an_example_runs(
     path: str,
     name: str,
 ) -> None:
-    if name in ("test_a_worker_dies", "test_failover") and len(swarm.nodes) < 4:
-        pytest.skip("these examples need four nodes")
     monkeypatch.chdir(shop_images)
     function = example_named(path, name)
     for mark in getattr(function, "pytestmark", ()):
@@ -113,9 +106,9 @@ def test_the_example_with_a_proxy_blames_the_inner_service(
 @pytest.mark.gate
 def test_every_example_with_a_test_is_covered() -> None:
     left_out = [example for example in examples("python") if "def test_" in example.source and not is_run(example)]
-    # The examples of budgets have no body, and the fixture `watch` needs no cluster: test_watch_fixture.py covers it.
-    # test_replay.py and test_lost_jobs.py have the applications that these examples need.
-    left_out = [each for each in left_out if each.path.name != "version-skew.md" and "read_back=" not in each.source]
+    # The examples of budgets have no body.
+    # test_replay.py has the application that these examples need.
+    left_out = [each for each in left_out if each.path.name != "version-skew.md"]
     # That page has its own test above.
     left_out = [example for example in left_out if example.path.name != "read-a-failure.md"]
     # test_tutorials.py runs these pages as a whole.
@@ -123,7 +116,7 @@ def test_every_example_with_a_test_is_covered() -> None:
     left_out = [example for example in left_out if example.source != (SHOP / "test_release.py").read_text()]
     # test_service_options.py has a server with WebSockets.
     left_out = [each for each in left_out if "websocket=" not in each.source]
-    assert [each.name for each in left_out if ": ..." not in each.source and "(watch)" not in each.source] == []
+    assert [each.name for each in left_out if ": ..." not in each.source] == []
 
 
 def is_run(example: Example) -> bool:
