@@ -2,11 +2,12 @@
 
     python -m tests.manual.pictures REPORT docs/images TEST=NAME ...
 
-TEST is a part of a test's name. The picture is the chart of its requests, except for three names: `report` is the top
-of the page, `grid` the sweeps, and `locust` the chart in Locust's own report. The reports come from these runs:
+TEST is a part of a test's name. The picture is the chart of its run, except for three names: `report` is the top of
+the page, `grid` the sweeps, and `locust` the chart in Locust's own report. The reports come from these runs:
 
 - `pytest tests/manual/picture_scenarios.py --swarm-nodes=1 --swarm-no-shutdown-check --swarm-report-dir=REPORT`:
   single=single not_ready=not-ready stopped=stopped sessions=sessions missing_file=missing-file cache=cache
+- the README's first test: test_update=disturbed
 - the README's release of examples/shop: test_release=grid test_release=locust test_release=report
 - `swarm-rollout check compose.yml --image shop:2 --run 'pytest tests' --rollback` in that folder: web=old-version
 """
@@ -20,15 +21,18 @@ from pathlib import Path
 from tests.support.browser import chrome
 
 WIDTH = 1050
+USUAL_PLOTS = ["bands", "tasks", "requests"]
+PLOTS = {"disturbed": ["bands", "replicas0", "rates", "latency"]}
 FIGURE = """
 const names = [...document.querySelectorAll(".run .scenario")];
 const run = names.find((name) => name.innerText.includes(arguments[0])).closest(".run");
 for (const each of document.querySelectorAll(".run")) each.open = each === run;
 return run;
 """
-ONLY_REQUESTS = """
-const { plots } = figures.get(arguments[0]);
-for (const name of ["rates", "latency"]) plots[name].root.hidden = plots[name].root.previousSibling.hidden = true;
+ONLY_PLOTS = """
+for (const [name, plot] of Object.entries(figures.get(arguments[0]).plots)) {
+  plot.root.hidden = plot.root.previousSibling.hidden = !arguments[1].includes(name);
+}
 for (const each of arguments[0].querySelectorAll(".plots > [hidden]")) each.style.display = "none";
 return arguments[0].querySelector(".plots");
 """
@@ -59,7 +63,7 @@ def subject(driver, test: str, name: str):
 
     run = driver.execute_script(FIGURE, test)
     WebDriverWait(driver, 60).until(lambda _: run.get_attribute("data-drawn"))
-    chart = driver.execute_script(ONLY_REQUESTS, run)
+    chart = driver.execute_script(ONLY_PLOTS, run, PLOTS.get(name, USUAL_PLOTS))
     if name == "report":
         return driver.execute_script(UP_TO_CHART, run)
     if name == "grid":

@@ -11,10 +11,13 @@ from typing import NamedTuple
 from tests.manual.documents import CHECKOUT, tokens
 from tests.support.printed import unwrapped
 
-FIRST_TESTS = (CHECKOUT / "README.md", CHECKOUT / "docs/guide/tutorial.md")
-"""The pages that begin with a failing update, and fix it."""
+FIRST_TESTS = {
+    CHECKOUT / "README.md": "\n        web.scale(3)",
+    CHECKOUT / "docs/guide/tutorial.md": 'order="start-first"',
+}
+"""The pages that begin with a failing update, each with its fix."""
 CLUSTER_GUIDE = CHECKOUT / "docs/guide/scaling-dns-failover.md"
-TUTORIALS = (*FIRST_TESTS, CLUSTER_GUIDE)
+TUTORIALS = (*FIRST_TESTS, CLUSTER_GUIDE, CHECKOUT / "docs/guide/ci.md")
 RELEASE_GUIDES = (CHECKOUT / "docs/guide/what-a-pass-means.md", CHECKOUT / "docs/guide/read-a-failure.md")
 """The pages that show the output of the example shop's test."""
 RECIPES = CHECKOUT / "docs/guide/recipes.md"
@@ -29,7 +32,7 @@ class Step(NamedTuple):
 
 
 def steps_of(page: Path) -> Iterator[Step]:
-    """A block names its file in its first line, and a diff applies to the last file."""
+    """A block names its file in its first line, and a diff applies to the last file. A step shows its output."""
     files: dict[str, str] = {}
     name = ""
     for block in tokens(page):
@@ -39,7 +42,7 @@ def steps_of(page: Path) -> Iterator[Step]:
             files[name] = block.content
         elif block.info == "diff":
             files[name] = _patched(files[name], block.content)
-        elif block.info == "console" and first_line.startswith("$ pytest "):
+        elif block.info == "console" and first_line.startswith("$ pytest ") and rest:
             yield Step(dict(files), shlex.split(first_line)[2:], rest)
 
 
@@ -65,6 +68,7 @@ def missing_passages(shown: str, printed: str) -> list[str]:
 
 
 def _comparable(output: str) -> str:
-    """Ignore numbers, and the line breaks that depend on them. A count of 0 is a result, so it stays."""
+    """Ignore numbers, and the line breaks, units and table rules that depend on them. A count of 0 stays."""
     without_margin = re.sub(r"^E\b", "", output, flags=re.M)
-    return re.sub(r"\d+\.\d+|[1-9]\d*", "N", unwrapped(without_margin))
+    without_rules = re.sub(r"--+", "--", unwrapped(without_margin))
+    return re.sub(r"(\d+\.\d+|[1-9]\d*)(m?s\b)?", "N", without_rules)

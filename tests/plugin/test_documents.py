@@ -101,8 +101,8 @@ def test_the_diffs_of_a_tutorial_apply(page: Path) -> None:
     """tests/cluster/test_tutorials.py runs the steps."""
     failing, fixed, *_ = steps_of(page)
 
-    fix = 'order="start-first"'
-    assert fix in failing.shown
+    fix = FIRST_TESTS[page]
+    assert "1 failed" in failing.shown
     assert fix not in failing.files["test_update.py"]
     assert fix in fixed.files["test_update.py"]
 
@@ -259,6 +259,7 @@ def words_about_options(path: Path) -> set[str]:
         - METRICS
         - {
             "swarm_images",
+            "swarm_sample_images",
             "swarm_engine",
             "swarm_host",
             "swarm_node_image",
