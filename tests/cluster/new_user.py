@@ -6,6 +6,7 @@ import dataclasses
 import json
 import os
 import pwd
+import shlex
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
@@ -31,7 +32,14 @@ class Project:
     """Arguments for subprocess; empty if this process is not root either."""
 
     def pytest(self, *arguments: str, timeout: float = RUN_SECONDS) -> subprocess.CompletedProcess[str]:
-        command = [str(self.python), "-m", "pytest", *arguments]
+        return self._run([str(self.python), "-m", "pytest", *arguments], timeout)
+
+    def shell(self, command: str, typed: str = "") -> subprocess.CompletedProcess[str]:
+        """Run a command line with the virtual environment activated, and with `typed` as its input."""
+        activate = shlex.quote(str(self.python.with_name("activate")))
+        return self._run(["bash", "-c", f"source {activate} && {command}"], RUN_SECONDS, typed)
+
+    def _run(self, command: list[str], timeout: float, typed: str | None = None) -> subprocess.CompletedProcess[str]:
         # Like a user's shell: without the outer session's settings, except for the Docker version.
         environment = {name: value for name, value in os.environ.items() if not name.startswith(("SWARM_", "PYTEST_"))}
         environment["SWARM_DOCKER_VERSION"] = os.environ.get("SWARM_DOCKER_VERSION", "")
@@ -42,6 +50,7 @@ class Project:
             command,
             cwd=self.directory,
             env=environment,
+            input=typed,
             capture_output=True,
             text=True,
             timeout=timeout,

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import dataclasses
+import functools
+import json
+import os
 import re
 import subprocess
 import sys
@@ -16,9 +19,9 @@ from pytest_swarm.cluster.images.services import has_image
 from pytest_swarm.runtime.host.folders import cache_directory
 from tests.cluster.correct_service import write_build_folder
 from tests.cluster.example_shop import SHOP, copy_shop, edit
-from tests.cluster.new_user import Project, chown_to, install_wheel, unprivileged_user
+from tests.cluster.new_user import RUN_SECONDS, Project, chown_to, install_wheel, unprivileged_user
 from tests.cluster.proxies.images import CADDY, ensure_archive
-from tests.manual.documents import examples, name_in_tests
+from tests.manual.documents import CHECKOUT, commands_under, examples, name_in_tests
 from tests.manual.tutorials import CLUSTER_GUIDE, RECIPES, RELEASE_GUIDES, TUTORIALS, Step, missing_passages, steps_of
 
 pytestmark = [pytest.mark.cluster, pytest.mark.weekly, pytest.mark.usefixtures("caddy_image")]
@@ -88,7 +91,7 @@ def test_every_recipe_passes(shop: Project, nodes: int) -> None:
 
 @pytest.mark.parametrize("step", STEPS.values(), ids=STEPS)
 def test_a_step_prints_what_its_page_shows(project: Project, shop: Project, step: Step, request) -> None:
-    should_pass = "1 passed" in step.shown
+    should_pass = not re.search(r"^(FAILED|E |\d+ failed)", step.shown, re.M)
     if "test_release.py" in step.arguments:
         project = shop
         release = "RELEASE=3" if should_pass else "RELEASE=2"
@@ -104,3 +107,44 @@ def test_a_step_prints_what_its_page_shows(project: Project, shop: Project, step
     expected = pytest.ExitCode.OK if should_pass else pytest.ExitCode.TESTS_FAILED
     assert result.returncode == expected, result.stdout + result.stderr
     assert missing_passages(step.shown, result.stdout) == [], result.stdout
+
+
+def test_a_failed_test_can_be_inspected(project: Project) -> None:
+    page = CHECKOUT / "docs/guide/read-a-failure.md"
+    # The developer may have a cluster with the page's name.
+    debug, inspect, remove = (
+        re.sub(r"\bdev\b", f"manual-{os.getpid()}", "\n".join(block)) for block in commands_under(page, "Debug a test")
+    )
+    first_step = next(steps_of(CHECKOUT / "docs/guide/tutorial.md"))
+    (project.directory / "test_update.py").write_text(first_step.files["test_update.py"])
+    (project.directory / "inspect.sh").write_text(inspect)
+    typed = (
+        "p web.tasks()\nprint(web.logs())\n!__import__('os').system('bash -e inspect.sh && echo INSPECTED')\ncontinue\n"
+    )
+
+    try:
+        result = project.shell(debug, typed)
+    finally:
+        removed = project.shell(remove)
+
+    assert result.returncode == pytest.ExitCode.TESTS_FAILED, result.stdout + result.stderr
+    for printed in ("'DesiredState': 'running'", "DESIRED STATE", "INSPECTED"):
+        assert printed in result.stdout, result.stdout + result.stderr
+    assert "***" not in result.stdout, "pdb reports an error"
+    assert removed.returncode == 0, removed.stdout + removed.stderr
+
+
+@pytest.mark.timeout(2 * RUN_SECONDS)
+def test_the_benchmark_runs_on_the_readers_images(project: Project, swarm_host, request) -> None:
+    ((command,),) = commands_under(CHECKOUT / "docs/guide/benchmark.md", "Your own images")
+    name = f"manual-{os.getpid()}"
+    for version in ("1", "2"):
+        tag = f"{name}:{version}"
+        swarm_host.images.build(path=str(project.directory), tag=tag, labels={"version": version}, rm=True)
+        request.addfinalizer(functools.partial(swarm_host.images.remove, tag))
+
+    result = project.shell(command.replace("app:", f"{name}:"))
+
+    assert result.returncode == 0, result.stdout + result.stderr
+    rows = json.loads((project.directory / "bench-report/bench.json").read_text())["rows"]
+    assert [(row["engine"], len(row["runs"])) for row in rows] == [("orchestrator", 1), ("docker", 1)]
