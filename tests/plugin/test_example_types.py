@@ -22,6 +22,7 @@ ARGUMENT_TYPES = {
     "request": "pytest.FixtureRequest",
     "base_url": "str",
     "order": 'Literal["stop-first", "start-first"]',
+    "policy": "dict[str, Any]",
     "shop": "Service",
     "web": "Service",
 }
@@ -32,7 +33,7 @@ PRELUDE = """\
 # mypy: disable-error-code="empty-body,no-untyped-def"
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Literal
+from typing import Any, Literal
 import docker
 import pytest
 from pytest_swarm import Cluster, ComposeSwitch, Load, Record, Service, VersionSwitch, Watch
