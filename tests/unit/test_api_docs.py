@@ -55,7 +55,7 @@ def test_each_listed_member_exists_and_is_no_alias() -> None:
 def test_the_page_lists_every_method_that_the_manual_calls() -> None:
     codes = [code.content for path in DOCUMENTS for code in inline(path, "code_inline")]
     codes += [example.source for example in examples("python")]
-    called = set(re.findall(r"(?<!requests\.)(?<!client\.)\b(\w+)\(", " ".join(codes)))
+    called = set(re.findall(r"(?<!requests\.)(?<!client\.)(?<!POLICIES\.)\b(\w+)\(", " ".join(codes)))
     classes = {getattr(pytest_swarm, owner) for owner, _ in api.LISTED_MEMBERS}
     methods = {name for cls in classes for name, _ in inspect.getmembers(cls, inspect.isfunction)}
 
