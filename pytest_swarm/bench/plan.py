@@ -12,8 +12,8 @@ from pytest_swarm.options import Options
 
 _NO_DRAIN = {"swarm.drain": "off", "swarm.withdraw": "off"}
 _STARTING = (
-    "A disturbance comes while a replacement is starting. If the new image gets healthy before a new leader is "
-    "elected, that leader does not see it starting."
+    "A disturbance comes while a replacement is starting. If a scenario changes the leader, the new image may get "
+    "healthy before the election ends."
 )
 _BETWEEN_BATCHES = "The new image has no HEALTHCHECK, so a disturbance comes during a delay between two batches."
 
