@@ -3,16 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from http import HTTPStatus
 
+from pytest_swarm.analysis.audits.release.skew import CODES
+from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.budget import LOCK_KEY, LOCK_SECONDS
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.verdict.drafts import Draft, Rank
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
-from pytest_swarm.verdict.wording import sentence
+from pytest_swarm.verdict.wording import capitalized, sentence
 
 _OF_LOST_DATA = ("migration", "data-lost")
+_NOT_FOUND = (HTTPStatus.NOT_FOUND, HTTPStatus.GONE)
+_MAY_MISS_RECORDS = {
+    cause.code for cause in (Cause.OLD_VERSION_MIGRATED, Cause.BOTH_VERSIONS_BROKEN, Cause.REJECTED, Cause.UNEXPLAINED)
+}
 _ABOUT_THE_SCHEMA = {
     *(cause.advice for cause in (Cause.OLD_VERSION_BROKEN, Cause.OLD_VERSION_MIGRATED, Cause.BOTH_VERSIONS_BROKEN)),
     Cause.DURING_MIGRATION.advice,
@@ -52,8 +59,28 @@ def with_lock(run: Measured, drafts: Sequence[Draft]) -> list[Draft]:
 
 def explain_by_rows(draft: Draft, run: Measured) -> None:
     """Add vanished rows as evidence to a problem of lost data. The conclusion then omits their warning."""
+    steps = {rows.step for rows in run.audits.schema.vanished_rows} if run.audits.schema else set()
+    if draft.code == Cause.OLD_VERSION_MIGRATED.code:
+        steps &= {State.MIGRATION}
+    if steps - {State.ROLLBACK} and _misses_records(draft, run):
+        cause = SkewCause.DATA_LOST if State.MIGRATION in steps else SkewCause.ROWS_LOST
+        draft.code = CODES[cause]
+        draft.title = capitalized(cause.message)
+        draft.fix = sentence(cause.fix)
     if draft.code in _OF_LOST_DATA and run.audits.schema:
         draft.add("rows", *map(str, run.audits.schema.row_findings()))
+
+
+def _misses_records(draft: Draft, run: Measured) -> bool:
+    """Whether only the load has failed, with "not found", on routes that still find other records."""
+    if draft.code not in _MAY_MISS_RECORDS or draft.keys or not draft.losses:
+        return False
+    first = min(entry.record.scheduled for entry in draft.losses)
+    served = [entry.record for entry in run.ledger.entries if not entry.is_lost]
+    before = {(record.method, record.path) for record in served if record.finished < first}
+    since = {(record.method, record.path) for record in served if record.scheduled > first}
+    lost = [entry.record for entry in draft.losses]
+    return all(record.status in _NOT_FOUND and (record.method, record.path) in before & since for record in lost)
 
 
 def rule_out_the_schema(draft: Draft, run: Measured) -> None:

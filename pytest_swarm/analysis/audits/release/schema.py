@@ -249,7 +249,9 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
         return findings
 
     def _rewrite_findings(self) -> list[RunFinding]:
-        tables = list(dict.fromkeys(each.table for each in self.rewritten_tables))
+        # A table that was emptied and filled again has new files too.
+        refilled = {rows.table for rows in self.vanished_rows if rows.gone >= rows.before}
+        tables = list(dict.fromkeys(each.table for each in self.rewritten_tables if each.table not in refilled))
         noun = "tables" if tables[1:] else "table"
         return [SchemaFinding.TABLE_REWRITTEN(tables=f"the {noun} {_listed(tables)}")] if tables else []
 

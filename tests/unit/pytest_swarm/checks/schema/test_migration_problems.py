@@ -7,7 +7,7 @@ import dataclasses
 import pytest
 
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.release.schema import LockWait, SchemaAudit, VanishedRows
+from pytest_swarm.analysis.audits.release.schema import LockWait, RewrittenTable, SchemaAudit, VanishedRows
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
@@ -60,3 +60,36 @@ def test_vanished_rows_are_either_a_warning_or_evidence(has_failed: bool) -> Non
     lines = ["rows vanished during the migration: members went from 7 rows to 0"]
     evidence = [one.text for each in problems for one in each.evidence if one.label == "rows"]
     assert (evidence, list(conclusion.warnings)) == ((lines, []) if has_failed else ([], lines))
+
+
+REFILLED = VanishedRows(service="db", database="app", table="grants", before=20, after=40, gone=20)
+
+
+@pytest.mark.parametrize(
+    ("status", "tenths", "rows", "is_their_cause"),
+    [
+        (404, range(110, 130, 2), (REFILLED,), True),
+        (404, range(110, 130, 2), (), False),
+        (500, range(110, 130, 2), (REFILLED,), False),
+        pytest.param(404, range(110, 350), (REFILLED,), False, id="the route is gone"),
+    ],
+)
+def test_vanished_rows_explain_records_that_are_not_found(
+    status: int, tenths: range, rows: tuple[VanishedRows, ...], is_their_cause: bool
+) -> None:
+    run = release(Audits(schema=SchemaAudit(vanished_rows=rows)), (Cause.OLD_VERSION_MIGRATED, tenths))
+    for entry in run.ledger.losses:
+        entry.record.status = status
+
+    _, (found,) = verdict_of(run, KEYWORDS)
+
+    assert (found.code == "data-lost") == is_their_cause
+    assert any(each.label == "rows" for each in found.evidence) == is_their_cause
+
+
+def test_a_refilled_table_was_not_rewritten() -> None:
+    rewritten = RewrittenTable(service="db", database="app", table="grants")
+
+    (finding,) = SchemaAudit(vanished_rows=(REFILLED,), rewritten_tables=(rewritten,)).findings()
+
+    assert "rows vanished" in str(finding)
