@@ -26,7 +26,9 @@ Values = Mapping[str, str]
 """The beginning of each value by its column. NULL is empty."""
 
 
-class Reading(NamedTuple):
+class LastRows(NamedTuple):
+    """One reading of a table."""
+
     rows: Mapping[str, Values]
     """The rows by their keys, from the last key downwards."""
     is_whole: bool
@@ -62,7 +64,7 @@ class _Row:
 class TableRows:
     """The rows of one table. `numbers` yields the numbers of the jobs, and ends when the ledger is full."""
 
-    def __init__(self, name: str, first: Reading, numbers: Iterator[int]) -> None:
+    def __init__(self, name: str, first: LastRows, numbers: Iterator[int]) -> None:
         self._name = name
         self._numbers = numbers
         self._latest = first
@@ -74,7 +76,7 @@ class TableRows:
         self._keeps_some = False
         self.is_full = False
 
-    def add(self, reading: Reading, since: float, now: float) -> None:
+    def add(self, reading: LastRows, since: float, now: float) -> None:
         """Add a reading that has ended `now`. The previous one, even if it showed no change, began at `since`."""
         has_changed = False
         for key in list(self._present) if reading.is_whole else _within(self._latest, reading):
@@ -187,7 +189,7 @@ def _delete(row: _Row, now: float) -> None:
         _end(row, Fate.FINISHED, now)
 
 
-def _within(reading: Reading, other: Reading) -> list[str]:
+def _within(reading: LastRows, other: LastRows) -> list[str]:
     """Return the reading's keys that the other would show. A partial reading hides the rows below its last."""
     keys = list(reading.rows)
     if other.is_whole:

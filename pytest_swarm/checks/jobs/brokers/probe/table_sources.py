@@ -14,7 +14,7 @@ from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol
 
-from pytest_swarm.checks.jobs.brokers.probe.table_rows import Reading
+from pytest_swarm.checks.jobs.brokers.probe.table_rows import LastRows
 
 _SEARCHED_ROWS = 200
 """The number of rows that are read of each table, until only the queues are wanted."""
@@ -26,7 +26,7 @@ _END = "end"
 
 
 class RowSource(Protocol):
-    def read(self, wanted: Collection[str] | None) -> dict[str, Reading] | None:
+    def read(self, wanted: Collection[str] | None) -> dict[str, LastRows] | None:
         """Return those of the wanted tables that may have changed since the last call; None during a commit."""
 
     def close(self) -> None: ...
@@ -96,7 +96,7 @@ class ServerSource:
         self._tables: dict[str, _Table] | None = None
         self._checksums: dict[str, str] = {}
 
-    def read(self, wanted: Collection[str] | None) -> dict[str, Reading]:
+    def read(self, wanted: Collection[str] | None) -> dict[str, LastRows]:
         if self._tables is None:
             self._tables = self._read_catalog()
         tables = {name: table for name, table in self._tables.items() if wanted is None or name in wanted}
@@ -146,7 +146,7 @@ class ServerSource:
         line = f"concat_ws(',', concat({whole_key}), {values})"
         return f"SELECT {line} AS line FROM {table} t ORDER BY {order}"
 
-    def _read_table(self, table: _Table, limit: int) -> Reading | None:
+    def _read_table(self, table: _Table, limit: int) -> LastRows | None:
         """Return None if the query has failed. The last line tells that from an empty table."""
         lines = self._lines([f"({table.query} LIMIT {limit}) UNION ALL SELECT '.'"])
         if "." not in lines:
@@ -155,7 +155,7 @@ class ServerSource:
         for key, *values in (line.split(",") for line in lines if line != "."):
             texts = (bytes.fromhex(value).decode(errors="replace") for value in values)
             rows[key] = dict(zip(table.columns, texts, strict=True))
-        return Reading(rows, is_whole=len(rows) < limit)
+        return LastRows(rows, is_whole=len(rows) < limit)
 
     def _lines(self, queries: Sequence[str]) -> list[str]:
         """Return the output of the queries. One that fails prints nothing."""
@@ -182,7 +182,7 @@ class SqliteSource:
         self._path = Path(path)
         self._stamp: object = None
 
-    def read(self, wanted: Collection[str] | None) -> dict[str, Reading] | None:
+    def read(self, wanted: Collection[str] | None) -> dict[str, LastRows] | None:
         stamp = self._read_stamp()
         if stamp == self._stamp:
             return {}
@@ -223,7 +223,7 @@ def _beginning(path: Path, size: int) -> bytes:
     return b""
 
 
-def _sqlite_tables(connection: sqlite3.Connection, wanted: Collection[str] | None) -> dict[str, Reading]:
+def _sqlite_tables(connection: sqlite3.Connection, wanted: Collection[str] | None) -> dict[str, LastRows]:
     connection.text_factory = lambda text: text.decode(errors="replace")
     listing = "SELECT name FROM pragma_table_list WHERE type = 'table' AND NOT wr AND name NOT GLOB 'sqlite_*'"
     names = [name for (name,) in connection.execute(listing) if wanted is None or name in wanted]
@@ -234,7 +234,7 @@ def _sqlite_tables(connection: sqlite3.Connection, wanted: Collection[str] | Non
         texts = [f"coalesce(substr(CAST({_quoted(column)} AS TEXT), 1, {_VALUE_LENGTH}), '')" for column in columns]
         query = f"SELECT _rowid_, {', '.join(texts)} FROM {_quoted(name)} ORDER BY 1 DESC LIMIT {limit}"
         rows = {str(key): dict(zip(columns, values, strict=True)) for key, *values in connection.execute(query)}
-        readings[name] = Reading(rows, is_whole=len(rows) < limit)
+        readings[name] = LastRows(rows, is_whole=len(rows) < limit)
     return readings
 
 

@@ -5,13 +5,13 @@ import itertools
 import pytest
 
 from pytest_swarm.checks.jobs.brokers.probe.job import Fate
-from pytest_swarm.checks.jobs.brokers.probe.table_rows import Reading, TableRows
+from pytest_swarm.checks.jobs.brokers.probe.table_rows import LastRows, TableRows
 
 WINDOW_ROWS = 200
 
 
 def reading_of(rows):
-    return Reading(rows, is_whole=len(rows) < WINDOW_ROWS)
+    return LastRows(rows, is_whole=len(rows) < WINDOW_ROWS)
 
 
 def followed(*readings, first=None, numbers=None):
