@@ -74,7 +74,7 @@ def test_a_route_may_arrive_with_its_task_and_the_stack_stays_as_it_is(swarm, lo
         stack.release()
         tasks = task_ids(stack)
 
-    assert run.result.audits.sweeps.coverage() == "3 of 3 tasks in 5 states"
+    assert run.result.audits.sweeps.coverage() == "3 of 3 Locust tasks in 5 states"
     assert "the old version fails GET /status" in run.doubt
     assert task_ids(stack) == tasks
     assert not list(run.folder.glob("sweep*"))

@@ -323,7 +323,7 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
         return found
 
     def coverage(self) -> str:
-        """Return a text such as "5 of 5 tasks in 6 states"."""
+        """Return a text such as "5 of 5 Locust tasks in 6 states"."""
         tasks = [task for task in self.tasks if not task.is_start]
         judged = [task for task in tasks if not task.not_judged]
         return f"{len(judged)} of {counted(len(tasks), 'Locust task')} in {counted(len(self.states), 'state')}"
