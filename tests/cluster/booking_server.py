@@ -1,14 +1,17 @@
-"""A correct, graceful service for the host `localhost`, on which a tenth of the bookings conflict.
+"""A correct, graceful service for the host `localhost`, on which every tenth booking conflicts.
 
 With FAILURES=3, its first three bookings get a 502.
 """
 
+import itertools
 import os
 import signal
 import socket
 import threading
 
-failures = iter([502] * int(os.environ.get("FAILURES", "0")))
+failures = [502] * int(os.environ.get("FAILURES", "0"))
+# Random conflicts would be significantly more frequent after the update in one of 2,000 runs.
+bookings = itertools.chain(failures, itertools.cycle([201] * 9 + [409]))
 stopping = threading.Event()
 
 
@@ -20,7 +23,7 @@ def status_of(head: bytes) -> int:
     if b"cookie: session=otter-swims" not in head:
         return 401
     if head.startswith(b"post /bookings"):
-        return next(failures, 409 if int.from_bytes(os.urandom(2)) % 10 == 0 else 201)
+        return next(bookings)
     return 200
 
 
