@@ -26,6 +26,7 @@ from tests.unit.pytest_swarm.rollouts import STARTED, books, load_run, session_o
 pytestmark = pytest.mark.soak
 
 LEGENDS = "return [...document.querySelectorAll('.key')].map((key) => [...key.children].map((each) => each.innerText))"
+HIDDEN_WIDTH = "const box = document.querySelector(arguments[0]); return box.scrollWidth - box.clientWidth"
 PLACE = """
 const [name, second, y] = arguments;
 const plot = [...figures.values()][0].plots[name];
@@ -128,6 +129,17 @@ def test_a_limit_and_a_baseline_are_drawn_at_their_values(browser, tmp_path):
     assert browser.run(ROWS, ".keys tbody tr")[0].endswith("s 0.5 s 0.25 s may rise by 10 %")
     assert LIMIT_COLOUR in browser.colours_around(browser.run(PLACE, "latency", 5, 0.5))
     assert LIMIT_COLOUR not in browser.colours_around(browser.run(PLACE, "latency", 5, 0.7))
+
+
+def test_a_long_test_name_does_not_hide_the_regression(browser, tmp_path):
+    ledger, update = books(300)
+    name = "tests/rollout/test_checkout.py::test_the_latency_during_an_update[start-first] load1"
+    comparison = compare({name: {"p99": 0.25}}, {name: {"p99": 0.95}}, parse_tolerances("p99:10%"))
+
+    open_run(browser, tmp_path, load_run(ledger, [update]), comparison)
+
+    assert any(row.endswith("REGRESSION") for row in browser.run(ROWS, "#baseline tbody tr"))
+    assert browser.run(HIDDEN_WIDTH, "#baseline .scroll") == 0
 
 
 def test_the_benchmark_compares_the_orchestrators(browser, machine, run, tmp_path, monkeypatch):  # noqa: F811
