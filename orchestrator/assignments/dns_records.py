@@ -3,7 +3,8 @@
 A name resolves to a task only while the task serves on a ready node. Load balancers use the same rule, so one revision
 removes a withdrawn task from both, and a node's acknowledgement covers both. While none of a service's tasks serves,
 its names resolve to the starting tasks: the members of a database must discover one another through `tasks.<service>`
-before they can become healthy. The ingress network has no DNS names, as in swarm mode.
+before they can become healthy. No name leads another task to a container that has not started. The ingress network has
+no DNS names, as in swarm mode.
 """
 
 from collections.abc import Iterable, Mapping
@@ -99,9 +100,14 @@ def _task_records(state: ClusterState, task: Task, attachment: NetworkAttachment
     aliases = (
         tuple(alias for alias in attachment.aliases if alias not in of_service) if _is_serving(state, task) else ()
     )
-    hostnames = _hostnames(state, task)
     return TaskRecords(
-        task.container_name, attachment.address, aliases, hostnames, task.endpoint.is_withdrawn, task.node_id
+        task.container_name,
+        attachment.address,
+        aliases,
+        _hostnames(state, task),
+        task.endpoint.is_withdrawn,
+        task.node_id,
+        task.status.is_unstarted,
     )
 
 
@@ -143,9 +149,10 @@ def _is_serving(state: ClusterState, task: Task) -> bool:
 
 
 def _is_starting(state: ClusterState, task: Task) -> bool:
-    """Whether the task has a container that is not ready yet."""
+    """Whether the task has a container that has started, and is not ready yet."""
     has_container = bool(task.status.container_id) and _may_have_container(task)
-    return has_container and task.endpoint is EndpointState.ABSENT and state.is_on_ready_node(task)
+    has_started = has_container and not task.status.is_unstarted
+    return has_started and task.endpoint is EndpointState.ABSENT and state.is_on_ready_node(task)
 
 
 def _may_have_container(task: Task) -> bool:

@@ -20,7 +20,7 @@ class ServiceRecords(Struct, frozen=True):
     """The address that the service name resolves to; empty if it resolves to the task addresses (dnsrr)."""
     addresses: tuple[str, ...]
     """The addresses that `tasks.<name>` resolves to, ordered by task id: the serving tasks on ready nodes or, while
-    there are none, the starting tasks."""
+    there are none, the tasks that have started and are not ready yet."""
     aliases: tuple[str, ...] = ()
     """Additional names of the service on this network."""
 
@@ -38,6 +38,9 @@ class TaskRecords(Struct, frozen=True):
     is_withdrawn: bool = field(default=False, name="is_leaving")
     """Whether the task is withdrawn. Only its reverse lookup then remains, for the logs of open connections."""
     node_id: str = ""
+    is_unstarted: bool = False
+    """Whether the managers know of no start of the container. Its names then resolve only for the task itself, which
+    may query them before its start is reported."""
 
 
 class DnsClient(Struct, frozen=True):

@@ -93,6 +93,11 @@ class TaskStatus(Struct, frozen=True):
         return self.state is TaskState.PENDING and bool(self.error)
 
     @property
+    def is_unstarted(self) -> bool:
+        """Whether the container has yet to start. An agent reports STARTING before that, and the process id after."""
+        return self.state < TaskState.RUNNING and not self.process_id
+
+    @property
     def is_up(self) -> bool:
         """Whether the task's container was running at the node's last report."""
         return self.state is TaskState.RUNNING or self.is_running_unhealthy

@@ -6,10 +6,11 @@ from orchestrator.model.errors import InvalidTransition
 from orchestrator.model.node import NodeState
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import PortConfig
-from orchestrator.model.task import EndpointState, Task, TaskState
+from orchestrator.model.task import EndpointState, Task, TaskState, TaskStatus
 from orchestrator.model.task_transitions import Owner, check_transition
 from orchestrator.state import actions as act
 from orchestrator.state.cluster_state import ApplyContext, ClusterState
+from orchestrator.state.levels import STARTED_DNS_LEVEL
 
 
 def create_task(context: ApplyContext, action: act.CreateTask) -> None:
@@ -100,9 +101,7 @@ def report_task_status(context: ApplyContext, action: act.ReportTaskStatus) -> N
         endpoint = {"endpoint": EndpointState.RELEASED}
     elif state is TaskState.RUNNING and task.endpoint is EndpointState.ABSENT:
         endpoint = {"endpoint": EndpointState.SERVING}
-    # The container id is one of the task's DNS names.
-    dns_names_changed = action.status.container_id != task.status.container_id and context.state.has_dns_records(task)
-    if endpoint or state.is_terminal or dns_names_changed:
+    if endpoint or state.is_terminal or _changes_dns_records(context.state, task, action.status):
         context.bump_network_revision()
     context.put(
         task,
@@ -111,6 +110,13 @@ def report_task_status(context: ApplyContext, action: act.ReportTaskStatus) -> N
         state_since=task.state_since if state is task.status.state else context.at,
         running_since=task.running_since or (context.at if state is TaskState.RUNNING else 0.0),
     )
+
+
+def _changes_dns_records(state: ClusterState, task: Task, status: TaskStatus) -> bool:
+    """The container id is one of the task's names, and other tasks resolve those once the container has started."""
+    has_new_container = status.container_id != task.status.container_id
+    has_started = state.level >= STARTED_DNS_LEVEL and status.is_unstarted != task.status.is_unstarted
+    return (has_new_container or has_started) and state.has_dns_records(task)
 
 
 def mark_task_lost(context: ApplyContext, action: act.MarkTaskLost) -> None:

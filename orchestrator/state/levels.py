@@ -21,7 +21,7 @@ from orchestrator.model.errors import FailedPrecondition
 
 MIN_FEATURE_LEVEL = 1
 """The level of a manager that does not report one."""
-MAX_FEATURE_LEVEL = 3
+MAX_FEATURE_LEVEL = 4
 """The highest level that this version supports."""
 
 ADDED_IN_LEVEL: Mapping[str, int] = {
@@ -42,6 +42,8 @@ STABLE_VERSIONS_LEVEL = 2
 """From this level on, the orchestrator's own writes keep the object versions that user updates must match."""
 SHUTDOWN_LEVEL = 3
 """From this level on, managers drain a node whose host is shutting down."""
+STARTED_DNS_LEVEL = 4
+"""From this level on, the start of a task's container raises the network revision, because it adds DNS records."""
 
 
 class UnsupportedFeature(ValueError):

@@ -66,7 +66,7 @@ def _without_dead_records(zone: DnsZone, dead: Set[str]) -> DnsZone:
     dead_addresses = {task.address for task in zone.tasks if task.node_id in dead}
     if not dead_addresses:
         return zone
-    alive = [task for task in zone.tasks if task.node_id not in dead]
+    alive = [task for task in zone.tasks if task.node_id not in dead and not task.is_unstarted]
     served = {name for task in alive for name in (*task.aliases, *task.hostnames)}
     return replace(
         zone,

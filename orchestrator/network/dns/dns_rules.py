@@ -66,6 +66,8 @@ class ClientSettings(Struct, frozen=True):
     """The client's own resolvers for external names; empty = the node's."""
     is_internal_only: bool = False
     """Whether the client is only on internal networks."""
+    addresses: tuple[str, ...] = ()
+    """The client's own addresses, if it is a task."""
 
 
 _EXTERNAL = LookupResult(Outcome.EXTERNAL)
@@ -91,11 +93,24 @@ class _Zone:
             for alias in service.aliases
             for prefix, resolved in (("", _service_addresses(service)), ("tasks.", service.addresses))
         )
-        self._add_shared((task.name, (task.address,)) for task in zone.tasks if not task.is_withdrawn)
+        named = [task for task in zone.tasks if not (task.is_withdrawn or task.is_unstarted)]
+        self._add_shared((task.name, (task.address,)) for task in named)
         self._add_shared((alias, (task.address,)) for task in zone.tasks for alias in task.aliases)
-        self._add_shared(
-            (hostname, (task.address,)) for task in zone.tasks if not task.is_withdrawn for hostname in task.hostnames
-        )
+        # The names so far take precedence over hostnames, for an unstarted task too.
+        self._private_names = {
+            task.address: {name.lower() for name in (task.name, *task.hostnames) if name.lower() not in self.addresses}
+            for task in zone.tasks
+            if task.is_unstarted
+        }
+        """By address: the names that only the task itself resolves."""
+        self._add_shared((hostname, (task.address,)) for task in named for hostname in task.hostnames)
+
+    def look_up(self, name: str, client: ClientSettings) -> tuple[str, ...] | None:
+        """The name's addresses for this client; None if the zone has no such name."""
+        own = tuple(address for address in client.addresses if name in self._private_names.get(address, ()))
+        if own:
+            return (*self.addresses.get(name, ()), *own)
+        return self.addresses.get(name)
 
     def _add(self, name: str, addresses: tuple[str, ...]) -> None:
         self.addresses[name.lower()] = addresses
@@ -137,7 +152,7 @@ class ZoneTable:
         zones = [self._zones[network_id] for network_id in client.network_ids if network_id in self._zones]
         if name.endswith(_REVERSE_SUFFIX):
             return self._reverse(zones, name, record_type)
-        addresses = _look_up(zones, name)
+        addresses = _look_up(zones, name, client)
         if addresses is not None:
             return LookupResult(Outcome.FOUND, addresses if record_type is RecordType.A else ())
         return _NXDOMAIN if _is_cluster_name(zones, name) else _EXTERNAL
@@ -191,12 +206,17 @@ def _service_addresses(service: ServiceRecords) -> tuple[str, ...]:
 def _clients(zones: Sequence[DnsZone]) -> dict[str, ClientSettings]:
     """Map addresses to clients. A task on several networks sees all of them, starting with the one that it queried."""
     networks: dict[str, list[str]] = {}
+    addresses: dict[str, list[str]] = {}
     for zone in zones:
         for client in zone.clients:
             networks.setdefault(client.task_id, []).append(zone.network_id)
+            addresses.setdefault(client.task_id, []).append(client.address)
     return {
         client.address: ClientSettings(
-            tuple(_first(networks[client.task_id], zone.network_id)), client.nameservers, client.is_internal_only
+            tuple(_first(networks[client.task_id], zone.network_id)),
+            client.nameservers,
+            client.is_internal_only,
+            tuple(addresses[client.task_id]),
         )
         for zone in zones
         for client in zone.clients
@@ -208,14 +228,14 @@ def _first(items: Sequence[str], first: str) -> Iterator[str]:
     yield from (item for item in items if item != first)
 
 
-def _look_up(zones: Sequence[_Zone], name: str) -> tuple[str, ...] | None:
+def _look_up(zones: Sequence[_Zone], name: str, client: ClientSettings) -> tuple[str, ...] | None:
     for zone in zones:
-        if name in zone.addresses:
-            return zone.addresses[name]
+        if (addresses := zone.look_up(name, client)) is not None:
+            return addresses
     for zone in zones:
         local = name.removesuffix(f".{zone.name}")
-        if local != name and local in zone.addresses:
-            return zone.addresses[local]
+        if local != name and (addresses := zone.look_up(local, client)) is not None:
+            return addresses
     return None
 
 

@@ -21,6 +21,7 @@ from orchestrator.state.actions import (
     ReportTaskStatus,
     SetDesiredState,
 )
+from orchestrator.state.levels import STARTED_DNS_LEVEL
 from tests.support.builders import Scene, make_node, make_spec
 
 NET = Network("net1", "webnet", "10.0.1.0/24", 4097)
@@ -136,7 +137,7 @@ def test_service_resolves_to_starting_tasks_while_none_serves(mode: EndpointMode
     """A database's members become healthy only after they have discovered one another."""
     scene = DnsScene()
     db = scene.service(mode=mode)
-    starting = TaskStatus(TaskState.STARTING, container_id=CONTAINER_ID)
+    starting = TaskStatus(TaskState.STARTING, container_id=CONTAINER_ID, process_id=77)
     for number in (5, 4):
         scene.task(db, number, status=starting, endpoint=EndpointState.ABSENT)
     scene.task(db, 6, status=TaskStatus(TaskState.PREPARING), endpoint=EndpointState.ABSENT)
@@ -144,6 +145,33 @@ def test_service_resolves_to_starting_tasks_while_none_serves(mode: EndpointMode
     assert list(scene.names.services[0].addresses) == ["10.0.1.4", "10.0.1.5"]
     scene.apply(ReportTaskStatus("task5", replace(starting, state=TaskState.RUNNING)))
     assert list(scene.names.services[0].addresses) == ["10.0.1.5"]
+
+
+@pytest.mark.parametrize("mode", list(EndpointMode))
+@pytest.mark.parametrize("state", [TaskState.READY, TaskState.STARTING])
+def test_service_does_not_resolve_to_an_unstarted_container(mode: EndpointMode, state: TaskState) -> None:
+    scene = DnsScene()
+    created = TaskStatus(state, container_id=CONTAINER_ID)
+    scene.task(scene.service(mode=mode), 4, status=created, endpoint=EndpointState.ABSENT)
+    assert scene.names.services[0].addresses == ()
+    assert [task.is_unstarted for task in scene.names.tasks] == [True]
+    assert [client.task_id for client in configuration_for(scene.state, "n1").dns_zones[0].clients] == ["task4"]
+
+
+@pytest.mark.parametrize(("level", "bumps"), [(STARTED_DNS_LEVEL - 1, False), (STARTED_DNS_LEVEL, True)])
+def test_container_start_bumps_the_network_revision_only_if_all_managers_do(level: int, bumps: bool) -> None:
+    scene = DnsScene()
+    scene.state.level = level
+    starting = TaskStatus(TaskState.STARTING, container_id=CONTAINER_ID)
+    scene.task(scene.service(), 4, status=starting, endpoint=EndpointState.ABSENT)
+    before = scene.state.network_revision
+    scene.apply(ReportTaskStatus("task4", replace(starting, process_id=77)))
+    assert scene.names.services[0].addresses == ("10.0.1.4",)
+    assert [task.is_unstarted for task in scene.names.tasks] == [False]
+    assert (scene.state.network_revision > before) is bumps
+    known = scene.state.network_revision
+    scene.apply(ReportTaskStatus("task4", replace(starting, process_id=77, message="starting: no listener")))
+    assert scene.state.network_revision == known
 
 
 def test_task_without_a_container_has_no_hostnames() -> None:

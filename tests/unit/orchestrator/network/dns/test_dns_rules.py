@@ -8,6 +8,7 @@ from orchestrator.network.dns.dns_rules import ClientSettings, LookupResult, Out
 
 TASK_1 = "web.1.aaaaaaaaaaaaaaaaaaaaaaaaa"
 TASK_2 = "web.2.bbbbbbbbbbbbbbbbbbbbbbbbb"
+UNSTARTED = "web.4.ddddddddddddddddddddddddd"
 GONE = "web.3.ccccccccccccccccccccccccc"
 
 WEB_NETWORK = DnsZone(
@@ -25,8 +26,9 @@ WEB_NETWORK = DnsZone(
         ),
         TaskRecords(TASK_2, "10.0.1.6", aliases=("canary", "front"), hostnames=("app", "canary")),
         TaskRecords(GONE, "10.0.1.7", hostnames=("app", "left"), is_withdrawn=True),
+        TaskRecords(UNSTARTED, "10.0.1.14", hostnames=("app", "Fresh", "db"), is_unstarted=True),
     ),
-    clients=(DnsClient("t1", "10.0.1.5", ("9.9.9.9",)),),
+    clients=(DnsClient("t1", "10.0.1.5", ("9.9.9.9",)), DnsClient("t4", "10.0.1.14")),
 )
 BACK_NETWORK = DnsZone(
     "net2",
@@ -160,12 +162,26 @@ def test_other_reverse_names_are_external(name: str) -> None:
 
 def test_task_sees_all_its_networks_with_the_queried_one_first() -> None:
     first, second = TABLE.client("10.0.1.5", "net1"), TABLE.client("10.0.2.5", "net2")
-    assert first == ClientSettings(("net1", "net2"), ("9.9.9.9",))
+    assert first == ClientSettings(("net1", "net2"), ("9.9.9.9",), addresses=("10.0.1.5", "10.0.2.5"))
     assert addresses("web", first) == ("10.0.1.100",)
     assert addresses("web", second) == ("10.0.2.100",)
     assert addresses("web.back", first) == ("10.0.2.100",)
     assert addresses("hidden", first) == ("10.0.2.101",)
     assert resolve(reverse("10.0.2.5"), first, RecordType.PTR).ptr_records == (f"{TASK_1}.Back",)
+
+
+@pytest.mark.parametrize("name", [UNSTARTED, "fresh", "fresh.webnet"])
+def test_names_of_an_unstarted_task_resolve_only_for_itself(name: str) -> None:
+    assert addresses(name, TABLE.client("10.0.1.14", "net1")) == ("10.0.1.14",)
+    assert resolve(name, TABLE.client("10.0.1.5", "net1")) == NXDOMAIN
+    assert resolve(name) == NXDOMAIN
+
+
+def test_unstarted_task_shares_a_hostname_as_it_will_after_its_start() -> None:
+    itself = TABLE.client("10.0.1.14", "net1")
+    assert addresses("app") == ("10.0.1.5", "10.0.1.6")
+    assert addresses("app", itself) == ("10.0.1.5", "10.0.1.6", "10.0.1.14")
+    assert addresses("db", itself) == ("10.0.1.8",)
 
 
 def test_standalone_container_sees_the_queried_network() -> None:
