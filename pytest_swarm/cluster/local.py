@@ -267,7 +267,8 @@ class Cluster(Swarm, FaultMethods):
             networks: Networks from `create_network`, on which services reach each other by name.
             healthcheck: A `Healthcheck`, its `test` alone, or a dict of its fields.
             stop_signal: The signal that begins the shutdown, such as `"SIGQUIT"` (default: the image's, or SIGTERM).
-            stop_grace_period: The time from that signal to SIGKILL (default: 10 s).
+            stop_grace_period: The time from that signal to SIGKILL (default: 10 s). In a stop-first update, Docker
+                waits only 60 s for the old task.
             init: Run an init process as PID 1, which forwards signals.
             user: The user, or `"user:group"`, by name or ID.
             cpus: The CPU limit of each task, such as 0.5.
@@ -448,7 +449,8 @@ class Cluster(Swarm, FaultMethods):
 
         Args:
             service: The service whose containers the responses should name.
-            name: The name to query (default: the service's). `"tasks.NAME"` resolves to the service's ready tasks.
+            name: The name to query (default: the service's). `"tasks.NAME"` resolves to the service's ready tasks,
+                or on `swarmd` to its started ones while none is ready.
             network: The network to query on, if the service has several. In a stack, give its key in the Compose file.
             image: The image of the querying tasks, which must contain Python (default: the service's).
 

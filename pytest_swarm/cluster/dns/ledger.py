@@ -3,7 +3,8 @@
 A *watcher* sends the queries from one node. A client may cache a response until its TTL expires.
 
 - A response is *stale* from the moment that one of its containers stops until its TTL expires.
-- A response is *wrong* if it contains an address that no container on the network had at that time or earlier.
+- A response is *wrong* if it contains an address that no container on the network had at that time or earlier. It
+  is also wrong if a service's name resolves to a task that is not ready although another one serves.
 - A response is *incomplete* if it omits an address that the same watcher received both before and after. The last
   response is also incomplete if it omits a running task.
 - A *gap* is a period without a usable response: the server returned none, or the watcher sent no queries.
@@ -51,6 +52,22 @@ class Life:
     started: float
     stopped: float | None = None
 
+    @property
+    def task(self) -> str:
+        """The task's id, which ends the container's name."""
+        return self.owner.rpartition(".")[2]
+
+
+@dataclasses.dataclass(frozen=True)
+class Unready:
+    """A period in which the name must not resolve to `address`: `owner` was not ready, and `serving` was."""
+
+    address: str
+    owner: str
+    serving: str
+    since: float
+    until: float
+
 
 @dataclasses.dataclass(frozen=True)
 class Serving:
@@ -94,7 +111,7 @@ class DnsLedger:
     stale_answers: int
     """The number of responses with the address of a container that stopped before their TTL expired."""
     wrong_answers: int
-    """The number of responses with an address that no container had used up to that time."""
+    """The number of responses with an address of no started container, or of an unready task while another served."""
     incomplete_answers: int
     """The number of responses that omitted the address of a running container."""
     gaps: int
@@ -166,7 +183,11 @@ def read_samples(watcher: str, text: str) -> tuple[Sample, ...]:
 
 
 def check_responses(
-    samples: Iterable[Sample], lives: Iterable[Life], serving: Iterable[Serving] = (), span: Span = Span()
+    samples: Iterable[Sample],
+    lives: Iterable[Life],
+    serving: Iterable[Serving] = (),
+    span: Span = Span(),
+    unready: Iterable[Unready] = (),
 ) -> DnsLedger:
     """Find the bad responses and the gaps. `serving` lists the addresses that the last responses must contain."""
     by_watcher: dict[str, list[Sample]] = {watcher: [] for watcher in span.watchers}
@@ -175,18 +196,25 @@ def check_responses(
     by_address: dict[str, list[Life]] = {}
     for life in lives:
         by_address.setdefault(life.address, []).append(life)
+    periods: dict[str, list[Unready]] = {}
+    for period in unready:
+        periods.setdefault(period.address, []).append(period)
     expected = tuple(serving)
     return _sum(
-        {watcher: _evaluate_watcher(group, by_address, expected, span) for watcher, group in by_watcher.items()}
+        {name: _evaluate_watcher(group, by_address, expected, span, periods) for name, group in by_watcher.items()}
     )
 
 
 def _evaluate_watcher(
-    samples: Sequence[Sample], lives: Mapping[str, Sequence[Life]], serving: Sequence[Serving], span: Span
+    samples: Sequence[Sample],
+    lives: Mapping[str, Sequence[Life]],
+    serving: Sequence[Serving],
+    span: Span,
+    unready: Mapping[str, Sequence[Unready]],
 ) -> DnsLedger:
     """Evaluate one watcher's samples, which must be in chronological order."""
     stale = [answer for sample in samples for answer in _stale(sample, lives)]
-    wrong = [fault for sample in samples for fault in _wrong(sample, lives)]
+    wrong = [fault for sample in samples for fault in _wrong(sample, lives, unready)]
     usable = [sample for sample in samples if sample.is_useful]
     incomplete = list(_incomplete(usable, lives, serving))
     gaps = list(_gaps(samples, span))
@@ -240,11 +268,16 @@ def _stale(sample: Sample, lives: Mapping[str, Sequence[Life]]) -> Iterator[tupl
                 yield (start, ended), BadAnswer(sample, address, story, DnsFault.STALE)
 
 
-def _wrong(sample: Sample, lives: Mapping[str, Sequence[Life]]) -> Iterator[BadAnswer]:
+def _wrong(
+    sample: Sample, lives: Mapping[str, Sequence[Life]], unready: Mapping[str, Sequence[Unready]]
+) -> Iterator[BadAnswer]:
     for address in sample.addresses:
         known = lives.get(address, ())
         if not any(life.started <= sample.answered for life in known):
             yield BadAnswer(sample, address, "was not assigned yet" if known else "belongs to no container")
+        periods = (each for each in unready.get(address, ()) if each.since <= sample.asked <= each.until)
+        if period := next(periods, None):
+            yield BadAnswer(sample, address, f"belongs to {period.owner}, not ready while {period.serving} served")
 
 
 def _incomplete(

@@ -21,9 +21,19 @@ from pytest_swarm.analysis.audits.orchestration import DnsCounts
 from pytest_swarm.cluster.access import ClusterAccess
 from pytest_swarm.cluster.dns.container_lifetimes import LifetimeRecorder, live_nodes
 from pytest_swarm.cluster.dns.lanes import dns_lanes
-from pytest_swarm.cluster.dns.ledger import DnsLedger, Life, Sample, Serving, Span, check_responses, read_samples
+from pytest_swarm.cluster.dns.ledger import (
+    DnsLedger,
+    Life,
+    Sample,
+    Serving,
+    Span,
+    Unready,
+    check_responses,
+    read_samples,
+)
 from pytest_swarm.cluster.dns.networks import choose_network
 from pytest_swarm.cluster.dns.obstacles import watcher_obstacle
+from pytest_swarm.cluster.dns.readiness import unready_periods
 from pytest_swarm.cluster.faults.fault import NodeIsDown
 from pytest_swarm.cluster.orchestration_log import OrchestrationRecord
 from pytest_swarm.cluster.services.conditions import is_running, parse_timestamp
@@ -106,7 +116,8 @@ class DnsWatch:
                 vips = [Life(address, f"the virtual IP on {network_id}", 0.0) for network_id, address in virtual]
                 lives = (*vips, *self._containers.finish(self.cluster.operations))
                 self.lives = tuple(life for life in lives if is_within(network, life.address))
-                self._ledger = check_responses(self.samples, self.lives, self._serving(network["Id"]), span)
+                serving = self._serving(network["Id"])
+                self._ledger = check_responses(self.samples, self.lives, serving, span, self._unready())
                 lanes = dns_lanes(self.name, self.samples, self._ledger.faults, span)
                 self._on_end(OrchestrationRecord(self._began, ended, self._counts(), lanes))
 
@@ -188,14 +199,24 @@ class DnsWatch:
         aliases = (alias for reference in references for alias in reference.get("Aliases") or ())
         return {name.lower() for name in (self.service.name, *aliases)}
 
+    def _is_service_name(self) -> bool:
+        """Whether the watched name stands for the whole service, and not for one task."""
+        return self._local_name.removeprefix("tasks.") in self._names(self.service.inspect())
+
+    def _unready(self) -> Iterator[Unready]:
+        """Yield when the name must omit a started task. A task's own names resolve before it is ready."""
+        if self._is_service_name():
+            polled = self.service.observer.polled
+            yield from unready_periods(self.lives, self.service.transitions, self.cluster.operations, polled)
+
     def _serving(self, network_id: str) -> Iterator[Serving]:
         """Yield what the name should resolve to, if it is the service's: the virtual IP, or else every running task."""
         virtual = dict(self._virtual_addresses())
         if network_id in virtual:
             yield Serving(virtual[network_id], "the virtual IP", 0.0)
-        elif self._local_name.removeprefix("tasks.") in self._names(self.service.inspect()):
+        elif self._is_service_name():
             # The managers list the tasks of a dead node as running until they notice.
-            ended = {life.owner.rpartition(".")[2] for life in self.lives if life.stopped is not None}
+            ended = {life.task for life in self.lives if life.stopped is not None}
             for task in self.service.tasks():
                 if is_running(task) and task["ID"] not in ended:
                     since = parse_timestamp(task["Status"]["Timestamp"])
