@@ -69,7 +69,9 @@ def override_of(problems: Sequence[Problem], files: StackFiles | None = None) ->
     if edits:
         edits = f"`docker stack deploy` can merge this file only after you edit yours: {edits}."
     digest = hashlib.sha256(body.encode()).hexdigest()[:_DIGITS]
-    return Override(f"compose.fixes-{digest}.yml", "\n".join([*_comments(fixed, left, edits), body, ""]), edits)
+    return Override(
+        f"compose.fixes-{digest}.yml", "\n".join([*_comments(fixed, left, settings, edits), body, ""]), edits
+    )
 
 
 def _body(settings: Sequence[Fix], version: str) -> str:
@@ -103,9 +105,11 @@ def _merged(fix: Fix, merged: _Settings) -> Fix:
     return structs.replace(fix, value=total.value)
 
 
-def _comments(fixed: Sequence[Problem], left: Sequence[Problem], edits: str) -> Iterator[str]:
+def _comments(fixed: Sequence[Problem], left: Sequence[Problem], settings: Sequence[Fix], edits: str) -> Iterator[str]:
     """The advice has the conditions of its settings."""
     texts = [f"{problem.title}. {problem.fix.rstrip(':.')}." for problem in fixed]
+    if any(fixes.exceeds_stop_first_limit([setting]) for setting in settings):
+        texts.append(f"{fixes.STOP_FIRST_LIMIT}.")
     texts += [f"Not fixed here: {problem.title}." for problem in left]
     for text in [*texts, edits]:
         words = " ".join(printable(text).split())

@@ -11,8 +11,16 @@ from typing import Annotated, Any
 from msgspec import Meta, Struct, structs
 
 from pytest_swarm.analysis.causes.healthchecks import START_PERIOD_MINUTES, Command
+from pytest_swarm.analysis.task_lifetimes import SIGNAL_SECONDS
 
 GRACE_PERIOD = "stop_grace_period"
+_STOP_FIRST_WAIT_SECONDS = 60
+"""swarmkit's `defaultOldTaskTimeout`, which no setting changes."""
+STOP_FIRST_LIMIT = (
+    f"Docker waits only {_STOP_FIRST_WAIT_SECONDS} s for the old task of a stop-first update, then starts the new one "
+    "beside it"
+)
+"""Belongs to all advice that may lead to a longer grace period than that."""
 _ALTERNATIVE = "\n# or instead:\n"
 _KEYWORDS = {
     "command": "args",
@@ -85,6 +93,18 @@ def seconds_of(grace_period: Fix) -> int:
     return int(str(grace_period.value).removesuffix("s"))
 
 
+def exceeds_stop_first_limit(fixes: Iterable[Fix]) -> bool:
+    """Whether the grace periods among one service's fixes, added up, let a task outlast Docker's wait for it."""
+    seconds = sum(seconds_of(fix) for fix in fixes if fix.key == GRACE_PERIOD)
+    return SIGNAL_SECONDS + seconds > _STOP_FIRST_WAIT_SECONDS
+
+
+def longer_grace_period(text: str, seconds: int) -> Advice:
+    """Return advice whose reader may choose more than `seconds`. Either its text or its setting states the limit."""
+    settings = [stop_grace_period(seconds)]
+    return text if exceeds_stop_first_limit(settings) else f"{text} {STOP_FIRST_LIMIT}.", settings
+
+
 def for_service(fixes: Iterable[Fix], service: str, form: Form) -> tuple[Fix, ...]:
     return tuple(structs.replace(fix, service=service, form=form) for fix in fixes)
 
@@ -118,6 +138,8 @@ def _lines_of(fixes: Sequence[Fix]) -> Iterator[str]:
     if keywords:
         yield f"# in swarm.deploy() of {service}" if service else "# in swarm.deploy()"
         yield ", ".join(map(_as_keyword, keywords))
+    if exceeds_stop_first_limit(fixes):
+        yield f"# {STOP_FIRST_LIMIT}"
 
 
 def _as_keyword(fix: Fix) -> str:

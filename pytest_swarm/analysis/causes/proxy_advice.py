@@ -131,7 +131,8 @@ def _pause(context: AdviceContext) -> Advice:
         entrypoint = entrypoint[_WRAPPER_WORDS:]
     advice = f"A pause of {seconds} s before the server's stop signal, within a longer grace period, covers the delay"
     if not facts.has_shell:
-        return advice, []
+        is_long = fixes.exceeds_stop_first_limit([fixes.stop_grace_period(grace)])
+        return f"{advice} ({fixes.STOP_FIRST_LIMIT})" if is_long else advice, []
     signal = task.signal.removeprefix("SIG")
     option = "" if signal in ("TERM", "INT") else f"-{signal} "  # a shell's background job ignores SIGINT
     script = f"trap 'sleep {seconds}; kill {option}$!; wait $!; exit $?' {signal}; \"$@\" & wait $!"

@@ -9,6 +9,7 @@ from msgspec import structs
 
 from pytest_swarm.analysis.audits.shutdown import HELD_AT_DEPENDENCY, ShutdownAudit
 from pytest_swarm.analysis.budget import ABANDONED_KEY
+from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.checks.shutdown.same_stop import FIXED_BY_A_SHUTDOWN, with_one_explanation
 from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.verdict.drafts import Draft, Rank
@@ -78,6 +79,8 @@ def _advice(audit: ShutdownAudit) -> Iterator[str]:
     if audit.fault is not None:
         settings = [line for line in audit.fault.config.splitlines() if not line.startswith("#")]
         yield f"to fix the shutdown: {audit.fault.fix} {' and '.join(settings)}"
+        if fixes.exceeds_stop_first_limit(fixes.preferred(audit.fault.fixes)):
+            yield fixes.STOP_FIRST_LIMIT
         yield audit.fault.cost
 
 

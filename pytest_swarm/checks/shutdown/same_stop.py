@@ -6,7 +6,14 @@ from collections.abc import Sequence
 
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.causes.advice import Cause
-from pytest_swarm.analysis.causes.fixes import GRACE_PERIOD, Advice, Fix, preferred
+from pytest_swarm.analysis.causes.fixes import (
+    GRACE_PERIOD,
+    STOP_FIRST_LIMIT,
+    Advice,
+    Fix,
+    exceeds_stop_first_limit,
+    preferred,
+)
 from pytest_swarm.verdict.drafts import Draft
 from pytest_swarm.verdict.wording import capitalized
 
@@ -59,4 +66,6 @@ def _keep_one_pause(stale: Draft, checked: Draft, repair: str) -> None:
     elif _sets(checked.fixes, _ENTRYPOINT):
         checked.fix = f"Combine this entrypoint with the pause for the proxy. {checked.fix}"
     else:
-        checked.fix = f"Add the pause for the proxy to this grace period. {checked.fix}"
+        is_long = exceeds_stop_first_limit([*stale.fixes, *preferred(checked.fixes)])
+        limit = f" ({STOP_FIRST_LIMIT})" if is_long else ""
+        checked.fix = f"Add the pause for the proxy to this grace period{limit}. {checked.fix}"

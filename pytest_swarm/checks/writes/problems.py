@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from pytest_swarm.analysis.causes.fixes import Fix
+from pytest_swarm.analysis.causes.fixes import STOP_FIRST_LIMIT, Fix
 from pytest_swarm.runtime.messages import Dialect, Message
 from pytest_swarm.verdict.drafts import Draft, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer
@@ -15,7 +15,7 @@ WRITES_LOST = "writes-lost"
 WRITES_DISTURBED = "writes-disturbed"
 _JOB_FIX = (
     "A worker that is stopped may drop the jobs that it has taken: acknowledge each job after it has run, and set the "
-    "worker's stop_grace_period (default: 10s) above the longest job."
+    f"worker's stop_grace_period (default: 10s) above the longest job. {STOP_FIRST_LIMIT}."
 )
 _JOB_SETTINGS = """\
 Celery:  task_acks_late and task_reject_on_worker_lost; with Redis, a killed worker's

@@ -24,6 +24,7 @@ from pytest_swarm.analysis.audits.release.skew import CauseCode
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.budget import JOBS_FAILED_KEY, JOBS_LOST_KEY, QUEUES_KEY
 from pytest_swarm.analysis.causes.advice import Cause
+from pytest_swarm.analysis.causes.fixes import STOP_FIRST_LIMIT
 from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
 from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
 from pytest_swarm.analysis.responses.changes import format_paths
@@ -77,7 +78,8 @@ class SweepFinding(FindingKind):
     OLD_CANNOT_START = Severity.CAVEAT, "a rollback is unsafe, because {cell}; let it start on the new schema first"
     WORKER_KILLED = (
         Severity.CAVEAT,
-        "a stop may lose jobs, because {cell}; let it get the signal and exit, or raise stop_grace_period",
+        "a stop may lose jobs, because {cell}; let it get the signal and exit, or raise stop_grace_period "
+        f"({STOP_FIRST_LIMIT})",
     )
     JOB_IN_DOUBT = (
         Severity.CAVEAT,
