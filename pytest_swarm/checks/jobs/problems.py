@@ -76,6 +76,7 @@ def _of_losses(service: str, cells: Sequence[Cell], jobs: JobsAudit) -> Draft:
     elif stop is not None and stop.outcome in _OF_A_PASS:
         draft.add("stop", f"the new version {_OF_A_PASS[stop.outcome]}: {stop}")
         draft.fix = f"If this release fixes the stop, {accept}, once. Otherwise, give longer jobs more time."
+        draft.fix += f" {fixes.STOP_FIRST_LIMIT}."
     else:
         draft.fix = f"Make the worker finish its jobs within its grace period, or put them back. Until then, {accept}."
     return draft
@@ -90,7 +91,7 @@ def _advice(stop: WorkerStop) -> fixes.Advice:
     match stop.cause:
         case StopCause.GRACE_TOO_SHORT:
             seconds = math.ceil(max(_MIN_GRACE_SECONDS, 2 * stop.grace_seconds, 2 * stop.longest_job_seconds))
-            return f"Make the grace period longer than the longest job{longest}.", [fixes.stop_grace_period(seconds)]
+            return fixes.longer_grace_period(f"Make the grace period longer than the longest job{longest}.", seconds)
         case StopCause.OWN_TIMEOUT:
             limit = f"and shorter than the grace period, now {stop.grace_seconds:g} s"
             return f"Make the worker's shutdown timeout longer than the longest job{longest}, {limit}.", []
