@@ -43,9 +43,10 @@ class PolicyCheck(Check):
         causes = ended.causes
         policies: list[ServicePolicy] = []
         for name, recorder in self._recorders.items():
-            policy = check_history(recorder.history(ended.ledger.phases[-1].finished), ended.operations)
+            history = recorder.history(ended.ledger.phases[-1].finished)
+            policy = check_history(history, ended.operations)
             if name in on_path:
-                policy, causes = blame_violations(policy, causes)
+                policy, causes = blame_violations(policy, causes, history, ended.ledger)
             if not policies or policy.replacements or policy.violations:
                 policies.append(policy)
         audit = PolicyAudit(services=tuple(policies))

@@ -1,41 +1,54 @@
-"""Makes a violation the cause of the requests that were lost in the outage that it began. Pure."""
+"""Makes a violation the cause of the requests that were lost in the outage that it began. Pure.
+
+An outage ends a decline: tasks left the service, and none joined it. It goes to the first violation that stopped one of
+those tasks, however much later the last one left.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
+from typing import NamedTuple
 
 from msgspec import structs
 
-from pytest_swarm.analysis.audits.policy import PolicyRule, PolicyViolation, ServicePolicy
+from pytest_swarm.analysis.audits.policy import PolicyRule, PolicyViolation, ServicePolicy, ServingCount
 from pytest_swarm.analysis.causes.advice import START_CAUSES, STOP_CAUSES, VERSION_SKEW_CAUSES, Cause
 from pytest_swarm.analysis.causes.causes import LossCause
-from pytest_swarm.analysis.causes.traffic import sent_at
+from pytest_swarm.analysis.causes.traffic import Traffic, sent_at
 from pytest_swarm.analysis.entry import Entry
+from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS
+from pytest_swarm.checks.policy.history import History
+from pytest_swarm.checks.policy.rollouts import Revisions
 from pytest_swarm.checks.policy.serving import outages_in
 from pytest_swarm.checks.policy.tasks import BLIND_SECONDS
 
-_STOPPING_RULES = (PolicyRule.PARALLELISM, PolicyRule.ORDER, PolicyRule.FAILURE_ACTION, PolicyRule.DELAY)
+_STOPPING_RULES = (PolicyRule.PARALLELISM, PolicyRule.FAILURE_ACTION, PolicyRule.DELAY, PolicyRule.ONCE)
 _LOST_ANYWAY = VERSION_SKEW_CAUSES | STOP_CAUSES | START_CAUSES | {Cause.FAILS_ANYWAY, Cause.POLICY_BROKEN}
 """The causes that would have lost their requests in a correct update too."""
 
 
-def blame_violations(policy: ServicePolicy, causes: Sequence[LossCause]) -> tuple[ServicePolicy, tuple[LossCause, ...]]:
+class _Drop(NamedTuple):
+    """The number of serving tasks fell between these two times."""
+
+    earliest: float
+    latest: float
+
+
+def blame_violations(
+    policy: ServicePolicy, causes: Sequence[LossCause], history: History, ledger: Ledger
+) -> tuple[ServicePolicy, tuple[LossCause, ...]]:
     """Return the policy with the losses of each violation, and the causes with those losses in a cause of their own."""
     violations = list(policy.violations)
+    stopping = [number for number, violation in enumerate(violations) if _stops_a_task(violation, history)]
     losses: list[Entry] = []
-    for since, until in outages_in(policy.serving):
-        beginning = [number for number, violation in enumerate(violations) if _begins(violation, since)]
-        if not beginning:
+    for since, until in outages_in(policy.serving) if stopping else ():
+        drops = _decline(policy.serving, since, history)
+        culprit = next((number for number in stopping if _is_among(violations[number], drops)), None)
+        if culprit is None:
             continue
-        lost = [
-            entry
-            for cause in causes
-            if cause.cause not in _LOST_ANYWAY
-            for entry in cause.losses
-            if since - NEAR_SECONDS <= sent_at(entry) <= until + NEAR_SECONDS
-        ]
-        violations[beginning[0]] = structs.replace(violations[beginning[0]], lost=len(lost))
+        lost = _lost_between(causes, _onset(drops[0], ledger), until)
+        violations[culprit] = structs.replace(violations[culprit], lost=violations[culprit].lost + len(lost))
         causes = list(_without(causes, lost))
         losses += lost
     policy = structs.replace(policy, violations=tuple(violations))
@@ -45,9 +58,47 @@ def blame_violations(policy: ServicePolicy, causes: Sequence[LossCause]) -> tupl
     return policy, (broken.with_losses(losses), *causes)
 
 
-def _begins(violation: PolicyViolation, outage: float) -> bool:
-    """Whether the violation stopped the last serving task."""
-    return violation.rule in _STOPPING_RULES and abs(violation.time - outage) <= BLIND_SECONDS
+def _stops_a_task(violation: PolicyViolation, history: History) -> bool:
+    """A broken stop-first order starts a task too early, which begins no outage."""
+    if violation.rule is PolicyRule.ORDER:
+        return Revisions(history.revisions).at(violation.time).policy.order == "start-first"
+    return violation.rule in _STOPPING_RULES
+
+
+def _decline(counts: Sequence[ServingCount], outage: float, history: History) -> list[_Drop]:
+    """Return the drops since a task last joined the service, from the outage's own backwards."""
+    earlier = [count for count in counts if count.since <= outage]
+    drops = []
+    while len(earlier) > 1 and earlier[-1].tasks < earlier[-2].tasks:
+        drops.append(_drop_at(earlier.pop().since, history))
+    return drops
+
+
+def _drop_at(time: float, history: History) -> _Drop:
+    """A drop in a period without polls is dated to the period's start, but its violation to the next poll."""
+    blind = (each for each in history.transitions if each.unseen_seconds > BLIND_SECONDS)
+    polls = (each.time for each in blind if each.time - each.unseen_seconds <= time < each.time)
+    return _Drop(time, max(polls, default=time))
+
+
+def _is_among(violation: PolicyViolation, drops: Collection[_Drop]) -> bool:
+    return any(drop.earliest - BLIND_SECONDS <= violation.time <= drop.latest + BLIND_SECONDS for drop in drops)
+
+
+def _onset(last: _Drop, ledger: Ledger) -> float:
+    """Return when an outage began. While no manager responded, a successful request shows that it had not yet."""
+    successes = map(sent_at, Traffic(ledger).successes)
+    return max((time for time in successes if last.earliest < time <= last.latest), default=last.earliest)
+
+
+def _lost_between(causes: Sequence[LossCause], since: float, until: float) -> list[Entry]:
+    return [
+        entry
+        for cause in causes
+        if cause.cause not in _LOST_ANYWAY
+        for entry in cause.losses
+        if since - NEAR_SECONDS <= sent_at(entry) <= until + NEAR_SECONDS
+    ]
 
 
 def _without(causes: Sequence[LossCause], lost: Sequence[Entry]) -> Iterator[LossCause]:

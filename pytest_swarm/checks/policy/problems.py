@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from pytest_swarm.analysis.audits.policy import PolicyAudit, PolicyRule, PolicyViolation, ServicePolicy
 from pytest_swarm.analysis.budget import VIOLATIONS_KEY
 from pytest_swarm.analysis.causes.advice import Cause
+from pytest_swarm.analysis.causes.fixes import STOP_FIRST_LIMIT
 from pytest_swarm.analysis.moments import time_origin
 from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict.drafts import Draft, Rank
@@ -26,7 +27,20 @@ _AFTER_A_DRAIN = (
 )
 _AFTER_A_FAULT = (
     "A new leader of Docker's swarm mode does not know which slots were being replaced, and no setting changes that. "
-    "With stop-first, run more replicas than twice the parallelism. Or use swarmd, which keeps the policy."
+    "Run more replicas than twice the parallelism. Or use swarmd, which keeps the policy."
+)
+_FOR_FAILURE_ACTION = (
+    "Docker's swarm mode stops monitoring an update when the service changes, and its rollback restores only the "
+    "specification before the last change, which may be the broken version. Do not change or scale the service until "
+    "the monitor period has ended. To roll back, update to the old image."
+)
+_FOR_FAILURE_ACTION_AFTER_A_FAULT = (
+    "Do not rely on the failure action of Docker's swarm mode after a fault: check the new tasks yourself. To roll "
+    "back, update to the old image."
+)
+_FOR_A_LONG_STOP = (
+    f"{STOP_FIRST_LIMIT}, whatever the stop_grace_period is. If the two must never run together, make the task exit "
+    "within that time, or scale the service to 0 and wait for the exit before you update it."
 )
 _REPLACE_UNREADY = " Docker sends no requests to a task that it has counted as running too early: force an update."
 _OF_SWARMD = "This is a bug in swarmd: please report it with this run's summary.json."
@@ -112,7 +126,7 @@ def _describe(draft: Draft, service: ServicePolicy, run: Measured) -> None:
     violations = sorted(service.violations, key=lambda violation: -violation.lost)
     first = violations[0]
     draft.title = capitalized(_title(service, first, run))
-    draft.fix = _fix(first, run)
+    draft.fix = _fix(service, first, run)
     if any(violation.rule is PolicyRule.HEALTH for violation in violations):
         draft.fix += _REPLACE_UNREADY
     if _is_limited(run):
@@ -157,12 +171,31 @@ def _witness(violation: PolicyViolation, run: Measured) -> str:
     return "; ".join(f"{text} at {time - began:.1f} s" for time, text in sorted(events))
 
 
-def _fix(violation: PolicyViolation, run: Measured) -> str:
+def _fix(service: ServicePolicy, violation: PolicyViolation, run: Measured) -> str:
+    """Return the advice for the broken rule, or else for the disturbance that led to it."""
     if not _is_docker(run):
         return _OF_SWARMD
+    of_disturbance = _fix_for_disturbance(violation)
+    if violation.rule is PolicyRule.FAILURE_ACTION:
+        return _FOR_FAILURE_ACTION_AFTER_A_FAULT if of_disturbance == _AFTER_A_FAULT else _FOR_FAILURE_ACTION
+    if violation.rule is PolicyRule.ORDER and _may_be_stop_first(service, violation, run):
+        return f"{_FOR_A_LONG_STOP} {of_disturbance}".rstrip()
+    return of_disturbance or str(Cause.POLICY_BROKEN.advice)
+
+
+def _may_be_stop_first(service: ServicePolicy, violation: PolicyViolation, run: Measured) -> bool:
+    """Only a broken start-first order loses requests, and Docker breaks that order only after a disturbance."""
+    if violation.lost:
+        return False
+    is_measured = service is _audit_of(run).services[0]
+    is_start_first = is_measured and run.service is not None and run.service.policy.order == "start-first"
+    return not (is_start_first and violation.disturbance)
+
+
+def _fix_for_disturbance(violation: PolicyViolation) -> str:
     verb = violation.disturbance.partition(" ")[0]
     if verb in ("scale", "update", "rollback"):
         return _AFTER_A_CHANGE
     if verb == "drain":
         return _AFTER_A_DRAIN
-    return _AFTER_A_FAULT if verb else str(Cause.POLICY_BROKEN.advice)
+    return _AFTER_A_FAULT if verb else ""

@@ -17,14 +17,16 @@ from pytest_swarm.checks.policy.outages import blame_violations
 from pytest_swarm.checks.registry import checks_for
 from pytest_swarm.measure.measurement import result_of
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, ServiceInfo
+from pytest_swarm.verdict.problems import problems_of
 from tests.unit.pytest_swarm.books import record
 from tests.unit.pytest_swarm.checks.policy.histories import (
-    POLICY,
     history,
     in_batches,
     new,
     old,
+    revision,
     scaled_during_the_first_start,
+    task,
 )
 from tests.unit.pytest_swarm.verdicts import conclusion_of
 
@@ -39,8 +41,9 @@ def result(observed, *operations, budget="lost=0", lost=(), cause=Cause.ALL_REPL
     causes = (
         [LossCause(cause, len(lost), (), "Use start-first.", losses=ledger.losses, full_name="web")] if lost else []
     )
-    policy, causes = blame_violations(check_history(dataclasses.replace(observed, full_name="web"), operations), causes)
-    service = ServiceInfo("docker", "web:1", 2, POLICY)
+    observed = dataclasses.replace(observed, full_name="web")
+    policy, causes = blame_violations(check_history(observed, operations), causes, observed, ledger)
+    service = ServiceInfo("docker", "web:1", 2, observed.revisions[1].policy)
     audits = Audits(policy=PolicyAudit(services=(policy,)))
     observation = Observation(LoadSettings(), ledger, operations, None, causes=causes, service=service, audits=audits)
     config = MeasureConfig("test", Path(), Budget.parse(budget))
@@ -61,6 +64,77 @@ def test_a_violation_is_the_cause_of_the_losses_in_its_outage(snapshot):
     assert [(cause.code, cause.count) for cause in run.causes] == [("policy-broken", 7), ("all-replicas-stopped", 1)]
     assert run.audits.policy.services[0].violations[0].lost == 7
     assert run.explain() == snapshot
+
+
+def counts_of(run):
+    return [(cause.code, cause.count) for cause in run.causes]
+
+
+def test_an_outage_without_polls_goes_to_the_violation_from_the_last_success_on():
+    blind = {"blind": (14.0, 26.0)}
+    tasks = (
+        old("a1", 10.0, **blind),
+        new("b1", 10.0, 11.0, 31.0, **blind),
+        old("a2", 22.0, exit_seconds=9.0, **blind),
+        new("b2", 22.0, 32.0, 36.0, **blind),
+    )
+    killed = Operation("leader n3 killed", 14.1, 38.0, is_fault=True, killed=("n3",))
+
+    run = result(history(*tasks), UPDATE, killed, lost=[14, 15, *range(23, 31)], cause=Cause.NODE_DIED)
+
+    assert counts_of(run) == [("policy-broken", 8), (Cause.NODE_DIED.code, 2)]
+
+
+@pytest.mark.parametrize(("ran", "code"), [(30.0, "policy-broken"), (18.0, Cause.ALL_REPLICAS.code)])
+def test_a_later_outage_goes_to_the_violation_unless_a_task_has_joined_since(ran, code):
+    """Slot 2 skips the delay at 14 s, and the new task of slot 1 crashes at 22 s."""
+    crash = (22.0, "failed/shutdown")
+    second = new("b2", 14.0, 15.0, ran, *([crash] if ran < 22.0 else []))
+    tasks = old("a1", 10.0), new("b1", 10.0, 11.0, 13.0, crash), old("a2", 14.0), second
+
+    run = result(history(*tasks, delay_seconds=20.0), UPDATE, lost=range(22, 30))
+
+    assert counts_of(run) == [(code, 8)]
+
+
+@pytest.mark.parametrize("started", [11.0, 25.0])
+def test_a_broken_stop_first_order_begins_no_outage_and_names_the_limit(started):
+    tasks = old("a1", 10.0, exit_seconds=20.0), new("b1", 10.0, started, 27.0)
+
+    run = result(history(*tasks, replicas=1), UPDATE, budget="policy_violations=0", lost=range(10, 27))
+
+    assert counts_of(run) == [(Cause.ALL_REPLICAS.code, 17)]
+    assert fix_of(run).startswith("Docker waits only 60 s for the old task of a stop-first update")
+
+
+def fix_of(run):
+    return next(problem.fix for problem in problems_of(run) if problem.code == "policy-broken")
+
+
+def test_a_broken_start_first_order_gets_the_advice_for_its_disturbance():
+    tasks = old("a1", 16.0), task("b1", (10.0, "starting"), (25.0, "running"))
+
+    run = result(history(*tasks, replicas=1, order="start-first"), UPDATE, SCALE, budget="policy_violations=0")
+
+    assert fix_of(run).startswith("Docker's swarm mode forgets")
+
+
+@pytest.mark.parametrize(
+    ("disturbances", "advice"),
+    [
+        ([], "until the monitor period has ended"),
+        ([SCALE], "until the monitor period has ended"),
+        ([Operation("leader n3 killed", 15.0, 30.0, is_fault=True)], "check the new tasks yourself"),
+    ],
+)
+def test_a_missed_failure_action_says_how_to_roll_back(disturbances, advice):
+    tasks = old("a1", 10.0), new("b1", 10.0, 11.0, None, (14.0, "failed/shutdown")), old("a2")
+    observed = history(*tasks, revisions=[revision(20.0, "b", "completed")])
+
+    fix = fix_of(result(observed, UPDATE, *disturbances, budget="policy_violations=0"))
+
+    assert advice in fix
+    assert "update to the old image" in fix
 
 
 def test_a_loss_that_a_correct_update_has_too_keeps_its_cause():
