@@ -50,6 +50,14 @@ def test_without_dead_nodes_nothing_changes() -> None:
     assert without_nodes(original, {"elsewhere"}) == original
 
 
+def test_an_unstarted_task_does_not_take_over_a_shared_hostname() -> None:
+    original = configuration("t1", "t2")
+    (zone,) = original.dns_zones
+    tasks = (replace(zone.tasks[0], is_unstarted=True), zone.tasks[1])
+    prepared = replace(original, dns_zones=(replace(zone, tasks=tasks),))
+    assert resolve(without_nodes(prepared, {"n2"}), "app") == ("10.0.1.2",)
+
+
 def test_dead_node_gets_no_new_connections() -> None:
     script = ingress_script(without_nodes(configuration("t1", "t2", "t3"), {"n2"}))
     assert "10.0.0.1:80" in script

@@ -85,6 +85,18 @@ def test_an_outage_without_polls_goes_to_the_violation_from_the_last_success_on(
     assert counts_of(run) == [("policy-broken", 8), (Cause.NODE_DIED.code, 2)]
 
 
+def test_an_outage_goes_to_the_violation_although_the_node_stops_the_task_much_later():
+    """The node is out of touch with the new leader, which has withdrawn the old task at 20 s."""
+    stopped = task("a1", (-60.0, "running"), (19.9, "running/shutdown"), (31.0, "shutdown/shutdown"), blind=(14, 20))
+    given_up = task("b1", (10.0, "starting"), (28.0, "starting/shutdown"), (31.0, "shutdown/shutdown"))
+    observed = history(stopped, given_up, new("b1'", 28.0, 32.0, 38.0), replicas=1, order="start-first", evicted=["b1"])
+    killed = Operation("leader n3 killed", 14.1, 39.0, is_fault=True, killed=("n3",))
+
+    run = result(observed, UPDATE, killed, lost=range(30, 38), cause=Cause.NODE_DIED)
+
+    assert counts_of(run) == [("policy-broken", 8)]
+
+
 @pytest.mark.parametrize(("ran", "code"), [(30.0, "policy-broken"), (18.0, Cause.ALL_REPLICAS.code)])
 def test_a_later_outage_goes_to_the_violation_unless_a_task_has_joined_since(ran, code):
     """Slot 2 skips the delay at 14 s, and the new task of slot 1 crashes at 22 s."""
