@@ -75,7 +75,8 @@ class Fault:
         self._stranded = tuple(stranded)
         self._registry = registry
         self._undo = undo
-        self._lock = threading.RLock()
+        self.lock = threading.RLock()
+        """Held while the fault is injected or undone."""
         self._timer: threading.Timer | None = None
         self._expires = math.inf
         self._injector = threading.current_thread()
@@ -125,12 +126,13 @@ class Fault:
 
     def end(self) -> None:
         """Undo the fault as `heal` does, but do not wait for the rest of the cluster to recover."""
-        with self._lock:
+        with self.lock:
             if not self.is_active:
                 return
-            self.cancel_limit()
             self.is_ending = True
             self._undo()
+            # Only now: a fault that could not be undone, as on a node that is down, still ends at its limit.
+            self.cancel_limit()
             self.finished = clock.now()
             self._registry.remove(self)
 
@@ -153,7 +155,10 @@ class Fault:
 
     def _expire(self, seconds: float) -> None:
         try:
-            self.end()
+            with self.lock:
+                if not self.is_active:
+                    return
+                self.end()
             logger.warning("a fault reached its limit and was healed", extra={"fault": self.name, "seconds": seconds})
         except NodeIsDown:
             # Retry: the fault that keeps the node down has a limit too.

@@ -10,8 +10,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 from pytest_swarm.cluster.access import ClusterAccess
 from pytest_swarm.cluster.faults.fault import STOPPED, Fault, Kind, NodeIsDown
-from pytest_swarm.cluster.faults.inside_node import Process, process_id
+from pytest_swarm.cluster.faults.inside_node import Process, empty_disk, fill_disk, process_id
 from pytest_swarm.cluster.faults.network_rules import Cut, has_quorum, rule_set, usable_managers
+from pytest_swarm.cluster.faults.node_control import NodeControl
 from pytest_swarm.cluster.faults.roles import set_role
 from pytest_swarm.cluster.lifecycle.boot import prepare_node
 from pytest_swarm.cluster.node import Node
@@ -19,13 +20,11 @@ from pytest_swarm.cluster.services.conditions import no_stale_tasks
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.messages import counted
-from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
 LIMIT_SECONDS = 60.0
 RECOVER_SECONDS = 90.0
 _PROCESS_SECONDS = 60.0
-_FREEZE_SECONDS = 10.0
 _SERVICE_NAME = "com.docker.swarm.service.name"
 
 NodeLike = str | Node
@@ -42,8 +41,7 @@ class Faults:
         self._is_settled = True
         self._restarted_at: dict[str, float] = {}
         self._lock = threading.RLock()
-        # Serializes each node's rule updates, so that the rules computed last are applied last.
-        self._network = {node.name: threading.Lock() for node in cluster.nodes}
+        self._controls = {node.name: NodeControl(node, functools.partial(self._rules, node)) for node in cluster.nodes}
 
     @property
     def active(self) -> tuple[Fault, ...]:
@@ -133,18 +131,22 @@ class Faults:
         if not 0.0 < limit < math.inf:
             raise ValueError(f"a fault needs a limit in seconds, not {limit}")
         fault = Fault(self, kind, name, nodes, undo, cuts, stranded)
-        with self._lock:
-            self._active.append(fault)
-            self._is_settled = False
-            self._timeline_index[fault] = len(self.cluster.operations)
-            self.cluster.operations.append(fault.operation)
-            self._mark_down()
-        try:
-            inject()
-        except BaseException:
-            fault.end()
-            raise
-        fault.limit_to(limit)
+        # Another thread may heal the fault as soon as it is active, and must not undo it before it is injected.
+        with fault.lock:
+            with self._lock:
+                for node in nodes if fault.takes_down else ():
+                    self.require_up(node)
+                self._active.append(fault)
+                self._is_settled = False
+                self._timeline_index[fault] = len(self.cluster.operations)
+                self.cluster.operations.append(fault.operation)
+                self._mark_down()
+            try:
+                inject()
+            except BaseException:
+                fault.end()
+                raise
+            fault.limit_to(limit)
         return fault
 
     def kill(self, target: Node, name: str, limit: float) -> Fault:
@@ -153,11 +155,28 @@ class Faults:
 
         def inject() -> None:
             self.cluster.killed_nodes.add(target.name)
-            target.container.kill()
-            target.container.wait(timeout=_PROCESS_SECONDS)
+            self._controls[target.name].kill()
 
         undo = functools.partial(self._start, target)
         return self.begin(Kind.KILLED, name, [target], inject, undo, limit, stranded=self._only_on(target))
+
+    def pause(self, target: Node, limit: float) -> Fault:
+        """Freeze a node. Healing resumes it."""
+        control = self._controls[target.name]
+        return self.begin(Kind.PAUSED, f"{target.name} paused", [target], control.pause, control.resume, limit)
+
+    def fill_disk(self, target: Node, limit: float) -> Fault:
+        """Fill the disk of a node's swarm state. It stays full until the last such fault is healed."""
+        self.require_up(target)
+        directory = self.cluster.engine.state_directory
+
+        def empty() -> None:
+            if not any(fault.kind is Kind.DISK and fault.node is target for fault in self._in_force()):
+                empty_disk(target, directory)
+
+        inject = functools.partial(self.on_running, target, functools.partial(fill_disk, target, directory))
+        undo = functools.partial(self.on_running, target, empty)
+        return self.begin(Kind.DISK, f"disk of {target.name} full", [target], inject, undo, limit)
 
     def demote(self, target: Node, limit: float) -> Fault:
         """Make one of several managers a worker. Healing promotes it."""
@@ -173,16 +192,9 @@ class Faults:
 
     def _start(self, target: Node) -> None:
         self._restarted_at[target.name] = clock.now()
-        target.container.start()
-        # Apply the rules before the node contacts the others, which happens well before its API is up.
-        self._apply_cuts(target)
+        self._controls[target.name].start()
         prepare_node(target, self.cluster.engine)
         self.cluster.killed_nodes.names.discard(target.name)
-
-    def resume(self, target: Node) -> None:
-        """Unpause a node, and apply the network rules that it missed."""
-        _thaw(target)
-        self._apply_cuts(target)
 
     def kill_process(
         self, target: Node, process: Process, limit: float, *, action: str = "killed", signal: str = "KILL"
@@ -204,8 +216,9 @@ class Faults:
 
     def on_running(self, target: Node, step: Callable[[], None]) -> None:
         """Run a step that needs the node to be up. Raises NodeIsDown."""
-        self.require_up(target)
-        step()
+        with self._controls[target.name].lock:
+            self.require_up(target)
+            step()
 
     def cut(self, name: str, cuts: Sequence[Cut], limit: float) -> Fault:
         """Inject a network fault."""
@@ -213,18 +226,17 @@ class Faults:
         nodes = [node for node in self.cluster.nodes if node.name in affected]
 
         def apply() -> None:
-            # A stopped node gets its rules when it is back. A node whose engine is down can get them now.
-            stopped = {name for fault in self.active if fault.kind in STOPPED for name in fault.nodes}
             with ThreadPoolExecutor(len(nodes)) as pool:
-                list(pool.map(self._apply_cuts, [node for node in nodes if node not in stopped]))
+                list(pool.map(NodeControl.update_rules, [self._controls[node.name] for node in nodes]))
 
         return self.begin(Kind.NETWORK, name, nodes, apply, apply, limit, cuts)
 
-    def _apply_cuts(self, node: Node) -> None:
+    def _in_force(self) -> list[Fault]:
+        return [fault for fault in self.active if not fault.is_ending]
+
+    def _rules(self, target: Node) -> str:
         addresses = {node.name: node.address for node in self.cluster.nodes}
-        with self._network[node.name]:
-            cuts = [cut for fault in self.active if not fault.is_ending for cut in fault.cuts]
-            node.run_command(["nft", rule_set(node.name, cuts, addresses)])
+        return rule_set(target.name, [cut for fault in self._in_force() for cut in fault.cuts], addresses)
 
     def _leader_known(self) -> Done[None] | NotYet:
         """Check that every manager knows the leader. One that was cut off may be reachable before it does."""
@@ -271,30 +283,3 @@ def _services_on(node: Node) -> set[str]:
 
 def _heal_first(faults: Sequence[Fault]) -> str:
     return f"heal a fault first ({', '.join(fault.name for fault in faults)}), or give it a shorter limit="
-
-
-def freeze(target: Node) -> None:
-    """Pause the node's container. Retries, because the kernel may refuse while processes are starting in it."""
-    from docker.errors import APIError
-
-    def is_frozen() -> Done[None] | NotYet:
-        try:
-            target.container.pause()
-        except APIError as error:
-            if "unable to freeze" not in str(error.explanation):
-                raise
-            return NotYet(one_line(error))
-        return Done(None)
-
-    wait_until(is_frozen, what=f"{target.name} to be paused", timeout=_FREEZE_SECONDS)
-
-
-def _thaw(target: Node) -> None:
-    """Unpause the node's container, which may still be running if pausing failed."""
-    from docker.errors import APIError
-
-    try:
-        target.container.unpause()
-    except APIError as error:
-        if "is not paused" not in str(error.explanation):
-            raise

@@ -9,8 +9,8 @@ from __future__ import annotations
 import functools
 
 from pytest_swarm.cluster.faults.fault import Fault, Kind
-from pytest_swarm.cluster.faults.faults import LIMIT_SECONDS, Faults, Group, NodeLike, freeze
-from pytest_swarm.cluster.faults.inside_node import DOCKERD, SWARMD, clock_is_prepared, empty_disk, fill_disk, set_clock
+from pytest_swarm.cluster.faults.faults import LIMIT_SECONDS, Faults, Group, NodeLike
+from pytest_swarm.cluster.faults.inside_node import DOCKERD, SWARMD, clock_is_prepared, set_clock
 from pytest_swarm.cluster.faults.network_rules import drop_cuts, partition_cuts
 from pytest_swarm.cluster.services.evacuation import wait_evacuated
 from pytest_swarm.cluster.services.service import CONVERGE_SECONDS, Service
@@ -140,10 +140,7 @@ class FaultMethods:
                     assert swarm.wait_for_leader() is not fault.node
             ```
         """
-        target = self.faults.require_up(node)
-        inject = functools.partial(freeze, target)
-        undo = functools.partial(self.faults.resume, target)
-        return self.faults.begin(Kind.PAUSED, f"{target.name} paused", [target], inject, undo, limit)
+        return self.faults.pause(self.faults.cluster.node(node), limit)
 
     def resume(self, node: NodeLike) -> None:
         """Unfreeze a paused node, as healing its fault does.
@@ -225,11 +222,7 @@ class FaultMethods:
                 assert web.nodes()
             ```
         """
-        target = self.faults.require_up(node)
-        directory = self.faults.cluster.engine.state_directory
-        undo = functools.partial(self.faults.on_running, target, functools.partial(empty_disk, target, directory))
-        inject = functools.partial(fill_disk, target, directory)
-        return self.faults.begin(Kind.DISK, f"disk of {target.name} full", [target], inject, undo, limit)
+        return self.faults.fill_disk(self.faults.cluster.node(node), limit)
 
     def skew_clock(self, node: NodeLike, seconds: float, *, limit: Duration = LIMIT_SECONDS) -> Fault:
         """Shift the wall clock of `swarmd` on a node. Its monotonic clock is unaffected.
@@ -262,7 +255,7 @@ class FaultMethods:
             set_clock(target, 0.0)
             self.faults.kill_process(target, SWARMD, limit, action="restarted", signal="TERM").heal()
         undo = functools.partial(self.faults.on_running, target, functools.partial(set_clock, target, 0.0))
-        inject = functools.partial(set_clock, target, seconds)
+        inject = functools.partial(self.faults.on_running, target, functools.partial(set_clock, target, seconds))
         return self.faults.begin(Kind.CLOCK, f"clock of {target.name} {seconds:+g} s", [target], inject, undo, limit)
 
     def partition(self, a: Group, b: Group, *, one_way: bool = False, limit: Duration = LIMIT_SECONDS) -> Fault:
