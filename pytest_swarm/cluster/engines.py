@@ -41,6 +41,8 @@ class Engine:
     """Whether the kernel has no IPVS, so that `cluster/balancer/` does its job in each node."""
     forces_host_mode: bool = False
     """Whether all ports are published in host mode, for a comparison with a baseline that was measured so."""
+    keeps_stalled_connections: bool = False
+    """Whether managers wait for TCP's next retransmission after a network fault, instead of reconnecting."""
 
     def title_on(self, docker_version: str) -> str:
         """Return the title, followed by the nodes' Docker version if it is known, and by the stand-in for IPVS."""
@@ -68,6 +70,7 @@ DockerSwarm = functools.partial(
     # The engine listens on one socket, and the CLI inside the node expects it at the default path.
     ("ln", "-sf", API_SOCKET, "/var/run/docker.sock"),
     needs_ipvs=True,
+    keeps_stalled_connections=True,
 )
 
 

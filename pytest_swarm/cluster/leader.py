@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import contextlib
-
 from pytest_swarm.cluster.faults.faults import Faults
+from pytest_swarm.cluster.faults.known_roles import IS_WORKER
 from pytest_swarm.cluster.orchestration_log import OrchestrationLog
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.runtime import clock
@@ -20,8 +19,14 @@ def poll_leader(faults: Faults, log: OrchestrationLog) -> str:
 
 def _reported_leader(faults: Faults) -> str:
     for manager in faults.usable_managers():
-        with contextlib.suppress(*api_errors()):
-            for node in manager.client.api.nodes():
-                if (node.get("ManagerStatus") or {}).get("Leader"):
-                    return str(node["Description"]["Hostname"])
+        try:
+            nodes = manager.client.api.nodes()
+        except api_errors() as error:
+            if IS_WORKER in str(error):
+                faults.roles.note_worker(manager.name)
+            continue
+        for node in nodes:
+            if (node.get("ManagerStatus") or {}).get("Leader"):
+                faults.roles.note_nodes(nodes)
+                return str(node["Description"]["Hostname"])
     return ""

@@ -16,16 +16,18 @@ from pytest_swarm.cluster.access import SwarmNode
 from pytest_swarm.cluster.compose.service_keywords import Translation, translate_options
 from pytest_swarm.cluster.dns.watcher import DnsWatch
 from pytest_swarm.cluster.faults.fault import Fault
-from pytest_swarm.cluster.faults.faults import Faults
+from pytest_swarm.cluster.faults.faults import RECOVER_SECONDS, Faults
 from pytest_swarm.cluster.faults.methods import FaultMethods
+from pytest_swarm.cluster.faults.roles import Role, restore_roles, roles_in
 from pytest_swarm.cluster.images.distribution import Distribution
 from pytest_swarm.cluster.images.services import Archive, Source, as_archives, load_into_all
 from pytest_swarm.cluster.leader import poll_leader
-from pytest_swarm.cluster.lifecycle.boot import Booted, BootPlan, wait_until_ready
+from pytest_swarm.cluster.lifecycle.boot import Booted, BootPlan
 from pytest_swarm.cluster.lifecycle.created import CreatedResources
 from pytest_swarm.cluster.lifecycle.unreachable import guard_addresses
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.orchestration_log import OrchestrationRecord
+from pytest_swarm.cluster.services.conditions import ApiObject, nodes_ready
 from pytest_swarm.cluster.services.exposed_ports import exposed_ports
 from pytest_swarm.cluster.services.service import CONVERGE_SECONDS, Service, removal_steps
 from pytest_swarm.cluster.services.service_options import (
@@ -37,7 +39,7 @@ from pytest_swarm.cluster.services.service_options import (
     with_options,
 )
 from pytest_swarm.cluster.services.service_spec import Deployment, EndpointMode, Replicas, service_spec
-from pytest_swarm.cluster.services.submission import api_errors, create_from_spec
+from pytest_swarm.cluster.services.submission import api_errors, create_from_spec, submit
 from pytest_swarm.cluster.services.task_ports import DEFAULT_PORT, expected_port, observed_port
 from pytest_swarm.cluster.stack_images import StackImages
 from pytest_swarm.cluster.swarm import Swarm, Task, node_named, try_all
@@ -46,6 +48,7 @@ from pytest_swarm.runtime.arguments import Command, reads_arguments
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.host.folders import cache_directory
 from pytest_swarm.runtime.host.ownership import SERVICE_LABEL
+from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.values import Duration, unexpected
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
@@ -92,6 +95,10 @@ class Cluster(Swarm, FaultMethods):
         self.names_of_others: frozenset[str] = frozenset()
         """On a reused cluster, the names of the services that no test deployed."""
         self.faults = Faults(self)
+        self._lasting_roles: dict[str, Role] = {
+            node.name: "manager" if index < plan.managers else "worker" for index, node in enumerate(self.nodes)
+        }
+        """The roles that a reset restores: those before the last test, and at first those of the boot."""
         self._resources = CreatedResources(self.directory, lambda: self._before_test is not None)
         self.given_images: set[str] = set()
         """The images that the user supplied to the nodes."""
@@ -106,8 +113,27 @@ class Cluster(Swarm, FaultMethods):
 
     @property
     def api(self) -> Any:
-        """The low-level docker-py client of the first manager that no fault has cut off."""
-        return self.faults.usable_managers()[0].client.api
+        """The low-level docker-py client of the first manager that no fault has cut off.
+
+        If that manager has been demoted, its requests go to the next one.
+        """
+        return self._manager_client.api
+
+    @functools.cached_property
+    def _manager_client(self) -> docker.DockerClient:
+        from pytest_swarm.cluster.manager_client import connect_managers
+
+        return connect_managers(self.faults)
+
+    def _manager(self) -> Node:
+        """Return a node in which a manager's commands can run."""
+        self._list_nodes()
+        return self.faults.usable_managers()[0]
+
+    def _list_nodes(self) -> list[ApiObject]:
+        nodes = submit(self.api.nodes, what="a lookup", timeout=CONVERGE_SECONDS, obstacle=self._no_quorum)
+        self.faults.roles.note_nodes(nodes)
+        return list(nodes)
 
     @property
     def leader(self) -> Node:
@@ -184,8 +210,8 @@ class Cluster(Swarm, FaultMethods):
 
     def wait_ready(self, timeout: Duration = 60.0) -> None:
         """Wait until all nodes are Ready and all managers are reachable. Raises DeadlineExceeded."""
-        manager = self.faults.usable_managers()[0]
-        wait_until_ready(manager, len(self.nodes), self.managers, timeout, self.faults.readiness_obstacle)
+        what = f"{len(self.nodes)} nodes to be Ready"
+        wait_until(self._all_ready, what=what, timeout=timeout, interval=0.05, obstacle=self.faults.readiness_obstacle)
 
     def wait_answering(self, timeout: Duration = 30.0) -> None:
         """Wait until every node that no fault keeps down responds, such as after a crash. Raises DeadlineExceeded."""
@@ -479,14 +505,25 @@ class Cluster(Swarm, FaultMethods):
         try_all("nodes could not be activated", [functools.partial(self.activate, name) for name in names])
 
     def reset(self, *, keep: Collection[Service] = ()) -> None:
-        """Heal all faults, remove all services except those in `keep` and what a test created for them, and activate
-        all nodes.
+        """Heal all faults and verify that they are gone, restore the nodes' roles, remove all services except those in
+        `keep` and what a test created for them, and activate all nodes.
 
         Every step is attempted; failures are raised together as an ExceptionGroup.
         """
-        removals = removal_steps(service for service in self._services if service not in keep)
-        steps = [self.heal, *removals, lambda: self._resources.remove_unused(self.api, self.nodes), self.activate_all]
+        steps = [
+            lambda: self.heal(wait=False),
+            self.faults.verify,
+            self.faults.settle,
+            self._restore_roles,
+            *removal_steps(service for service in self._services if service not in keep),
+            lambda: self._resources.remove_unused(self.api, self.nodes),
+            self.activate_all,
+        ]
         try_all("the cluster could not be reset", steps)
+
+    def _restore_roles(self) -> None:
+        if restore_roles(self, self._lasting_roles, roles_in(self._list_nodes())):
+            self.faults.wait_recovered(RECOVER_SECONDS)
 
     def close(self) -> None:
         """Stop observing the services and close the connections to the nodes. The containers keep running."""
@@ -499,6 +536,16 @@ class Cluster(Swarm, FaultMethods):
         obstacle = self.faults.quorum_obstacle(seconds)
         # The test may have changed the managers since the boot, as --force-new-cluster does.
         return "" if obstacle and isinstance(self._find_leader(), Done) else obstacle
+
+    def _all_ready(self) -> Done[None] | NotYet:
+        try:
+            nodes = self.api.nodes()
+        except api_errors() as error:  # the manager's daemon may be restarting
+            return NotYet(one_line(error))
+        self.faults.roles.note_nodes(nodes)
+        # The test may have demoted some.
+        managers = min(self.managers, sum(node["Spec"]["Role"] == "manager" for node in nodes))
+        return nodes_ready(nodes, len(self.nodes), managers)
 
     def _all_respond(self) -> Done[None] | NotYet:
         from docker.errors import APIError
@@ -520,7 +567,10 @@ class Cluster(Swarm, FaultMethods):
 
 @contextlib.contextmanager
 def during_test(cluster: Cluster) -> Iterator[None]:
-    """In this context, new services, networks, secrets, configs and volumes belong to the test, for `reset`."""
+    """In this context, new services, networks, secrets, configs, volumes and roles belong to the test, for `reset`."""
+    with contextlib.suppress(*api_errors()):  # this test may not need a leader
+        roles = roles_in(cluster.api.nodes())
+        cluster._lasting_roles = {name: roles.get(name, role) for name, role in cluster._lasting_roles.items()}
     cluster._before_test = cluster.services
     try:
         yield

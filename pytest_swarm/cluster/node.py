@@ -84,8 +84,11 @@ class Node:
     def client(self) -> docker.DockerClient:
         """A docker-py client connected to this node's API."""
         if self._client is None:
-            self._client = connect_node(self._socket)
+            self._client = self._connect()
         return self._client
+
+    def _connect(self) -> docker.DockerClient:
+        return connect_node(self._socket)
 
     def forward(self, port: int) -> tuple[str, int]:
         """Return the host and port at which this machine reaches a TCP port of the node, wherever the engine runs.

@@ -171,7 +171,7 @@ class FirstDeploy:
                 self._wait(step)
             elif new := {name: bodies[name] for name in step if name not in self._services}:
                 self._images.wait([body["image"] for body in new.values()])
-                run_stack_deploy(self._cluster.nodes[0], self.plan, new)
+                run_stack_deploy(self._cluster._manager(), self.plan, new)
                 for name in new:
                     self._services[name] = self.swarm.service(f"{self.plan.name}_{name}")
                     self._services[name].is_declared_one_shot = name in self.plan.one_shots

@@ -243,7 +243,7 @@ def drafted_specs(swarm: Swarm, plan: StackPlan, names: Iterable[str], old: Mapp
     with contextlib.ExitStack() as cleanup:
         for draft in drafts.values():
             cleanup.callback(remove_service, swarm, f"{plan.name}_{draft}")
-        manager = cast(StackCluster, swarm).nodes[0]
+        manager = cast(StackCluster, swarm)._manager()
         run_stack_deploy(manager, plan, {draft: draft_body(bodies[name]) for name, draft in drafts.items()})
         specs = {name: swarm.api.inspect_service(f"{plan.name}_{draft}")["Spec"] for name, draft in drafts.items()}
     return {name: from_draft(specs[name], draft, name, bodies[name], old.get(name)) for name, draft in drafts.items()}

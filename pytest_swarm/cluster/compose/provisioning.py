@@ -87,6 +87,8 @@ class StackCluster(ClusterAccess, Protocol):
 
     def _new_labels(self) -> dict[str, str]: ...
 
+    def _manager(self) -> Node: ...
+
 
 def image_sources(
     host: docker.DockerClient,

@@ -151,7 +151,7 @@ def _content_of(kind: str, source: str | Path) -> bytes:
 def _draft(swarm: Swarm, plan: StackPlan, body: Body) -> Spec:
     with _ONE_DRAFT:
         try:
-            run_stack_deploy(cast(StackCluster, swarm).nodes[0], plan, {"draft": draft_body(body)})
+            run_stack_deploy(cast(StackCluster, swarm)._manager(), plan, {"draft": draft_body(body)})
             return dict(swarm.api.inspect_service(f"{_NAMESPACE}_draft")["Spec"])
         finally:
             remove_service(swarm, f"{_NAMESPACE}_draft")

@@ -11,16 +11,19 @@ from concurrent.futures import ThreadPoolExecutor
 from pytest_swarm.cluster.access import ClusterAccess
 from pytest_swarm.cluster.faults.fault import STOPPED, Fault, Kind, NodeIsDown
 from pytest_swarm.cluster.faults.inside_node import Process, empty_disk, fill_disk, process_id
+from pytest_swarm.cluster.faults.known_roles import KnownRoles
 from pytest_swarm.cluster.faults.network_rules import Cut, has_quorum, rule_set, usable_managers
 from pytest_swarm.cluster.faults.node_control import NodeControl
 from pytest_swarm.cluster.faults.roles import set_role
+from pytest_swarm.cluster.faults.stalled_connections import LONGEST_STALL_SECONDS, close_stalled_connections
+from pytest_swarm.cluster.faults.verification import verify_healed
 from pytest_swarm.cluster.lifecycle.boot import prepare_node
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services.conditions import no_stale_tasks
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.messages import counted
-from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
+from pytest_swarm.runtime.waiting import Done, NotYet, cancellable_pool, wait_until
 
 LIMIT_SECONDS = 60.0
 RECOVER_SECONDS = 90.0
@@ -36,9 +39,11 @@ class Faults:
 
     def __init__(self, cluster: ClusterAccess) -> None:
         self.cluster = cluster
+        self.roles = KnownRoles([node.name for node in cluster.nodes], cluster.managers)
         self._active: list[Fault] = []
         self._timeline_index: dict[Fault, int] = {}
         self._is_settled = True
+        self._is_verified = True
         self._restarted_at: dict[str, float] = {}
         self._lock = threading.RLock()
         self._controls = {node.name: NodeControl(node, functools.partial(self._rules, node)) for node in cluster.nodes}
@@ -66,17 +71,36 @@ class Faults:
         if wait:
             self.settle()
 
+    def verify(self) -> None:
+        """Check that no node has anything left of the healed faults. Raises FaultRemains."""
+        with self._lock:
+            if self._active or self._is_verified:
+                return
+        with cancellable_pool(len(self.cluster.nodes)) as (pool, cancelled):
+            list(pool.map(lambda node: verify_healed(node, self.cluster.engine, cancelled), self.cluster.nodes))
+        with self._lock:
+            self._is_verified = not self._active
+
     def settle(self) -> None:
         """Wait for the cluster to recover from its last fault. Return immediately while a fault is active."""
         with self._lock:
             if self._active or self._is_settled:
                 return
-        self.cluster.wait_ready(RECOVER_SECONDS)
-        wait_until(self._leader_known, what="every manager to know the leader", timeout=RECOVER_SECONDS)
+        self.wait_recovered(RECOVER_SECONDS)
         wait_until(self._no_stale_tasks, what="the tasks that ended with a node", timeout=RECOVER_SECONDS)
         with self._lock:
             self._restarted_at.clear()
             self._is_settled = not self._active
+
+    def wait_recovered(self, timeout: float) -> None:
+        """Wait until all nodes are Ready and every manager knows the leader. All nodes must be running."""
+        if self.cluster.engine.keeps_stalled_connections:
+            with ThreadPoolExecutor(len(self.cluster.nodes)) as pool:
+                had_stalled = list(pool.map(close_stalled_connections, self.cluster.nodes))
+            if any(had_stalled):
+                timeout += LONGEST_STALL_SECONDS  # not every kernel can close them
+        self.cluster.wait_ready(timeout)
+        wait_until(self._leader_known, what="every manager to know the leader", timeout=timeout)
 
     def usable_managers(self) -> list[Node]:
         """Return the managers in order of preference: those that can reach the most peers first."""
@@ -85,7 +109,7 @@ class Faults:
             cuts = [cut for fault in self._active for cut in fault.cuts]
             demoted = {fault.node.name for fault in self._active if fault.kind is Kind.DEMOTED}
         down = {node.name for node in nodes if node.is_down}
-        managers = [node.name for node in nodes[: self.cluster.managers] if node.name not in demoted]
+        managers = [name for name in self.roles.managers if name not in demoted]
         return [self.cluster.node(name) for name in usable_managers(managers, down, cuts)]
 
     def quorum_obstacle(self, seconds: float) -> str:
@@ -93,7 +117,7 @@ class Faults:
         lasting = [fault for fault in self.active if (fault.kind in STOPPED or fault.cuts) and fault.outlasts(seconds)]
         down = {node.name for fault in lasting if fault.kind in STOPPED for node in fault.nodes}
         cuts = [cut for fault in lasting for cut in fault.cuts]
-        managers = [node.name for node in self.cluster.nodes[: self.cluster.managers]]
+        managers = self.roles.managers
         if has_quorum(managers, down, cuts):
             return ""
         needed = f"{len(managers) // 2 + 1} of {counted(len(managers), 'manager')}"
@@ -138,6 +162,7 @@ class Faults:
                     self.require_up(node)
                 self._active.append(fault)
                 self._is_settled = False
+                self._is_verified = False
                 self._timeline_index[fault] = len(self.cluster.operations)
                 self.cluster.operations.append(fault.operation)
                 self._mark_down()

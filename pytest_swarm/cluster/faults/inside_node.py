@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 
-from pytest_swarm.cluster.faults.network_rules import rule_set
+from pytest_swarm.cluster.faults.network_rules import TABLE, rule_set
 from pytest_swarm.cluster.node import Node
 
 # The file that fills the swarm state disk, which node_image/entrypoint.sh mounts.
@@ -12,6 +12,13 @@ _FILLER = "filler"
 # The daemon's clock offset, in libfaketime's format. The entrypoint preloads the library if this file exists.
 _CLOCK_FILE = "/var/lib/swarm-clock"
 _CLOCK_LIBRARY = "libfaketime"
+# The last line tells a node without faults from output that was lost.
+_LIST_FAULTS = f"""
+nft list tables | grep -qx 'table {TABLE}' && echo 'network rules'
+[ -e "$1/{_FILLER}" ] && echo 'a full disk'
+grep -qs '[1-9]' {_CLOCK_FILE} && echo 'a skewed clock'
+echo end
+"""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -25,6 +32,11 @@ class Process:
 # swarmd runs as a Python module, so only its command line identifies it.
 SWARMD = Process("swarmd", ("-f", "^python3 -m orchestrator$"))
 DOCKERD = Process("engine", ("-x", "dockerd"))
+
+
+def leftover_faults(node: Node, directory: str) -> list[str]:
+    """Describe the faults inside a running node. `directory` holds the node's swarm state."""
+    return node.read_command(["sh", "-c", _LIST_FAULTS, "sh", directory]).splitlines()[:-1]
 
 
 def undo_leftover_faults(node: Node, directory: str) -> None:

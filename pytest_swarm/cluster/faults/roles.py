@@ -1,7 +1,8 @@
-"""Demotes a manager to a worker, and promotes it again. The requests go to `cluster.api`, which must be another's."""
+"""Changes the roles of nodes, and restores them."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from typing import Literal
 
 from pytest_swarm.cluster.access import ClusterAccess
@@ -13,6 +14,29 @@ from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
 Role = Literal["manager", "worker"]
 _ROLE_SECONDS = 90.0
+
+
+def roles_in(nodes: Sequence[ApiObject]) -> dict[str, Role]:
+    """Return the roles by name. A node that has left and joined again is also listed as Down, with its old role."""
+    present = [node for node in nodes if node["Status"]["State"] != "down"]
+    return {name: node["Spec"]["Role"] for node in present if (name := (node.get("Description") or {}).get("Hostname"))}
+
+
+def role_changes(current: Mapping[str, Role], wanted: Mapping[str, Role]) -> list[tuple[str, Role]]:
+    """Return the changes that restore the wanted roles. Promotions come first, so that a manager always remains."""
+    changes = [(name, role) for name, role in wanted.items() if current.get(name, role) != role]
+    return sorted(changes, key=lambda change: change[1] != "manager")
+
+
+def restore_roles(cluster: ClusterAccess, wanted: Mapping[str, Role], current: Mapping[str, Role]) -> bool:
+    """Give the nodes the wanted roles, and return whether any has changed. Raises DeadlineExceeded."""
+    changes = role_changes(current, wanted)
+    for name, _ in changes:
+        # A change that is still in progress would pass for its own reversal.
+        set_role(cluster, cluster.node(name), current[name])
+    for name, role in changes:
+        set_role(cluster, cluster.node(name), role)
+    return bool(changes)
 
 
 def set_role(cluster: ClusterAccess, target: Node, role: Role) -> None:

@@ -37,7 +37,7 @@ from pytest_swarm.runtime.messages import counted
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.signals import defer_interrupts
-from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, Obstacle, cancellable_pool, wait_until
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, cancellable_pool, wait_until
 
 if TYPE_CHECKING:
     import docker
@@ -45,7 +45,7 @@ if TYPE_CHECKING:
 
 READY_SECONDS = 120.0
 _NODE_START_SECONDS = 180.0  # eight nodes that start together on two busy cores take over a minute
-_MANAGEMENT_PORT = 2377
+MANAGEMENT_PORT = 2377
 _SUBNET_ATTEMPTS = 5
 
 
@@ -125,9 +125,7 @@ def docker_version(node: Node) -> str:
     return str(node.client.api.version()["Version"])
 
 
-def wait_until_ready(
-    manager: Node, nodes: int, managers: int, timeout: float = READY_SECONDS, obstacle: Obstacle | None = None
-) -> None:
+def wait_until_ready(manager: Node, nodes: int, managers: int, timeout: float = READY_SECONDS) -> None:
     """Wait until `manager` reports all nodes as Ready and all managers as reachable."""
 
     def condition() -> Done[None] | NotYet:
@@ -136,7 +134,7 @@ def wait_until_ready(
         except api_errors() as error:  # the node's daemon may be restarting
             return NotYet(one_line(error))
 
-    wait_until(condition, what=f"{nodes} nodes to be Ready", timeout=timeout, interval=0.05, obstacle=obstacle)
+    wait_until(condition, what=f"{nodes} nodes to be Ready", timeout=timeout, interval=0.05)
 
 
 def _create_network(plan: BootPlan, routes: str) -> Network:
@@ -211,14 +209,14 @@ def form_swarm(
     first = nodes[0]
     started[0].result()
     progress.detail("joining the nodes to a swarm")
-    listen = f"0.0.0.0:{_MANAGEMENT_PORT}"
+    listen = f"0.0.0.0:{MANAGEMENT_PORT}"
     first.client.api.init_swarm(advertise_addr=first.address, listen_addr=listen)
     tokens = first.client.api.inspect_swarm()["JoinTokens"]
 
     def join(index: int, role: str) -> None:
         started[index].result()
         node = nodes[index]
-        remotes = [f"{first.address}:{_MANAGEMENT_PORT}"]
+        remotes = [f"{first.address}:{MANAGEMENT_PORT}"]
         node.client.api.join_swarm(remotes, tokens[role], listen_addr=listen, advertise_addr=node.address)
 
     # Each new manager changes the quorum, so managers join one at a time. Workers join in parallel.

@@ -67,9 +67,8 @@ def claimed(host: docker.DockerClient, wanted: ClusterSpec) -> Iterator[ClusterI
 def attach(plan: BootPlan, cluster: ClusterInfo, progress: Progress) -> Booted:
     """Connect to a cluster's nodes, restart stopped ones, and clear all faults. Raises CannotReuse if that fails."""
     progress("attaching to the cluster")
-    remedy = f"remove it: swarm-rollout clean {plan.owner.run}"
     if missing := len(plan.names) - len(cluster.nodes):
-        raise CannotReuse(f"{missing} of the cluster's {len(plan.names)} nodes are missing; {remedy}")
+        raise CannotReuse(f"{missing} of the cluster's {len(plan.names)} nodes are missing; {_remedy(plan)}")
     _remove_loads(cluster)
     with contextlib.ExitStack() as on_failure:
         link = on_failure.enter_context(contextlib.closing(Link(plan.host, plan.image, plan.owner, plan.names)))
@@ -77,13 +76,20 @@ def attach(plan: BootPlan, cluster: ClusterInfo, progress: Progress) -> Booted:
         try:
             with cancellable_pool(len(nodes)) as (pool, cancelled):
                 list(pool.map(lambda node: revive(node, plan.engine, cancelled), nodes))
-            boot.wait_until_ready(nodes[0], len(nodes), plan.managers)
             version = boot.docker_version(nodes[0])
         except api_errors(DeadlineExceeded, RuntimeError) as error:
-            raise CannotReuse(f"the cluster does not recover: {one_line(error)}; {remedy}") from None
+            raise does_not_recover(plan, error) from None
         network = plan.host.networks.get(cluster.network["Id"])
         on_failure.pop_all()
     return Booted(nodes, network, BootTimes(0.0, 0.0, 0.0, 0.0), version, link)
+
+
+def does_not_recover(plan: BootPlan, error: Exception) -> CannotReuse:
+    return CannotReuse(f"the cluster does not recover: {one_line(error)}; {_remedy(plan)}")
+
+
+def _remedy(plan: BootPlan) -> str:
+    return f"remove it: swarm-rollout clean {plan.owner.run}"
 
 
 def revive(node: Node, engine: Engine, cancelled: threading.Event) -> None:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from pytest_swarm.cluster.images.unpacked import Unpacked
 from pytest_swarm.cluster.lifecycle import reuse
-from pytest_swarm.cluster.lifecycle.boot import BootPlan, boot
+from pytest_swarm.cluster.lifecycle.boot import READY_SECONDS, BootPlan, boot
 from pytest_swarm.cluster.lifecycle.cleanup import owned_resources
 from pytest_swarm.cluster.lifecycle.folder import lock_cluster
 from pytest_swarm.cluster.lifecycle.leftovers import remove_stacks
@@ -66,6 +66,11 @@ def reused_cluster(
         booted = reuse.attach(plan, claim, progress)
     with contextlib.closing(Cluster(plan, booted, progress)) as cluster:
         with progress.durations.of("removing leftovers"):
+            try:
+                cluster.faults.wait_recovered(READY_SECONDS)
+                cluster._restore_roles()
+            except api_errors(DeadlineExceeded, RuntimeError) as error:
+                raise reuse.does_not_recover(plan, error) from None
             try:
                 cluster.names_of_others = reuse.tidy(cluster.api, cluster.activate_all)
                 remove_stacks(cluster.api, cluster.nodes, cluster.directory)

@@ -54,6 +54,7 @@ class Bench(Cluster):
         link: Any = SimpleNamespace(close=lambda: None)
         booted = Booted((node,), network, BootTimes(0.0, 0.0, 0.0, 0.0), "26.1.5", link)
         super().__init__(plan, booted, SimpleNamespace())  # type: ignore[arg-type]
+        self._manager_client = client
 
     def deploy_fake(self, name: str, *, refuses: bool = False) -> Any:
         service: Any = Service(name, self.actions, refuses)
@@ -67,7 +68,8 @@ class Bench(Cluster):
 
 
 def _node(name: str, availability: str) -> dict[str, Any]:
-    return {"Spec": {"Availability": availability}, "Description": {"Hostname": name}}
+    spec = {"Availability": availability, "Role": "manager"}
+    return {"Spec": spec, "Status": {"State": "ready"}, "Description": {"Hostname": name}}
 
 
 def test_everything_is_undone_even_when_parts_fail() -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import math
 import threading
 from collections.abc import Callable
@@ -12,6 +13,7 @@ import pytest
 from docker.errors import APIError
 
 from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.cluster.engines import Orchestrator
 from pytest_swarm.cluster.faults import fault
 from pytest_swarm.cluster.faults import faults as faults_module
 from pytest_swarm.cluster.faults.faults import Faults
@@ -83,7 +85,7 @@ class FakeCluster(FaultMethods):
         self.waits = 0
         self.killed_nodes = KilledNodes()
         self.managers = 3
-        self.engine = SimpleNamespace(name="orchestrator", boot_command=(), state_directory="/state")
+        self.engine = dataclasses.replace(Orchestrator(), state_directory="/state")
         self.nodes = [_node(f"n{number}", self.actions) for number in range(1, 5)]
         self.leader = self.nodes[1]
         self.api = SimpleNamespace(tasks=list)

@@ -9,7 +9,7 @@ import pytest
 
 from pytest_swarm.cluster.faults import faults as faults_module
 from pytest_swarm.cluster.faults.faults import Faults
-from pytest_swarm.cluster.faults.roles import has_role, set_role
+from pytest_swarm.cluster.faults.roles import has_role, role_changes, roles_in, set_role
 from pytest_swarm.runtime.waiting import Done
 
 
@@ -22,6 +22,20 @@ def test_the_managers_and_the_node_must_agree_on_a_role(reachability, has_contro
     own = {"ControlAvailable": has_control}
 
     assert [role for role in ("manager", "worker") if isinstance(has_role(node, own, role), Done)] == roles
+
+
+def test_promotions_are_restored_before_demotions() -> None:
+    current = {"n1": "manager", "n2": "worker", "n3": "worker"}
+    wanted = {"n1": "worker", "n2": "manager", "n3": "worker", "removed": "manager"}
+
+    assert role_changes(current, wanted) == [("n2", "manager"), ("n1", "worker")]
+
+
+def test_the_earlier_entry_of_a_node_that_rejoined_has_no_role() -> None:
+    def entry(state: str, role: str) -> dict:
+        return {"Description": {"Hostname": "n2"}, "Status": {"State": state}, "Spec": {"Role": role}}
+
+    assert roles_in([entry("ready", "worker"), entry("down", "manager")]) == {"n2": "worker"}
 
 
 def test_a_role_is_submitted_once() -> None:
