@@ -131,6 +131,7 @@ def subjects(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, objec
     booted.link, booted.close = None, None
     monkeypatch.setattr("pytest_swarm.cluster.local.guard_addresses", lambda *_: contextlib.nullcontext())
     cluster = Cluster(plan, booted, Progress(None))
+    cluster._manager_client = OfflineNode.client
     service = Service(cluster, "id", Deployment("app:1", "web", publish={8080: 8080}))
     return {
         "swarm": cluster,
