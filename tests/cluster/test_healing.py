@@ -60,11 +60,13 @@ def test_the_plugin_goes_on_after_a_demotion_and_the_reset_reverts_it(swarm: Clu
 
 @pytest.mark.usefixtures("three_managers")
 def test_a_former_leader_returns_soon_after_a_long_isolation(swarm: Cluster) -> None:
-    """TCP retransmits 53 s and 106 s after the first loss. Docker's election then takes up to 20 s."""
-    fault = swarm.isolate(swarm.leader, limit=120)
-    time.sleep(60)
+    """TCP retransmits 106 s and 211 s after the first loss. Docker's elections then take about 30 s."""
+    if not swarm.engine.keeps_stalled_connections:
+        pytest.skip("only Docker's managers wait for a retransmission")
+    fault = swarm.isolate(swarm.leader, limit=180)
+    time.sleep(112)
     began = time.monotonic()
 
     fault.heal()
 
-    assert time.monotonic() - began < 45
+    assert time.monotonic() - began < 90
