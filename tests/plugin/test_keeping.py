@@ -69,6 +69,7 @@ FAKE_CLUSTER = """
         link = SimpleNamespace(close=lambda: None)
         booted = Booted((node,), network, BootTimes(1.0, 1.0, 1.0, 1.0), "26.1.5", link)
         patch.setattr(running, "boot", lambda plan, progress: booted)
+        patch.setattr(running.Cluster, "_manager_client", node.client)
         patch.setattr(cleanup, "remove_owned", lambda host, owner: note("removed cluster"))
         yield
         patch.undo()
