@@ -1,11 +1,12 @@
 """Ends a pytest session with one result: in the exit status, the closing line, JUnit and the plugin's own reports.
 
-A session can fail although all its tests have passed, for example by a regression. pytest's closing line and its JUnit
-file know only tests, so each such failure is added to them as a failed test.
+A session can fail although all its tests have passed, for example by a regression. pytest and its plugins report only
+tests, so each such failure goes through pytest's reporting hooks as a failed test.
 """
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Iterator
 from typing import NamedTuple
 
@@ -16,6 +17,8 @@ from pytest_swarm.plugin.failures import is_requested, uses_plugin, wants_failur
 from pytest_swarm.session.session import Session
 
 _EXITS_WITHOUT_FAILURE = (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED)
+_SCHEDULING_PLUGINS = ("session", "lfplugin", "stepwiseplugin")
+"""The plugins of -x, --last-failed and --stepwise. They would take a failure for a test to stop at or to repeat."""
 
 
 class _Failure(NamedTuple):
@@ -52,7 +55,7 @@ def end_session(session: Session, run: pytest.Session) -> list[str]:
     if must_fail and not has_failed:
         run.exitstatus = pytest.ExitCode.TESTS_FAILED
     if failures:
-        _add_failed_tests(failures, run.config)
+        _report_as_tests(failures, run)
     return lines
 
 
@@ -62,21 +65,23 @@ def _was_needed(session: Session, run: pytest.Session) -> bool:
     return any(map(uses_plugin, items)) if items else is_requested(session)
 
 
-def _why_pytest_fails(run: pytest.Session) -> str:
-    """Return why a session without a failed test fails, or "" if it does not."""
+def _why_pytest_fails(run: pytest.Session) -> str | None:
+    """Return why a session without a failed test fails, or None if it does not."""
     if run.exitstatus == pytest.ExitCode.INTERRUPTED:
         return "The session was interrupted"
     if run.exitstatus not in _EXITS_WITHOUT_FAILURE:
         return f"pytest exits with status {int(run.exitstatus)}: see its output"
     # Recent versions of pytest apply this limit only after all other plugins have ended.
     reporter = run.config.pluginmanager.get_plugin("terminalreporter")
-    if reporter is None or not hasattr(reporter, "_get_max_warnings"):
-        return ""
-    limit = reporter._get_max_warnings()
+    if reporter is None or run.exitstatus != pytest.ExitCode.OK or not hasattr(pytest.ExitCode, "MAX_WARNINGS_ERROR"):
+        return None
+    limit = run.config.getoption("max_warnings")
+    if limit is None:
+        limit = run.config.getini("max_warnings")
     warnings = len(reporter.stats.get("warnings", ()))
-    if run.exitstatus == pytest.ExitCode.OK and limit is not None and warnings > limit:
+    if limit is not None and warnings > int(limit):
         return f"The session exceeds its limit of warnings: {warnings} > {limit}"
-    return ""
+    return None
 
 
 def _regressions(session: Session) -> Iterator[_Failure]:
@@ -89,12 +94,12 @@ def _regressions(session: Session) -> Iterator[_Failure]:
         yield _Failure("swarm::baseline", "\n".join(comparison.obstacles))
 
 
-def _write_reports(session: Session) -> tuple[list[str], str]:
+def _write_reports(session: Session) -> tuple[list[str], str | None]:
     """Return the lines for the terminal, and why some reports could not be written."""
     from pytest_swarm.session.reports import not_written, write_reports
 
     lines = []
-    error = ""
+    error = None
     try:
         for line in write_reports(session):
             lines.append(line)
@@ -103,17 +108,21 @@ def _write_reports(session: Session) -> tuple[list[str], str]:
     return lines, error
 
 
-def _add_failed_tests(failures: list[_Failure], config: pytest.Config) -> None:
-    """Only the terminal and JUnit get the reports: other plugins, such as that of --last-failed, expect real tests."""
-    reporter = config.pluginmanager.get_plugin("terminalreporter")
-    junit = config.stash.get(xml_key, None)
+def _report_as_tests(failures: list[_Failure], run: pytest.Session) -> None:
+    plugins = run.config.pluginmanager
+    scheduling = [plugins.get_plugin(name) for name in _SCHEDULING_PLUGINS]
+    log_report = plugins.subset_hook_caller("pytest_runtest_logreport", remove_plugins=scheduling)
+    if reporter := plugins.get_plugin("terminalreporter"):
+        reporter.ensure_newline()  # or it would repeat the last test's progress
+    run.testscollected += len(failures)  # or the progress would exceed 100 %
     for name, message in failures:
         location = (name.partition("::")[0], None, name)
-        failed = pytest.TestReport(name, location, {}, "failed", message, "call")
-        if reporter is not None:
-            reporter.stats.setdefault("failed", []).append(failed)
-        if junit is not None:
-            junit.pytest_runtest_logreport(failed)
-            junit.pytest_runtest_logreport(pytest.TestReport(name, location, {}, "passed", None, "teardown"))
-    if junit is not None:
-        junit.pytest_sessionfinish()  # writes the file again
+        run.config.hook.pytest_runtest_logstart(nodeid=name, location=location)
+        report = functools.partial(pytest.TestReport, name, location, keywords={})
+        log_report(report=report(when="setup", outcome="passed", longrepr=None))
+        log_report(report=report(when="call", outcome="failed", longrepr=message))
+        log_report(report=report(when="teardown", outcome="passed", longrepr=None))
+        run.config.hook.pytest_runtest_logfinish(nodeid=name, location=location)
+    # pytest writes this file before the fixtures of an interrupted test end, and has no public way to write it again.
+    if junit := run.config.stash.get(xml_key, None):
+        junit.pytest_sessionfinish()

@@ -267,6 +267,35 @@ def test_a_regression_fails_a_session_without_a_terminal(project: pytest.Pyteste
     assert REGRESSION in (project.path / "junit.xml").read_text()
 
 
+def test_a_regression_fails_a_session_without_junit(project: pytest.Pytester) -> None:
+    arguments = [argument for argument in prepare(project, ENDINGS["regression"]) if "junit" not in argument]
+
+    project.runpytest_inprocess(*arguments, "-p", "no:junitxml").assert_outcomes(passed=1, failed=1)
+
+
+def test_a_regression_keeps_another_exit_status(project: pytest.Pytester) -> None:
+    regression = ENDINGS["regression"]
+    ending = dataclasses.replace(regression, body=f'{regression.body}\ncache.set("veto", True)', fixtures="cache")
+
+    assert project.inline_run(*prepare(project, ending)).ret == 7
+    assert REGRESSION in (project.path / "junit.xml").read_text()
+
+
+def test_other_plugins_see_a_regression_as_a_test_that_stops_nothing(
+    project: pytest.Pytester, capsys: pytest.CaptureFixture[str]
+) -> None:
+    recorder = project.inline_run(*prepare(project, ENDINGS["regression"]), "-x", "--stepwise", "--last-failed")
+
+    name = "test_shop.py::test_update load1 (regression)"
+    reports = [report for report in recorder.getreports("pytest_runtest_logreport") if report.nodeid == name]
+    assert [(report.when, report.longreprtext) for report in reports if report.failed] == [("call", REGRESSION)]
+    assert [report.when for report in reports] == ["setup", "call", "teardown"]
+    (finish,) = recorder.getcalls("pytest_sessionfinish")
+    assert (finish.session.shouldfail, finish.session.shouldstop) == (False, False)
+    assert not any(name in file.read_text() for file in (project.path / ".pytest_cache/v/cache").iterdir())
+    assert set(re.findall(r"\[ *(\d+)%\]", capsys.readouterr().out)) == {"100"}
+
+
 def test_an_interrupted_session_without_the_plugin_reports_nothing(
     project: pytest.Pytester, capsys: pytest.CaptureFixture[str]
 ) -> None:
