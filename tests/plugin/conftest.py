@@ -8,13 +8,8 @@ from collections.abc import Callable
 from importlib import metadata
 from types import ModuleType
 
-# pytester unloads the modules of each inner run. Re-importing only some of these would mix incompatible copies.
 import pytest
 
-# Inner runs patch these modules. If only the first run imported them, later ones would patch a stale copy.
-
-# isort: split
-# Each inner run would import these again, and compile the report's template, which takes most of its time.
 from tests.support import forked
 
 # Autoloaded in this environment but needed by few inner runs or none; loading them takes two thirds of a run.
