@@ -98,6 +98,12 @@ def test_an_exceeded_limit_is_reported_with_the_observed_value(text: str, compla
     assert broken(f"{key}={seen}", ledger) == []
 
 
+def test_unsent_requests_do_not_lower_the_ratio() -> None:
+    (verdict,) = Budget.parse("ratio=0.4").judge(ledger_of("answered", "reset", "unsent"))
+
+    assert (verdict.seen, verdict.is_kept) == (0.5, False)
+
+
 def test_a_ratio_is_reported_in_few_digits_and_never_too_small() -> None:
     ledger = ledger_of(*["answered"] * 6, "reset")
 

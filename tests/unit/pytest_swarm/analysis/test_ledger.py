@@ -9,6 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as some
 
 from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.analysis.downtime import Period
+from pytest_swarm.analysis.held_connections import Disconnect, WebSockets
 from pytest_swarm.analysis.ledger import CLASSES, LOST_CLASSES, Ledger, LedgerError, ServerEvent, TaskCounts, balance
 from pytest_swarm.analysis.phases import Operation, Phase, Replacement, split_into_phases
 from tests.unit.pytest_swarm.books import finished, received, record
@@ -138,6 +140,41 @@ def test_a_request_that_hangs_on_after_the_last_response_is_no_gap() -> None:
     assert balance([*successful, record(5, "timed-out", at=2.0, seconds=10.0)], [], STEADY, 5).longest_gap == 1.0
     assert balance([*successful, record(5, "timed-out", at=5.0, seconds=10.0)], [], STEADY, 5).longest_gap == 10.5
     assert balance([*successful, record(5, at=3.0, seconds=10.0)], [], STEADY, 5).longest_gap == 1.0
+
+
+def test_a_fault_does_not_count_as_time_of_the_update() -> None:
+    operations = [Operation("update", 1.0, 3.0), Operation("n2 killed", 2.0, 9.0, is_fault=True)]
+    ledger = balance([record(1)], [], split_into_phases(0.0, 10.0, operations), 1)
+
+    assert ledger.operations_seconds == 2.0
+
+
+@pytest.mark.parametrize(
+    ("periods", "seconds"),
+    [([(0.0, 5.0), (1.0, 5.0), (2.0, 5.0)], 3), ([(0.0, 1.5), (0.2, 3.5), (0.4, 5.5)], 1)],
+    ids=["end together", "begin together"],
+)
+def test_a_loss_counts_in_the_second_in_which_it_was_scheduled(
+    periods: list[tuple[float, float]], seconds: int
+) -> None:
+    losses = [record(n, "timed-out", at=began, seconds=ended - began) for n, (began, ended) in enumerate(periods)]
+
+    assert balance(losses, [], STEADY, len(losses)).seconds_with_loss == seconds
+
+
+@pytest.mark.parametrize("kind", ["websockets", "streams"])
+@pytest.mark.parametrize(
+    ("moment", "reconnected", "is_excused"),
+    [(5.0, True, True), (7.0, True, False), (5.0, False, False)],
+    ids=["during it", "after it", "for good"],
+)
+def test_accepted_downtime_excuses_a_disconnect(kind: str, moment: float, reconnected: bool, is_excused: bool) -> None:
+    cut = Disconnect(client=0, moment=moment, how="dropped", seconds=1.0, reconnected=reconnected)
+    ledger = dataclasses.replace(balance([record(1)], [], STEADY, 1), **{kind: WebSockets(1, (cut,))})
+
+    (verdict,) = Budget.parse(f"{kind}_cut=0").judge(ledger.without_downtime([], [Period(4.0, 6.0)]))
+
+    assert verdict.is_kept == is_excused
 
 
 def test_percentiles_are_those_of_successful_requests() -> None:
