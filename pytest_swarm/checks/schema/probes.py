@@ -18,7 +18,7 @@ from pytest_swarm.checks.schema.row_counts import Count, Counts, TableName
 from pytest_swarm.checks.schema.sqlite_rows import SqliteTable
 from pytest_swarm.cluster.node_program import invocation
 from pytest_swarm.runtime.one_line import failure_line
-from pytest_swarm.stack.database import catalog, sqlite_files
+from pytest_swarm.stack.database import catalog, sqlite_copy, sqlite_files
 from pytest_swarm.stack.database.container_access import Container, Unreadable
 from pytest_swarm.stack.database.logins import POSTGRES
 from pytest_swarm.stack.database.servers import DatabaseServer
@@ -164,7 +164,7 @@ class SqliteProbe:
         """Only hashes leave the node."""
         root = f"/proc/{self._container.details['State']['Pid']}/root"
         plan = {"root": root, "paths": list(self._paths), "salt": _SALT, "max_rows": MAX_ROWS}
-        arguments, variables = invocation([keyed_tables.__name__, sqlite_rows.__name__])
+        arguments, variables = invocation([sqlite_copy.__name__, keyed_tables.__name__, sqlite_rows.__name__])
         output = node.run(["python3", *arguments], variables | {"PLAN": json.dumps(plan)})
         if output.status:
             raise Unreadable(failure_line(output.errors.encode()))

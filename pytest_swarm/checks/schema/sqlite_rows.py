@@ -1,23 +1,20 @@
-"""Counts and fingerprints the rows of SQLite files. It also runs on a node, so it uses only the standard library.
-
-It reads a copy. A reader of the file itself would lock it, and fail the writes of a client without a busy timeout.
-"""
+"""Counts and fingerprints the rows of SQLite files. It also runs on a node, so it uses only the standard library."""
 
 from __future__ import annotations
 
 import contextlib
+import functools
 import json
 import os
 import shutil
 import sqlite3
 import sys
-import tempfile
 from pathlib import Path
 from typing import NamedTuple
 
 from pytest_swarm.checks.schema.keyed_tables import WINDOW_ROWS, KeyedTable, hashes_of, quoted
+from pytest_swarm.stack.database.sqlite_copy import read_copy
 
-_COPY_ATTEMPTS = 3
 _SHADOW_SUFFIXES = ("_data", "_idx", "_docsize", "_segments", "_segdir", "_stat", "_node", "_parent")
 _TABLES = """
 SELECT name, sql LIKE 'CREATE VIRTUAL %' FROM sqlite_master WHERE type = 'table' AND name NOT GLOB 'sqlite_*'
@@ -68,32 +65,22 @@ def _hashes(connection: sqlite3.Connection, table: KeyedTable, salt: str) -> lis
     return hashes
 
 
-def _copy(file: Path, target: Path) -> bool:
-    """Copy a database with its write-ahead log, and return whether they fit: no checkpoint came in between."""
-    before = file.stat().st_mtime_ns
-    shutil.copyfile(file, target)
-    try:
-        shutil.copyfile(f"{file}-wal", f"{target}-wal")
-    except FileNotFoundError:
-        return True
-    return file.stat().st_mtime_ns == before
-
-
 def _read_file(root: str, path: str, salt: str, max_rows: int) -> list[SqliteTable]:
-    problem = ""
-    for _ in range(_COPY_ATTEMPTS):
-        with tempfile.TemporaryDirectory(prefix="swarm-sqlite-") as folder:
-            copy = Path(folder, "copy")
-            try:
-                if _copy(Path(root + path), copy):
-                    with contextlib.closing(sqlite3.connect(copy)) as connection:
-                        return rows_in(connection, salt, max_rows)
-                problem = "it kept changing"
-            except FileNotFoundError:
-                sys.exit(f"{path} is gone")
-            except (OSError, sqlite3.Error) as error:
-                problem = str(error)
-    sys.exit(f"{path} could not be read: {problem}")
+    def copy(name: str, target: Path) -> bool:
+        with contextlib.suppress(FileNotFoundError):
+            shutil.copyfile(root + name, target)
+        return target.exists()
+
+    def modified(name: str) -> int | None:
+        with contextlib.suppress(FileNotFoundError):
+            return Path(root + name).stat().st_mtime_ns
+        return None
+
+    read = functools.partial(rows_in, salt=salt, max_rows=max_rows)
+    try:
+        return read_copy(path, read, copy=copy, stat=modified, failure=SystemExit)
+    except OSError as error:
+        sys.exit(f"{path} could not be read: {error}")
 
 
 def main() -> None:

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-import contextlib
+import functools
 import re
 import shutil
 import sqlite3
-import tempfile
 import time
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path, PurePosixPath
 from typing import TypeVar
 
+from pytest_swarm.stack.database import sqlite_copy
 from pytest_swarm.stack.database.container_access import Container, Unreadable
 from pytest_swarm.stack.database.snapshot import Table
 from pytest_swarm.stack.database.sqlite_catalog import tables_in
@@ -24,7 +24,6 @@ _MAX_NAMED = 10
 _MAX_SCANNED_BYTES = 8 << 20
 _MAX_COPIED_MEGABYTES = 256
 _SEARCH_SECONDS = 2.0
-_COPY_ATTEMPTS = 3
 _SKIPPED_FOLDERS = ("node_modules", ".git", "site-packages", ".mypy_cache")
 _LIKELY_NAME = re.compile(r"sqlite|db\d?$|database", re.IGNORECASE)
 _FIRST_BYTES = re.compile(rf"==> (.*) <==\n{_MAGIC}")
@@ -105,22 +104,8 @@ def read_files(container: Container, paths: Iterable[str]) -> dict[str, dict[str
 
 def read_copy(container: Container, path: str, read: Callable[[sqlite3.Connection], _Value]) -> _Value:
     """Apply `read` to a copy of the file. Raises Unreadable."""
-    problem = ""
-    for _ in range(_COPY_ATTEMPTS):
-        with tempfile.TemporaryDirectory(prefix="swarm-sqlite-") as folder:
-            before = container.stat(path)
-            if not _download(container, path, Path(folder, "copy")):
-                raise Unreadable(f"{path} is gone")
-            # The latest commits are in the write-ahead log, which fits the copy unless a checkpoint came in between.
-            if _download(container, f"{path}-wal", Path(folder, "copy-wal")) and container.stat(path) != before:
-                problem = "it kept changing"
-                continue
-            try:
-                with contextlib.closing(sqlite3.connect(Path(folder, "copy"))) as connection:
-                    return read(connection)
-            except sqlite3.Error as error:
-                problem = str(error)
-    raise Unreadable(f"{path} could not be read: {problem}")
+    download = functools.partial(_download, container)
+    return sqlite_copy.read_copy(path, read, copy=download, stat=container.stat, failure=Unreadable)
 
 
 def _download(container: Container, path: str, target: Path) -> bool:

@@ -176,7 +176,7 @@ class ServerSource:
 
 
 class SqliteSource:
-    """Reads a file in place, and takes no lock that could make a writer wait or fail."""
+    """Reads a file in place, because a copy for each poll is too slow. It takes no lock that could delay a writer."""
 
     def __init__(self, path: str) -> None:
         self._path = Path(path)
