@@ -43,8 +43,8 @@ def parse_sample(counters: str, time: float) -> CpuSample | None:
     return CpuSample(time, int(waited[1]) / 1e6, idle + iowait, sum(ticks), len(_CORE.findall(counters)))
 
 
-def describe_shortage(samples: Sequence[CpuSample], periods: Sequence[tuple[float, float]]) -> str:
-    """Return the machine's CPU pressure if it was short of CPU during these periods, or else ""."""
+def describe_shortage(samples: Sequence[CpuSample], periods: Sequence[tuple[float, float]]) -> str | None:
+    """Return the machine's CPU pressure if it was short of CPU during these periods, or else None."""
     intervals = [
         (first, last)
         for first, last in itertools.pairwise(samples)
@@ -53,9 +53,9 @@ def describe_shortage(samples: Sequence[CpuSample], periods: Sequence[tuple[floa
     seconds = sum(last.time - first.time for first, last in intervals)
     ticks = sum(last.ticks - first.ticks for first, last in intervals)
     if seconds <= 0 or ticks <= 0:
-        return ""
+        return None
     waiting_share = sum(last.waited_seconds - first.waited_seconds for first, last in intervals) / seconds
     idle_share = sum(last.idle_ticks - first.idle_ticks for first, last in intervals) / ticks
     if waiting_share < _MIN_WAITING_SHARE or idle_share > _MAX_IDLE_SHARE:
-        return ""
+        return None
     return f"processes waited for its {counted(samples[-1].cores, 'core')} {min(waiting_share, 1):.0%} of the time"

@@ -26,7 +26,7 @@ from swarm_loadgen.record import ANSWERED
 
 
 class ServiceObservers:
-    """Holds the service's state before the load, and what its logs, tasks and connections show until `stop`."""
+    """Keeps the service's state before the load, and what its logs, tasks and connections show until `stop`."""
 
     def __init__(self, load: ServiceLoad) -> None:
         swarm = self._swarm = load.swarm
@@ -43,9 +43,9 @@ class ServiceObservers:
         self.measured = WatchedService(swarm, service, before)
         self.others = watch_others(swarm, service, load.entrance)
         self.logs = LogCollector(swarm.nodes if has_local_network(swarm) else (), service.id)
-        self.stack = StackWatch(swarm, service, spec)
-        self.nodes = NodeStates(swarm)
         self.cpu = CpuSampler()
+        self.stack = StackWatch(swarm, service, spec, self.cpu.samples)
+        self.nodes = NodeStates(swarm)
         # Behind a proxy, the client's connections end at the proxy.
         ports = [] if load.is_proxied else service.published_ports
         self.connections = ConnectionFollower(swarm, service, load.workload.port or ports[0]) if ports else None

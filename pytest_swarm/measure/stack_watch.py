@@ -12,6 +12,7 @@ from msgspec import structs
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.quotes import LogLine, TaskLog, may_have_exception, quote_exceptions
 from pytest_swarm.analysis.audits.release.services import LoggedException, ServicesAudit
+from pytest_swarm.analysis.cpu_pressure import CpuSample
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.confidential import OutputFilter
@@ -33,14 +34,16 @@ _REMOTE_SECONDS = 10.0  # for all of its tasks
 class StackWatch:
     """Builds the audit of the services. Outside a stack, it calls the API only if requests were lost."""
 
-    def __init__(self, swarm: Swarm, service: Service, spec: Mapping[str, Any]) -> None:
+    def __init__(
+        self, swarm: Swarm, service: Service, spec: Mapping[str, Any], cpu_samples: Sequence[CpuSample]
+    ) -> None:
         self._swarm = swarm
         self._service = service
         self._spec = spec
         self._ran: dict[str, ApiObject] = {}
         namespace = stack_of(spec)
         one_shots = [other.id for other in swarm.services if other.is_declared_one_shot] if namespace else []
-        self._tasks = StackTasks(swarm, namespace, one_shots) if namespace else None
+        self._tasks = StackTasks(swarm, namespace, one_shots, cpu_samples) if namespace else None
 
     @contextlib.contextmanager
     def watching(self) -> Iterator[None]:

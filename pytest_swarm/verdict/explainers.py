@@ -93,10 +93,10 @@ class ChangedResponsesExplainer(Explainer):
                 yield f"the latency was not judged, because the machine was short of CPU ({shortage}): {change}"
 
 
-def _shortage_during(run: Measured, change: Change) -> str:
+def _shortage_during(run: Measured, change: Change) -> str | None:
     """Return the machine's shortage of CPU while responses were slower, if any: that delays any version."""
     if run.service is None or change.difference.code is not DifferenceCode.SLOWER:
-        return ""
+        return None
     ended = max(entry.record.finished for entry in run.ledger.entries)
     return describe_shortage(run.service.cpu_samples, [(change.first, ended)])
 

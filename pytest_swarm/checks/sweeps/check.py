@@ -39,21 +39,24 @@ class SweepsCheck(Check):
 
     explainers = (SweepExplainer(),)
 
-    _load: ServiceLoad  # set by `during_load`
+    # Both are set by `during_load`.
+    _load: ServiceLoad
+    _observers: ServiceObservers
 
     def __init__(self, schema: SchemaCheck, shutdown: ShutdownCheck | None) -> None:
         self._schema = schema
-        self._stop_obstacle = TURNED_OFF if shutdown is not None and shutdown.is_turned_off else ""
+        self._stop_obstacle = TURNED_OFF if shutdown is not None and shutdown.is_turned_off else None
         self._old_file: OldFile | None = None
         self._limits: list[str] = []
         self._release: Release | None = None
         self._sweeps: ReleaseSweeps | None = None
-        self._not_swept = ""
-        self._interruption = ""
+        self._not_swept: str | None = None
+        self._interruption: str | None = None
 
     @contextlib.contextmanager
     def during_load(self, load: ServiceLoad, observers: ServiceObservers) -> Iterator[None]:
         self._load = load
+        self._observers = observers
         try:
             self._start_old_file()
             yield
@@ -62,7 +65,7 @@ class SweepsCheck(Check):
 
     def on_state(self, release: Release, state: State) -> bool:
         if not self._is_wanted:
-            self._not_swept = NO_BUDGET if self._load.workload.sweep else ""
+            self._not_swept = NO_BUDGET if self._load.workload.sweep else None
             return False
         if self._release is None:
             self._release = release
@@ -118,9 +121,9 @@ class SweepsCheck(Check):
     def _audit(self, schema: SchemaAudit) -> SweepAudit | None:
         """Return the sweeps' audit, or None if none was due."""
         if self._sweeps is not None:
-            return self._sweeps.audit(list(dict.fromkeys(self._limits)), schema)
+            return self._sweeps.audit(list(dict.fromkeys(self._limits)), schema, self._observers.cpu.samples)
         if self._not_swept:
-            return SweepAudit(not_swept=self._not_swept, interruption=self._interruption)
+            return SweepAudit(not_swept=self._not_swept, interruption=self._interruption or "")
         if self._load.workload.assets:
             return SweepAudit(not_swept="their assets are tested only in the release of a stack, under a loss budget")
         return None
@@ -156,7 +159,7 @@ class SweepsCheck(Check):
                 on_failure.pop_all()
         except sweep_errors() as error:
             self._not_swept = one_line(error)
-            self._interruption = "" if isinstance(error, Disturbed) else self._not_swept
+            self._interruption = None if isinstance(error, Disturbed) else self._not_swept
             return
         self._sweeps = sweeps
 

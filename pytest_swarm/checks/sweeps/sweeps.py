@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import math
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from http import HTTPStatus
 
 from msgspec.structs import replace
@@ -26,6 +26,7 @@ from pytest_swarm.analysis.audits.release.observations import (
 from pytest_swarm.analysis.audits.release.schema import SchemaAudit
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import NOT_UPDATED, SweepAudit
+from pytest_swarm.analysis.cpu_pressure import CpuSample, describe_shortage
 from pytest_swarm.analysis.responses.changes import format_paths
 from pytest_swarm.checks.jobs.brokers.watch import Brokers
 from pytest_swarm.checks.jobs.containers import containers_of
@@ -43,14 +44,13 @@ from pytest_swarm.checks.sweeps.stack_logs import StackLogs, SweepAttempt
 from pytest_swarm.checks.sweeps.tables import TableGrowth, row_of
 from pytest_swarm.checks.sweeps.timeline import state_at
 from pytest_swarm.checks.sweeps.trials import Setting, Trials
-from pytest_swarm.checks.sweeps.views import audit_from, despite_overload
+from pytest_swarm.checks.sweeps.views import audit_from, despite_shortage
 from pytest_swarm.checks.sweeps.worker_copies import WorkerCopies
 from pytest_swarm.checks.sweeps.worker_stops import stop_workers
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.services.conditions import OperationFailed
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.load.sweep_channel import SweepFailed
-from pytest_swarm.measure.observers.machine_load import read_overload
 from pytest_swarm.measure.service_load import ServiceLoad
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.one_line import one_line
@@ -92,9 +92,8 @@ class ReleaseSweeps:
         self.rows = self._trials.rows
         self._reached: list[State] = []
         self._limits: list[str] = []
-        self._interruption = ""
-        self._overload = ""
-        """The machine's load, if it was short of CPU when the new version had been swept."""
+        self._interruption: str | None = None
+        self._new_swept = -math.inf
         self._earlier_operations = len(cluster.operations)
         self._mixes_began = math.inf
 
@@ -137,7 +136,7 @@ class ReleaseSweeps:
             revisited = clock.now()
             self._trials.revisit(state)
             if state is State.NEW:
-                self._overload = self._read_overload()
+                self._new_swept = revisited
                 self._find_lost_files(revisited)
                 queues = self._brokers.tables.names
                 self.rows += [row for row in self._tables.end(state) if row.subject.name not in queues]
@@ -161,15 +160,17 @@ class ReleaseSweeps:
                 with self._attempt(mix.state), self._guard.sweeping(mix.state):
                     self._sweep_mix(mix)
 
-    def stop_workers(self, obstacle: str) -> None:
+    def stop_workers(self, obstacle: str | None) -> None:
         """Stop a copy of each new worker during a job, unless there is an `obstacle`, and complete the ledger."""
         release = self._release
         background = self._background
         names = []
         for name in background.active_workers():
             if name in release.services and (name in release.changes or name in release.added):
-                background.stops[name] = obstacle or self._obstacle_to_stop(name)
-                names += [] if background.stops[name] else [name]
+                if reason := obstacle or self._obstacle_to_stop(name):
+                    background.stops[name] = reason
+                else:
+                    names.append(name)
         if names:
             self._cluster.progress(f"stopping {format_paths(names)} during a job")
             try:
@@ -179,14 +180,14 @@ class ReleaseSweeps:
                     self._mixes_began = min(self._mixes_began, clock.now())
                     stop_workers(self._cluster, release, names, self._files, background)
             except sweep_errors() as error:
-                background.stops |= {name: one_line(error) for name in names if not background.stops[name]}
+                background.stops |= {name: one_line(error) for name in names if name not in background.stops}
         background.jobs.refresh()
 
     def close(self) -> None:
         self._background.close()
         self._mixes.close()
 
-    def audit(self, limits: list[str], schema: SchemaAudit) -> SweepAudit:
+    def audit(self, limits: list[str], schema: SchemaAudit, cpu_samples: Sequence[CpuSample]) -> SweepAudit:
         """Complete the table, and judge it. `limits` say what else was planned, but not swept."""
         files = self._files
         last = self._reached[-1] if self._reached else State.UPDATE
@@ -196,14 +197,15 @@ class ReleaseSweeps:
         self.rows += files.responses.rows(status_only=self._load.workload.status_only)
         self._background.accept_failures(self._restarts.explains_job)
         self.rows += self._background.rows(self._guard.disturbances)
-        self.rows += self._guard.gaps(self._cluster.operations[self._earlier_operations :])
+        operations = self._cluster.operations[self._earlier_operations :]
+        self.rows += self._guard.gaps(operations)
         self.rows += [gap(State.NEW, Subject(Aspect.SET_UP), limit) for limit in (*limits, *self._own_limits())]
         audit = audit_from(judge(self.rows), self._load.config.budget.limits)
         # The warning of stranded rows says more than that their table has stopped growing.
         stranded = {Subject(Aspect.TABLE, rows.table) for rows in schema.stranded_rows}
         audit = replace(audit, suspects=tuple(cell for cell in audit.suspects if cell.subject not in stranded))
-        if self._overload:
-            audit = despite_overload(audit, self._overload)
+        if operations and (shortage := describe_shortage(cpu_samples, [(operations[0].started, self._new_swept)])):
+            audit = despite_shortage(audit, shortage)
         return replace(
             audit,
             stalled_queues=tuple(self._background.queues.stalled.values()),
@@ -217,12 +219,7 @@ class ReleaseSweeps:
             seconds=round(self._trials.seconds, 3),
         )
 
-    def _read_overload(self) -> str:
-        # The load average covers the last minute, and so the update too.
-        node = next((node for node in self._cluster.nodes if not node.is_down), None)
-        return read_overload(node) if node else ""
-
-    def _obstacle_to_stop(self, name: str) -> str:
+    def _obstacle_to_stop(self, name: str) -> str | None:
         if removed := [added for added in self._release.added if added not in self._release.services]:
             return f"the rollback has removed {format_paths(removed)}"
         if name in self._background.roles.both:
@@ -378,9 +375,9 @@ class ReleaseSweeps:
     def _leave_untested(self, state: State, reason: str) -> None:
         self.rows.append(gap(state, Subject(Aspect.STATE), reason))
 
-    def _why_untested(self, state: State) -> str:
+    def _why_untested(self, state: State) -> str | None:
         reasons = (row.example.text for row in self.rows if row.state is state and row.subject.aspect is Aspect.STATE)
-        return next(reasons, "")
+        return next(reasons, None)
 
 
 def _own_loops(files: LocustFiles) -> str:

@@ -48,7 +48,7 @@ def audit_from(cells: Sequence[Cell], budget_keys: Collection[str] = ()) -> Swee
     )
 
 
-def despite_overload(audit: SweepAudit, overload: str) -> SweepAudit:
+def despite_shortage(audit: SweepAudit, shortage: str) -> SweepAudit:
     """Turn the warnings of slow requests into a note: a machine that is short of CPU delays any version.
 
     A budget key for the latency still counts the cells.
@@ -57,7 +57,7 @@ def despite_overload(audit: SweepAudit, overload: str) -> SweepAudit:
     if not slow:
         return audit
     routes = format_paths(list(dict.fromkeys(cell.subject.name for cell in slow)))
-    limit = f"the latency was not judged: {routes} took longer, but the machine was short of CPU ({overload})"
+    limit = f"the latency was not judged: {routes} took longer, but the machine was short of CPU ({shortage})"
     others = tuple(cell for cell in audit.suspects if cell not in slow)
     return replace(audit, suspects=others, limits=(*audit.limits, limit))
 

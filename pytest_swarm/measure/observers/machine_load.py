@@ -6,14 +6,10 @@ import contextlib
 import threading
 from collections.abc import Iterator
 
-from pytest_swarm.analysis.audits.release.task_failures import describe_overload
 from pytest_swarm.analysis.cpu_pressure import CpuSample, parse_sample
-from pytest_swarm.cluster.inspection_errors import inspection_errors
 from pytest_swarm.cluster.lifecycle.link import Link
-from pytest_swarm.cluster.node import Node
 from pytest_swarm.runtime.background import in_background, raise_if_failed
 
-_SCRIPT = "echo $(nproc --all) $(cat /proc/loadavg)"
 _SAMPLE_SECONDS = 1.0
 
 
@@ -45,14 +41,3 @@ class CpuSampler:
             counters = link.cpu_counters()
             if sample := parse_sample(counters, link.clock.now()):
                 self.samples.append(sample)
-
-
-def read_overload(node: Node) -> str:
-    """Return the machine's load if it is short of CPU, or else "".
-
-    A node shows the load of the engine's machine, which may not be this one.
-    """
-    with contextlib.suppress(*inspection_errors()):
-        cores, load_average, *_ = node.read_command(["sh", "-c", _SCRIPT]).split()
-        return describe_overload(float(load_average), int(cores))
-    return ""

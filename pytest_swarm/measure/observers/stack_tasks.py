@@ -6,30 +6,26 @@ miss how a crash loop began.
 
 from __future__ import annotations
 
-import contextlib
 import dataclasses
 import math
 import threading
 from collections import Counter
 from collections.abc import Collection, Sequence
-from typing import cast
 
 from pytest_swarm.analysis.audits.release.services import How, ServicesAudit
 from pytest_swarm.analysis.audits.release.task_failures import FailedTask, describe_starvation, judge_failures
+from pytest_swarm.analysis.cpu_pressure import CpuSample
 from pytest_swarm.analysis.log_errors import MAX_LENGTH, SEARCHED_LINES, last_message, relevant_line
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.image_names import tag_or_digest
-from pytest_swarm.cluster.inspection_errors import inspection_errors
 from pytest_swarm.cluster.logs.swarm_logs import source_of
 from pytest_swarm.cluster.logs.task_logs import healthcheck_output, read_task_log
-from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services.conditions import ApiObject, is_running, may_exit, state_of
 from pytest_swarm.cluster.services.service_copy import COPY_LABEL
 from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL, stack_of
 from pytest_swarm.cluster.services.task_failures import changed_at
 from pytest_swarm.cluster.swarm import Swarm
-from pytest_swarm.measure.observers.machine_load import read_overload
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.host.engine_client import engine_errors
 from pytest_swarm.runtime.one_line import one_line
@@ -60,9 +56,12 @@ def version_of(task: ApiObject) -> str:
 class StackTasks:
     """Polls the tasks of a stack in the background, between `start` and `stop`."""
 
-    def __init__(self, swarm: Swarm, namespace: str, one_shots: Collection[str] = ()) -> None:
+    def __init__(
+        self, swarm: Swarm, namespace: str, one_shots: Collection[str], cpu_samples: Sequence[CpuSample]
+    ) -> None:
         """`one_shots` are the IDs of the services that their compose file declares to be one-shot."""
         self._one_shots = one_shots
+        self._cpu_samples = cpu_samples
         self._swarm = swarm
         self._namespace = namespace
         self._services: dict[str, ApiObject] = {}
@@ -73,7 +72,7 @@ class StackTasks:
         self._failed: dict[str, FailedTask] = {}
         self._logs_read: Counter[tuple[str, str]] = Counter()
         self._polled = -math.inf
-        self._problem = ""
+        self._problem: str | None = None
         self._stopped = threading.Event()
         self._wants_last_poll = False
         self._thread = threading.Thread(target=self._run, name="stack-tasks", daemon=True)
@@ -106,7 +105,7 @@ class StackTasks:
             down=set(names.values()) - running,
         )
         watched = tuple(sorted(names.values()))
-        return ServicesAudit(watched=watched, failures=failures, failing_before=failing_before, problem=problem)
+        return ServicesAudit(watched=watched, failures=failures, failing_before=failing_before, problem=problem or "")
 
     def _is_one_shot(self, service: ApiObject) -> bool:
         """Whether the service is meant to exit. Its restart policy alone does not tell: workers have the same ones."""
@@ -147,7 +146,7 @@ class StackTasks:
         for task in sorted(tasks, key=changed_at, reverse=True):
             self._record(task, services[task["ServiceID"]], now)
         self._polled = began
-        self._problem = ""
+        self._problem = None
 
     def _record(self, task: ApiObject, service: ApiObject, now: float) -> None:
         state = state_of(task)
@@ -168,19 +167,15 @@ class StackTasks:
             key = failed.service, failed.version
             if self._logs_read[key] < _MAX_LOGS and not self._is_one_shot(service):
                 self._logs_read[key] += 1
-                starvation = self._starvation(task) if how == "unhealthy" else ""
+                starvation = self._starvation(task, moment) if how == "unhealthy" else None
                 line = self._explain(task, how, redact)
                 self._failed[task["ID"]] = dataclasses.replace(failed, line=line, starvation=starvation)
                 if how != "rejected":
                     self._swarm.log_archive.read(self._swarm.api, [source_of(task, service["Spec"])], is_final=True)
 
-    def _starvation(self, task: ApiObject) -> str:
+    def _starvation(self, task: ApiObject, failed_at: float) -> str | None:
         output = healthcheck_output(self._swarm.nodes, task["ServiceID"])
-        if output and self._swarm.network is not None:
-            with contextlib.suppress(*inspection_errors()):
-                node = cast(Node, self._swarm.node_of(task))
-                return describe_starvation(output, read_overload(node))
-        return ""
+        return describe_starvation(output, failed_at, self._cpu_samples)
 
     def _explain(self, task: ApiObject, how: How, redact: OutputFilter) -> str:
         """Return the task's exception, else the output of its failed healthcheck, else its last message."""

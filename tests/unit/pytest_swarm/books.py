@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
+from pytest_swarm.analysis.cpu_pressure import CpuSample
 from pytest_swarm.analysis.ledger import ClientRecord, ServerEvent
 
 
@@ -25,6 +28,11 @@ def record(
         local_port=40000 + number,
         detail=None if fate == "answered" else fate,
     )
+
+
+def busy_samples(times: Iterable[float]) -> list[CpuSample]:
+    """Return the counters of two cores that are never idle, and for which a process always waits."""
+    return [CpuSample(time, waited_seconds=time, idle_ticks=0, ticks=int(200 * time), cores=2) for time in times]
 
 
 def received(number: int, *, time: float = 0.1, task: str = "web.1.abc") -> ServerEvent:

@@ -8,13 +8,13 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 
 from pytest_swarm.analysis.audits.release.services import How, ServiceFailure
+from pytest_swarm.analysis.cpu_pressure import CpuSample, describe_shortage
 from pytest_swarm.analysis.phases import Operation, describe_moment
-from pytest_swarm.runtime.messages import counted
 from swarm_loadgen.ids import without_ids
 
 _EXIT_CODE = re.compile(r"exit\D{1,12}(\d+)")
 _TIMEOUT = re.compile(r"exceeded timeout|timed out", re.IGNORECASE)
-_STARVING_LOAD = 4.0  # per core: a process then waits three times as long as it runs
+_HEALTHCHECK_SECONDS = 60.0  # a task becomes unhealthy only after several attempts
 AFTER_FAULT_SECONDS = 15.0  # healthchecks and reconnecting clients give up some time after a fault
 _MIN_REJECTIONS = 2  # an engine sometimes rejects one task for reasons of its own, such as a network that is not ready
 
@@ -30,7 +30,7 @@ class FailedTask:
     status: str
     line: str | None = None
     """None if its log was not read."""
-    starvation: str = ""
+    starvation: str | None = None
 
     def resembles(self, other: FailedTask) -> bool:
         """Whether this failure repeats the `other`, earlier one. Across versions, only a logged line can show that."""
@@ -42,16 +42,11 @@ class FailedTask:
         return without_ids(self.status) == without_ids(other.status) and len(lines) <= 1
 
 
-def describe_overload(load_average: float, cores: int) -> str:
-    """Return the machine's load if it is short of CPU, or else ""."""
-    if load_average >= _STARVING_LOAD * cores:
-        return f"load average {load_average:.0f} on {counted(cores, 'core')}"
-    return ""
-
-
-def describe_starvation(healthcheck_output: str, overload: str) -> str:
-    """Return the machine's `overload` if it explains a failed healthcheck, or else ""."""
-    return overload if _TIMEOUT.search(healthcheck_output) else ""
+def describe_starvation(healthcheck_output: str, failed_at: float, cpu_samples: Sequence[CpuSample]) -> str | None:
+    """Return the machine's shortage of CPU, if that explains a failed healthcheck."""
+    if not _TIMEOUT.search(healthcheck_output):
+        return None
+    return describe_shortage(cpu_samples, [(failed_at - _HEALTHCHECK_SECONDS, failed_at)])
 
 
 def judge_failures(
@@ -101,5 +96,5 @@ def _failure(tasks: Sequence[FailedTask], when: str) -> ServiceFailure:
         tasks=len(tasks),
         status=first.status,
         line=first.line or "",
-        starvation=tasks[0].starvation,
+        starvation=tasks[0].starvation or "",
     )

@@ -28,7 +28,7 @@ def test_a_quoted_exception_is_saved_although_its_log_is_cut(tmp_path: Path, mon
     swarm: Any = SimpleNamespace(confidential=(), log_archive=LogArchive())
     service: Any = SimpleNamespace(name="web")
     failed = dataclasses.replace(record(0, "http-error", at=12, seconds=0.05), status=500, stage="done")
-    watch = stack_watch.StackWatch(swarm, service, {"Name": "web"})
+    watch = stack_watch.StackWatch(swarm, service, {"Name": "web"}, cpu_samples=[])
     watch._on_tasks([TASK])
 
     watch.keep_streamed(collector)

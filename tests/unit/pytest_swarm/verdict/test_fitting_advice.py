@@ -4,19 +4,15 @@ import pytest
 
 from pytest_swarm.analysis.audits.release.schema import SchemaAudit
 from pytest_swarm.analysis.audits.release.services import ServicesAudit
-from pytest_swarm.analysis.audits.release.task_failures import (
-    FailedTask,
-    describe_overload,
-    describe_starvation,
-    judge_failures,
-)
+from pytest_swarm.analysis.audits.release.task_failures import FailedTask, describe_starvation, judge_failures
 from pytest_swarm.verdict.problems import problems_of
+from tests.unit.pytest_swarm.books import busy_samples
 from tests.unit.pytest_swarm.verdict.test_edge_cases import UPDATE, run_of
 
 TIMEOUT = "Health check exceeded timeout (3s)"
 
 
-def problem_of_unhealthy_task(starvation="", **audits):
+def problem_of_unhealthy_task(starvation=None, **audits):
     task = FailedTask("web", "shop:1", 6.0, "unhealthy", "unhealthy container", starvation=starvation)
     failures, _ = judge_failures([task], 5.0, [UPDATE])
     (problem,) = problems_of(run_of(UPDATE, services=ServicesAudit(watched=("web",), failures=failures), **audits))
@@ -24,10 +20,16 @@ def problem_of_unhealthy_task(starvation="", **audits):
 
 
 @pytest.mark.parametrize(
-    ("output", "load", "is_starved"), [(TIMEOUT, 24.0, True), (TIMEOUT, 3.0, False), ("HTTP Error 500", 24.0, False)]
+    ("output", "busy", "is_starved"),
+    [
+        (TIMEOUT, range(90, 100), True),
+        (TIMEOUT, range(10), False),
+        (TIMEOUT, (), False),
+        ("HTTP Error 500", range(90, 100), False),
+    ],
 )
-def test_only_a_timeout_under_a_high_load_is_blamed_on_the_machine(output, load, is_starved):
-    problem = problem_of_unhealthy_task(describe_starvation(output, describe_overload(load, cores=2)))
+def test_only_a_timeout_during_a_shortage_is_blamed_on_the_machine(output, busy, is_starved):
+    problem = problem_of_unhealthy_task(describe_starvation(output, 100.0, busy_samples(busy)))
 
     assert problem.title.startswith("The machine was short of CPU") == is_starved
     assert ("schema" in problem.fix) != is_starved

@@ -43,6 +43,7 @@ from swarm_loadgen.json_shape import json_shape
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.record import ClientRecord, Shape
 from swarm_loadgen.sweep.messages import Result, Revisit, Step
+from tests.unit.pytest_swarm.books import busy_samples
 
 TASKS = ("list", "export")
 
@@ -126,7 +127,8 @@ class Site:
     listening: tuple = ("web",)
     paused_worker_takes: int = 0
     cut_by_update: int = 0
-    load_average: float = 1.0
+    busy_seconds: range = range(0)
+    """When the machine is short of CPU, counted from the start of the update."""
     schema: object = None
     stop: dict = dataclasses.field(default_factory=dict)
 
@@ -140,7 +142,6 @@ class Site:
         self.services = {name: self._service(name) for name in ("web", "worker")}
         self.cluster = Fake(
             progress=Progress(None),
-            nodes=[Fake(is_down=False, read_command=lambda _: f"2 {self.load_average} 1.0 1.0")],
             operations=[],
             operations_in_progress=[],
             confidential=set(),
@@ -192,6 +193,7 @@ class Site:
             self.live = State.MIGRATED
             self.needs_no_pause = self.sweeps.on_state(release, self.live)
         began = self.advance(1)
+        self.sweeps._observers = Fake(cpu=Fake(samples=busy_samples(began + second for second in self.busy_seconds)))
         records.append(record("/", at=self.advance(), seconds=self.slowest_in_update))
         self.write_logs(State.UPDATE)
         self.enqueue(State.UPDATE, ["running"] * self.cut_by_update)

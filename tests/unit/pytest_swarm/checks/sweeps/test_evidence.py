@@ -170,12 +170,14 @@ def test_an_old_version_that_cannot_start_on_a_new_schema_makes_the_rollback_uns
     assert len(site.conclusion.warnings) == 1
 
 
-@pytest.mark.parametrize(("load_average", "warnings"), [(3.0, 1), (20.0, 0)])
-def test_slow_requests_on_an_overloaded_machine_are_only_a_note(stack, load_average, warnings):
-    site = stack(slowest_in_update=5.5, load_average=load_average).release()
+@pytest.mark.parametrize(
+    ("busy", "warnings"), [(range(0), 1), (range(-600, -500), 1), (range(10), 0)], ids=["never", "earlier", "meanwhile"]
+)
+def test_slow_requests_on_an_overloaded_machine_are_only_a_note(stack, busy, warnings):
+    site = stack(slowest_in_update=5.5, busy_seconds=busy).release()
 
     assert len(site.conclusion.warnings) == warnings
-    assert ("short of CPU (load average 20 on 2 cores)" in " ".join(site.conclusion.notes)) == (not warnings)
+    assert ("short of CPU (processes waited for its 2 cores" in " ".join(site.conclusion.notes)) == (not warnings)
     assert site.audit.metrics()["routes_slower"] == 1
 
 

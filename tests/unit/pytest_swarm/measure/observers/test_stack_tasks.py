@@ -24,7 +24,7 @@ def test_a_service_that_ran_at_the_start_is_long_running(state: str, declared, d
     with MemorySwarm() as swarm:
         swarm.add("worker", restart="on-failure", state="complete")
         swarm.api.replace_tasks("worker", "running")
-        watch = StackTasks(swarm, "shop", declared)
+        watch = StackTasks(swarm, "shop", declared, cpu_samples=[])
         watch._poll()
         began = time.time() + delay
         set_state(swarm.api.all_tasks[-1], state, age=-1)
