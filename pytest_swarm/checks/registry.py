@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.checks.downtime.check import DowntimeCheck
-from pytest_swarm.checks.jobs.check import JobsCheck
 from pytest_swarm.checks.locustfile.check import LocustfileCheck
 from pytest_swarm.checks.policy.check import PolicyCheck
 from pytest_swarm.checks.safety import ReleaseExplainer
@@ -31,12 +30,11 @@ def checks_for(workload: LoadSettings, shutdown: ShutdownCheck | None = None) ->
     """
     schema = SchemaCheck()
     checks = [DowntimeCheck(), PolicyCheck(), SafetyCheck(), SkewCheck(), schema]
+    if shutdown is not None:
+        checks.append(shutdown)
     if workload.locustfile is not None:
         from pytest_swarm.checks.sweeps.check import SweepsCheck  # it imports 90 further modules
 
         checks += [SweepsCheck(schema, shutdown), LocustfileCheck()]
     checks.append(WritesCheck())
-    if shutdown is not None:
-        checks.append(shutdown)
-    checks.append(JobsCheck())
     return checks

@@ -13,7 +13,7 @@ import pytest
 from tests.architecture.imports import ROOT, module_name, sources, statements, violations, within
 from tests.conftest import ARTICLE
 
-LOADED_ON_DEMAND = ("stack", "watch", "checks.jobs", "checks.schema", "checks.skew", "checks.sweeps")
+LOADED_ON_DEMAND = ("stack", "watch", "checks.schema", "checks.skew", "checks.sweeps")
 """The parts that only a stack or a watched URL needs. The other checks also run on a single service."""
 EXPLAINERS = (
     *("checks.schema.migration_problems", "checks.skew.explainers", "stack.changed_files"),

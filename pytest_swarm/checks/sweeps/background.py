@@ -11,13 +11,13 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from pytest_swarm.analysis.audits.release.jobs import UNFINISHED, JobsAudit, WorkerStop
 from pytest_swarm.analysis.audits.release.observations import Aspect, Cell, Row, Subject, gap
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.checks.jobs import rows, unended
-from pytest_swarm.checks.jobs.brokers.probe.job import Fate
-from pytest_swarm.checks.jobs.brokers.states import QueueName, Queues
-from pytest_swarm.checks.jobs.brokers.watch import Brokers
-from pytest_swarm.checks.jobs.containers import is_any_busy
-from pytest_swarm.checks.jobs.job_watch import JobWatch
-from pytest_swarm.checks.jobs.ledger import Delivery, audit_of, with_doubts
+from pytest_swarm.checks.sweeps.jobs import rows, unended
+from pytest_swarm.checks.sweeps.jobs.brokers.probe.job import Fate
+from pytest_swarm.checks.sweeps.jobs.brokers.states import QueueName, Queues
+from pytest_swarm.checks.sweeps.jobs.brokers.watch import Brokers
+from pytest_swarm.checks.sweeps.jobs.containers import is_any_busy
+from pytest_swarm.checks.sweeps.jobs.job_watch import JobWatch
+from pytest_swarm.checks.sweeps.jobs.ledger import Delivery, audit_of, with_doubts
 from pytest_swarm.checks.sweeps.queue_search import find_queues
 from pytest_swarm.checks.sweeps.service_roles import ServiceRoles
 from pytest_swarm.checks.sweeps.stalled_queues import GrowingQueues

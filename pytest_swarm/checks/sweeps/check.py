@@ -20,6 +20,7 @@ from pytest_swarm.checks.shutdown.check import TURNED_OFF, ShutdownCheck
 from pytest_swarm.checks.sweeps.early_failures import without_early_failures
 from pytest_swarm.checks.sweeps.fault_guard import Disturbed
 from pytest_swarm.checks.sweeps.files import LocustFiles
+from pytest_swarm.checks.sweeps.jobs.problems import JobExplainer
 from pytest_swarm.checks.sweeps.old_file import OldFile, old_project
 from pytest_swarm.checks.sweeps.problems import SweepExplainer
 from pytest_swarm.checks.sweeps.sweeps import ReleaseSweeps, sweep_errors
@@ -37,7 +38,7 @@ from swarm_loadgen.ids import without_ids
 class SweepsCheck(Check):
     """The sweeps of one load with a Locust file. They read the databases through the schema check."""
 
-    explainers = (SweepExplainer(),)
+    explainers = (SweepExplainer(), JobExplainer())
 
     # Both are set by `during_load`.
     _load: ServiceLoad

@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import PurePosixPath
 
-from pytest_swarm.checks.jobs.containers import WorkerContainer
+from pytest_swarm.checks.sweeps.jobs.containers import WorkerContainer
 from pytest_swarm.cluster.services.submission import api_errors
 from swarm_loadgen.ids import is_id
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Iterable
 
-from pytest_swarm.checks.jobs.brokers.table_queues import KnownRequests
-from pytest_swarm.checks.jobs.brokers.table_watch import TableWatch
+from pytest_swarm.checks.sweeps.jobs.brokers.table_queues import KnownRequests
+from pytest_swarm.checks.sweeps.jobs.brokers.table_watch import TableWatch
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from pytest_swarm.stack.client.versions import JOB_SECONDS

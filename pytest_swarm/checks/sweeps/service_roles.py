@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from pytest_swarm.checks.jobs.containers import WorkerContainer, containers_of
-from pytest_swarm.checks.jobs.job_watch import JobWatch
+from pytest_swarm.checks.sweeps.jobs.containers import WorkerContainer, containers_of
+from pytest_swarm.checks.sweeps.jobs.job_watch import JobWatch
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.services.callers import gets_requests
 from pytest_swarm.cluster.services.conditions import is_running

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pytest_swarm.analysis.audits.release.observations import Aspect, Example, Row, Subject, Weight, failure
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import GrowingQueue
-from pytest_swarm.checks.jobs.brokers.states import QueueName, Queues, abandoned, unconsumed
+from pytest_swarm.checks.sweeps.jobs.brokers.states import QueueName, Queues, abandoned, unconsumed
 
 _NEW_CONSUMERS = (State.NEW, State.OLD_WEB)
 

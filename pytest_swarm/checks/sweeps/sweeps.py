@@ -28,8 +28,6 @@ from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import NOT_UPDATED, SweepAudit
 from pytest_swarm.analysis.cpu_pressure import CpuSample, describe_shortage
 from pytest_swarm.analysis.responses.changes import format_paths
-from pytest_swarm.checks.jobs.brokers.watch import Brokers
-from pytest_swarm.checks.jobs.containers import containers_of
 from pytest_swarm.checks.schema.check import SchemaCheck
 from pytest_swarm.checks.sweeps.accepted_restarts import AcceptedRestarts
 from pytest_swarm.checks.sweeps.background import BackgroundWork
@@ -37,6 +35,8 @@ from pytest_swarm.checks.sweeps.container_files import ContainerFiles
 from pytest_swarm.checks.sweeps.control import observe_load
 from pytest_swarm.checks.sweeps.fault_guard import FaultGuard
 from pytest_swarm.checks.sweeps.files import LocustFiles
+from pytest_swarm.checks.sweeps.jobs.brokers.watch import Brokers
+from pytest_swarm.checks.sweeps.jobs.containers import containers_of
 from pytest_swarm.checks.sweeps.judge import judge
 from pytest_swarm.checks.sweeps.mixes import Mixes
 from pytest_swarm.checks.sweeps.plan import Mix, plan_mixes

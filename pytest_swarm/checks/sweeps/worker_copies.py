@@ -5,9 +5,9 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator, Mapping, Sequence
 
-from pytest_swarm.checks.jobs.brokers.rabbitmq_consumers import EarlierConsumers
-from pytest_swarm.checks.jobs.containers import WorkerContainer, containers_of, is_any_busy, pause, resume
-from pytest_swarm.checks.jobs.job_watch import JobWatch
+from pytest_swarm.checks.sweeps.jobs.brokers.rabbitmq_consumers import EarlierConsumers
+from pytest_swarm.checks.sweeps.jobs.containers import WorkerContainer, containers_of, is_any_busy, pause, resume
+from pytest_swarm.checks.sweeps.jobs.job_watch import JobWatch
 from pytest_swarm.cluster.lifecycle.leftovers import STACK_LABELS
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_log

@@ -7,11 +7,11 @@ import time
 from collections.abc import Sequence
 
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.checks.jobs.brokers.probe.job import Fate
-from pytest_swarm.checks.jobs.job_watch import JobWatch
-from pytest_swarm.checks.jobs.worker_stop import StopTrial
 from pytest_swarm.checks.sweeps.background import SWEEPS_BESIDE_PAUSED, SWEEPS_FOR_A_JOB, BackgroundWork
 from pytest_swarm.checks.sweeps.files import LocustFiles
+from pytest_swarm.checks.sweeps.jobs.brokers.probe.job import Fate
+from pytest_swarm.checks.sweeps.jobs.job_watch import JobWatch
+from pytest_swarm.checks.sweeps.jobs.worker_stop import StopTrial
 from pytest_swarm.checks.sweeps.worker_copies import WorkerCopies
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.services.submission import api_errors

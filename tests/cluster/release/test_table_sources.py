@@ -4,8 +4,8 @@ import contextlib
 
 import pytest
 
-from pytest_swarm.checks.jobs.brokers.probe.table_sources import ServerSource
-from pytest_swarm.checks.jobs.brokers.table_watch import lasting_client
+from pytest_swarm.checks.sweeps.jobs.brokers.probe.table_sources import ServerSource
+from pytest_swarm.checks.sweeps.jobs.brokers.table_watch import lasting_client
 from pytest_swarm.stack.database.logins import POSTGRES
 from tests.cluster.release.local_mariadb import SERVER, local_mariadb
 from tests.cluster.release.local_postgres import PROGRAMS, local_postgres

@@ -21,12 +21,12 @@ from pytest_swarm.analysis.guards import Control, LoadOutput
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.phases import Operation, split_into_phases
-from pytest_swarm.checks.jobs import job_watch
-from pytest_swarm.checks.jobs.brokers.probe.job import Fate, Job
-from pytest_swarm.checks.jobs.ledger import StackTask
 from pytest_swarm.checks.registry import checks_for
 from pytest_swarm.checks.sweeps import background, check, mixes, service_roles, stack_logs, sweeps, worker_copies
 from pytest_swarm.checks.sweeps.container_files import ContainerFiles
+from pytest_swarm.checks.sweeps.jobs import job_watch
+from pytest_swarm.checks.sweeps.jobs.brokers.probe.job import Fate, Job
+from pytest_swarm.checks.sweeps.jobs.ledger import StackTask
 from pytest_swarm.cluster.logs.log_archive import LogArchive, bounded_log
 from pytest_swarm.cluster.logs.log_files import LogSource
 from pytest_swarm.measure.check import EndedLoad

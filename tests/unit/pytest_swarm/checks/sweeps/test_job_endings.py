@@ -5,8 +5,8 @@ import itertools
 import pytest
 
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.checks.jobs.brokers.probe.job import Fate
-from pytest_swarm.checks.jobs.ledger import StackTask
+from pytest_swarm.checks.sweeps.jobs.brokers.probe.job import Fate
+from pytest_swarm.checks.sweeps.jobs.ledger import StackTask
 
 DONE = {"place": "q:completed"}
 OPEN = {"fate": Fate.RUNNING, "ended": 0.0}

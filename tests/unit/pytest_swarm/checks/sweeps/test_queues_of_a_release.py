@@ -3,7 +3,7 @@
 import pytest
 
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.checks.jobs.brokers.states import QueueName, QueueState
+from pytest_swarm.checks.sweeps.jobs.brokers.states import QueueName, QueueState
 from pytest_swarm.checks.sweeps.tables import TableGrowth
 
 MAIL = QueueName("redis", "mail")

@@ -1,0 +1,17 @@
+"""Accounts for the background jobs of a release, and finds workers that lose jobs when they stop.
+
+The sweeps cause the jobs, so their `background.py` drives this package. `problems.py` explains a stop that loses jobs.
+Start at `job_watch.py`, which combines the first three steps.
+
+1. `brokers/watch.py` keeps a probe from `brokers/probe/` beside each broker. Only the probe sees the payloads. It
+   reports one record for each *delivery* of a job. A database is a broker too, if `brokers/table_watch.py` finds
+   in the control that one of its tables behaves as a queue.
+2. `stack_tasks.py` finds the task behind each client of a broker, and the jobs in the workers' logs. A table shows
+   no clients, so `table_workers.py` infers the task.
+3. `ledger.py` joins that evidence into one *fate* for each delivery, such as finished, failed or lost.
+   `unended.py` finds the jobs whose end is missing.
+4. `rows.py` turns the deliveries into rows for the sweeps' judge. `checks/sweeps/service_roles.py` derives from the
+   same evidence which services are workers.
+5. After the load, `checks/sweeps/worker_stops.py` causes jobs for a copy of each new worker. `worker_stop.py` stops
+   the copy with `stop_probe.py`, and `stop_outcome.py` judges the stop.
+"""

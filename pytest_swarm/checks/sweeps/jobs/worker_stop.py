@@ -1,0 +1,138 @@
+"""Stops the copy of a worker as soon as it has a job, with the service's own signal and grace period."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import statistics
+from typing import Any
+
+from pytest_swarm.analysis.audits.release.jobs import WorkerStop
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.analysis.causes.service_facts import INITS
+from pytest_swarm.analysis.single_instances import STORE_PORTS
+from pytest_swarm.checks.shutdown.observation import HOLD_SECONDS
+from pytest_swarm.checks.sweeps.jobs.brokers.probe.job import Fate
+from pytest_swarm.checks.sweeps.jobs.containers import WorkerContainer
+from pytest_swarm.checks.sweeps.jobs.job_watch import JobWatch
+from pytest_swarm.checks.sweeps.jobs.ledger import Delivery
+from pytest_swarm.checks.sweeps.jobs.stop_outcome import judge_stop
+from pytest_swarm.cluster.node_program import NodeProgram
+from pytest_swarm.cluster.services.conditions import service_addresses
+from pytest_swarm.cluster.services.service_spec import stop_grace_seconds
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
+from pytest_swarm.stack.release import Release, new_spec_of
+
+_MODULES = (
+    *(f"pytest_swarm.checks.shutdown.probe.{name}" for name in ("sockets", "processes", "dependencies")),
+    f"{__package__}.stop_probe",
+)
+_MAX_GRACE_SECONDS = 120.0
+_RESPONSE_SECONDS = 20.0
+_LIFE_SECONDS = 600
+_QUERY_SECONDS = 3.0
+"""How long a job may take to send its first query."""
+_CATCHABLE_SECONDS = 0.4
+"""The duration above which a job is still running at the signal, even if it sends no query."""
+
+
+class StopTrial:
+    """The stop of one copy. The methods raise RuntimeError and the engine's errors. The caller closes it."""
+
+    def __init__(self, release: Release, service: str, copy: WorkerContainer, watch: JobWatch) -> None:
+        self.service = service
+        self._release = release
+        self._copy = copy
+        self._watch = watch
+        self._grace = stop_grace_seconds(new_spec_of(release, service))
+        self._earlier = [each for each in watch.deliveries if each.service == service]
+        finished = [each for each in self._earlier if each.fate is Fate.FINISHED and each.is_due]
+        self._durations = [each.ended - each.job.taken for each in finished if each.ended < watch.first_pause] or [0.0]
+        # If a row does not show that its job is running, a suspended query may be a mere poll.
+        claimed = {each.job.queue for each in finished if each.job.taken < each.ended}
+        self._queries_its_queue = not claimed.isdisjoint(watch.brokers.tables.on_servers)
+        self._details = copy.node.client.api.inspect_container(copy.id)
+        self._probe = NodeProgram(copy.node, self._details["State"]["Pid"], _MODULES)
+        self.is_stopping = False
+
+    def suspend_queries(self) -> None:
+        usual = statistics.median(self._durations)
+        plan = {
+            "pid": self._details["State"]["Pid"],
+            "signal": self._details["Config"].get("StopSignal") or "SIGTERM",
+            "grace": min(self._grace, _MAX_GRACE_SECONDS),
+            # A short job is made to last this long after the signal, and a longer one only as long as it does.
+            "hold_seconds": max(min(HOLD_SECONDS, self._grace / 2) - usual, 0.0),
+            "query_seconds": _QUERY_SECONDS if usual < _CATCHABLE_SECONDS else min(usual / 3, _QUERY_SECONDS),
+            "ports": sorted(STORE_PORTS),
+            "brokers": [] if self._queries_its_queue else self._broker_addresses(),
+            "queries_its_queue": self._queries_its_queue,
+            "inits": INITS,
+            "deadline": _LIFE_SECONDS,
+        }
+        self._probe.send(plan)
+        self._response(_RESPONSE_SECONDS)
+
+    def stop_if_busy(self) -> None:
+        """Begin the stop if the ledger's latest read shows a job of the new sweep on the copy."""
+        jobs = [each for each in self._taken() if each.is_due and each.state is State.WORKER_STOP]
+        if not self.is_stopping and any(each.is_open or not self._queries_its_queue for each in jobs):
+            self._probe.send({})
+            self.is_stopping = True
+
+    def result(self) -> WorkerStop:
+        """Wait for the exit, and enter the fates of the copy's jobs into the ledger."""
+        seen = self._response(min(self._grace, _MAX_GRACE_SECONDS) + _RESPONSE_SECONDS)
+        signalled = seen.pop("signalled")
+        stop = WorkerStop(
+            service=self.service,
+            grace_seconds=self._grace,
+            longest_job_seconds=round(max(self._durations), 3),
+            outcome="unknown",
+            **seen,
+        )
+        if stop.was_killed and stop.handles_signal and self._grace > _MAX_GRACE_SECONDS:
+            raise RuntimeError(f"it was still running {_MAX_GRACE_SECONDS:g} s after {stop.signal}")
+        # The engine has the whole log only once the container has ended.
+        self._copy.node.client.api.wait(self._copy.id, timeout=_RESPONSE_SECONDS)
+        taken = self._taken_after_exit()
+        fails_anyway = any(each.fate.is_failure for each in self._earlier)
+        stop, fates = judge_stop(stop, signalled, taken, fails_anyway=fails_anyway)
+        self._watch.at_stops |= fates
+        return stop
+
+    def close(self) -> None:
+        self._probe.close()
+
+    def _taken(self) -> list[Delivery]:
+        return [each for each in self._watch.deliveries if each.worker and each.worker.id == self._copy.task]
+
+    def _taken_after_exit(self) -> list[Delivery]:
+        """Return the copy's jobs. A row that ends only after the exit was another task's, or has been recovered."""
+        tables = self._watch.brokers.tables.names
+
+        def have_ended() -> Done[None] | NotYet:
+            self._watch.refresh()
+            is_open = any(each.is_open and each.job.queue in tables for each in self._taken())
+            return NotYet("a row is still claimed") if is_open else Done(None)
+
+        self._watch.refresh()
+        late = {each.job.number for each in self._taken() if each.is_open and each.job.queue in tables}
+        with contextlib.suppress(DeadlineExceeded):
+            if late:
+                seconds = min(2 * max(self._durations), _MAX_GRACE_SECONDS) + _QUERY_SECONDS
+                wait_until(have_ended, what="the claimed rows", timeout=seconds)
+        return [each for each in self._taken() if each.is_open or each.job.number not in late]
+
+    def _response(self, timeout: float) -> dict[str, Any]:
+        response = dict(json.loads(self._probe.receive(timeout)))
+        if "problem" in response:
+            raise RuntimeError(response["problem"])
+        return response
+
+    def _broker_addresses(self) -> list[str]:
+        addresses = set()
+        for name in {each.broker for each in self._earlier}.intersection(self._release.services):
+            broker = self._release.services[name]
+            addresses |= service_addresses(broker.inspect(), broker.tasks())
+        return sorted(address for address in addresses if ":" not in address)

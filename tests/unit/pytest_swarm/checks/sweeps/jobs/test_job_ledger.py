@@ -1,0 +1,118 @@
+"""The fate of a job, from its broker, its worker's log, and that worker's stop."""
+
+import pytest
+
+from pytest_swarm.analysis.audits.release.jobs import WorkerStop
+from pytest_swarm.analysis.audits.release.quotes import LogLine
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.checks.sweeps.jobs.brokers.probe.job import Fate, Job
+from pytest_swarm.checks.sweeps.jobs.ledger import Delivery, StackTask, Witnesses, audit_of, deliveries_of
+from pytest_swarm.checks.sweeps.jobs.logged_jobs import Mention, mentions_in
+from pytest_swarm.checks.sweeps.jobs.stop_outcome import judge_stop
+
+ID = "4964ccd3-e138-43d2-b1f0-ea06f27305c5"
+TASKS = {
+    "old": StackTask("old", "worker", "old", ended=50.0),
+    "new": StackTask("new", "worker", "new"),
+    "copy": StackTask("copy", "worker", "old", is_copy=True, ended=50.0),
+}
+
+
+@pytest.mark.parametrize(
+    ("line", "fate"),
+    [
+        (f"Task mail.retry[{ID}] received", "running"),
+        (f"Task mail[{ID}] succeeded in 0.5s: 'it failed, twice'", "finished"),
+        (f"Task mail[{ID}] raised unexpected: KeyError('total')", "failed"),
+        (f"Task mail[{ID}] retry: Retry in 180s: KeyError('total')", "retried"),
+        (f"Task mail[{ID}] ignored", "unknown"),
+        (f"Discarding revoked task: mail[{ID}]", "unknown"),
+        ("class=Work jid=1d1341e2374b11f045cf9957 INFO: step 1: done", "running"),
+        (f"mail[{ID}]: the payment failed", "running"),
+        ("class=Work jid=1d1341e2374b11f045cf9957 elapsed=5.5 INFO: done", "finished"),
+        ("class=Work jid=1d1341e2374b11f045cf9957 elapsed=5.5 INFO: fail", "failed"),
+        (f"0.02s → {ID}:work('it raised an alarm')", "running"),
+        (f"0.02s ! {ID}:work failed, ValueError: boom", "failed"),
+        (f"job {ID}, function 'missing' not found", "failed"),
+    ],
+)
+def test_what_a_line_says_of_a_job(line, fate):
+    assert [mention.fate for _, mention in mentions_in([LogLine(1.0, line)], "old")] == [fate]
+
+
+def ledger(*jobs):
+    """Each job is "TASK FATE [LOGGED FATE [PLACE]]". The first two are the control."""
+    seen, mentions = [], {}
+    for number, (task, fate, *rest) in enumerate(map(str.split, jobs), 1):
+        job = Job(number, number, "mail", Fate(fate), number, number, number, consumer=task, fingerprint=str(number))
+        seen.append(("redis", job._replace(place="".join(rest[1:]))))
+        mentions[str(number)] = [Mention(number + 0.5, task, Fate(logged)) for logged in rest[:1]]
+    return deliveries_of(seen, Witnesses(TASKS, TASKS, mentions, lambda at: State.OLD if at < 3 else State.UPDATE))
+
+
+@pytest.mark.parametrize(
+    ("control", "job", "fate"),
+    [
+        ("old finished", "old running", "lost"),
+        ("old finished", "new running", "running"),
+        ("old finished", "copy running", "unknown"),
+        ("old finished", "old finished failed", "failed"),
+        ("old finished", "old returned failed", "returned"),
+        ("old finished", "old finished running dead-letters", "unknown"),
+        ("old unknown finished", "old unknown running", "lost"),
+        ("old unknown finished", "old unknown", "unknown"),
+        ("old unknown finished", "new unknown running", "unknown"),
+        ("old unknown running", "old unknown running", "unknown"),
+    ],
+)
+def test_a_job_is_lost_only_if_its_end_would_have_shown(control, job, fate):
+    assert ledger("old unknown finished", control, job)[-1].fate == fate
+
+
+def test_the_summary_names_the_worker_that_has_lost_jobs():
+    audit = audit_of(ledger("old finished", "old failed", "old running", "new unknown", "new retried"), [])
+
+    assert audit.summary == "5 jobs: 1 finished, 1 lost at the stop of worker, 2 failed, 1 with an unknown outcome"
+    assert (audit.failed, audit.lost) == (1, 1)
+    assert [(each.state, each.version, each.enqueued) for each in audit.counts] == [
+        ("old", "old", 2),
+        ("update", "old", 1),
+        ("update", "new", 2),
+    ]
+
+
+HELD = {"held": 1, "held_seconds": 1.5}
+CUT = {**HELD, "has_cut_hold": True}
+
+
+@pytest.mark.parametrize(
+    ("fate", "ended", "seen", "outcome"),
+    [
+        ("finished", 11, {}, "finished"),
+        ("finished", 9, CUT, "no job"),
+        ("finished", 11, {"was_killed": True}, "finished"),
+        ("returned", 11, CUT, "returned"),
+        ("retried", 11, CUT, "returned"),
+        ("running", 0, {}, "lost"),
+        ("failed", 11, CUT, "lost"),
+        ("failed", 11, HELD, "unknown"),
+        ("unknown", 0, CUT, "lost"),
+        ("unknown", 0, HELD, "waited"),
+        ("unknown", 0, {**HELD, "was_killed": True}, "unknown"),
+        ("unknown", 0, {}, "unknown"),
+    ],
+)
+def test_the_outcome_of_a_stop(fate, ended, seen, outcome):
+    usual = {"signal": "SIGTERM", "grace_seconds": 9, "exit_seconds": 2, "handles_signal": True, "was_killed": False}
+    stop = WorkerStop(service="worker", program="celery", outcome="unknown", **(usual | seen))
+    job = Job(1, 1, "mail", Fate(fate), 8.0, 8.0)
+    taken = Delivery(job, "redis", State.WORKER_STOP, TASKS["copy"], job.fate, ended, is_open=fate == "running")
+
+    assert judge_stop(stop, 10.0, [taken], fails_anyway=False)[0].outcome == outcome
+
+
+def test_a_job_that_an_injected_fault_cuts_is_no_loss_of_the_release():
+    job = Job(1, 1, "mail", Fate.RUNNING, 1.0, 1.0, consumer="old")
+    witnesses = Witnesses(TASKS, TASKS, {}, lambda at: State.UPDATE if at < 3 else State.AFTER_LOAD)
+
+    assert deliveries_of([("redis", job)], witnesses)[0].fate == "unknown"

@@ -1,0 +1,105 @@
+"""Reading the jobs from a worker's log."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from pytest_swarm.checks.sweeps.jobs import stack_tasks
+from pytest_swarm.checks.sweeps.jobs.brokers.probe.job import Fate, fingerprint
+from pytest_swarm.cluster.logs.log_lines import LogLine, with_timestamp
+from tests.unit.pytest_swarm.log_engine import frame
+
+JOB = "0b1f6c1e-6a55-4d0c-9a3e-2f4f0c8d7b11"
+RECEIVED = f"Task mail[{JOB}] received"
+SUCCEEDED = f"Task mail[{JOB}] succeeded in 0.1s"
+BEGAN = 1_800_000_000.25
+TASK = {
+    "ID": "task",
+    "ServiceID": "service",
+    "Spec": {},
+    "Status": {
+        "State": "running",
+        "Timestamp": "2027-01-01T00:00:00Z",
+        "ContainerStatus": {"ContainerID": "container"},
+    },
+}
+
+
+class Engine:
+    """An engine with one task, whose log it serves."""
+
+    base_url = "http://engine"
+    api_version = "1.41"
+    timeout = 60
+
+    def __init__(self) -> None:
+        self.log: list[LogLine] = []
+        self.open_responses = 0
+
+    def tasks(self) -> list[dict[str, Any]]:
+        return [TASK]
+
+    def get(self, url: str, params: dict[str, int], **_: object) -> SimpleNamespace:
+        assert url.endswith("/containers/container/logs")
+        lines = [line for line in self.log if line.time >= params["since"]][-params["tail"] :]
+        chunks = [frame(f"{with_timestamp(line)}\n".encode()) for line in lines]
+        self.open_responses += 1
+        return SimpleNamespace(iter_content=lambda _: chunks, close=self._close, raw=SimpleNamespace(closed=True))
+
+    def _close(self) -> None:
+        self.open_responses -= 1
+
+    def _raise_for_status(self, response: object) -> None:
+        pass
+
+
+class Worker:
+    def __init__(self) -> None:
+        self.engine = Engine()
+        node = SimpleNamespace(is_down=False, client=SimpleNamespace(api=self.engine))
+        swarm = SimpleNamespace(api=self.engine, node_of=lambda _: node)
+        services = {"worker": SimpleNamespace(id="service")}
+        release: Any = SimpleNamespace(swarm=swarm, services=services, added={}, changes={})
+        self._tasks = stack_tasks.ReleaseTasks(release)
+        self._tasks.refresh()
+
+    def fates_after(self, *lines: tuple[float, str]) -> list[Fate]:
+        """Log lines at these offsets from the start of the release, and return all mentions of the job so far."""
+        self.engine.log += [LogLine(BEGAN + seconds, text) for seconds, text in lines]
+        self._tasks.read_logs(["worker"])
+        return [mention.fate for mention in self._tasks.mentions[fingerprint(JOB)]]
+
+
+@pytest.fixture
+def worker(monkeypatch: pytest.MonkeyPatch) -> Worker:
+    monkeypatch.setattr(stack_tasks, "clock", SimpleNamespace(now=lambda: BEGAN))
+    return Worker()
+
+
+def test_each_line_since_the_release_began_is_read_once(worker: Worker) -> None:
+    assert worker.fates_after((-0.125, SUCCEEDED), (0.125, RECEIVED)) == [Fate.RUNNING]
+    assert worker.fates_after() == [Fate.RUNNING]
+    assert worker.fates_after((0.25, SUCCEEDED)) == [Fate.RUNNING, Fate.FINISHED]
+    assert worker.engine.open_responses == 0
+
+
+def test_only_new_lines_count_towards_the_limit(worker: Worker, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(stack_tasks, "_MAX_LINES", 2)
+
+    assert worker.fates_after((-0.125, "ready"), (0.125, RECEIVED)) == [Fate.RUNNING]
+    # The job's last line may be among the missing ones, so it no longer counts as running.
+    assert worker.fates_after((1, SUCCEEDED), (2, "idle"), (3, "idle")) == []
+
+
+def test_a_read_that_times_out_leaves_no_job_running(worker: Worker, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert worker.fates_after((1, RECEIVED)) == [Fate.RUNNING]
+
+    with monkeypatch.context() as patch:
+        patch.setattr(stack_tasks, "API_TIMEOUT_SECONDS", 0)
+        assert worker.fates_after((2, SUCCEEDED)) == []
+
+    assert worker.fates_after() == [Fate.FINISHED]
+    assert worker.engine.open_responses == 0
