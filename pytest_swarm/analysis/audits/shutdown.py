@@ -18,9 +18,9 @@ StopOutcome = Literal["finished", "abandoned", "rejected", "allowed"]
 
 _KILLED = 137
 _PAUSE_SECONDS = 1.0
-_HELD_SHARE = 0.25
+_SUSPENDED_SHARE = 0.25
 _COMMANDS_SHOWN = 6
-HELD_AT_DEPENDENCY = (
+SUSPENDED_AT_DEPENDENCY = (
     "the request was suspended inside its handler, at a dependency. Slow uploads and downloads were not tested"
 )
 DOWNTIME_IS_ACCEPTED = "its downtime is accepted"
@@ -84,7 +84,7 @@ class TaskStop(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     @property
     def may_be_killed_by_check(self) -> bool:
         """Whether the check's own requests took so much of the grace period that SIGKILL says nothing."""
-        return self.was_killed and self.held_seconds > self.exit_seconds * _HELD_SHARE
+        return self.was_killed and self.held_seconds > self.exit_seconds * _SUSPENDED_SHARE
 
     @property
     def times(self) -> str:
@@ -269,10 +269,10 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
         if stop.dependency_obstacle:
             yield f"no request was suspended at a dependency: {stop.dependency_obstacle}"
         if any(request.client == "held dependency" for request in stop.requests):
-            yield HELD_AT_DEPENDENCY
+            yield SUSPENDED_AT_DEPENDENCY
         if stop.may_be_killed_by_check:
             yield (
-                f"whether the task exits in time was not tested: the check held a request for "
+                f"whether the task exits in time was not tested: the check suspended a request for "
                 f"{stop.held_seconds:.1f} s of the {stop.exit_seconds:.1f} s until SIGKILL"
             )
         if stop.held_seconds and stop.listening_seconds > stop.held_seconds + _PAUSE_SECONDS:

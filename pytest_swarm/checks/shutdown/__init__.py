@@ -6,7 +6,7 @@ load; for a test, `plugin/shutdown.py` decides when. Start at `trial.py`, which 
 1. `after_loads.py` chooses the services and versions to test, and `explicit.py` serves `Service.check_shutdown`.
    `traffic.py` chooses the request, and `tasks.py` the task.
 2. `task_stop.py` runs `probe/` with the node's Python, in the task's network namespace. The probe keeps requests in
-   flight (the *holds* of `probe/holds.py`), signals the task itself so that it knows the exact moment, and samples the
+   flight (`probe/suspensions.py`), signals the task itself so that it knows the exact moment, and samples the
    server's sockets. It reads responses by the load generator's rules.
 3. `observation.py` counts the abandoned requests and the evidence of one stop. `confirmation.py` decides whether
    further stops are needed.

@@ -174,15 +174,17 @@ def _seen(cause: ShutdownCause, stop: ObservedStop, direct: ObservedStop | None)
 
 def _behaviour(cause: ShutdownCause, stop: ObservedStop) -> str:
     needed = f"{max(stop.latency, stop.longest_request):.1f} s"
-    requests = f"requests that take {needed}" if stop.longest_request or not stop.lost_holds else "suspended requests"
+    is_timed = stop.longest_request or not stop.lost_suspensions
+    requests = f"requests that take {needed}" if is_timed else "suspended requests"
     match cause:
         case ShutdownCause.SIGNAL_NOT_RECEIVED | ShutdownCause.SIGNAL_IGNORED:
             return "accepted connections until SIGKILL"
         case ShutdownCause.PARENT_EXITS_FIRST:
             return "ended with PID 1, while it had in-flight requests"
-        case ShutdownCause.EXITS_AT_ONCE if stop.dependency_hold in stop.cut_holds:
-            return f"cut a request whose handler was waiting for a dependency, after {stop.cut_holds[0].ended:.2f} s"
-        case ShutdownCause.EXITS_AT_ONCE if stop.abandoned == len(stop.lost_holds):
+        case ShutdownCause.EXITS_AT_ONCE if stop.dependency_suspension in stop.cut_suspensions:
+            seconds = stop.cut_suspensions[0].ended
+            return f"cut a request whose handler was waiting for a dependency, after {seconds:.2f} s"
+        case ShutdownCause.EXITS_AT_ONCE if stop.abandoned == len(stop.lost_suspensions):
             return f"cut every slow client, after {stop.first_loss:.2f} s"
         case ShutdownCause.EXITS_AT_ONCE:
             return f"closed the connections of requests that it had read, after {stop.first_loss:.2f} s"
@@ -203,13 +205,13 @@ def _behaviour(cause: ShutdownCause, stop: ObservedStop) -> str:
 
 
 def _errors(stop: ObservedStop) -> str:
-    if (hold := stop.dependency_hold) and stop.has_error(hold):
-        return f"returned status {hold.status} for a request whose handler was waiting for a dependency at the signal"
+    if (waiter := stop.dependency_suspension) and stop.has_error(waiter):
+        return f"returned status {waiter.status} for a request whose handler was waiting for a dependency at the signal"
     if stop.errors:
         return f"returned status {stop.errors[0].status} for requests that it had read before the signal"
     if statuses := list(stop.trapped_clients.values()):
         return f"kept connections open, and returned status {statuses[0]} for every request on them"
-    return f"returned status {stop.failed_holds[0].status} for a request that had begun before the signal"
+    return f"returned status {stop.failed_suspensions[0].status} for a request that had begun before the signal"
 
 
 def _cost(cause: ShutdownCause, stop: ObservedStop, engine: str) -> str:

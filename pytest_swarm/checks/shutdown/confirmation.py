@@ -19,18 +19,18 @@ class StopVariation:
     server_signal: str = ""
     """A signal to send directly to the server, instead of the task's own signal to PID 1."""
     is_second_opinion: bool = False
-    """Whether to try further holds."""
+    """Whether to try further suspensions."""
     lead_seconds: float = 0.0
-    """How much earlier the holds begin."""
+    """How much earlier the suspensions begin."""
     asks_for_rejection: bool = False
     """Whether idle clients send a request as soon as the listener closes."""
     at_dependency: bool = True
-    """Whether a request may be held at its dependency."""
+    """Whether a request may be suspended at its dependency."""
     control_seconds: float = 0.0
-    """How long such a request is first held without a signal, to see whether that alone fails it."""
-    holds_until_grace: bool = False
-    """Whether the holds last for nearly the whole grace period."""
-    holds_only_head: bool = False
+    """How long such a request is first suspended without a signal, to see whether that alone fails it."""
+    suspends_until_grace: bool = False
+    """Whether the suspensions last for nearly the whole grace period."""
+    suspends_only_head: bool = False
 
 
 FIRST_ATTEMPT = StopVariation()
@@ -45,13 +45,13 @@ class Untested:
 def stop_until_confirmed(stop_task: Callable[[StopVariation], ObservedStop]) -> list[ObservedStop]:
     """Return the stops that count. After abandoned requests, repeat until one more stop agrees or two disagree."""
     stops = [stop_task(FIRST_ATTEMPT)]
-    if stops[0].dependency_hold and not (stops[0].abandoned or stops[0].has_evidence):
+    if stops[0].dependency_suspension and not (stops[0].abandoned or stops[0].has_evidence):
         # The handler gave up on its dependency, as on a cache, and responded without it.
         stops = [stop_task(StopVariation(at_dependency=False))]
     attempt = _repetition_of(stops[0])
     while stops[0].abandoned and not is_confirmed(stops) and len(stops) < _MAX_STOPS:
         later = stop_task(attempt)
-        if stops[0].dependency_hold and later.has_failed_control:
+        if stops[0].dependency_suspension and later.has_failed_control:
             stops.clear()
             attempt = _repetition_of(later)
         elif _overrules(later, stops[0]):
@@ -70,8 +70,8 @@ def stop_with_signal(
     attempt = StopVariation(
         server_signal=signal,
         is_second_opinion=True,
-        at_dependency=first.dependency_hold is not None,
-        holds_until_grace=first.was_killed and not first.has_stopped_listening,
+        at_dependency=first.dependency_suspension is not None,
+        suspends_until_grace=first.was_killed and not first.has_stopped_listening,
     )
     stop = stop_task(attempt)
     if seconds := _control_seconds(stop):
@@ -79,20 +79,20 @@ def stop_with_signal(
         stop = stop_task(attempt)
     if signal == first.signal or not first.is_repaired_by(stop):
         return stop
-    if attempt.holds_until_grace and any(hold.kind == "head" and hold.status for hold in stop.holds):
-        # A server that ends its workers one by one may have spared the upload only while it waited for another hold.
-        attempt = dataclasses.replace(attempt, holds_only_head=True, at_dependency=False)
+    if attempt.suspends_until_grace and any(each.kind == "head" and each.status for each in stop.suspensions):
+        # A server that ends its workers one by one may have spared the upload only while it waited for another request.
+        attempt = dataclasses.replace(attempt, suspends_only_head=True, at_dependency=False)
     return stop_task(attempt)
 
 
 def _control_seconds(stop: ObservedStop) -> float:
-    """Return how long the dependency was held, if that and not the signal may have failed the requests; else 0."""
-    hold = stop.dependency_hold
-    if hold is None or not (stop.lost_holds or stop.errors or stop.trapped_clients):
+    """Return how long the dependency was suspended, if that and not the signal may have failed the requests; else 0."""
+    suspension = stop.dependency_suspension
+    if suspension is None or not (stop.lost_suspensions or stop.errors or stop.trapped_clients):
         return 0.0
-    if not hold.status and hold.ended < WAITED_SECONDS:
+    if not suspension.status and suspension.ended < WAITED_SECONDS:
         return 0.0  # a query's timeout leads to a response
-    return hold.ended - hold.sent + _CONTROL_MARGIN_SECONDS
+    return suspension.ended - suspension.sent + _CONTROL_MARGIN_SECONDS
 
 
 def is_confirmed(stops: Sequence[ObservedStop]) -> bool:
@@ -110,46 +110,48 @@ def why_untested(stops: Sequence[ObservedStop]) -> Untested | None:
     remedy = f"Test the shutdown on a route that takes {needed:g} s or more, or that uses the database."
     if first.route_shows_waiting:
         return Untested("the server waits for its handlers, but not for suspended requests", remedy)
-    if first.hold_obstacle:
-        reason = f"the nodes' kernel does not let the check suspend a response ({first.hold_obstacle})"
+    if first.suspension_obstacle:
+        reason = f"the nodes' kernel does not let the check suspend a response ({first.suspension_obstacle})"
         return Untested(reason, f"{remedy} Or use Linux 5.6 or later, with ptrace allowed.")
     if first.is_close_delimited:
         remedy = f"{remedy} Its response needs a Content-Length, or chunks."
     return Untested("no request stayed in flight after the signal, so the stop shows nothing", remedy)
 
 
-def _has_only_cut_holds(stop: ObservedStop) -> bool:
+def _has_only_cut_suspensions(stop: ObservedStop) -> bool:
     """Whether only slow clients were cut."""
-    return stop.abandoned == len(stop.lost_holds) and not stop.failed_holds and stop.dependency_hold is None
+    lost_no_others = stop.abandoned == len(stop.lost_suspensions)
+    return lost_no_others and not stop.failed_suspensions and stop.dependency_suspension is None
 
 
 def _repetition_of(first: ObservedStop) -> StopVariation:
     # After its release, a request no longer has a slow client.
-    was_cut_while_held = _has_only_cut_holds(first) and not any(hold.was_released for hold in first.lost_holds)
-    may_be_other_timeout = was_cut_while_held and not first.was_killed and first.first_loss > _LEAD_SECONDS
+    was_released = any(each.was_released for each in first.lost_suspensions)
+    was_cut_while_suspended = _has_only_cut_suspensions(first) and not was_released
+    may_be_other_timeout = was_cut_while_suspended and not first.was_killed and first.first_loss > _LEAD_SECONDS
     return StopVariation(
         is_second_opinion=True,
         lead_seconds=_LEAD_SECONDS if may_be_other_timeout else 0.0,
-        asks_for_rejection=_has_only_cut_holds(first) and first.latency >= INSTANT_SECONDS,
-        at_dependency=first.dependency_hold is not None,
+        asks_for_rejection=_has_only_cut_suspensions(first) and first.latency >= INSTANT_SECONDS,
+        at_dependency=first.dependency_suspension is not None,
         control_seconds=_control_seconds(first),
     )
 
 
 def _overrules(later: ObservedStop, first: ObservedStop) -> bool:
     """Whether the server was seen to wait in a way that the first stop could not show."""
-    tried = {hold.kind for hold in first.holds}
-    has_finished_new_kind = any(hold.kind not in tried for hold in later.finished_holds)
+    tried = {each.kind for each in first.suspensions}
+    has_finished_new_kind = any(each.kind not in tried for each in later.finished_suspensions)
     has_waited_for_handlers = later.route_shows_waiting and later.rejected > 0
-    return _has_only_cut_holds(first) and (has_finished_new_kind or has_waited_for_handlers)
+    return _has_only_cut_suspensions(first) and (has_finished_new_kind or has_waited_for_handlers)
 
 
 def _limit_for_slow_clients(first: ObservedStop, later: ObservedStop) -> Untested | None:
-    """Return why the stops prove nothing, if a timeout for slow clients cut the holds regardless of the signal."""
-    if not (_repetition_of(first).lead_seconds and later.lost_holds and _has_only_cut_holds(later)):
+    """Return why the stops prove nothing, if a timeout for slow clients cut the requests regardless of the signal."""
+    if not (_repetition_of(first).lead_seconds and later.lost_suspensions and _has_only_cut_suspensions(later)):
         return None
-    # A shutdown timeout runs from the signal. If holds that began earlier also end earlier, it was another timeout.
-    ages = [max(hold.ended - hold.sent for hold in stop.lost_holds) for stop in (first, later)]
+    # A shutdown timeout runs from the signal. If requests that began earlier also end earlier, it was another timeout.
+    ages = [max(each.ended - each.sent for each in stop.lost_suspensions) for stop in (first, later)]
     if abs(ages[0] - ages[1]) > WAITED_SECONDS:
         return None
     return Untested(

@@ -8,9 +8,9 @@ import re
 from collections.abc import Callable
 
 from pytest_swarm.checks.shutdown.observation import (
-    HOLD_SECONDS,
     INSTANT_SECONDS,
     SLOW_SECONDS,
+    SUSPENSION_SECONDS,
     WAITED_SECONDS,
     ObservedStop,
 )
@@ -71,7 +71,7 @@ def has_deliberate_pause(stop: ObservedStop) -> bool:
     """Whether the task reacted to its signal by continuing to serve for a while."""
     has_served_during_sleep = stop.sleep_seconds > 0 and stop.last_listening >= WAITED_SECONDS
     # Without a `sleep`, a shorter delay may be only a slow launcher, such as npm.
-    return has_served_during_sleep or (stop.has_paused and stop.accepting_seconds >= HOLD_SECONDS)
+    return has_served_during_sleep or (stop.has_paused and stop.accepting_seconds >= SUSPENSION_SECONDS)
 
 
 def timeout_option(stop: ObservedStop) -> re.Match[str] | None:
@@ -91,7 +91,7 @@ def may_wait_for_handlers(stop: ObservedStop, cause: ShutdownCause) -> bool:
 def _had_handler_in_flight(stop: ObservedStop) -> bool:
     # A request to an instant route spends most of its time before or after its handler.
     needed = INSTANT_SECONDS if stop.dropped else SLOW_SECONDS
-    return stop.dependency_hold is not None or stop.latency >= needed
+    return stop.dependency_suspension is not None or stop.latency >= needed
 
 
 def diagnose(stop: ObservedStop, direct: ObservedStop | None, grace: float) -> Diagnosis:
@@ -186,14 +186,14 @@ def _cause_in_server(stop: ObservedStop, grace: float) -> ShutdownCause:
 
 
 def _cancels_handlers_after_waiting(stop: ObservedStop, grace: float) -> bool:
-    hold = stop.dependency_hold
-    was_cancelled = hold is not None and not hold.was_released and not has_deliberate_pause(stop)
+    suspension = stop.dependency_suspension
+    was_cancelled = suspension is not None and not suspension.was_released and not has_deliberate_pause(stop)
     has_timeout = was_cancelled or timeout_option(stop) is not None
-    return has_timeout and bool(stop.errors or stop.failed_holds) and stop.first_loss >= WAITED_SECONDS
+    return has_timeout and bool(stop.errors or stop.failed_suspensions) and stop.first_loss >= WAITED_SECONDS
 
 
 def _returns_errors(stop: ObservedStop, grace: float) -> bool:
-    errors = len(stop.errors) + len(stop.trapped_clients) + len(stop.failed_holds)
+    errors = len(stop.errors) + len(stop.trapped_clients) + len(stop.failed_suspensions)
     # SIGKILL cuts every busy client, so those requests do not outweigh an error.
     return errors > 0 and (stop.was_killed or 2 * errors >= stop.abandoned)
 
@@ -215,9 +215,9 @@ def _is_pid_1_without_handler(stop: ObservedStop, grace: float) -> bool:
     return _listens_without_handler(stop, grace) and stop.server is stop.processes[0]
 
 
-def _waits_for_hold_until_killed(stop: ObservedStop, grace: float) -> bool:
+def _waits_for_suspension_until_killed(stop: ObservedStop, grace: float) -> bool:
     # A server may accept connections while it waits, so only a longer grace period can show other faults.
-    return any(not hold.was_released and stop.is_near_exit(hold.ended) for hold in stop.lost_holds)
+    return any(not each.was_released and stop.is_near_exit(each.ended) for each in stop.lost_suspensions)
 
 
 def _serves_connections_until_killed(stop: ObservedStop, grace: float) -> bool:
@@ -238,12 +238,12 @@ def _cuts_at_once(stop: ObservedStop, grace: float) -> bool:
 
 
 def _cuts_only_later_requests(stop: ObservedStop, grace: float) -> bool:
-    return not stop.lost_holds and all(failure.sent > 0 for failure in stop.dropped)
+    return not stop.lost_suspensions and all(failure.sent > 0 for failure in stop.dropped)
 
 
 def _waits_only_for_query(stop: ObservedStop, grace: float) -> bool:
     # Closing a pool waits for its queries, but not for the rest of their handlers.
-    return any(hold is stop.dependency_hold and hold.was_released for hold in stop.lost_holds)
+    return any(each is stop.dependency_suspension and each.was_released for each in stop.lost_suspensions)
 
 
 def _cuts_as_pause_ends(stop: ObservedStop, grace: float) -> bool:
@@ -260,7 +260,7 @@ _KILL_RULES: _Rules = (
     (_sleeps_until_killed, ShutdownCause.GRACE_TOO_SHORT),
     (_is_pid_1_without_handler, ShutdownCause.SIGNAL_NOT_RECEIVED),
     (_listens_without_handler, ShutdownCause.SIGNAL_IGNORED),
-    (_waits_for_hold_until_killed, ShutdownCause.GRACE_TOO_SHORT),
+    (_waits_for_suspension_until_killed, ShutdownCause.GRACE_TOO_SHORT),
     (_accepts_until_killed, ShutdownCause.SIGNAL_IGNORED),
     (_serves_connections_until_killed, ShutdownCause.KEEP_ALIVE),
     (_works_until_killed, ShutdownCause.GRACE_TOO_SHORT),

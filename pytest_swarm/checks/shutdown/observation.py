@@ -9,10 +9,10 @@ from msgspec import Struct, field, structs
 
 from pytest_swarm.checks.shutdown.processes import ProcessTree
 
-HOLD_SECONDS = 1.5
-"""How long requests are held after the signal, unless the test names its longest request."""
+SUSPENSION_SECONDS = 1.5
+"""How long requests are suspended after the signal, unless the test names its longest request."""
 SLOW_SECONDS = 0.1
-"""The latency above which a route keeps its own requests in flight, which then overrule the holds."""
+"""The latency above which a route keeps its own requests in flight, which then overrule the suspensions."""
 WAITED_SECONDS = 0.9
 """The time after the signal beyond which a server that cuts its requests counts as having waited for them."""
 INSTANT_SECONDS = 0.01
@@ -23,8 +23,8 @@ _LAST_SECONDS = 1.0
 _CONNECT_SECONDS = 1.0
 """How long after the signal the probe opens connections."""
 _SEPARATE_SECONDS = 0.5
-_HOLD_ERRORS = {"head": (500, 502, 504), "body": (502, 504)}
-"""The statuses that fail each kind of hold. A route that takes no upload may return 500 for a body at any time."""
+_SUSPENSION_ERRORS = {"head": (500, 502, 504), "body": (502, 504)}
+"""The statuses that fail each kind of suspension. A route that takes no upload may always return 500 for a body."""
 
 
 class FailedRequest(Struct, frozen=True):
@@ -32,7 +32,7 @@ class FailedRequest(Struct, frozen=True):
 
     sent: float
     read: float | None
-    """When the kernel first showed that the server had read the request; None if the server never held it."""
+    """When the kernel first showed that the server had read the request; None if the server never kept it waiting."""
     ended: float
     status: int
     is_complete: bool
@@ -59,7 +59,7 @@ class RequestRun(Struct, frozen=True):
     count: int
 
 
-class HeldRequest(Struct, frozen=True):
+class SuspendedRequest(Struct, frozen=True):
     """A request that the kernel showed in flight at the signal."""
 
     kind: str
@@ -87,15 +87,15 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
     server_header: str = ""
     shell: tuple[str, ...] = ()
     """The command of a shell in the image."""
-    holds: tuple[HeldRequest, ...] = ()
-    hold_obstacle: str = ""
-    """Why the kernel did not let the probe hold a response."""
-    dependency_obstacle: str = ""
-    """Why the probe could not hold a request at a dependency."""
+    suspensions: tuple[SuspendedRequest, ...] = ()
+    suspension_obstacle: str | None = None
+    """Why the kernel did not let the probe suspend a response."""
+    dependency_obstacle: str | None = None
+    """Why the probe could not suspend a request at a dependency."""
     has_failed_control: bool = False
-    """Whether a hold at the dependency failed requests without any signal, so that only clients were held."""
-    holds_past_pause: tuple[HeldRequest, ...] = ()
-    """The holds that began during a pause, and lasted until the server reacted. They never count as abandoned."""
+    """Whether a suspension at the dependency failed requests without a signal, so that only clients were suspended."""
+    suspensions_past_pause: tuple[SuspendedRequest, ...] = ()
+    """The suspensions that began during a pause, and lasted until the server reacted. They never count as abandoned."""
     failures: tuple[FailedRequest, ...] = ()
     runs: tuple[RequestRun, ...] = ()
     completed: int = 0
@@ -127,7 +127,7 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
 
     @property
     def abandoned(self) -> int:
-        return len(self.dropped) + len(self.errors) + len(self.trapped_clients) + len(self.lost_holds)
+        return len(self.dropped) + len(self.errors) + len(self.trapped_clients) + len(self.lost_suspensions)
 
     @property
     def server_has_handler(self) -> bool:
@@ -141,37 +141,37 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
     @property
     def has_evidence(self) -> bool:
         """Whether the server was seen to wait for a request that must survive."""
-        return bool(self.finished_holds) or (self.route_shows_waiting and self.latency >= self.longest_request)
+        return bool(self.finished_suspensions) or (self.route_shows_waiting and self.latency >= self.longest_request)
 
     @property
-    def dependency_hold(self) -> HeldRequest | None:
+    def dependency_suspension(self) -> SuspendedRequest | None:
         """The request whose handler was waiting for another service at the signal."""
-        return _at_dependency(self.holds)
+        return _at_dependency(self.suspensions)
 
     @property
-    def finished_holds(self) -> list[HeldRequest]:
-        return list(filter(self._is_finished, _deciding(self.holds)))
+    def finished_suspensions(self) -> list[SuspendedRequest]:
+        return list(filter(self._is_finished, _deciding(self.suspensions)))
 
     @property
-    def failed_holds(self) -> list[HeldRequest]:
-        """The holds that got an error because what they need was gone, such as a pool or a proxy's backend."""
-        return list(filter(self.has_error, self.holds))
+    def failed_suspensions(self) -> list[SuspendedRequest]:
+        """The suspensions that got an error because what they need was gone, such as a pool or a proxy's backend."""
+        return list(filter(self.has_error, self.suspensions))
 
-    def has_error(self, hold: HeldRequest) -> bool:
-        """Whether the hold got an error. A 503 to a slow client is allowed: the server waited, and then rejected it."""
-        if hold.kind != _DEPENDENCY:
-            return hold.status in _HOLD_ERRORS.get(hold.kind, ())
-        if hold.was_released and self._may_be_health_signal(hold.status):
+    def has_error(self, suspension: SuspendedRequest) -> bool:
+        """Whether it got an error. A 503 to a slow client is allowed: the server waited, and then rejected it."""
+        if suspension.kind != _DEPENDENCY:
+            return suspension.status in _SUSPENSION_ERRORS.get(suspension.kind, ())
+        if suspension.was_released and self._may_be_health_signal(suspension.status):
             return False
-        return hold.status >= http.HTTPStatus.BAD_REQUEST and hold.status != self.status
+        return suspension.status >= http.HTTPStatus.BAD_REQUEST and suspension.status != self.status
 
-    def _is_finished(self, hold: HeldRequest) -> bool:
-        return hold.was_released and hold.status > 0 and not self.has_error(hold)
+    def _is_finished(self, suspension: SuspendedRequest) -> bool:
+        return suspension.was_released and suspension.status > 0 and not self.has_error(suspension)
 
     @property
     def gave_up_seconds(self) -> float:
-        """When the server ended a hold for which it had waited, even if it finished another; 0 if it did not."""
-        early = [hold.ended for hold in self.holds if not hold.was_released and hold.ended >= WAITED_SECONDS]
+        """When the server ended a suspension for which it had waited, even if it finished another; 0 if it did not."""
+        early = [each.ended for each in self.suspensions if not each.was_released and each.ended >= WAITED_SECONDS]
         return min(early, default=0.0)
 
     def is_repaired_by(self, other: ObservedStop) -> bool:
@@ -182,17 +182,17 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
     @property
     def hidden_cut_seconds(self) -> float:
         """When the server cut its in-flight requests after a pause; 0 if it was not seen to."""
-        holds = _deciding(self.holds_past_pause)
-        if any(map(self._is_finished, holds)):
+        suspensions = _deciding(self.suspensions_past_pause)
+        if any(map(self._is_finished, suspensions)):
             return 0.0
-        if self.latency >= SLOW_SECONDS and not _at_dependency(holds):
+        if self.latency >= SLOW_SECONDS and not _at_dependency(suspensions):
             return min((failure.ended for failure in self.cut_after_pause), default=0.0)
-        return max((hold.ended for hold in holds if not hold.status or self.has_error(hold)), default=0.0)
+        return max((each.ended for each in suspensions if not each.status or self.has_error(each)), default=0.0)
 
     @property
     def is_hidden_cut_certain(self) -> bool:
         """Whether the cut after a pause is a fault for certain, and not a server that cuts only slow clients."""
-        had_handlers_in_flight = self.latency >= SLOW_SECONDS or _at_dependency(self.holds_past_pause) is not None
+        had_handlers_in_flight = self.latency >= SLOW_SECONDS or _at_dependency(self.suspensions_past_pause) is not None
         return had_handlers_in_flight or not self.server.handles_signal
 
     @property
@@ -202,20 +202,20 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
         A fast route's requests may end by luck before the exit, unless the server is already rejecting new ones.
         """
         is_slow = self.latency >= (INSTANT_SECONDS if self.rejected else SLOW_SECONDS)
-        has_cut_holds_later = any(hold.ended > self.latency + WAITED_SECONDS for hold in self.cut_holds)
-        return is_slow and self.completed > 0 and not (self.is_close_delimited or self.dropped or has_cut_holds_later)
+        has_cut_later = any(each.ended > self.latency + WAITED_SECONDS for each in self.cut_suspensions)
+        return is_slow and self.completed > 0 and not (self.is_close_delimited or self.dropped or has_cut_later)
 
     @property
-    def cut_holds(self) -> list[HeldRequest]:
-        return [hold for hold in _deciding(self.holds) if not hold.status]
+    def cut_suspensions(self) -> list[SuspendedRequest]:
+        return [each for each in _deciding(self.suspensions) if not each.status]
 
     @property
-    def lost_holds(self) -> list[HeldRequest]:
-        """The failed holds, and the cut holds if the server finished none although a correct server would have."""
-        if self.dependency_hold is not None:
-            return [*self.failed_holds, *self.cut_holds]
-        is_excused = self.finished_holds or self.route_shows_waiting or self.hold_obstacle
-        return [*self.failed_holds, *([] if is_excused else self.cut_holds)]
+    def lost_suspensions(self) -> list[SuspendedRequest]:
+        """The failed suspensions, and the cut ones if the server finished none although a correct server would have."""
+        if self.dependency_suspension is not None:
+            return [*self.failed_suspensions, *self.cut_suspensions]
+        is_excused = self.finished_suspensions or self.route_shows_waiting or self.suspension_obstacle
+        return [*self.failed_suspensions, *([] if is_excused else self.cut_suspensions)]
 
     @property
     def dropped(self) -> list[FailedRequest]:
@@ -254,17 +254,17 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
 
     @property
     def first_loss(self) -> float:
-        """When the first request was lost. The holds are lost only with the last of them."""
+        """When the first request was lost. The suspensions are lost only with the last of them."""
         moments = [failure.ended for failure in (*self.dropped, *self.errors)]
-        if self.lost_holds:
-            moments.append(max(hold.ended for hold in self.lost_holds))
+        if self.lost_suspensions:
+            moments.append(max(each.ended for each in self.lost_suspensions))
         return min(moments, default=0.0)
 
     @property
     def waited_seconds(self) -> float:
         """How long a request from before the signal was seen to stay in flight."""
         cut = [failure.ended for failure in self.dropped if failure.sent <= 0]
-        return max([self.last_completed, *cut, *(hold.ended for hold in _deciding(self.holds))])
+        return max([self.last_completed, *cut, *(each.ended for each in _deciding(self.suspensions))])
 
     @property
     def accepting_seconds(self) -> float:
@@ -302,7 +302,7 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
         if failure.read is None and not failure.status:
             last_alike = self.last_new if failure.previous is None else self.last_reused
             # The server's workers may all be in use during the last second.
-            never_stopped = last_alike >= HOLD_SECONDS and not self.has_stopped_listening
+            never_stopped = last_alike >= SUSPENSION_SECONDS and not self.has_stopped_listening
             was_serving = never_stopped or self.is_near_exit(last_alike)
             return self.was_killed and was_serving and failure.ended >= self.exit_seconds
         read = failure.sent if failure.read is None else failure.read
@@ -313,8 +313,8 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
             # A connection that opens just as the listener closes may hang by chance, and no orchestrator sends one.
             was_connected = failure.previous is not None or failure.client == _LATE_CLIENT
             return was_connected or self.is_near_exit(self.last_new)
-        if self.latency < SLOW_SECONDS and self.holds and not self.has_paused:
-            return False  # the holds show the same without a race
+        if self.latency < SLOW_SECONDS and self.suspensions and not self.has_paused:
+            return False  # the suspensions show the same without a race
         return failure.status > 0 or read < self.last_listening
 
     def _could_be_sent(self, failure: FailedRequest) -> bool:
@@ -332,11 +332,11 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
         return self.latency < INSTANT_SECONDS and status == http.HTTPStatus.SERVICE_UNAVAILABLE
 
 
-def _at_dependency(holds: Sequence[HeldRequest]) -> HeldRequest | None:
-    return next((hold for hold in holds if hold.kind == _DEPENDENCY), None)
+def _at_dependency(suspensions: Sequence[SuspendedRequest]) -> SuspendedRequest | None:
+    return next((each for each in suspensions if each.kind == _DEPENDENCY), None)
 
 
-def _deciding(holds: Sequence[HeldRequest]) -> Sequence[HeldRequest]:
-    """Return the holds that decide the result: a handler in flight overrules the slow clients."""
-    handler = _at_dependency(holds)
-    return holds if handler is None else [handler]
+def _deciding(suspensions: Sequence[SuspendedRequest]) -> Sequence[SuspendedRequest]:
+    """Return the suspensions that decide the result: a handler in flight overrules the slow clients."""
+    handler = _at_dependency(suspensions)
+    return suspensions if handler is None else [handler]

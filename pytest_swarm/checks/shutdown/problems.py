@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from msgspec import structs
 
-from pytest_swarm.analysis.audits.shutdown import HELD_AT_DEPENDENCY, ShutdownAudit
+from pytest_swarm.analysis.audits.shutdown import SUSPENDED_AT_DEPENDENCY, ShutdownAudit
 from pytest_swarm.analysis.budget import ABANDONED_KEY
 from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.checks.shutdown.same_stop import FIXED_BY_A_SHUTDOWN, with_one_explanation
@@ -71,7 +71,7 @@ class ShutdownExplainer(Explainer):
             else:
                 headline = structs.replace(audit, service=name).headline
                 yield Routine(audit.headline, short=headline.removesuffix(f": {audit.stops[-1]}"))
-                for limit in _named(run, audit, [audit.limit_of_every_pass(dialect), HELD_AT_DEPENDENCY]):
+                for limit in _named(run, audit, [audit.limit_of_every_pass(dialect), SUSPENDED_AT_DEPENDENCY]):
                     yield Routine(limit, ("long or background work at a stop",))
 
 

@@ -59,7 +59,7 @@ class ServerFixes:
     def with_delay(self, repair: str) -> Remedy:
         """Add a wrapper that delays the signal to a repair, where that helps and can shorten no request."""
         stop = self.stop
-        cuts_at_once = stop.first_loss < WAITED_SECONDS and bool(stop.dropped or stop.cut_holds)
+        cuts_at_once = stop.first_loss < WAITED_SECONDS and bool(stop.dropped or stop.cut_suspensions)
         # A pause does not move keep-alive clients away, and a second pause would not help.
         is_useless = stop.trapped_clients or stop.path_reuses_connections or stop.sleep_seconds
         # A shell's background job ignores SIGINT and SIGQUIT, so the wrapper could not pass those on.
@@ -155,7 +155,7 @@ class ServerFixes:
 
     def _for_errors(self) -> str:
         stop = self.stop
-        if stop.trapped_clients and not (stop.errors or stop.dependency_hold in stop.failed_holds):
+        if stop.trapped_clients and not (stop.errors or stop.dependency_suspension in stop.failed_suspensions):
             return (
                 f"After {stop.signal}, serve requests as usual until their connections are closed. Only a health route "
                 "should return an error."
@@ -164,7 +164,7 @@ class ServerFixes:
             f"On {stop.signal}, first let the server finish its in-flight requests. Only then cancel their context, "
             "close pools and clients, or stop the processes that they use."
         )
-        if stop.first_loss < WAITED_SECONDS or stop.was_killed or stop.lost_holds:
+        if stop.first_loss < WAITED_SECONDS or stop.was_killed or stop.lost_suspensions:
             return fix
         return f"{fix} If the server has a shutdown timeout of about {stop.first_loss:.0f} s, raise it."
 

@@ -21,7 +21,7 @@ def summarize(stop: ObservedStop) -> TaskStop:
         exit_code=stop.exit_code,
         was_killed=stop.was_killed,
         abandoned=stop.abandoned,
-        completed=stop.completed + len(stop.finished_holds),
+        completed=stop.completed + len(stop.finished_suspensions),
         rejected=stop.rejected,
         accepting_seconds=stop.accepting_seconds,
         waited_seconds=stop.waited_seconds,
@@ -30,8 +30,8 @@ def summarize(stop: ObservedStop) -> TaskStop:
         lost_by_keep_alive=stop.lost_by_keep_alive,
         hidden_cut_seconds=stop.hidden_cut_seconds,
         is_hidden_cut_certain=stop.hidden_cut_seconds > 0 and stop.is_hidden_cut_certain,
-        dependency_obstacle=_OWN_TIMEOUT if stop.has_failed_control else stop.dependency_obstacle,
-        requests=(*_holds(stop), *_runs(stop), *_failures(stop)),
+        dependency_obstacle=_OWN_TIMEOUT if stop.has_failed_control else stop.dependency_obstacle or "",
+        requests=(*_suspensions(stop), *_runs(stop), *_failures(stop)),
     )
 
 
@@ -42,14 +42,14 @@ def processes_shown(stop: ObservedStop, redact: Callable[[str], str]) -> Iterato
         yield TaskProcess(pid=process.pid, parent=process.parent, command=shortened, listens=process.listens)
 
 
-def _holds(stop: ObservedStop) -> Iterator[StopRequest]:
-    for hold in (*stop.holds, *stop.holds_past_pause):
-        outcome: StopOutcome = "rejected" if hold.status >= 500 else "finished"
-        if hold in stop.lost_holds:
+def _suspensions(stop: ObservedStop) -> Iterator[StopRequest]:
+    for suspension in (*stop.suspensions, *stop.suspensions_past_pause):
+        outcome: StopOutcome = "rejected" if suspension.status >= 500 else "finished"
+        if suspension in stop.lost_suspensions:
             outcome = "abandoned"
-        elif not hold.status:
+        elif not suspension.status:
             outcome = "allowed"
-        yield _request(f"held {hold.kind}", hold.sent, hold.ended, outcome)
+        yield _request(f"held {suspension.kind}", suspension.sent, suspension.ended, outcome)
 
 
 def _runs(stop: ObservedStop) -> Iterator[StopRequest]:

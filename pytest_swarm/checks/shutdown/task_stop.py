@@ -14,7 +14,7 @@ import msgspec
 
 from pytest_swarm.analysis.load_settings.settings import MAX_STOP_SECONDS
 from pytest_swarm.checks.shutdown.confirmation import FIRST_ATTEMPT, StopVariation
-from pytest_swarm.checks.shutdown.observation import HOLD_SECONDS, ObservedStop
+from pytest_swarm.checks.shutdown.observation import SUSPENSION_SECONDS, ObservedStop
 from pytest_swarm.checks.shutdown.traffic import CandidateRequests
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.node_program import invocation
@@ -30,7 +30,7 @@ _PROBE_MODULES = (
     "processes",
     "exchange",
     "dependencies",
-    "holds",
+    "suspensions",
     "choice",
     "clients",
     "placement",
@@ -38,8 +38,8 @@ _PROBE_MODULES = (
     "stop",
 )
 _PREPARATION_SECONDS = 30.0
-_WITHOUT_HOLDS_SECONDS = 0.2
-"""The latency above which a route needs no holds: they would only add time."""
+_WITHOUT_SUSPENSIONS_SECONDS = 0.2
+"""The latency above which a route needs no suspensions: they would only add time."""
 _REMEDIES = {
     "port": "Publish the port that the task listens on, or set the port. A slow start needs a healthcheck.",
     "route": "Set the path to a route that the task serves, or expect that status.",
@@ -127,11 +127,11 @@ def _plan(task: RunningTask, traffic: CandidateRequests, attempt: StopVariation)
         "asks_for_rejection": attempt.asks_for_rejection,
         "at_dependency": attempt.at_dependency and task.container["HostConfig"]["NetworkMode"] != "host",
         "control_seconds": attempt.control_seconds,
-        "holds_until_grace": attempt.holds_until_grace,
-        "holds_only_head": attempt.holds_only_head,
-        "hold_seconds": traffic.longest_request or min(HOLD_SECONDS, grace / 2),
+        "suspends_until_grace": attempt.suspends_until_grace,
+        "suspends_only_head": attempt.suspends_only_head,
+        "suspension_seconds": traffic.longest_request or min(SUSPENSION_SECONDS, grace / 2),
         "longest_request": traffic.longest_request,
-        "slow_seconds": _WITHOUT_HOLDS_SECONDS,
+        "slow_seconds": _WITHOUT_SUSPENSIONS_SECONDS,
         "grace": grace,
         "start_seconds": task.start_seconds,
         "port": traffic.port,

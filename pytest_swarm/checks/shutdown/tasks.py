@@ -28,7 +28,7 @@ from pytest_swarm.runtime.host.ownership import SERVICE_LABEL
 START_SECONDS = 60.0
 """How long a new task may take to serve requests."""
 _UNNOTICED_SECONDS = 3.0
-"""The longest hold before the signal that is safe for a task's healthcheck. A copy has no healthcheck."""
+"""The longest suspension before the signal that is safe for a task's healthcheck. A copy has no healthcheck."""
 
 
 @dataclasses.dataclass(frozen=True)

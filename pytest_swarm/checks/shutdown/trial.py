@@ -117,7 +117,8 @@ class ShutdownTrial:
         subject = CheckedVersion(self._subject.service, self._subject.old_spec, may_stop_tasks=False)
         stopper = TaskStopper(self._swarm, subject, self.stopper.traffic)
         with contextlib.suppress(*check_errors()):
-            stop = stopper.stop(StopVariation(is_second_opinion=True, at_dependency=first.dependency_hold is not None))
+            at_dependency = first.dependency_suspension is not None
+            stop = stopper.stop(StopVariation(is_second_opinion=True, at_dependency=at_dependency))
             return _OldStop(stop, stopper.definition)
         return None
 

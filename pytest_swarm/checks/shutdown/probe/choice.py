@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from typing import Any
 
 from pytest_swarm.checks.shutdown.probe.exchange import Client, NotTested, ProbeExchange, ProbeRoute
-from pytest_swarm.checks.shutdown.probe.holds import HoldMaker, NotHeld
 from pytest_swarm.checks.shutdown.probe.processes import cpu_seconds, processes_of
 from pytest_swarm.checks.shutdown.probe.sockets import Address, SocketLookup, listeners_of
+from pytest_swarm.checks.shutdown.probe.suspensions import NotSuspended, SuspensionMaker
 
 Plan = dict[str, Any]
 """The probe's input, built by `_plan` in `checks/shutdown/task_stop.py`."""
@@ -107,10 +107,11 @@ def prefer_dependent(plan: Plan, first: Choice, sockets: SocketLookup) -> Choice
         return first
     for number in numbers:
         route = _route_of(plan, first.route.address, number)
-        with contextlib.suppress(NotHeld, OSError):
-            hold = HoldMaker(route, sockets, plan["pid"], 0.0).dependency(route.timeout, first.response.seconds)
-            hold.finish(route.timeout)
-            if hold.exchange.is_complete and hold.exchange.status in requests[number]["expect"]:
+        with contextlib.suppress(NotSuspended, OSError):
+            maker = SuspensionMaker(route, sockets, plan["pid"], 0.0)
+            suspension = maker.dependency(route.timeout, first.response.seconds)
+            suspension.finish(route.timeout)
+            if suspension.exchange.is_complete and suspension.exchange.status in requests[number]["expect"]:
                 return _try_request(plan, route.address, number)
     return first
 

@@ -79,7 +79,7 @@ class BusyClients:
         self.signalled = math.inf
         """When the server got its signal."""
         self.released = math.inf
-        """When the last hold ends."""
+        """When the last suspension ends."""
         self.failures: list[tuple[str, ProbeExchange]] = []
         """The failed requests with their clients' names, except error responses to requests sent after the signal."""
         self.statuses: set[int] = set()
@@ -140,7 +140,7 @@ class BusyClients:
         self._add_connected("idle client", lambda client: self._run_idle(client, delay))
 
     def adopt(self, connection: socket.socket, last_sent: float) -> None:
-        """Keep the connection of a finished hold busy, in the caller's thread, until the server closes it.
+        """Keep the connection of a finished suspension busy, in the caller's thread, until the server closes it.
 
         On a fast route, the other keep-alive connections are idle at the signal, and a server may close only those.
         """

@@ -17,14 +17,14 @@ from typing import NamedTuple
 from pytest_swarm.checks.shutdown.probe.processes import copy_socket, processes_of
 from pytest_swarm.checks.shutdown.probe.sockets import Address, listening_ports, waiting_clients
 
-_TABLE = "inet swarm_rollout_hold"
+_TABLE = "inet swarm_rollout_suspension"
 # Only packets with data are refused, so connections still open and reset.
 _RULES = """
 table {table} {{
-    set held {{ type inet_service; flags interval, timeout; timeout {seconds}s; }}
+    set ports {{ type inet_service; flags interval, timeout; timeout {seconds}s; }}
     chain output {{
         type filter hook output priority -300;
-        oifname != "lo" {selection} tcp sport @held tcp flags & psh != 0 drop
+        oifname != "lo" {selection} tcp sport @ports tcp flags & psh != 0 drop
     }}
 }}
 """
@@ -34,7 +34,7 @@ _RESET_ON_CLOSE = struct.pack("ii", 1, 0)
 
 
 def has_own_network(pid: int) -> bool:
-    """Whether the task has its own network namespace. In the node's, the rule would hold the node's connections."""
+    """Whether the task has its own network namespace. In the node's, the rule would suspend the node's connections."""
     try:
         return not os.path.samefile(f"/proc/{pid}/ns/net", "/proc/1/ns/net")
     except OSError:
@@ -56,7 +56,7 @@ class Destinations(NamedTuple):
 
 
 class Dependencies:
-    """The connections that a task opens. A hold expires after `seconds`, even if the probe is killed.
+    """The connections that a task opens. A suspension expires after `seconds`, even if the probe is killed.
 
     The methods raise OSError.
     """
@@ -67,21 +67,21 @@ class Dependencies:
         self._seconds = math.ceil(seconds)
         self._listening = listening_ports(pid)
         self._lingers: dict[int, bytes] = {}
-        """The earlier SO_LINGER of each held socket, by inode."""
-        self.is_holding = False
+        """The earlier SO_LINGER of each suspended socket, by inode."""
+        self.is_suspending = False
 
-    def hold_all(self) -> None:
+    def suspend_all(self) -> None:
         selection = self._only.as_rule() if self._only else f"tcp sport != {{ {_listed(self._listening)} }}"
         rules = _RULES.format(table=_TABLE, seconds=self._seconds, selection=selection)
-        _nft(f"add table {_TABLE}", f"flush table {_TABLE}", rules, f"add element {_TABLE} held {{ {_ALL_PORTS} }}")
-        self.is_holding = True
+        _nft(f"add table {_TABLE}", f"flush table {_TABLE}", rules, f"add element {_TABLE} ports {{ {_ALL_PORTS} }}")
+        self.is_suspending = True
 
     def waiting(self) -> dict[int, int]:
         """Return the local port of each connection that has data to send, by inode."""
         return waiting_clients(self._pid, self._listening, self._only.has if self._only else None)
 
-    def hold_only(self, waiting: dict[int, int]) -> None:
-        """Hold only these connections and let all others pass, as if one query were slow."""
+    def suspend_only(self, waiting: dict[int, int]) -> None:
+        """Suspend only these connections and let all others pass, as if one query were slow."""
         for inode in waiting:
             if (connection := self._copy(inode)) is None:
                 continue
@@ -89,13 +89,13 @@ class Dependencies:
                 self._lingers[inode] = connection.getsockopt(socket.SOL_SOCKET, socket.SO_LINGER, len(_RESET_ON_CLOSE))
                 # If the task exits, a FIN would wait behind the data, and the database would keep the session.
                 connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
-        _nft(f"flush set {_TABLE} held", f"add element {_TABLE} held {{ {_listed(waiting.values())} }}")
+        _nft(f"flush set {_TABLE} ports", f"add element {_TABLE} ports {{ {_listed(waiting.values())} }}")
 
     def release(self) -> None:
-        if not self.is_holding:
+        if not self.is_suspending:
             return
-        _nft(f"flush set {_TABLE} held")
-        self.is_holding = False
+        _nft(f"flush set {_TABLE} ports")
+        self.is_suspending = False
         for inode in {*self._lingers, *self.waiting()}:
             # TCP's own timer sends the data too, only later.
             with contextlib.suppress(OSError):

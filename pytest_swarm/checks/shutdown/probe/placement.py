@@ -1,4 +1,4 @@
-"""Chooses the holds that a server can carry while it still handles its signal."""
+"""Chooses the suspensions that a server can carry while it still handles its signal."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ import time
 from collections.abc import Callable, Iterable
 
 from pytest_swarm.checks.shutdown.probe.exchange import Client, ProbeRoute
-from pytest_swarm.checks.shutdown.probe.holds import ConnectionUser, HoldMaker, NotHeld, RequestHold
 from pytest_swarm.checks.shutdown.probe.processes import NodeProcess, cpu_seconds, is_any_runnable
+from pytest_swarm.checks.shutdown.probe.suspensions import ConnectionUser, NotSuspended, Suspension, SuspensionMaker
 
 _FIRST_SECONDS = 3.0
 """How long an idle server may take to read a request."""
@@ -21,36 +21,37 @@ _IDLE_SECONDS = 0.15
 _MAX_BUSY_SECONDS = 5.0
 
 
-class HoldPlacement:
-    """Opens the holds of one stop."""
+class Suspender:
+    """Opens the suspensions of one stop."""
 
-    def __init__(self, maker: HoldMaker, route: ProbeRoute, latency: float, processes: list[NodeProcess]) -> None:
+    def __init__(self, maker: SuspensionMaker, route: ProbeRoute, latency: float, processes: list[NodeProcess]) -> None:
         self._maker = maker
         self._route = route
         self._latency = latency
         self._timeout = _BLOCKED_SECONDS + 2 * latency
         self._processes = processes
-        self.holds: list[RequestHold] = []
-        self.obstacle = ""
-        """Why no response could be held, if the kernel refused that."""
-        self.dependency_obstacle = ""
-        """Why no request could be held at a dependency."""
+        self.suspensions: list[Suspension] = []
+        self.obstacle: str | None = None
+        """Why no response could be suspended, if the kernel refused that."""
+        self.dependency_obstacle: str | None = None
+        """Why no request could be suspended at a dependency."""
 
     def place(self, *, is_second_opinion: bool, at_dependency: bool) -> None:
-        """Open the holds. A second opinion, after a stop that cut every hold, tries further kinds."""
-        if not (at_dependency and self._hold_handler()):
-            self._hold_clients(is_second_opinion)
+        """Open the suspensions. A second opinion, after a stop that cut every suspension, tries further kinds."""
+        if not (at_dependency and self._suspend_handler()):
+            self._suspend_clients(is_second_opinion)
 
-    def _hold_handler(self) -> bool:
-        handler = self.hold_dependency()
+    def _suspend_handler(self) -> bool:
+        handler = self.suspend_dependency()
         if handler is None:
             return False
-        # The late head's handler starts during the stop, and so finds a pool that has closed too early.
+        # Add a request whose head is completed only after the signal. Its handler starts during the stop, so it fails
+        # if the server has already closed its database pool.
         if self._open(self._maker.head, self._timeout) or self._serves_others(self._route.to_unknown_path):
             return True
         self.withdraw(handler)
         if self._has_one_worker():
-            return self.hold_dependency() is not None
+            return self.suspend_dependency() is not None
         self.dependency_obstacle = "the query blocks the server's event loop, which would see its signal too late"
         return False
 
@@ -64,7 +65,7 @@ class HoldPlacement:
         return is_blocked
 
     def repeat(self, kinds: Iterable[str], deadline: float) -> None:
-        """Reopen kinds of hold that worked before. No hold may occupy the server's only worker beyond the deadline."""
+        """Reopen the kinds that worked before. None may occupy the server's only worker beyond the deadline."""
         makers = {
             "response": self._maker.response,
             "head": self._maker.head,
@@ -77,34 +78,34 @@ class HoldPlacement:
                 return
             if kind != "dependency":
                 self._open(makers[kind], timeout)
-            elif self.hold_dependency(timeout) is None:
+            elif self.suspend_dependency(timeout) is None:
                 return  # the late head alone would prove nothing
 
-    def hold_dependency(self, timeout: float = _FIRST_SECONDS) -> RequestHold | None:
-        """Hold a request at its dependency. Return None if the route does not wait for another service."""
+    def suspend_dependency(self, timeout: float = _FIRST_SECONDS) -> Suspension | None:
+        """Suspend a request at its dependency. Return None if the route does not wait for another service."""
         try:
-            self.holds.append(self._maker.dependency(timeout, self._latency))
-        except NotHeld:
+            self.suspensions.append(self._maker.dependency(timeout, self._latency))
+        except NotSuspended:
             return None
         except OSError as error:
             self.dependency_obstacle = error.strerror or str(error)
             return None
-        return self.holds[-1]
+        return self.suspensions[-1]
 
     @property
     def is_at_dependency(self) -> bool:
-        return any(hold.kind == "dependency" for hold in self.holds)
+        return any(suspension.kind == "dependency" for suspension in self.suspensions)
 
     def move_to_clients(self) -> None:
-        for hold in tuple(self.holds):
-            self.withdraw(hold)
-        self._hold_clients(is_second_opinion=False)
+        for suspension in tuple(self.suspensions):
+            self.withdraw(suspension)
+        self._suspend_clients(is_second_opinion=False)
 
     def close(self) -> None:
-        for hold in self.holds:
-            hold.close()
+        for suspension in self.suspensions:
+            suspension.close()
 
-    def _hold_clients(self, is_second_opinion: bool) -> None:
+    def _suspend_clients(self, is_second_opinion: bool) -> None:
         response = self._open(self._maker.response, _FIRST_SECONDS)
         if response is not None and not self._serves_others():
             # An event loop that is stuck in the write would see its signal only after the release.
@@ -123,29 +124,29 @@ class HoldPlacement:
         self._open(self._maker.head, _FIRST_SECONDS)
         self._open(self._maker.body, self._timeout)
 
-    def confirmed(self, next_user: ConnectionUser) -> list[RequestHold]:
-        """Return the holds that the kernel shows in flight now, and close the others."""
-        for hold in tuple(self.holds):
-            if hold.is_held and (hold.is_read or hold.kind == "pipeline"):
-                hold.next_user = next_user
-                hold.drip()
+    def confirmed(self, next_user: ConnectionUser) -> list[Suspension]:
+        """Return the suspensions that the kernel shows in flight now, and close the others."""
+        for suspension in tuple(self.suspensions):
+            if suspension.is_suspended and (suspension.is_read or suspension.kind == "pipeline"):
+                suspension.next_user = next_user
+                suspension.drip()
             else:
-                self.holds.remove(hold)
-                hold.close()
-        return self.holds
+                self.suspensions.remove(suspension)
+                suspension.close()
+        return self.suspensions
 
-    def _open(self, open_hold: Callable[[float], RequestHold], timeout: float) -> RequestHold | None:
+    def _open(self, open_suspension: Callable[[float], Suspension], timeout: float) -> Suspension | None:
         try:
-            self.holds.append(open_hold(timeout))
-        except (NotHeld, OSError) as error:
+            self.suspensions.append(open_suspension(timeout))
+        except (NotSuspended, OSError) as error:
             if "pidfd_getfd" in str(error):
                 self.obstacle = error.args[1]
             return None
-        return self.holds[-1]
+        return self.suspensions[-1]
 
-    def withdraw(self, hold: RequestHold) -> None:
-        self.holds.remove(hold)
-        hold.finish(self._route.timeout)
+    def withdraw(self, suspension: Suspension) -> None:
+        self.suspensions.remove(suspension)
+        suspension.finish(self._route.timeout)
 
     def _serves_others(self, route: ProbeRoute | None = None) -> bool:
         """Whether the server responds to another client. Only idle time counts, because the cores may be overloaded."""
@@ -171,7 +172,7 @@ class HoldPlacement:
         pipeline = self._open(self._maker.pipeline, _FIRST_SECONDS)
         # A server that is still working through the requests would only seem to wait.
         if pipeline is not None and not (self._becomes_idle() and self._serves_others()):
-            self.holds.remove(pipeline)
+            self.suspensions.remove(pipeline)
             pipeline.close()
             self._becomes_idle()
 

@@ -18,9 +18,8 @@ from pytest_swarm.checks.shutdown.probe.choice import Choice, Plan, lowest_laten
 from pytest_swarm.checks.shutdown.probe.clients import BusyClients
 from pytest_swarm.checks.shutdown.probe.dependencies import has_own_network
 from pytest_swarm.checks.shutdown.probe.exchange import NotTested, ProbeExchange
-from pytest_swarm.checks.shutdown.probe.holds import HoldMaker, RequestHold
 from pytest_swarm.checks.shutdown.probe.pause import PauseWatch
-from pytest_swarm.checks.shutdown.probe.placement import HoldPlacement
+from pytest_swarm.checks.shutdown.probe.placement import Suspender
 from pytest_swarm.checks.shutdown.probe.processes import (
     NodeProcess,
     opened_process,
@@ -30,6 +29,7 @@ from pytest_swarm.checks.shutdown.probe.processes import (
     signal_number,
 )
 from pytest_swarm.checks.shutdown.probe.sockets import SocketLookup, listeners_of
+from pytest_swarm.checks.shutdown.probe.suspensions import Suspension, SuspensionMaker
 from swarm_loadgen.strict_response import lift_header_limits
 
 _MAX_CLIENTS = 16
@@ -49,7 +49,7 @@ _MAX_PAUSE_SECONDS = 60.0
 
 
 class ProbedStop:
-    """One stop of one task, from the first hold until the exit."""
+    """One stop of one task, from the first suspension until the exit."""
 
     def __init__(self, plan: Plan, choice: Choice, sockets: SocketLookup) -> None:
         self._plan = plan
@@ -57,7 +57,7 @@ class ProbedStop:
         self._has_failed_control = False
         self._latency = lowest_latency(choice)
         self._choice = choice
-        if self._at_dependency and self._needs_holds():
+        if self._at_dependency and self._needs_suspensions():
             self._choice = prefer_dependent(plan, choice, sockets)
         if self._choice.number != choice.number:
             self._latency = lowest_latency(self._choice)
@@ -67,7 +67,7 @@ class ProbedStop:
         self._route = dataclasses.replace(self._choice.route, timeout=plan["timeout"] + self._grace)
         self._processes = processes_of(plan["pid"], self._signal, listeners_of(plan["pid"], self._route.address[1]))
         self._later_processes: list[NodeProcess] = []
-        self._placement = self._new_placement(sockets, max(self._hold_seconds, plan["control_seconds"]))
+        self._placement = self._new_placement(sockets, max(self._suspension_seconds, plan["control_seconds"]))
 
     def run(self) -> dict[str, Any]:
         """Return the fields of `checks.shutdown.observation.ObservedStop`. Raises NotTested."""
@@ -78,25 +78,25 @@ class ProbedStop:
             receivers = [cleanup.enter_context(opened_process(pid)) for pid in servers] or [task]
             cleanup.callback(self._placement.close)
             clients = self._begin_traffic()
-            holds = self._placement.confirmed(clients.adopt)
+            suspensions = self._placement.confirmed(clients.adopt)
             clients.signalled = time.monotonic()
-            clients.released = clients.signalled + self._hold_seconds
+            clients.released = clients.signalled + self._suspension_seconds
             for receiver in receivers:
                 signal.pidfd_send_signal(receiver, self._signal)
             # In a thread, because reading /proc beside the clients would delay the samples.
             reaction = threading.Timer(_REACTION_SECONDS, self._observe_reaction)
             reaction.start()
             cleanup.callback(reaction.cancel)
-            pause = self._watch_pause(clients, holds, cleanup.enter_context(contextlib.closing(SocketLookup())))
-            was_killed = not all(self._wait_for_exit(receiver, clients, holds) for receiver in receivers)
+            pause = self._watch_pause(clients, suspensions, cleanup.enter_context(contextlib.closing(SocketLookup())))
+            was_killed = not all(self._wait_for_exit(receiver, clients, suspensions) for receiver in receivers)
             exit_seconds = time.monotonic() - clients.signalled
             with contextlib.suppress(ProcessLookupError):
                 signal.pidfd_send_signal(task, signal.SIGKILL)
             # Clients of a fast route would otherwise end before SIGKILL has taken effect.
             select.select([task], [], [], _EXIT_SECONDS)
-            for hold in holds:
-                hold.finish(_EXIT_SECONDS)
-            holds_past_pause = pause.finish(_EXIT_SECONDS)
+            for suspension in suspensions:
+                suspension.finish(_EXIT_SECONDS)
+            suspensions_past_pause = pause.finish(_EXIT_SECONDS)
             clients.finish(_EXIT_SECONDS)
         return {
             "request": self._choice.number,
@@ -111,29 +111,29 @@ class ProbedStop:
             "shell": shell,
             "exit_seconds": exit_seconds,
             "was_killed": was_killed,
-            "holds": [_held(hold, clients.signalled) for hold in holds],
-            "holds_past_pause": [_held(hold, clients.signalled) for hold in holds_past_pause],
+            "suspensions": [_described(each, clients.signalled) for each in suspensions],
+            "suspensions_past_pause": [_described(each, clients.signalled) for each in suspensions_past_pause],
             "has_failed_control": self._has_failed_control,
             "dependency_obstacle": self._placement.dependency_obstacle,
             "first_closed": min(clients.first_closed - clients.signalled, exit_seconds),
-            "hold_obstacle": self._placement.obstacle,
+            "suspension_obstacle": self._placement.obstacle,
             **_traffic(clients),
         }
 
     def _observe_reaction(self) -> None:
         self._later_processes = processes_of(self._plan["pid"], self._signal)
 
-    def _new_placement(self, sockets: SocketLookup, seconds: float) -> HoldPlacement:
-        maker = HoldMaker(self._route, sockets, self._plan["pid"], seconds)
-        return HoldPlacement(maker, self._route, self._latency, self._processes)
+    def _new_placement(self, sockets: SocketLookup, seconds: float) -> Suspender:
+        maker = SuspensionMaker(self._route, sockets, self._plan["pid"], seconds)
+        return Suspender(maker, self._route, self._latency, self._processes)
 
-    def _watch_pause(self, clients: BusyClients, holds: list[RequestHold], sockets: SocketLookup) -> PauseWatch:
+    def _watch_pause(self, clients: BusyClients, suspensions: list[Suspension], sockets: SocketLookup) -> PauseWatch:
         seconds = min(self._latest_release, _MAX_PAUSE_SECONDS)
         pause = PauseWatch(self._new_placement(sockets, seconds), self._route, clients, self._has_sleep_ended)
-        # Without holds, the route is so slow that the busy clients show what follows a pause. Without a signal handler
+        # If none exist, the route is so slow that the busy clients show what follows a pause. Without a signal handler
         # in PID 1, nothing can follow.
-        if holds and self._processes[0].handles_signal:
-            pause.start(holds, clients.signalled + seconds)
+        if suspensions and self._processes[0].handles_signal:
+            pause.start(suspensions, clients.signalled + seconds)
         return pause
 
     def _has_sleep_ended(self) -> bool:
@@ -144,35 +144,35 @@ class ProbedStop:
 
     @property
     def _latest_release(self) -> float:
-        """The latest time to release a hold, so that the requests queued behind it finish within the grace period."""
+        """The latest time to release a request, so that those queued behind it finish within the grace period."""
         return self._grace - _CONNECT_SECONDS - min(self._grace / 4, _MAX_CLIENTS * self._latency)
 
     @property
-    def _hold_seconds(self) -> float:
-        seconds: float = self._plan["hold_seconds"]
-        return max(seconds, self._latest_release) if self._plan["holds_until_grace"] else seconds
+    def _suspension_seconds(self) -> float:
+        seconds: float = self._plan["suspension_seconds"]
+        return max(seconds, self._latest_release) if self._plan["suspends_until_grace"] else seconds
 
-    def _needs_holds(self) -> bool:
+    def _needs_suspensions(self) -> bool:
         is_slow = self._latency >= max(self._plan["slow_seconds"], self._plan["longest_request"])
-        return not is_slow or self._choice.response.is_close_delimited or self._plan["holds_until_grace"]
+        return not is_slow or self._choice.response.is_close_delimited or self._plan["suspends_until_grace"]
 
     def _begin_traffic(self) -> BusyClients:
-        if not self._needs_holds():
+        if not self._needs_suspensions():
             clients = self._steady_clients()
             self._latency = min(self._latency, clients.lowest_latency)
-            if not self._needs_holds():
+            if not self._needs_suspensions():
                 return clients
             clients.finish(self._route.timeout)
         if self._at_dependency and self._plan["control_seconds"] and not self._passes_control():
             self._has_failed_control = True
             self._at_dependency = False
-        if self._plan["holds_only_head"]:
+        if self._plan["suspends_only_head"]:
             self._placement.repeat(["head"], math.inf)
         else:
             self._placement.place(is_second_opinion=self._plan["is_second_opinion"], at_dependency=self._at_dependency)
         time.sleep(self._plan["lead_seconds"])
         clients = self._steady_clients()
-        if any(hold.kind == "dependency" and not hold.is_held for hold in self._placement.holds):
+        if any(each.kind == "dependency" and not each.is_suspended for each in self._placement.suspensions):
             # The handler has given up already, and the late head alone would prove nothing.
             clients.finish(_EXIT_SECONDS)
             self._has_failed_control = True
@@ -181,20 +181,20 @@ class ProbedStop:
         return clients
 
     def _passes_control(self) -> bool:
-        """Whether the requests survive a hold at the dependency without a signal. A query may have a timeout."""
+        """Whether the requests survive a suspension at the dependency without a signal. A query may have a timeout."""
         steady = self._steady_clients()
         steady.finish(self._route.timeout)
-        hold = self._placement.hold_dependency()
-        if hold is None:
+        suspension = self._placement.suspend_dependency()
+        if suspension is None:
             return True
         clients = self._busy_clients(len(steady.clients) - 1)
         deadline = time.monotonic() + self._plan["control_seconds"]
-        while hold.is_held and time.monotonic() < deadline:
+        while suspension.is_suspended and time.monotonic() < deadline:
             time.sleep(_SAMPLE_SECONDS)
-        self._placement.withdraw(hold)
+        self._placement.withdraw(suspension)
         clients.finish(self._route.timeout)
         has_errors = any(status >= 500 for status in clients.statuses)
-        return hold.was_released and hold.exchange.status == self._choice.response.status and not has_errors
+        return suspension.was_released and suspension.exchange.status == self._choice.response.status and not has_errors
 
     @property
     def _most_clients(self) -> int:
@@ -210,15 +210,15 @@ class ProbedStop:
         while True:
             clients = self._busy_clients(size)
             began = time.monotonic()
-            if self._placement.holds:
+            if self._placement.suspensions:
                 clients.add_late_client()
-            if self._placement.holds and self._plan["asks_for_rejection"]:
+            if self._placement.suspensions and self._plan["asks_for_rejection"]:
                 clients.add_idle_client(delay=0.0)
                 clients.add_idle_client(delay=self._latency / 2)
-            relies_on_holds = self._placement.holds and not self._plan["asks_for_rejection"]
+            relies_on_suspensions = self._placement.suspensions and not self._plan["asks_for_rejection"]
             while time.monotonic() < began + 3 * _WARM_UP_SECONDS:
                 time.sleep(_SAMPLE_SECONDS)
-                if (clients.sample() or relies_on_holds) and time.monotonic() > began + _WARM_UP_SECONDS:
+                if (clients.sample() or relies_on_suspensions) and time.monotonic() > began + _WARM_UP_SECONDS:
                     break
             failures = [exchange for _, exchange in clients.failures if exchange.was_read]
             # A rate limiter responds at once, so no real request would be in flight at the signal.
@@ -228,7 +228,7 @@ class ProbedStop:
                 return clients
             clients.finish(_EXIT_SECONDS)
             if self._placement.is_at_dependency and size == _MIN_CLIENTS:
-                # The held connection may be the only one that the application has.
+                # The suspended connection may be the only one that the application has.
                 self._has_failed_control = True
                 self._placement.move_to_clients()
             elif size == _MIN_CLIENTS:
@@ -236,7 +236,7 @@ class ProbedStop:
                 raise NotTested(f"requests without a pause fail even before the signal ({outcome})", "limit")
             size = max(_MIN_CLIENTS, size // 2)
 
-    def _wait_for_exit(self, process: int, clients: BusyClients, holds: list[RequestHold]) -> bool:
+    def _wait_for_exit(self, process: int, clients: BusyClients, suspensions: list[Suspension]) -> bool:
         """Sample the requests until the process exits or its grace period ends, and return whether it has exited."""
         while (elapsed := time.monotonic() - clients.signalled) < self._grace:
             # A server whose workers are all in use has yet to show whether it still accepts.
@@ -245,17 +245,17 @@ class ProbedStop:
             if select.select([process], [], [], _SAMPLE_SECONDS)[0]:
                 return True
             clients.sample()
-            for hold in holds:
-                hold.sample()
-                if elapsed >= self._release_of(hold):
-                    hold.release()
+            for suspension in suspensions:
+                suspension.sample()
+                if elapsed >= self._release_of(suspension):
+                    suspension.release()
         return False
 
-    def _release_of(self, hold: RequestHold) -> float:
-        seconds = self._hold_seconds
-        if hold.kind == "head" and self._placement.is_at_dependency:
+    def _release_of(self, suspension: Suspension) -> float:
+        seconds = self._suspension_seconds
+        if suspension.kind == "head" and self._placement.is_at_dependency:
             return seconds / 2  # once the last handler has ended, a correct server closes its pool
-        if hold.kind in ("head", "dependency"):
+        if suspension.kind in ("head", "dependency"):
             return seconds - min(self._latency, seconds / 2)  # it still has to be handled
         return seconds
 
@@ -266,13 +266,13 @@ def _servers(processes: list[NodeProcess]) -> list[int]:
     return [process.node_pid for process in processes if process.listens and process.parent not in listening]
 
 
-def _held(hold: RequestHold, signalled: float) -> dict[str, Any]:
-    exchange = hold.exchange
+def _described(suspension: Suspension, signalled: float) -> dict[str, Any]:
+    exchange = suspension.exchange
     return {
-        "kind": hold.kind,
+        "kind": suspension.kind,
         "sent": exchange.sent - signalled,
-        "ended": (exchange.ended if hold.was_released else hold.held_until) - signalled,
-        "was_released": hold.was_released,
+        "ended": (exchange.ended if suspension.was_released else suspension.suspended_until) - signalled,
+        "was_released": suspension.was_released,
         "status": exchange.status if exchange.is_complete else 0,
     }
 

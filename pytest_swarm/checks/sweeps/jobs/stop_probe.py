@@ -34,7 +34,7 @@ _HALT_SECONDS = 0.1
 _SCHEDULER_CLOCK = 2
 
 
-def _held_queries(databases: Dependencies, seconds: float) -> int:
+def _suspended_queries(databases: Dependencies, seconds: float) -> int:
     """Wait for a suspended query, and return the number of connections that have one."""
     deadline = time.monotonic() + seconds
     while not databases.waiting():
@@ -43,14 +43,14 @@ def _held_queries(databases: Dependencies, seconds: float) -> int:
         time.sleep(_POLL_SECONDS)
     time.sleep(_GATHER_SECONDS)
     if waiting := databases.waiting():
-        databases.hold_only(waiting)
+        databases.suspend_only(waiting)
     return len(waiting)
 
 
 def _suspend(pid: int, databases: Dependencies) -> None:
     if has_own_network(pid):
         with contextlib.suppress(OSError):  # without nftables, only a long job is caught
-            databases.hold_all()
+            databases.suspend_all()
 
 
 def _signal_all(pids: Sequence[int], number: int) -> None:
@@ -103,17 +103,17 @@ def _has_exited(process: int, deadline: float) -> bool:
 
 
 def _stop(plan: Mapping[str, Any], process: int, databases: Dependencies) -> dict[str, Any]:
-    held = _held_queries(databases, plan["query_seconds"]) if databases.is_holding else 0
+    held = _suspended_queries(databases, plan["query_seconds"]) if databases.is_suspending else 0
     number = signal_number(plan["signal"])
     if not (processes := processes_of(plan["pid"], number)):
         raise ProcessLookupError("the task exited before it was stopped")
     program = os.path.basename(processes[0].argv[0].partition(" ")[0])
     is_handled = processes[0].handles_signal or program in plan["inits"] or _waits_for_signals(plan["pid"])
     # A task that never learns of its stop is as likely to have a job now as at the end of its grace period.
-    grace, hold = (plan["grace"], plan["hold_seconds"]) if is_handled else (_UNHANDLED_SECONDS, math.inf)
+    grace, suspension = (plan["grace"], plan["suspension_seconds"]) if is_handled else (_UNHANDLED_SECONDS, math.inf)
     signalled = time.time()
     signal.pidfd_send_signal(process, number)
-    has_cut_hold = held > 0 and (hold > grace or _has_exited(process, signalled + hold))
+    has_cut_hold = held > 0 and (suspension > grace or _has_exited(process, signalled + suspension))
     if not has_cut_hold:
         databases.release()
     was_killed = not _has_exited(process, signalled + grace)
@@ -130,7 +130,7 @@ def _stop(plan: Mapping[str, Any], process: int, databases: Dependencies) -> dic
         "handles_signal": is_handled or not was_killed,
         "was_killed": was_killed,
         "held": held,
-        "held_seconds": round(min(hold, seconds), 3) if held else 0.0,
+        "held_seconds": round(min(suspension, seconds), 3) if held else 0.0,
         "has_cut_hold": has_cut_hold,
     }
 

@@ -11,7 +11,7 @@ from pytest_swarm.analysis.audits.release.jobs import WorkerStop
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.causes.service_facts import INITS
 from pytest_swarm.analysis.single_instances import STORE_PORTS
-from pytest_swarm.checks.shutdown.observation import HOLD_SECONDS
+from pytest_swarm.checks.shutdown.observation import SUSPENSION_SECONDS
 from pytest_swarm.checks.sweeps.jobs.brokers.probe.job import Fate
 from pytest_swarm.checks.sweeps.jobs.containers import WorkerContainer
 from pytest_swarm.checks.sweeps.jobs.job_watch import JobWatch
@@ -62,7 +62,7 @@ class StopTrial:
             "signal": self._details["Config"].get("StopSignal") or "SIGTERM",
             "grace": min(self._grace, _MAX_GRACE_SECONDS),
             # A short job is made to last this long after the signal, and a longer one only as long as it does.
-            "hold_seconds": max(min(HOLD_SECONDS, self._grace / 2) - usual, 0.0),
+            "suspension_seconds": max(min(SUSPENSION_SECONDS, self._grace / 2) - usual, 0.0),
             "query_seconds": _QUERY_SECONDS if usual < _CATCHABLE_SECONDS else min(usual / 3, _QUERY_SECONDS),
             "ports": sorted(STORE_PORTS),
             "brokers": [] if self._queries_its_queue else self._broker_addresses(),

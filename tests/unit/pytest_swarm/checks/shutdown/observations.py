@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from pytest_swarm.checks.shutdown.observation import FailedRequest, HeldRequest, ObservedStop
+from pytest_swarm.checks.shutdown.observation import FailedRequest, ObservedStop, SuspendedRequest
 from pytest_swarm.checks.shutdown.processes import ObservedProcess
 
 NODE = "node server.js"
-FINISHED = HeldRequest("head", -0.3, 1.5, True, 200)
+FINISHED = SuspendedRequest("head", -0.3, 1.5, True, 200)
 
 
 def tree(*commands: str | tuple[str, ...], handles: bool = True) -> tuple[ObservedProcess, ...]:
@@ -30,7 +30,7 @@ def clean(processes: tuple[ObservedProcess, ...] = tree(NODE), **fields: object)
         "was_killed": False,
         "first_closed": fields.get("last_listening", 0.0),
         "shell": ("/bin/sh",),
-        "holds": (FINISHED,),
+        "suspensions": (FINISHED,),
     }
     return ObservedStop(processes=processes, **(usual | fields))
 
@@ -38,15 +38,15 @@ def clean(processes: tuple[ObservedProcess, ...] = tree(NODE), **fields: object)
 def cut(processes: tuple[ObservedProcess, ...] = tree(NODE), after: float = 0.01, **fields: object) -> ObservedStop:
     """The task exits by itself, with a request that it had read before the signal."""
     failure = FailedRequest(-0.01, -0.005, after, 0, False)
-    return clean(processes, **({"exit_seconds": after, "failures": (failure,), "holds": ()} | fields))
+    return clean(processes, **({"exit_seconds": after, "failures": (failure,), "suspensions": ()} | fields))
 
 
-def cutting_holds(
+def cutting_suspensions(
     processes: tuple[ObservedProcess, ...] = tree(NODE), after: float = 0.01, lead: float = 0.0, **fields: object
 ) -> ObservedStop:
-    """The task exits by itself, and cuts nothing but the holds."""
-    holds = tuple(HeldRequest(kind, -0.3 - lead, after, False, 0) for kind in ("response", "head"))
-    return clean(processes, **({"exit_seconds": after, "latency": 0.001, "holds": holds} | fields))
+    """The task exits by itself, and cuts nothing but the suspensions."""
+    suspensions = tuple(SuspendedRequest(kind, -0.3 - lead, after, False, 0) for kind in ("response", "head"))
+    return clean(processes, **({"exit_seconds": after, "latency": 0.001, "suspensions": suspensions} | fields))
 
 
 def serving_until_killed(
@@ -60,5 +60,5 @@ def serving_until_killed(
 
 def at_dependency(status: int, after: float = 1.5, **fields: object) -> ObservedStop:
     """A handler waits for its database, which is released after 1.5 s."""
-    hold = HeldRequest("dependency", -0.4, after, after >= 1.5, status)
-    return clean(**({"exit_seconds": after, "latency": 0.005, "holds": (hold,)} | fields))
+    suspension = SuspendedRequest("dependency", -0.4, after, after >= 1.5, status)
+    return clean(**({"exit_seconds": after, "latency": 0.005, "suspensions": (suspension,)} | fields))

@@ -20,7 +20,7 @@ CERTIFICATE = sys.argv[4]
 OWN_TIMEOUT = 1.0
 PAUSE = 2.0
 MAX_PAUSE = 20.0
-HELD = 1.0
+SUSPENDED = 1.0
 BUSY = 0.4
 FORCED_EXIT = 3.5
 PR_SET_PTRACER = 0x59616D61
@@ -116,11 +116,11 @@ def after_pause(action):
     """Pause until the probe has suspended a new request. On a busy machine, that takes longer than PAUSE."""
     signalled = time.monotonic()
 
-    def has_new_hold():
-        return any(signalled < began < time.monotonic() - HELD for began in list(heads_in_progress.values()))
+    def has_new_suspension():
+        return any(signalled < began < time.monotonic() - SUSPENDED for began in list(heads_in_progress.values()))
 
     def wait_and_act():
-        while not has_new_hold() and time.monotonic() < signalled + MAX_PAUSE:
+        while not has_new_suspension() and time.monotonic() < signalled + MAX_PAUSE:
             time.sleep(0.05)
         action()
 

@@ -12,14 +12,14 @@ from pytest_swarm.analysis.audits.shutdown import ShutdownFault
 from pytest_swarm.analysis.causes.fixes import Form
 from pytest_swarm.checks.shutdown.advice import FaultEvidence, fault_of
 from pytest_swarm.checks.shutdown.definition import ServiceDefinition
-from pytest_swarm.checks.shutdown.observation import FailedRequest, HeldRequest, ObservedStop
+from pytest_swarm.checks.shutdown.observation import FailedRequest, ObservedStop, SuspendedRequest
 from pytest_swarm.checks.shutdown.processes import ObservedProcess
 from tests.unit.pytest_swarm.checks.shutdown.observations import (
     NODE,
     at_dependency,
     clean,
     cut,
-    cutting_holds,
+    cutting_suspensions,
     serving_until_killed,
     tree,
 )
@@ -121,7 +121,7 @@ def test_a_server_that_is_pid_1_without_a_handler_never_gets_the_signal() -> Non
 def test_the_option_of_the_servers_own_timeout_is_named() -> None:
     processes = tree("gunicorn --timeout 30 --graceful-timeout 3 app")
 
-    found = fault(cutting_holds(processes, 3.1, longest_request=8.0))
+    found = fault(cutting_suspensions(processes, 3.1, longest_request=8.0))
 
     assert found.code == "own-timeout"
     assert found.config == (
@@ -133,9 +133,9 @@ def test_the_option_of_the_servers_own_timeout_is_named() -> None:
     ("stop", "line"),
     [
         (cut(after=10.0, was_killed=True, latency=12.0), "stop_grace_period=24"),
-        (cutting_holds(after=10.0, was_killed=True, longest_request=30.0), "stop_grace_period=32"),
+        (cutting_suspensions(after=10.0, was_killed=True, longest_request=30.0), "stop_grace_period=32"),
         (
-            cutting_holds(after=10.0, was_killed=True, last_listening=10.0, last_new=9.9, longest_request=30.0),
+            cutting_suspensions(after=10.0, was_killed=True, last_listening=10.0, last_new=9.9, longest_request=30.0),
             "stop_grace_period=32",
         ),
     ],
@@ -207,7 +207,7 @@ WRAPPED = tree(("/bin/sh", "-c", "trap 'sleep 1; kill $!' TERM; node server.js &
 
 
 def test_a_server_that_is_not_the_users_gets_a_wrapper_around_its_whole_command() -> None:
-    found = fault(cutting_holds(), config={"Entrypoint": ["tini", "--"], "Cmd": ["etcd"]}, is_in_stack=True)
+    found = fault(cutting_suspensions(), config={"Entrypoint": ["tini", "--"], "Cmd": ["etcd"]}, is_in_stack=True)
 
     script = """trap 'sleep 5; kill $$!; wait $$!; exit $$?' TERM; \\"$$@\\" & wait $$!"""
     assert found.config == f'entrypoint: ["/bin/sh", "-c", "{script}", "sh", "tini", "--", "etcd"]'
@@ -215,37 +215,37 @@ def test_a_server_that_is_not_the_users_gets_a_wrapper_around_its_whole_command(
 
 
 def test_the_wrapper_leaves_the_services_own_arguments_where_they_are() -> None:
-    found = fault(cutting_holds(), spec={"Args": ["-v"]}, config={"Entrypoint": ["etcd"], "Cmd": ["-v"]})
+    found = fault(cutting_suspensions(), spec={"Args": ["-v"]}, config={"Entrypoint": ["etcd"], "Cmd": ["-v"]})
 
     assert found.config.endswith('"sh", "etcd"]')
 
 
 def test_an_image_without_a_shell_is_given_one() -> None:
-    dockerfile, keyword = fault(cutting_holds(shell=())).config.splitlines()
+    dockerfile, keyword = fault(cutting_suspensions(shell=())).config.splitlines()
 
     assert dockerfile.startswith("COPY --from=busybox")
     assert keyword.startswith("""command=["/bin/busybox", "sh", "-c", "trap '/bin/busybox sleep 5;""")
 
 
 def test_keep_alive_clients_are_not_offered_a_pause() -> None:
-    assert fault(cutting_holds(path_reuses_connections=True)).config == ""
+    assert fault(cutting_suspensions(path_reuses_connections=True)).config == ""
 
 
-@pytest.mark.parametrize(("tried", "start"), [(clean, 'stop_signal="SIGINT"'), (cutting_holds, "command=")])
+@pytest.mark.parametrize(("tried", "start"), [(clean, 'stop_signal="SIGINT"'), (cutting_suspensions, "command=")])
 def test_another_signal_is_advised_only_if_it_worked(tried, start: str) -> None:
-    assert fault(cutting_holds(), tried(signal="SIGINT")).config.startswith(start)
+    assert fault(cutting_suspensions(), tried(signal="SIGINT")).config.startswith(start)
 
 
 def test_the_difference_from_a_correct_old_version_is_named_without_values_of_variables() -> None:
     config = {"Cmd": ["caddy"], "StopSignal": "SIGQUIT", "Env": ["MODE=fast", "PATH=/bin"]}
     old = {"StopSignal": None, "Env": ["MODE=slow", "PATH=/bin"]}
 
-    found = fault(cutting_holds(signal="SIGQUIT"), clean(), config=config, old=old)
+    found = fault(cutting_suspensions(signal="SIGQUIT"), clean(), config=config, old=old)
 
     assert found.changed.endswith("changes STOPSIGNAL from none to `SIGQUIT`; ENV MODE")
     assert found.config == 'stop_signal="SIGTERM"'
-    assert "the cause is in the image's files" in fault(cutting_holds(), old={}).changed
-    assert fault(cutting_holds()).changed == ""
+    assert "the cause is in the image's files" in fault(cutting_suspensions(), old={}).changed
+    assert fault(cutting_suspensions()).changed == ""
 
 
 def test_a_pause_that_outlasts_the_grace_period_is_kept() -> None:
@@ -257,7 +257,7 @@ def test_a_pause_that_outlasts_the_grace_period_is_kept() -> None:
 def test_a_pause_that_is_too_short_is_raised() -> None:
     later = (*WRAPPED, structs.replace(SLEEP, argv=("sleep", "1")))
 
-    found = fault(cutting_holds(WRAPPED, 1.0, later_processes=later, last_listening=1.0, last_new=1.0))
+    found = fault(cutting_suspensions(WRAPPED, 1.0, later_processes=later, last_listening=1.0, last_new=1.0))
 
     assert found.code == "pause-too-short"
     assert "trap 'sleep 5; kill $!' TERM" in found.config
@@ -291,7 +291,7 @@ def test_a_known_servers_signal_is_not_advised_where_it_would_skip_the_pause() -
     processes = tree(("/bin/sh", "-c", "trap 'sleep 5; kill $!' TERM; nginx & wait"), "nginx")
     later = (*processes, structs.replace(SLEEP, argv=("sleep", "5")))
 
-    found = fault(cutting_holds(processes, 5.0, later_processes=later, last_listening=5.0, longest_request=8.0))
+    found = fault(cutting_suspensions(processes, 5.0, later_processes=later, last_listening=5.0, longest_request=8.0))
 
     assert "trap 'sleep 10; kill $!' TERM" in found.config
     assert "stop_signal" not in found.config
@@ -299,7 +299,7 @@ def test_a_known_servers_signal_is_not_advised_where_it_would_skip_the_pause() -
 
 def test_the_grace_period_is_raised_together_with_the_fix_of_a_shell() -> None:
     processes = tree(SHELL_FORM, NODE)
-    direct = cutting_holds(processes, 10.0, was_killed=True, longest_request=30.0)
+    direct = cutting_suspensions(processes, 10.0, was_killed=True, longest_request=30.0)
 
     found = fault(serving_until_killed(processes), direct)
 
@@ -307,13 +307,13 @@ def test_the_grace_period_is_raised_together_with_the_fix_of_a_shell() -> None:
 
 
 def test_a_listener_that_stays_open_below_a_launcher_is_not_an_ignored_signal() -> None:
-    stop = cutting_holds(tree("uv run gunicorn", "gunicorn"), 10.0, was_killed=True, last_listening=10.0)
+    stop = cutting_suspensions(tree("uv run gunicorn", "gunicorn"), 10.0, was_killed=True, last_listening=10.0)
 
     assert fault(stop, stop).code == "grace-too-short"
 
 
 def test_another_timeout_with_the_same_value_is_left_alone() -> None:
-    found = fault(cutting_holds(tree("gunicorn --timeout 3 --graceful-timeout=3"), 3.0))
+    found = fault(cutting_suspensions(tree("gunicorn --timeout 3 --graceful-timeout=3"), 3.0))
 
     assert found.config == 'command=["gunicorn", "--timeout", "3", "--graceful-timeout=5"]'
 
@@ -337,13 +337,13 @@ def test_the_commands_before_a_pipeline_are_not_dropped() -> None:
 
 
 def test_a_server_that_exits_cleanly_had_a_handler() -> None:
-    found = fault(cutting_holds(exit_code=0, later_processes=tree(NODE, handles=False)))
+    found = fault(cutting_suspensions(exit_code=0, later_processes=tree(NODE, handles=False)))
 
     assert "has no handler" not in found.in_code
 
 
 def test_cut_slow_clients_alone_fit_both_explanations() -> None:
-    found = fault(cutting_holds())
+    found = fault(cutting_suspensions())
 
     assert (found.code, found.is_certain) == ("exits-at-once", False)
     assert found.title.endswith("or it waits only for its handlers")
@@ -352,7 +352,7 @@ def test_cut_slow_clients_alone_fit_both_explanations() -> None:
 
 def test_a_cut_handler_or_a_signal_that_works_leaves_one_explanation() -> None:
     assert fault(at_dependency(0, 0.01)).is_certain
-    assert fault(cutting_holds(), clean(signal="SIGINT")).is_certain
+    assert fault(cutting_suspensions(), clean(signal="SIGINT")).is_certain
 
 
 @pytest.mark.parametrize(
@@ -360,11 +360,11 @@ def test_a_cut_handler_or_a_signal_that_works_leaves_one_explanation() -> None:
     [
         serving_until_killed(),
         serving_until_killed(tree(NODE, handles=False)),
-        cutting_holds(after=7.0, longest_request=8.0),
+        cutting_suspensions(after=7.0, longest_request=8.0),
         cut(after=10.0, was_killed=True),
         at_dependency(500),
         at_dependency(0),
-        cutting_holds(signal="SIGQUIT"),
+        cutting_suspensions(signal="SIGQUIT"),
     ],
 )
 def test_no_delay_is_offered_where_it_could_cut_a_request_that_survives_today(stop: ObservedStop) -> None:
@@ -374,7 +374,7 @@ def test_no_delay_is_offered_where_it_could_cut_a_request_that_survives_today(st
 def test_a_timeout_behind_a_shell_is_raised_to_what_survives_today() -> None:
     processes = tree(("/bin/sh", "-c", "hypercorn app"), "python3 /bin/hypercorn app")
 
-    found = fault(serving_until_killed(processes), cutting_holds(processes, 3.0))
+    found = fault(serving_until_killed(processes), cutting_suspensions(processes, 3.0))
 
     assert found.fix.startswith("Start hypercorn with `--graceful-timeout=10`, and raise the grace period. Together")
     assert found.config == ""
@@ -393,7 +393,7 @@ def test_a_timeout_behind_a_shell_is_raised_to_what_survives_today() -> None:
     ],
 )
 def test_a_common_server_gets_its_own_setting(command: str, after: float, expected: str) -> None:
-    found = fault(cutting_holds(tree(command), after, longest_request=5.0))
+    found = fault(cutting_suspensions(tree(command), after, longest_request=5.0))
 
     assert expected in found.fix + found.config
 
@@ -417,8 +417,8 @@ def test_a_development_server_in_a_script_is_known_by_its_header(command: str, i
 
 
 def test_a_signal_that_ends_uploads_before_the_grace_period_is_advised_only_if_they_are_cut_today() -> None:
-    holds = (HeldRequest("response", -0.3, 9.0, True, 200), HeldRequest("head", -0.3, 5.0, False, 400))
-    tried = clean(signal="SIGINT", holds=holds)
+    suspensions = (SuspendedRequest("response", -0.3, 9.0, True, 200), SuspendedRequest("head", -0.3, 5.0, False, 400))
+    tried = clean(signal="SIGINT", suspensions=suspensions)
 
     assert fault(serving_until_killed(), tried).config == ""
     assert fault(cut(), tried).config == 'stop_signal="SIGINT"'

@@ -12,7 +12,7 @@ from tests.unit.pytest_swarm.checks.shutdown.observations import (
     at_dependency,
     clean,
     cut,
-    cutting_holds,
+    cutting_suspensions,
     serving_until_killed,
 )
 
@@ -31,7 +31,7 @@ def test_a_lost_handler_gets_a_control_that_outlasts_it() -> None:
 
 
 def test_a_finished_handler_needs_no_control() -> None:
-    stop = serving_until_killed(holds=at_dependency(200).holds)
+    stop = serving_until_killed(suspensions=at_dependency(200).suspensions)
 
     assert attempts_for(stop, stop)[1].control_seconds == 0
 
@@ -41,7 +41,9 @@ def test_a_handler_that_responds_without_its_dependency_is_replaced_by_slow_clie
 
 
 def test_a_stop_whose_control_fails_confirms_nothing() -> None:
-    attempts = attempts_for(at_dependency(500, 0.6), cutting_holds(has_failed_control=True), cutting_holds())
+    attempts = attempts_for(
+        at_dependency(500, 0.6), cutting_suspensions(has_failed_control=True), cutting_suspensions()
+    )
 
     assert [attempt.at_dependency for attempt in attempts] == [True, True, False]
 
@@ -59,8 +61,8 @@ def test_a_signal_is_tried_on_requests_as_long_as_those_that_survive_today(first
 
     stop_with_signal(stop_task, first, "SIGINT")
 
-    assert stop_task.call_args.args[0].holds_until_grace == is_long
-    assert [call.args[0].holds_only_head for call in stop_task.call_args_list] == [False, is_long]
+    assert stop_task.call_args.args[0].suspends_until_grace == is_long
+    assert [call.args[0].suspends_only_head for call in stop_task.call_args_list] == [False, is_long]
 
 
 def test_no_control_can_excuse_a_handler_that_is_cut_at_once() -> None:

@@ -8,7 +8,7 @@ from types import ModuleType
 import pytest
 
 from pytest_swarm.checks.shutdown import diagnosis
-from pytest_swarm.checks.shutdown.observation import FailedRequest, HeldRequest
+from pytest_swarm.checks.shutdown.observation import FailedRequest, SuspendedRequest
 from pytest_swarm.checks.shutdown.processes import ObservedProcess
 from tests.support.mutations import mutants
 from tests.unit.pytest_swarm.checks.shutdown.observations import (
@@ -16,7 +16,7 @@ from tests.unit.pytest_swarm.checks.shutdown.observations import (
     at_dependency,
     clean,
     cut,
-    cutting_holds,
+    cutting_suspensions,
     serving_until_killed,
     tree,
 )
@@ -44,12 +44,12 @@ def accepting(seconds: float) -> dict[str, object]:
 
 
 def released_and_cut(after: float) -> dict[str, object]:
-    return {"holds": (HeldRequest("head", -0.3, after, True, 0),)}
+    return {"suspensions": (SuspendedRequest("head", -0.3, after, True, 0),)}
 
 
 IN_SERVER = {
     "cuts at once": (cut(), "exits-at-once"),
-    "cuts at once, and stays": (cutting_holds(**KILLED), "exits-at-once"),
+    "cuts at once, and stays": (cutting_suspensions(**KILLED), "exits-at-once"),
     "cuts a slow route at once, and stays": (cut(latency=6.0, **KILLED), "exits-at-once"),
     "waits only for the query": (at_dependency(0), "exits-at-once"),
     "gives up on a handler": (at_dependency(0, 1.2), "own-timeout"),
@@ -67,18 +67,18 @@ IN_SERVER = {
     "cuts only later requests": (clean(exit_seconds=3.0, failures=(LATE_CUT,)), "keep-alive"),
     "serves connections until SIGKILL": (serving_until_killed(listens=False), "keep-alive"),
     "the same after dropping its handler": (serving_until_killed(DEAF, listens=False), "keep-alive"),
-    "pauses": (cutting_holds(WITH_TIMEOUT, 2.0, **accepting(2.0)), "pause-too-short"),
-    "sleeps with its only worker held": (
-        cutting_holds(after=3.0, last_listening=3.0, **sleeping(3)),
+    "pauses": (cutting_suspensions(WITH_TIMEOUT, 2.0, **accepting(2.0)), "pause-too-short"),
+    "sleeps with its only worker suspended": (
+        cutting_suspensions(after=3.0, last_listening=3.0, **sleeping(3)),
         "pause-too-short",
     ),
-    "sleeps without listening": (cutting_holds(after=3.0, **sleeping(3)), "own-timeout"),
+    "sleeps without listening": (cutting_suspensions(after=3.0, **sleeping(3)), "own-timeout"),
     "sleeps until SIGKILL": (serving_until_killed(**sleeping(15)), "grace-too-short"),
-    "waits for a hold until SIGKILL": (cutting_holds(after=GRACE, **KILLED), "grace-too-short"),
+    "waits for a suspension until SIGKILL": (cutting_suspensions(after=GRACE, **KILLED), "grace-too-short"),
     "works until SIGKILL": (cut(after=GRACE, latency=12.0, **KILLED), "grace-too-short"),
     "PID 1 without a handler": (serving_until_killed(DEAF), "signal-not-received"),
     "no handler below an init": (
-        cutting_holds(tree("tini", NODE, handles=False), GRACE, last_listening=GRACE, **KILLED),
+        cutting_suspensions(tree("tini", NODE, handles=False), GRACE, last_listening=GRACE, **KILLED),
         "signal-ignored",
     ),
     "accepts until SIGKILL": (serving_until_killed(), "signal-ignored"),
@@ -92,7 +92,11 @@ IN_SERVER = {
 BELOW_LAUNCHER = {
     "exits first": (cut(NPM), clean(NPM), ("parent-exits-first", True, None)),
     "a shell exits first": (cut(SHELL), None, ("parent-exits-first", True, None)),
-    "keeps the signal": (cutting_holds(SHELL, GRACE, **KILLED), clean(SHELL), ("signal-not-received", True, None)),
+    "keeps the signal": (
+        cutting_suspensions(SHELL, GRACE, **KILLED),
+        clean(SHELL),
+        ("signal-not-received", True, None),
+    ),
     "does not forward": (serving_until_killed(NPM), clean(NPM), ("signal-not-received", True, None)),
     "forwards in vain": (serving_until_killed(NPM), serving_until_killed(NPM), ("signal-ignored", False, None)),
     "both exit at once": (cut(NPM), cut(NPM), ("exits-at-once", True, "exits-at-once")),
@@ -101,8 +105,8 @@ BELOW_LAUNCHER = {
     "stops a backend first": (clean(NPM, failures=(error(),)), clean(NPM), ("errors", True, None)),
     "sends the wrong signal": (cut(NPM), clean(NPM, signal="SIGQUIT"), ("exits-at-once", True, None)),
     "kills the server, and stays": (cut(NPM, **KILLED), clean(NPM), ("exits-at-once", True, None)),
-    "pauses": (cutting_holds(NPM, 3.0, **accepting(3.0)), None, ("pause-too-short", False, None)),
-    "is merely slow": (cutting_holds(NPM, 1.0, **accepting(1.0)), None, ("parent-exits-first", True, None)),
+    "pauses": (cutting_suspensions(NPM, 3.0, **accepting(3.0)), None, ("pause-too-short", False, None)),
+    "is merely slow": (cutting_suspensions(NPM, 1.0, **accepting(1.0)), None, ("parent-exits-first", True, None)),
     "sends nothing after a pause": (
         serving_until_killed(NPM, **sleeping(3)),
         None,
@@ -112,26 +116,26 @@ BELOW_LAUNCHER = {
 
 # The stop, the signal of a correct old version, and the signal to try.
 SIGNALS = {
-    "the old version's": (cutting_holds(signal="SIGQUIT"), "SIGUSR2", "SIGUSR2"),
-    "the default": (cutting_holds(signal="SIGQUIT"), "", "SIGTERM"),
-    "a known server's": (cutting_holds(tree("httpd")), "SIGTERM", "SIGWINCH"),
-    "one that is handled": (cutting_holds((ObservedProcess(1, 0, ("app",), True, True, True),)), "", "SIGINT"),
-    "none is left": (cutting_holds(), "", ""),
-    "none for a timeout": (cutting_holds(after=3.0, signal="SIGQUIT"), "", ""),
+    "the old version's": (cutting_suspensions(signal="SIGQUIT"), "SIGUSR2", "SIGUSR2"),
+    "the default": (cutting_suspensions(signal="SIGQUIT"), "", "SIGTERM"),
+    "a known server's": (cutting_suspensions(tree("httpd")), "SIGTERM", "SIGWINCH"),
+    "one that is handled": (cutting_suspensions((ObservedProcess(1, 0, ("app",), True, True, True),)), "", "SIGINT"),
+    "none is left": (cutting_suspensions(), "", ""),
+    "none for a timeout": (cutting_suspensions(after=3.0, signal="SIGQUIT"), "", ""),
     "the same below a launcher": (cut(NPM), "", "SIGTERM"),
     "a known server's below a launcher": (cut(tree("sh", "nginx")), "", "SIGQUIT"),
-    "none that skips a pause": (cutting_holds(NPM, 3.0, **accepting(3.0)), "", ""),
+    "none that skips a pause": (cutting_suspensions(NPM, 3.0, **accepting(3.0)), "", ""),
 }
 
 MAY_BE_CORRECT = {
-    "cuts only slow clients": (cutting_holds(latency=0.02), True),
-    "the same with a slow exit": (cutting_holds(after=1.0), True),
+    "cuts only slow clients": (cutting_suspensions(latency=0.02), True),
+    "the same with a slow exit": (cutting_suspensions(after=1.0), True),
     "cuts an instant request": (cut(latency=0.001), True),
     "cuts a request of 20 ms": (cut(), False),
     "cuts a handler": (at_dependency(0, 0.01), False),
-    "has no handler": (cutting_holds(DEAF), False),
-    "waits for slow clients": (cutting_holds(after=3.0), False),
-    "has that timeout": (cutting_holds(tree("server --grace 1"), 1.0), False),
+    "has no handler": (cutting_suspensions(DEAF), False),
+    "waits for slow clients": (cutting_suspensions(after=3.0), False),
+    "has that timeout": (cutting_suspensions(tree("server --grace 1"), 1.0), False),
     "returns errors": (clean(latency=0.001, failures=(error(),)), False),
 }
 

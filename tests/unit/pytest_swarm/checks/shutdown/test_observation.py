@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_swarm.checks.shutdown.observation import FailedRequest, HeldRequest
-from tests.unit.pytest_swarm.checks.shutdown.observations import FINISHED, at_dependency, clean, cutting_holds
+from pytest_swarm.checks.shutdown.observation import FailedRequest, SuspendedRequest
+from tests.unit.pytest_swarm.checks.shutdown.observations import FINISHED, at_dependency, clean, cutting_suspensions
 
-CUT = HeldRequest("response", -0.3, 0.01, False, 0)
+CUT = SuspendedRequest("response", -0.3, 0.01, False, 0)
 PAUSE = {"exit_seconds": 7.0, "last_listening": 7.0, "last_new": 1.0}
 
 
@@ -15,17 +15,19 @@ PAUSE = {"exit_seconds": 7.0, "last_listening": 7.0, "last_new": 1.0}
     ("other", "abandoned", "has_evidence"),
     [
         (FINISHED, 0, True),
-        (HeldRequest("head", -0.3, 1.5, True, 503), 0, True),
-        (HeldRequest("head", -0.3, 1.5, True, 500), 2, False),
-        (HeldRequest("body", -0.3, 1.5, True, 500), 0, True),
-        (HeldRequest("body", -0.3, 1.5, True, 502), 2, False),
-        (HeldRequest("body", -0.3, 0.005, False, 200), 1, False),
-        (HeldRequest("head", -0.3, 1.5, True, 0), 2, False),
+        (SuspendedRequest("head", -0.3, 1.5, True, 503), 0, True),
+        (SuspendedRequest("head", -0.3, 1.5, True, 500), 2, False),
+        (SuspendedRequest("body", -0.3, 1.5, True, 500), 0, True),
+        (SuspendedRequest("body", -0.3, 1.5, True, 502), 2, False),
+        (SuspendedRequest("body", -0.3, 0.005, False, 200), 1, False),
+        (SuspendedRequest("head", -0.3, 1.5, True, 0), 2, False),
     ],
     ids=["finished", "rejected", "failed", "refused upload", "backend gone", "answered early", "cut after release"],
 )
-def test_a_cut_hold_counts_unless_another_was_finished(other: HeldRequest, abandoned: int, has_evidence: bool) -> None:
-    stop = clean(holds=(CUT, other))
+def test_a_cut_suspension_counts_unless_another_was_finished(
+    other: SuspendedRequest, abandoned: int, has_evidence: bool
+) -> None:
+    stop = clean(suspensions=(CUT, other))
 
     assert (stop.abandoned, stop.has_evidence) == (abandoned, has_evidence)
 
@@ -42,18 +44,18 @@ def test_a_cut_hold_counts_unless_another_was_finished(other: HeldRequest, aband
         ({"latency": 0.001, "completed": 1, "rejected": 1}, False),
     ],
 )
-def test_a_route_that_shows_waiting_overrules_the_holds(fields: dict, overrules: bool) -> None:
-    stop = cutting_holds(**fields)
+def test_a_route_that_shows_waiting_overrules_the_suspensions(fields: dict, overrules: bool) -> None:
+    stop = cutting_suspensions(**fields)
 
     assert (not stop.abandoned, stop.has_evidence) == (overrules, overrules)
 
 
 def test_requests_of_a_fast_route_that_end_by_luck_are_no_evidence() -> None:
-    assert not clean(holds=(), completed=16).has_evidence
+    assert not clean(suspensions=(), completed=16).has_evidence
 
 
-def test_holds_prove_no_fault_if_the_kernel_allowed_only_some_kinds() -> None:
-    stop = cutting_holds(hold_obstacle="pidfd_getfd: Operation not permitted")
+def test_suspensions_prove_no_fault_if_the_kernel_allowed_only_some_kinds() -> None:
+    stop = cutting_suspensions(suspension_obstacle="pidfd_getfd: Operation not permitted")
 
     assert (stop.abandoned, stop.has_evidence) == (0, False)
 
@@ -81,14 +83,24 @@ def test_a_killed_task_that_had_stopped_serving_abandons_only_what_it_had_read()
 
 
 @pytest.mark.parametrize(
-    ("read", "previous", "holds", "abandoned"),
+    ("read", "previous", "suspensions", "abandoned"),
     [(0.002, None, (), 1), (0.002, None, (FINISHED,), 0), (0.004, -0.02, (), 0), (0.9, 0.8, (FINISHED,), 1)],
-    ids=["while listening", "beside a finished hold", "after the listener closed", "on a connection that is served"],
+    ids=[
+        "while listening",
+        "beside a finished suspension",
+        "after the listener closed",
+        "on a connection that is served",
+    ],
 )
-def test_a_server_may_discard_what_arrives_as_it_closes(read: float, previous, holds: tuple, abandoned: int) -> None:
+def test_a_server_may_discard_what_arrives_as_it_closes(
+    read: float, previous, suspensions: tuple, abandoned: int
+) -> None:
     failure = FailedRequest(read - 0.001, read, 1.0, 0, False, previous)
 
-    assert clean(exit_seconds=1.0, last_listening=0.003, failures=(failure,), holds=holds).abandoned == abandoned
+    assert (
+        clean(exit_seconds=1.0, last_listening=0.003, failures=(failure,), suspensions=suspensions).abandoned
+        == abandoned
+    )
 
 
 @pytest.mark.parametrize(
@@ -108,10 +120,12 @@ def test_a_listener_that_stays_open_without_accepting_is_no_pause() -> None:
     assert clean(**PAUSE | {"last_new": 0.01}).accepting_seconds == 0.01
 
 
-def test_requests_that_a_slow_route_loses_after_the_signal_keep_it_from_overruling_the_holds() -> None:
+def test_requests_that_a_slow_route_loses_after_the_signal_keep_it_from_overruling_the_suspensions() -> None:
     read_while_listening = FailedRequest(0.3, 0.31, 0.4, 0, False)
 
-    stop = cutting_holds(after=0.4, latency=0.15, completed=16, last_listening=0.4, failures=(read_while_listening,))
+    stop = cutting_suspensions(
+        after=0.4, latency=0.15, completed=16, last_listening=0.4, failures=(read_while_listening,)
+    )
 
     assert (stop.abandoned, stop.has_evidence) == (3, False)
 
@@ -123,7 +137,9 @@ def test_on_a_slow_route_an_open_listener_alone_is_no_pause() -> None:
 def test_a_server_need_not_wait_for_the_request_that_follows_a_promise_of_keep_alive() -> None:
     follow_up = FailedRequest(7.8, 7.81, 9.0, 0, False, previous=-0.2)
 
-    assert clean(latency=8.0, exit_seconds=9.0, last_listening=9.0, holds=(), failures=(follow_up,)).abandoned == 0
+    assert (
+        clean(latency=8.0, exit_seconds=9.0, last_listening=9.0, suspensions=(), failures=(follow_up,)).abandoned == 0
+    )
 
 
 def test_a_late_sample_does_not_make_a_pause_look_like_a_closed_listener() -> None:
@@ -153,7 +169,7 @@ def test_a_hanging_request_counts_only_on_a_connection_from_before_the_signal(cl
 )
 @pytest.mark.parametrize("slow_client", [CUT, FINISHED])
 def test_a_handler_in_flight_overrules_a_slow_client(slow_client, status, after, abandoned, has_evidence) -> None:
-    stop = at_dependency(status, holds=(*at_dependency(status, after).holds, slow_client))
+    stop = at_dependency(status, suspensions=(*at_dependency(status, after).suspensions, slow_client))
 
     assert (stop.abandoned, stop.has_evidence) == (abandoned, has_evidence)
 

@@ -38,7 +38,7 @@ def run_here(command: list[str], environment: dict[str, str]) -> tuple[int, byte
 @pytest.fixture
 def stopped(monkeypatch: pytest.MonkeyPatch) -> Iterator[Stop]:
     """Start a server that stops in the given way, and stop it."""
-    monkeypatch.setattr(task_stop, "HOLD_SECONDS", 0.5)
+    monkeypatch.setattr(task_stop, "SUSPENSION_SECONDS", 0.5)
     with contextlib.ExitStack() as cleanup:
 
         def start_and_stop(
@@ -143,17 +143,22 @@ def test_a_rate_limit_is_no_pass(stopped: Stop) -> None:
 
 
 @pytest.mark.parametrize("scheme", ["http", "https"])
-def test_requests_to_an_instant_route_are_held_until_the_release(stopped: Stop, certificate: Path, scheme: str) -> None:
+def test_requests_to_an_instant_route_are_suspended_until_the_release(
+    stopped: Stop, certificate: Path, scheme: str
+) -> None:
     seen = stopped("graceful", 0.0, certificate=str(certificate) if scheme == "https" else "", scheme=scheme)
 
-    assert [(hold.kind, hold.status) for hold in seen.finished_holds] == [("response", 200), ("head", 200)]
+    assert [(suspension.kind, suspension.status) for suspension in seen.finished_suspensions] == [
+        ("response", 200),
+        ("head", 200),
+    ]
     assert seen.waited_seconds >= 0.5 > seen.accepting_seconds
 
 
-def test_a_slow_route_needs_no_holds(stopped: Stop) -> None:
+def test_a_slow_route_needs_no_suspensions(stopped: Stop) -> None:
     seen = stopped("graceful", 0.6)
 
-    assert (seen.holds, seen.abandoned, seen.has_evidence) == ((), 0, True)
+    assert (seen.suspensions, seen.abandoned, seen.has_evidence) == ((), 0, True)
 
 
 def test_the_longest_request_finds_a_short_timeout_on_an_instant_route(stopped: Stop) -> None:
@@ -163,16 +168,16 @@ def test_the_longest_request_finds_a_short_timeout_on_an_instant_route(stopped: 
     assert 1.0 <= seen.waited_seconds < 10.0
 
 
-def test_a_server_with_one_worker_finishes_its_hold(stopped: Stop) -> None:
+def test_a_server_with_one_worker_finishes_its_suspension(stopped: Stop) -> None:
     seen = stopped("one-worker", 0.0)
 
-    assert ([hold.kind for hold in seen.finished_holds], seen.abandoned) == (["head"], 0)
+    assert ([suspension.kind for suspension in seen.finished_suspensions], seen.abandoned) == (["head"], 0)
 
 
-def test_an_event_loop_is_not_kept_from_its_signal_by_a_held_response(stopped: Stop) -> None:
+def test_an_event_loop_is_not_kept_from_its_signal_by_a_suspended_response(stopped: Stop) -> None:
     seen = stopped("event-loop")
 
-    assert ([hold.kind for hold in seen.lost_holds], seen.has_evidence) == (["head"], False)
+    assert ([suspension.kind for suspension in seen.lost_suspensions], seen.has_evidence) == (["head"], False)
 
 
 def test_a_connection_that_the_server_leaves_hanging_is_found_without_a_race(stopped: Stop) -> None:
@@ -190,7 +195,7 @@ def test_a_pause_is_no_fault_and_what_follows_it_is_seen(stopped: Stop, way: str
     seen = stopped(way, latency)
 
     assert (seen.abandoned, seen.has_evidence, seen.has_paused) == (0, True, True)
-    assert seen.holds_past_pause
+    assert seen.suspensions_past_pause
     assert (seen.hidden_cut_seconds >= 2.0) == cuts
 
 
@@ -202,7 +207,7 @@ def test_a_response_that_is_cut_after_its_start_is_abandoned(stopped: Stop, resp
 
 
 @pytest.mark.parametrize("trap", [pytest.param("", marks=pytest.mark.weekly), "trap true TERM; "])
-def test_a_hold_past_a_pause_does_not_hide_that_one_worker_serves_until_sigkill(stopped: Stop, trap: str) -> None:
+def test_a_suspension_past_a_pause_does_not_hide_that_one_worker_serves_until_sigkill(stopped: Stop, trap: str) -> None:
     """Only PID 1 survives a signal without a handler, so the first shell ignores it."""
     seen = stopped("one-worker", 0.0, grace=3.0, shell=f"trap '' TERM; {trap}\"$@\"; true")
 

@@ -13,7 +13,7 @@ from pytest_swarm import ShutdownAudit, ShutdownNotTested
 from pytest_swarm.checks.shutdown import tasks
 from pytest_swarm.checks.shutdown import trial as check
 from pytest_swarm.checks.shutdown.confirmation import StopVariation
-from pytest_swarm.checks.shutdown.observation import FailedRequest, HeldRequest, ObservedStop
+from pytest_swarm.checks.shutdown.observation import FailedRequest, ObservedStop, SuspendedRequest
 from pytest_swarm.checks.shutdown.traffic import traffic_of_keywords
 from pytest_swarm.cluster.services.service_spec import with_container
 from tests.unit.pytest_swarm.checks.shutdown.observations import (
@@ -21,7 +21,7 @@ from tests.unit.pytest_swarm.checks.shutdown.observations import (
     at_dependency,
     clean,
     cut,
-    cutting_holds,
+    cutting_suspensions,
     serving_until_killed,
     tree,
 )
@@ -135,9 +135,9 @@ def test_secrets_in_the_commands_of_processes_are_masked(checked: Check) -> None
 @pytest.mark.parametrize(
     ("stop", "reason", "remedy"),
     [
-        (clean(holds=(), completed=16), "no request stayed in flight", "a route that takes 0.1 s"),
-        (cutting_holds(hold_obstacle="pidfd_getfd: no"), "kernel does not let", "Linux 5.6"),
-        (cutting_holds(latency=0.5, completed=1, longest_request=30.0), "waits for its handlers", "takes 30 s"),
+        (clean(suspensions=(), completed=16), "no request stayed in flight", "a route that takes 0.1 s"),
+        (cutting_suspensions(suspension_obstacle="pidfd_getfd: no"), "kernel does not let", "Linux 5.6"),
+        (cutting_suspensions(latency=0.5, completed=1, longest_request=30.0), "waits for its handlers", "takes 30 s"),
     ],
 )
 def test_a_pass_needs_evidence(checked: Check, stop: ObservedStop, reason: str, remedy: str) -> None:
@@ -148,52 +148,54 @@ def test_a_pass_needs_evidence(checked: Check, stop: ObservedStop, reason: str, 
     assert remedy in " ".join(audit.explain().split())
 
 
-def test_a_pass_says_that_the_route_overruled_the_holds(checked: Check) -> None:
-    audit, _ = checked(cutting_holds(latency=0.1, completed=16))
+def test_a_pass_says_that_the_route_overruled_the_suspensions(checked: Check) -> None:
+    audit, _ = checked(cutting_suspensions(latency=0.1, completed=16))
 
     assert audit.metrics() == {"abandoned": 0}
     assert "finished its requests of 100 ms, but cut slow clients" in " ".join(audit.limits())
 
 
-def test_a_further_kind_of_hold_overrules_the_first_stop(checked: Check) -> None:
-    audit, used = checked(cutting_holds(), clean(holds=(HeldRequest("pipeline", -0.5, 1.5, True, 404),)))
+def test_a_further_kind_of_suspension_overrules_the_first_stop(checked: Check) -> None:
+    audit, used = checked(
+        cutting_suspensions(), clean(suspensions=(SuspendedRequest("pipeline", -0.5, 1.5, True, 404),))
+    )
 
     assert (audit.metrics(), audit.caveats(), len(used)) == ({"abandoned": 0}, [], 2)
 
 
 def test_a_server_that_rejects_requests_while_its_handlers_finish_overrules_the_first_stop(checked: Check) -> None:
     audit, used = checked(
-        cutting_holds(latency=0.02, completed=9), cutting_holds(latency=0.02, completed=9, rejected=2)
+        cutting_suspensions(latency=0.02, completed=9), cutting_suspensions(latency=0.02, completed=9, rejected=2)
     )
 
     assert (audit.metrics(), audit.caveats(), len(used)) == ({"abandoned": 0}, [], 2)
 
 
-def test_a_hold_that_was_cut_once_is_not_overruled_by_the_same_kind(checked: Check) -> None:
-    assert checked(cutting_holds(), clean(), cutting_holds())[0].fault.code == "exits-at-once"
+def test_a_suspension_that_was_cut_once_is_not_overruled_by_the_same_kind(checked: Check) -> None:
+    assert checked(cutting_suspensions(), clean(), cutting_suspensions())[0].fault.code == "exits-at-once"
 
 
 def test_a_timeout_for_slow_clients_is_told_from_the_shutdown_timeout(checked: Check) -> None:
-    first = cutting_holds(after=4.7, longest_request=8.0)
+    first = cutting_suspensions(after=4.7, longest_request=8.0)
 
-    audit, _ = checked(first, cutting_holds(after=2.7, lead=2.0, longest_request=8.0))
+    audit, _ = checked(first, cutting_suspensions(after=2.7, lead=2.0, longest_request=8.0))
 
     assert "drops a slow client after 5 s" in audit.not_tested
 
 
 def test_a_request_that_is_cut_after_its_release_had_no_slow_client(checked: Check) -> None:
     """On overloaded cores, the exit of a server that does not wait can take any time."""
-    first = cutting_holds(after=2.6, holds=(HeldRequest("head", -0.4, 2.6, True, 0),))
+    first = cutting_suspensions(after=2.6, suspensions=(SuspendedRequest("head", -0.4, 2.6, True, 0),))
 
-    audit, _ = checked(first, cutting_holds(after=1.0, lead=2.0))
+    audit, _ = checked(first, cutting_suspensions(after=1.0, lead=2.0))
 
     assert audit.abandoned == 1
 
 
 def test_a_timeout_that_runs_from_the_signal_is_a_fault(checked: Check) -> None:
-    first = cutting_holds(after=4.7, longest_request=8.0)
+    first = cutting_suspensions(after=4.7, longest_request=8.0)
 
-    audit, _ = checked(first, cutting_holds(after=4.7, lead=2.0, longest_request=8.0))
+    audit, _ = checked(first, cutting_suspensions(after=4.7, lead=2.0, longest_request=8.0))
 
     assert audit.fault.code == "own-timeout"
     assert "was seen to wait 4.70 s" in " ".join(audit.explain().split())
@@ -206,7 +208,7 @@ def test_a_fault_is_compared_with_an_old_version_that_is_correct(checked: Check,
     assert (bool(audit.fault.changed), used) == (is_named, ["own", "own", "copy"])
 
 
-def test_an_error_that_the_hold_causes_without_a_signal_is_no_finding(checked: Check) -> None:
+def test_an_error_that_the_suspension_causes_without_a_signal_is_no_finding(checked: Check) -> None:
     audit, _ = checked(at_dependency(500, 0.6), clean(has_failed_control=True))
 
     assert (audit.metrics(), audit.caveats()) == ({"abandoned": 0}, [])
@@ -219,7 +221,7 @@ def test_a_long_control_uses_a_task_without_a_healthcheck(checked: Check) -> Non
 
 @pytest.mark.parametrize(("kind", "start"), [("dependency", "a pause hides"), ("head", "after a pause")])
 def test_a_pause_that_hides_a_cut_passes_with_the_longest_request(checked: Check, kind: str, start: str) -> None:
-    audit, _ = checked(clean(holds_past_pause=(HeldRequest(kind, 1.8, 5.0, False, 0),)))
+    audit, _ = checked(clean(suspensions_past_pause=(SuspendedRequest(kind, 1.8, 5.0, False, 0),)))
 
     (warning,) = audit.caveats()
     assert audit.metrics() == {"abandoned": 0}
@@ -235,9 +237,9 @@ def test_a_503_after_the_query_is_a_warning_because_it_may_come_from_a_health_ro
     assert "closes its pool too early" in checked(at_dependency(503))[0].caveats()[0]
 
 
-@pytest.mark.parametrize("later", [(), (HeldRequest("head", 1.8, 5.8, True, 200),)])
+@pytest.mark.parametrize("later", [(), (SuspendedRequest("head", 1.8, 5.8, True, 200),)])
 def test_a_pass_says_if_it_could_not_look_past_a_pause(checked: Check, later: tuple) -> None:
-    audit, _ = checked(clean(exit_seconds=6.0, last_listening=5.0, last_new=1.0, holds_past_pause=later))
+    audit, _ = checked(clean(exit_seconds=6.0, last_listening=5.0, last_new=1.0, suspensions_past_pause=later))
 
     assert ("if that is a pause" in " ".join(audit.limits())) == (not later)
 
@@ -253,8 +255,12 @@ def test_a_loss_that_needs_keep_alive_only_warns_behind_a_proxy_without_it(check
 
 @pytest.mark.parametrize(
     "stop",
-    [serving_until_killed(), cutting_holds(), cut(failures=(FailedRequest(-0.1, -0.1, 0.01, 0, False, previous=-1),))],
-    ids=["still listening", "held", "in flight at the signal"],
+    [
+        serving_until_killed(),
+        cutting_suspensions(),
+        cut(failures=(FailedRequest(-0.1, -0.1, 0.01, 0, False, previous=-1),)),
+    ],
+    ids=["still listening", "suspended", "in flight at the signal"],
 )
 def test_a_loss_that_any_client_can_meet_fails_behind_that_proxy_too(checked: Check, stop: ObservedStop) -> None:
     assert checked(stop, stop, stop, lacks_keep_alive=True)[0].abandoned
@@ -270,7 +276,9 @@ def test_the_old_version_has_the_fault_only_if_its_stop_has_the_same_cause(check
 
 @pytest.mark.parametrize(("grace", "warns"), [(3.0, False), (10.0, True)])
 def test_a_kill_is_no_warning_if_the_check_took_much_of_the_grace_period(checked: Check, grace, warns) -> None:
-    audit, _ = checked(clean(was_killed=True, exit_seconds=grace, holds=(HeldRequest("head", -0.5, 1.6, True, 200),)))
+    audit, _ = checked(
+        clean(was_killed=True, exit_seconds=grace, suspensions=(SuspendedRequest("head", -0.5, 1.6, True, 200),))
+    )
 
     assert ("did not exit on SIGTERM" in " ".join(audit.caveats())) == warns
     assert ("whether the task exits in time was not tested" in " ".join(audit.limits())) != warns

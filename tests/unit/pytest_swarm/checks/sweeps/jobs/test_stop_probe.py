@@ -15,7 +15,7 @@ pytestmark = pytest.mark.integration
 
 
 @pytest.mark.parametrize(
-    ("handler", "hold", "grace", "seen"),
+    ("handler", "suspension", "grace", "seen"),
     [
         ("lambda *_: sys.stdin.read() or sys.exit()", 0.05, 30, {"handles_signal"}),
         ("lambda *_: sys.exit()", 20, 30, {"handles_signal", "has_cut_hold"}),
@@ -24,14 +24,20 @@ pytestmark = pytest.mark.integration
     ],
     ids=["waits", "exits at once", "outlasts its grace period", "never gets the signal"],
 )
-def test_what_a_stop_shows(monkeypatch, handler, hold, grace, seen):
+def test_what_a_stop_shows(monkeypatch, handler, suspension, grace, seen):
     monkeypatch.setattr(stop_probe, "_GATHER_SECONDS", 0)
     program = f"import signal, sys, time; signal.signal(15, {handler}); print(flush=True)"
     command = [sys.executable, "-ISc", f"{program}; [time.sleep(0.01) for _ in range(6000)]"]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as worker:
         worker.stdout.readline()
         databases = mock.Mock(waiting=lambda: {1: 40000}, release=worker.stdin.close)
-        plan = {"pid": worker.pid, "signal": "TERM", "grace": grace, "hold_seconds": hold, "query_seconds": 0}
+        plan = {
+            "pid": worker.pid,
+            "signal": "TERM",
+            "grace": grace,
+            "suspension_seconds": suspension,
+            "query_seconds": 0,
+        }
         with opened_process(worker.pid) as process:
             result = stop_probe._stop(plan | {"inits": []}, process, databases)
 

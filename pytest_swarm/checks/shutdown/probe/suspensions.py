@@ -1,4 +1,4 @@
-"""Holds: requests that stay in flight until the probe releases them, on a route of any speed.
+"""Suspensions: requests that stay in flight until the probe releases them, on a route of any speed.
 
 Correct servers cut some kinds: Go cuts a late head, and Node a stuck response. A server that finishes any kind waits
 for its requests. Only a request that waits for a dependency is inside its handler, so no correct server cuts that.
@@ -28,23 +28,23 @@ _BUFFER_BYTES = 16 * 1024
 """The buffer size of both sockets. Together they hold far less than the filler, but carry large responses quickly."""
 _PIPELINED_REQUESTS = 1000
 _EXPIRY_SECONDS = 60.0
-"""How much longer than planned a dependency stays held if the probe is killed."""
+"""How much longer than planned a dependency stays suspended if the probe is killed."""
 _POLL_SECONDS = 0.002
 _DRIP_SECONDS = 0.25
 """The interval between the bytes of a slow request: well below the shortest idle timeout at a stop, Jetty's 1 s."""
 _BLOCKED_SECONDS = 0.1
-"""The extra latency after which a request counts as waiting for the held dependency."""
+"""The extra latency after which a request counts as waiting for the suspended dependency."""
 
 ConnectionUser = Callable[[socket.socket, float], None]
 """Gets an open connection, and the time at which its last request was sent."""
 
 
-class NotHeld(Exception):
+class NotSuspended(Exception):
     """The server has not read the request, or has already ended it."""
 
 
-class RequestHold:
-    """One connection with an unfinished request. Raises NotHeld or OSError if the server does not read its start."""
+class Suspension:
+    """A connection with an unfinished request. Raises NotSuspended or OSError if the server does not read its start."""
 
     def __init__(self, kind: str, route: ProbeRoute, sockets: SocketLookup, start: bytes, timeout: float) -> None:
         self.kind = kind
@@ -60,7 +60,7 @@ class RequestHold:
         self.exchange = ProbeExchange(self._connection.getsockname(), None, time.monotonic())
         self.was_released = False
         """Whether the request was still in flight when the probe let it end."""
-        self.held_until = math.inf
+        self.suspended_until = math.inf
         self.dependencies: Dependencies | None = None
         """What the request's handler waits for."""
         self.next_user: ConnectionUser | None = None
@@ -72,7 +72,7 @@ class RequestHold:
             self._connection.sendall(start)
             self._wait_until_read()
             self._discard_tickets()
-        except (NotHeld, OSError):
+        except (NotSuspended, OSError):
             self.close()
             raise
 
@@ -86,7 +86,7 @@ class RequestHold:
         end = self._sockets.server_end(self._route.address, self.exchange.client)
         # A server may fork a process for each connection.
         if end is None or (server := copy_socket(processes_of(pid), end.inode)) is None:
-            raise NotHeld
+            raise NotSuspended
         with server:
             server.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _FILLER_BYTES)
             # Without MSG_EOR, the kernel would append the response to the filler's last segment.
@@ -94,21 +94,21 @@ class RequestHold:
             server.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _BUFFER_BYTES)
 
     def block_handler(self, dependencies: Dependencies, rest: bytes, latency: float) -> None:
-        """Complete the request, and hold the connections on which the task then sends to other services."""
+        """Complete the request, and suspend the connections on which the task then sends to other services."""
         self.dependencies = dependencies
-        dependencies.hold_all()
+        dependencies.suspend_all()
         self.send(rest)
-        self._wait_until(lambda: not self.is_held or bool(dependencies.waiting()))
+        self._wait_until(lambda: not self.is_suspended or bool(dependencies.waiting()))
         select.select([self._connection], [], [], _BLOCKED_SECONDS + latency)
-        if not (self.is_held and (waiting := dependencies.waiting())):
-            raise NotHeld
-        dependencies.hold_only(waiting)
+        if not (self.is_suspended and (waiting := dependencies.waiting())):
+            raise NotSuspended
+        dependencies.suspend_only(waiting)
 
     def send(self, data: bytes) -> None:
         self._connection.sendall(data)
 
     @property
-    def is_held(self) -> bool:
+    def is_suspended(self) -> bool:
         """Whether the kernel shows that the server has the connection open, and has not begun a response."""
         end = self._sockets.server_end(self._route.address, self.exchange.client)
         if end is None or not end.inode:
@@ -122,9 +122,9 @@ class RequestHold:
 
     def sample(self) -> None:
         """Notice if the server has ended the request, and otherwise keep its connection from being idle."""
-        if self.held_until < math.inf:
+        if self.suspended_until < math.inf:
             return
-        if not self.is_held:
+        if not self.is_suspended:
             self._end()
         else:
             self.drip()
@@ -139,10 +139,10 @@ class RequestHold:
 
     def release(self) -> None:
         """Let the request end, unless the server has ended it."""
-        if self.held_until < math.inf:
+        if self.suspended_until < math.inf:
             return
         end = self._sockets.server_end(self._route.address, self.exchange.client)
-        self.was_released = self.is_held and end is not None and end.unsent + self._received() <= self._filler
+        self.was_released = self.is_suspended and end is not None and end.unsent + self._received() <= self._filler
         self._end()
 
     def finish(self, seconds: float) -> None:
@@ -162,7 +162,7 @@ class RequestHold:
             dependencies.release()
 
     def _end(self) -> None:
-        self.held_until = time.monotonic()
+        self.suspended_until = time.monotonic()
         self._reader.start()
 
     def _read(self) -> None:
@@ -203,7 +203,7 @@ class RequestHold:
         deadline = time.monotonic() + self._timeout
         while not condition():
             if time.monotonic() > deadline:
-                raise NotHeld
+                raise NotSuspended
             time.sleep(_POLL_SECONDS)
 
     def _discard_tickets(self) -> None:
@@ -216,12 +216,12 @@ class RequestHold:
         self._connection.setblocking(False)
         with contextlib.suppress(ssl.SSLWantReadError):
             self._connection.recv(1)
-            raise NotHeld
+            raise NotSuspended
         self._connection.settimeout(self._timeout)
 
 
-class HoldMaker:
-    """Opens each kind of hold on one route. The methods raise NotHeld or OSError."""
+class SuspensionMaker:
+    """Opens each kind of suspension on one route. The methods raise NotSuspended or OSError."""
 
     def __init__(self, route: ProbeRoute, sockets: SocketLookup, pid: int, seconds: float) -> None:
         self._route = route
@@ -230,51 +230,51 @@ class HoldMaker:
         self._seconds = seconds
         self._drips = int(seconds / _DRIP_SECONDS)
 
-    def dependency(self, timeout: float, latency: float) -> RequestHold:
+    def dependency(self, timeout: float, latency: float) -> Suspension:
         """A slow query: the request's handler waits for another service."""
         first_line, rest = split_first_line(self._route.whole("close"))
-        hold = RequestHold("dependency", self._route, self._sockets, first_line, timeout + latency)
+        suspension = Suspension("dependency", self._route, self._sockets, first_line, timeout + latency)
         try:
-            hold.block_handler(Dependencies(self._pid, self._seconds + _EXPIRY_SECONDS), rest, latency)
-        except (NotHeld, OSError):
-            hold.close()
+            suspension.block_handler(Dependencies(self._pid, self._seconds + _EXPIRY_SECONDS), rest, latency)
+        except (NotSuspended, OSError):
+            suspension.close()
             raise
-        return hold
+        return suspension
 
-    def response(self, timeout: float) -> RequestHold:
+    def response(self, timeout: float) -> Suspension:
         """A slow download: the server handles the request, and cannot send the response."""
         return self._blocked("response", self._route, self._route.whole("close"), timeout)
 
-    def pipeline(self, timeout: float) -> RequestHold:
+    def pipeline(self, timeout: float) -> Suspension:
         """A slow download of so many responses that they also fill the server's own buffer, and block a handler."""
         route = self._route.to_unknown_path
         return self._blocked("pipeline", route, route.whole("keep-alive") * _PIPELINED_REQUESTS, timeout)
 
-    def head(self, timeout: float) -> RequestHold:
+    def head(self, timeout: float) -> Suspension:
         """A request whose last header is late."""
         body = self._route.body
         start = self._route.head("keep-alive", None if body is None else len(body)) + b"X-Held: 0"
-        hold = RequestHold("head", self._route, self._sockets, start, timeout)
-        hold.withhold(b"0" * self._drips + b"\r\n\r\n" + (body or b""), self._drips)
-        return hold
+        suspension = Suspension("head", self._route, self._sockets, start, timeout)
+        suspension.withhold(b"0" * self._drips + b"\r\n\r\n" + (body or b""), self._drips)
+        return suspension
 
-    def body(self, timeout: float) -> RequestHold:
-        """A slow upload. Most servers respond to a GET without reading its body, and then nothing is held."""
+    def body(self, timeout: float) -> Suspension:
+        """A slow upload. Most servers respond to a GET without reading its body, and then nothing is suspended."""
         body = self._route.body or b" " * (self._drips + 2)
         drips = min(self._drips, len(body) - 1)
         sent = len(body) - drips - 1
         start = self._route.head("close", len(body)) + b"\r\n" + body[:sent]
-        hold = RequestHold("body", self._route, self._sockets, start, timeout)
-        hold.withhold(body[sent:], drips)
-        return hold
+        suspension = Suspension("body", self._route, self._sockets, start, timeout)
+        suspension.withhold(body[sent:], drips)
+        return suspension
 
-    def _blocked(self, kind: str, route: ProbeRoute, requests: bytes, timeout: float) -> RequestHold:
+    def _blocked(self, kind: str, route: ProbeRoute, requests: bytes, timeout: float) -> Suspension:
         first_line, rest = split_first_line(requests)
-        hold = RequestHold(kind, route, self._sockets, first_line, timeout)
+        suspension = Suspension(kind, route, self._sockets, first_line, timeout)
         try:
-            hold.block_response(self._pid)
-            hold.send(rest)
-        except (NotHeld, OSError):
-            hold.close()
+            suspension.block_response(self._pid)
+            suspension.send(rest)
+        except (NotSuspended, OSError):
+            suspension.close()
             raise
-        return hold
+        return suspension
