@@ -182,9 +182,9 @@ def establish(
         assets = _compare_tasks(stages, stored, reruns, replays, tally, assets)
         # The second task still has its log.
         tally.excused |= logged_errors(backend.logs(started - visited.seconds)).keys()
-    if not stages.alone and not stages.remove_twin():
-        stages.alone = "no request reached a copy of a service that the release changes"
-    if stages.alone and replays:
+    if stages.why_no_copy is None and not stages.remove_twin():
+        stages.why_no_copy = "no request reached a copy of a service that the release changes"
+    if stages.why_no_copy and replays:
         _log_in_again(replayer, replays, old.send)
     # Verified after other logins, which may end the session of the load.
     routes = as_load.verified(replayer, captured, send)
@@ -318,7 +318,7 @@ def _compare_tasks(
     assets: list[Request],
 ) -> list[Request]:
     """Run the methods across two tasks of the old version, if it can have two. Return the assets that all serve."""
-    if stages.alone:
+    if stages.why_no_copy:
         return assets
     try:
         reads = [read for method in (reruns, replays) if method for read in method.reads()]
@@ -332,5 +332,5 @@ def _compare_tasks(
             tally.add_second_task(replays.compare_tasks(pair), has_overlap=stages.backend.layout.has_overlap)
         return asset_check.served(assets, pair.new.send)
     except CopyFailed as error:
-        stages.alone = f"a second task of the old version did not start: {error}"
+        stages.why_no_copy = f"a second task of the old version did not start: {error}"
         return assets

@@ -37,7 +37,7 @@ _FIELDS_SHOWN = 5
 class Coverage:
     """Which combinations a check has run, and what kept it from the others."""
 
-    alone: str = ""
+    why_no_copy: str | None = None
     """Why the versions cannot run side by side, if they cannot."""
     ran: list[Combination] = dataclasses.field(default_factory=list)
     reached: dict[Combination, bool] = dataclasses.field(default_factory=dict)
@@ -54,7 +54,7 @@ class Coverage:
         if combination is Combination.OLD_RESTARTED:
             self.restart_failure, self.restart_untested = (str(error), "") if error.has_exited else ("", str(error))
         elif combination is Combination.NEW or combination.is_split:
-            self.alone = f"{layout.new} did not start beside the old version: {error}"
+            self.why_no_copy = f"{layout.new} did not start beside the old version: {error}"
             self.untested[combination] = "the versions did not run side by side"
         else:
             self.untested[combination] = f"its copy did not start: {error}"
@@ -241,8 +241,8 @@ def _notices(control: SkewControl, coverage: Coverage, layout: Layout) -> Iterat
         yield from control.replays.notices
     elif not coverage.ran:
         yield notice(ReplayCode.NOT_REPLAYED)
-    if coverage.alone and layout.is_disposable:
-        yield notice(ReplayCode.NOT_SIDE_BY_SIDE, reason=control.mask(coverage.alone))
+    if coverage.why_no_copy and layout.is_disposable:
+        yield notice(ReplayCode.NOT_SIDE_BY_SIDE, reason=control.mask(coverage.why_no_copy))
     if control.intent:
         failed = control.intent.on_new.having(Outcome.FAILED)
         uncounted = {*control.tally.excused, *control.tally.ignored}

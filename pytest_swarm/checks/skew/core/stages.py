@@ -42,7 +42,7 @@ class Stages:
         self.backend = backend
         self.stage = ReleaseStage.DEPLOYED
         self.probe = Probe.of_origin(backend.origin)
-        self.alone = "" if backend.layout.is_disposable else "no copies are started outside a disposable stack"
+        self.why_no_copy = None if backend.layout.is_disposable else "no copies are started outside a disposable stack"
         """Why the versions cannot run side by side, if they cannot."""
         self._copies: dict[_CopyRole, Copy] = {}
         self._ready: dict[_CopyRole, Version] = {}
@@ -147,8 +147,10 @@ class Stages:
         return _CopyRole(is_new=combination is not Combination.OLD_RESTARTED)
 
     def _copy(self, role: _CopyRole) -> Copy:
-        if role in self._failed or self.alone:
-            raise self._failed.get(role) or CopyFailed(self.alone)
+        if role in self._failed:
+            raise self._failed[role]
+        if self.why_no_copy:
+            raise CopyFailed(self.why_no_copy)
         if role not in self._copies:
             self._copies[role] = self.backend.start(is_new=role.is_new, with_back_ends=role.with_back_ends)
         return self._copies[role]

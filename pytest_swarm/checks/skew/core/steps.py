@@ -55,7 +55,7 @@ class SkewRun:
         self._control = control
         self._choices = choices
         self._progress = progress
-        self._coverage = Coverage(alone=stages.alone)
+        self._coverage = Coverage(why_no_copy=stages.why_no_copy)
 
     def run(self) -> None:
         """Run all combinations. Raises OperationFailed, DeadlineExceeded and, given a fresh stack, StartOver."""
@@ -81,7 +81,8 @@ class SkewRun:
                 self._is_stopped = self._is_stopped or self.on_failure(self.audits())
             if self._is_stopped:
                 continue
-            for later in filter(self._is_due, () if self._coverage.alone else _STARTED_AFTER.get(combination, ())):
+            following = () if self._coverage.why_no_copy else _STARTED_AFTER.get(combination, ())
+            for later in filter(self._is_due, following):
                 stages.start_early(later)
         if not self._is_stopped:
             stages.advance(ReleaseStage.ROLLED_BACK if self._choices.rollback else ReleaseStage.UPDATED)
@@ -118,7 +119,7 @@ class SkewRun:
     def _visit(self, combination: Combination) -> None:
         coverage = self._coverage
         name = combination
-        if combination is Combination.UPDATED and coverage.alone and Combination.NEW not in coverage.ran:
+        if combination is Combination.UPDATED and coverage.why_no_copy and Combination.NEW not in coverage.ran:
             name = Combination.NEW  # it runs only now
             self._control.tally.all_new = name
         if not self._is_due(name):
@@ -148,7 +149,7 @@ class SkewRun:
             coverage.untested[combination] = "the release had failed, and --rerun-time was used up"
         elif coverage.restart_failure and combination is Combination.ROLLED_BACK:
             coverage.untested[combination] = "the old version cannot start again"
-        elif coverage.alone and needs_copy(combination):
+        elif coverage.why_no_copy and needs_copy(combination):
             coverage.untested[combination] = "the versions did not run side by side"
         else:
             try:
@@ -233,8 +234,8 @@ class SkewRun:
         has_changes = Combination.NEW in coverage.ran and (intent.outdated or intent.changed())
         if not has_changes:
             return
-        if coverage.alone or intent.trials.effort.seconds > self._choices.rerun_seconds:
-            reason = "the versions did not run side by side" if coverage.alone else "--rerun-time was used up"
+        if coverage.why_no_copy or intent.trials.effort.seconds > self._choices.rerun_seconds:
+            reason = "the versions did not run side by side" if coverage.why_no_copy else "--rerun-time was used up"
             coverage.untested[Combination.NEW_TESTS] = reason
             return
         self._progress(step := "sending the requests of changed tests to the other version")

@@ -43,6 +43,7 @@ class ReplayResult:
     outcome: Outcome
     detail: str = ""
     """How the response differs, such as "returns 500 instead of 200"."""
+    _: dataclasses.KW_ONLY
     is_signed_out: bool = False
     message: str = ""
     """The error message in the body of a failed response."""
@@ -103,8 +104,13 @@ def judge(
         # Login forms report their limit with status 200 or 403. One version may reach it before the other.
         if response.status < 500 and patterns.RATE_LIMIT.search(response.body.decode("latin-1")):
             return ReplayResult(Outcome.SKIPPED, "is rate-limited")
-        message = record.shape.first_words if record.shape else ""
-        return ReplayResult(Outcome.FAILED, str(found), found.error == SIGNED_OUT, message, found.error == ERROR_PAGE)
+        return ReplayResult(
+            Outcome.FAILED,
+            str(found),
+            message=record.shape.first_words if record.shape else "",
+            is_signed_out=found.error == SIGNED_OUT,
+            is_error_page=found.error == ERROR_PAGE,
+        )
     is_reported = found.error or found.code in _REPORTED_CHANGES
     return ReplayResult(Outcome.CHANGED, str(found)) if is_reported else ReplayResult(Outcome.PASSED)
 
