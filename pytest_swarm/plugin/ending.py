@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Iterator
-from typing import NamedTuple
 
 import pytest
 from _pytest.junitxml import xml_key
@@ -19,13 +18,6 @@ from pytest_swarm.session.session import Session
 _EXITS_WITHOUT_FAILURE = (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED)
 _SCHEDULING_PLUGINS = ("session", "lfplugin", "stepwiseplugin")
 """The plugins of -x, --last-failed and --stepwise. They would take a failure for a test to stop at or to repeat."""
-
-
-class _Failure(NamedTuple):
-    """A failure that no test shows."""
-
-    name: str
-    message: str
 
 
 def end_session(session: Session, run: pytest.Session) -> list[str]:
@@ -40,16 +32,16 @@ def end_session(session: Session, run: pytest.Session) -> list[str]:
         return []
     from pytest_swarm.session.comparison import has_regressed
 
-    failures = []
+    failures: dict[str, str] = {}  # the message of each, by its name as a test
     if not reports and (reason := _why_pytest_fails(run)):
         session.failure = reason
-        failures.append(_Failure("swarm::session", reason))
+        failures["swarm::session"] = reason
     must_fail = has_regressed(session)
-    failures += _regressions(session)
+    failures.update(_regressions(session))
     session.has_failed = has_failed or bool(failures)
     lines, error = _write_reports(session)
     if error:
-        failures.append(_Failure("swarm::reports", error))
+        failures["swarm::reports"] = error
         lines.append(error)  # with --tb=no, pytest omits the failure's text
         must_fail = True
     if must_fail and not has_failed:
@@ -84,14 +76,14 @@ def _why_pytest_fails(run: pytest.Session) -> str | None:
     return None
 
 
-def _regressions(session: Session) -> Iterator[_Failure]:
+def _regressions(session: Session) -> Iterator[tuple[str, str]]:
     if (comparison := session.comparison) is None:
         return
     for run in dict.fromkeys(row.run for row in comparison.rows):
         if messages := comparison.regressions_of(run):
-            yield _Failure(f"{run} (regression)", "\n".join(messages))
+            yield f"{run} (regression)", "\n".join(messages)
     if comparison.obstacles:
-        yield _Failure("swarm::baseline", "\n".join(comparison.obstacles))
+        yield "swarm::baseline", "\n".join(comparison.obstacles)
 
 
 def _write_reports(session: Session) -> tuple[list[str], str | None]:
@@ -108,14 +100,14 @@ def _write_reports(session: Session) -> tuple[list[str], str | None]:
     return lines, error
 
 
-def _report_as_tests(failures: list[_Failure], run: pytest.Session) -> None:
+def _report_as_tests(failures: dict[str, str], run: pytest.Session) -> None:
     plugins = run.config.pluginmanager
     scheduling = [plugins.get_plugin(name) for name in _SCHEDULING_PLUGINS]
     log_report = plugins.subset_hook_caller("pytest_runtest_logreport", remove_plugins=scheduling)
     if reporter := plugins.get_plugin("terminalreporter"):
         reporter.ensure_newline()  # or it would repeat the last test's progress
     run.testscollected += len(failures)  # or the progress would exceed 100 %
-    for name, message in failures:
+    for name, message in failures.items():
         location = (name.partition("::")[0], None, name)
         run.config.hook.pytest_runtest_logstart(nodeid=name, location=location)
         report = functools.partial(pytest.TestReport, name, location, keywords={})

@@ -152,8 +152,10 @@ class SqliteProbe:
         self._locked: set[str] = set()
 
     def counts(self) -> Counts:
-        node = self._container.node
-        files = self._read_on(node) if node else self._download()
+        if node := self._container.node:
+            files = self._read_on(node)
+        else:
+            files = {path: sqlite_files.read_copy(self._container, path, sqlite_counts) for path in self._paths}
         return {
             (catalog.name_of(path), catalog.name_of(table)): count
             for path, counts in files.items()
@@ -170,9 +172,6 @@ class SqliteProbe:
             raise Unreadable(failure_line(output.errors.encode()))
         files = msgspec.json.decode(output.text, type=dict[str, list[SqliteTable]])
         return {path: _counts_of(tables) for path, tables in files.items()}
-
-    def _download(self) -> dict[str, dict[str, Count]]:
-        return {path: sqlite_files.read_copy(self._container, path, sqlite_counts) for path in self._paths}
 
     def innodb_ids(self) -> Mapping[str, int]:
         return {}

@@ -40,9 +40,8 @@ class SweepsCheck(Check):
 
     explainers = (SweepExplainer(), JobExplainer())
 
-    # Both are set by `during_load`.
-    _load: ServiceLoad
-    _observers: ServiceObservers
+    _load: ServiceLoad  # set by `during_load`
+    _observers: ServiceObservers  # likewise
 
     def __init__(self, schema: SchemaCheck, shutdown: ShutdownCheck | None) -> None:
         self._schema = schema

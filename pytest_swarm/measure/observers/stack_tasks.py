@@ -167,15 +167,12 @@ class StackTasks:
             key = failed.service, failed.version
             if self._logs_read[key] < _MAX_LOGS and not self._is_one_shot(service):
                 self._logs_read[key] += 1
-                starvation = self._starvation(task, moment) if how == "unhealthy" else None
+                output = healthcheck_output(self._swarm.nodes, task["ServiceID"]) if how == "unhealthy" else None
+                starvation = describe_starvation(output, moment, self._cpu_samples) if output else None
                 line = self._explain(task, how, redact)
                 self._failed[task["ID"]] = dataclasses.replace(failed, line=line, starvation=starvation)
                 if how != "rejected":
                     self._swarm.log_archive.read(self._swarm.api, [source_of(task, service["Spec"])], is_final=True)
-
-    def _starvation(self, task: ApiObject, failed_at: float) -> str | None:
-        output = healthcheck_output(self._swarm.nodes, task["ServiceID"])
-        return describe_starvation(output, failed_at, self._cpu_samples)
 
     def _explain(self, task: ApiObject, how: How, redact: OutputFilter) -> str:
         """Return the task's exception, else the output of its failed healthcheck, else its last message."""

@@ -18,7 +18,7 @@ from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.measure.observers.stack_tasks import short_name, stack_services
 from pytest_swarm.runtime.background import in_background
 from pytest_swarm.runtime.one_line import one_line
-from pytest_swarm.stack.database import sqlite_files
+from pytest_swarm.stack.database import sqlite_catalog, sqlite_files
 from pytest_swarm.stack.database.container_access import Container, Unreadable, is_gone, read_errors
 from pytest_swarm.stack.database.servers import DatabaseServer, log_in, server_processes
 from pytest_swarm.stack.database.snapshot import Snapshot
@@ -211,7 +211,7 @@ def _sqlite_files(
 
 
 def _without_server(container: Container, paths: Iterable[str]) -> tuple[None, Snapshot]:
-    return None, sqlite_files.read_files(container, paths)
+    return None, {path: sqlite_files.read_copy(container, path, sqlite_catalog.tables_in) for path in paths}
 
 
 def gather(

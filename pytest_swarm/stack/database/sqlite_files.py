@@ -7,14 +7,12 @@ import re
 import shutil
 import sqlite3
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path, PurePosixPath
 from typing import TypeVar
 
 from pytest_swarm.stack.database import sqlite_copy
 from pytest_swarm.stack.database.container_access import Container, Unreadable
-from pytest_swarm.stack.database.snapshot import Table
-from pytest_swarm.stack.database.sqlite_catalog import tables_in
 
 MAX_FILES = 10
 _MAGIC = "SQLite format 3\0"
@@ -95,11 +93,6 @@ def _scan(container: Container, path: str, found: set[str]) -> bool:
             if entry.offset_data + entry.size > _MAX_SCANNED_BYTES or time.monotonic() > deadline:
                 return False
     return True
-
-
-def read_files(container: Container, paths: Iterable[str]) -> dict[str, dict[str, Table]]:
-    """Return the tables of each file. Raises Unreadable."""
-    return {path: read_copy(container, path, tables_in) for path in paths}
 
 
 def read_copy(container: Container, path: str, read: Callable[[sqlite3.Connection], _Value]) -> _Value:
