@@ -81,7 +81,7 @@ AUDIT_KEYS = {
     "routes_failed": "no visit was replayed, and no Locust file swept",
     "assets_missing": "no visit was replayed, and no Locust file swept",
     **dict.fromkeys((QUEUES_KEY, "routes_changed", "routes_slower"), "no Locust file was swept"),
-    **dict.fromkeys((JOBS_FAILED_KEY, JOBS_LOST_KEY), "no swept Locust file caused a job in Redis or RabbitMQ"),
+    **dict.fromkeys((JOBS_FAILED_KEY, JOBS_LOST_KEY), "no swept Locust file caused a job in a broker or a table"),
     "tests_failed": "no tests were rerun",
     "statements_failed": "no SQL of the tests was replayed",
     "errors_logged": "no version combination was tested",

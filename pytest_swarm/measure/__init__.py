@@ -1,1 +1,1 @@
-"""The measurement core: applies a change to a target under load, and returns a result."""
+"""The measurement core: applies a change to a target under load, and returns a result. Start at `measurement.py`."""
