@@ -9,6 +9,7 @@ import itertools
 import os
 import shutil
 import time
+from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -135,16 +136,14 @@ class Benchmark:
         self._errors: list[str] = []  # those that belong to no row
 
     def run_on(self, engine: str, host: docker.DockerClient, node_image: str, images: Mapping[str, Found]) -> None:
-        """Boot a cluster, and run every scenario on it."""
+        """Boot a cluster, and run every scenario on it. A new cluster replaces one that a scenario has broken."""
         rows = [row for row in self._rows if row.engine == engine]
-        runs = itertools.product(range(1, self._plan.options.repeat + 1), rows)
+        pending = deque(itertools.product(range(1, self._plan.options.repeat + 1), rows))
         try:
-            with session_cluster(self._session, engine, host, node_image, images) as cluster:
-                cluster.engine.forces_host_mode = not self._plan.has_mesh
-                for index, (number, row) in enumerate(runs):
-                    if index > 0:
-                        cluster.reset()
-                    self._run(cluster, row, number)
+            while pending:
+                with session_cluster(self._session, engine, host, node_image, images) as cluster:
+                    cluster.engine.forces_host_mode = not self._plan.has_mesh
+                    self._run_until_broken(cluster, pending)
         except Exception as error:  # noqa: BLE001 - the other orchestrator still runs
             message = f"the cluster failed: {self._describe(error)}"
             unfinished = [row for row in rows if len(row.runs) + len(row.errors) < self._plan.options.repeat]
@@ -152,6 +151,18 @@ class Benchmark:
                 row.errors.append(message)
             if not unfinished:
                 self._errors.append(f"FAILED {ENGINE_TITLES[engine]}: {message}")
+
+    def _run_until_broken(self, cluster: Cluster, pending: deque[tuple[int, ScenarioRow]]) -> None:
+        """Take at least one run from `pending`, and further ones for as long as the cluster can be reset."""
+        while pending:
+            number, row = pending.popleft()
+            self._run(cluster, row, number)
+            try:
+                if pending:
+                    cluster.reset()
+            except ExceptionGroup as error:
+                self._console.note(f"  the cluster did not recover, so a new one boots: {self._describe(error)}")
+                return
 
     def _run(self, cluster: Cluster, row: ScenarioRow, number: int) -> None:
         plan = self._plan

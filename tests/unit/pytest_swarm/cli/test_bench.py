@@ -189,12 +189,12 @@ def test_a_cluster_that_does_not_boot_leaves_no_earlier_report(machine: Machine,
     assert [each.name for each in Path("bench-report").iterdir()] == ["bench.json"]
 
 
-def test_a_failed_reset_fails_the_remaining_scenarios(machine: Machine, run) -> None:
+def test_a_new_cluster_replaces_one_that_does_not_recover(machine: Machine, run) -> None:
     machine.events["reset"] = ExceptionGroup("the cluster could not be reset", [DeadlineExceeded("n2 is not Ready")])
 
-    run("--scenario", "article,scaling", "--engine", "docker", status=1)
+    run("--scenario", "article,scaling", "--engine", "docker")
 
-    assert [(len(row["runs"]), len(row["errors"])) for row in saved()["rows"]] == [(1, 0), (0, 1)]
+    assert [len(row["runs"]) for row in saved()["rows"]] == [1, 1]
 
 
 def test_ctrl_c_keeps_the_runs_so_far(machine: Machine, run) -> None:
