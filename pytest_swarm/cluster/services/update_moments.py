@@ -5,7 +5,6 @@ from __future__ import annotations
 import enum
 from collections import defaultdict
 from collections.abc import Collection, Sequence
-from typing import Literal
 
 from pytest_swarm.cluster.services.conditions import (
     ApiObject,
@@ -17,8 +16,7 @@ from pytest_swarm.cluster.services.conditions import (
     update_state,
 )
 from pytest_swarm.cluster.services.service_spec import replaces_tasks
-
-Moment = Literal["submitted", "starting", "between-batches", "monitoring"]
+from pytest_swarm.plans.plan import Moment as Moment
 
 
 class _Slot(enum.Enum):

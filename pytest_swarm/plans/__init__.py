@@ -1,0 +1,4 @@
+"""Plans of disturbed updates, as data that a simulated or a real cluster can run.
+
+Start with `plan.py`. `generator.py` draws a plan from a seed, and `shrinking.py` reduces one that fails.
+"""

@@ -1,0 +1,94 @@
+"""Draws a plan from a seed. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+import hashlib
+from collections.abc import Mapping
+from typing import TypeVar
+
+from pytest_swarm.plans.plan import (
+    MAX_STEPS,
+    Moment,
+    PlannedPolicy,
+    PlannedStep,
+    StepKind,
+    StepTarget,
+    UpdatePlan,
+    VersionKind,
+)
+
+_Choice = TypeVar("_Choice")
+
+_VERSIONS = dict.fromkeys(VersionKind, 2) | {VersionKind.HEALTHY: 5, VersionKind.LATE: 1, VersionKind.MISSING: 1}
+_KINDS = dict.fromkeys(StepKind, 1) | {
+    StepKind.LABEL: 2,
+    StepKind.SCALE: 4,
+    StepKind.UPDATE: 3,
+    StepKind.ROLLBACK: 2,
+    StepKind.DRAIN: 2,
+    StepKind.KILL: 4,
+    StepKind.ISOLATE: 2,
+}
+_MOMENTS: Mapping[Moment, int] = {"submitted": 2, "starting": 4, "between-batches": 1, "monitoring": 2}
+_RARELY = {True: 1, False: 9}
+_MAX_REPLICAS = 5
+
+
+class _Draws:
+    """The choices of one seed. Those of `random` may differ between versions of Python."""
+
+    def __init__(self, seed: int) -> None:
+        self._seed = seed
+        self._count = 0
+
+    def one_of(self, *choices: _Choice) -> _Choice:
+        self._count += 1
+        digest = hashlib.sha256(f"{self._seed} {self._count}".encode()).digest()
+        return choices[int.from_bytes(digest) % len(choices)]
+
+    def weighted(self, weights: Mapping[_Choice, int]) -> _Choice:
+        return self.one_of(*(choice for choice, weight in weights.items() for _ in range(weight)))
+
+
+def draw_plan(seed: int) -> UpdatePlan:
+    """Return the plan of a seed."""
+    draws = _Draws(seed)
+    replicas = draws.one_of(None, *range(1, _MAX_REPLICAS + 1))
+    kinds = _KINDS | {StepKind.SCALE: 0} if replicas is None else _KINDS
+    step_count = draws.one_of(*range(MAX_STEPS + 1))
+    return UpdatePlan(
+        version=draws.weighted(_VERSIONS),
+        replicas=replicas,
+        update=_policy(draws),
+        # The API refuses to roll back a rollback.
+        rollback=dataclasses.replace(_policy(draws), failure_action=draws.one_of("pause", "continue")),
+        has_volume=draws.weighted(_RARELY),
+        one_per_node=replicas is not None and draws.weighted(_RARELY),
+        moment=draws.weighted(_MOMENTS),
+        steps=tuple(_step(draws, draws.weighted(kinds)) for _ in range(step_count)),
+    )
+
+
+def _policy(draws: _Draws) -> PlannedPolicy:
+    return PlannedPolicy(
+        order=draws.one_of("stop-first", "start-first"),
+        parallelism=draws.one_of(0, 1, 1, 2, 3),
+        delay=draws.one_of(0, 0, 2, 8),
+        monitor=draws.one_of(1, 5, 8, 20),
+        failure_action=draws.one_of("pause", "continue", "rollback", "rollback"),
+        max_failure_ratio=draws.one_of(0, 0, 0, 0.3, 0.5, 1),
+    )
+
+
+def _step(draws: _Draws, kind: StepKind) -> PlannedStep:
+    step = PlannedStep(kind, after=draws.one_of(0, 0, 0.3, 1, 2, 4, 10))
+    if kind is StepKind.SCALE:
+        return dataclasses.replace(step, replicas=draws.one_of(*range(_MAX_REPLICAS + 1)))
+    if kind is StepKind.UPDATE:
+        return dataclasses.replace(step, version=draws.weighted(_VERSIONS))
+    if kind is StepKind.POLICY:
+        return dataclasses.replace(step, policy=_policy(draws))
+    if kind in (StepKind.LABEL, StepKind.REDEPLOY, StepKind.FORCE, StepKind.ROLLBACK):
+        return step
+    return dataclasses.replace(step, seconds=draws.one_of(1, 3, 8, 20, 45), target=draws.one_of(*StepTarget))
