@@ -170,6 +170,11 @@ class Engine(Protocol):
 class TaskFailed(Exception):
     """The task's container exited, or cannot run. `str(error)` is the task's error text."""
 
+    def __init__(self, message: str, *, is_node_fault: bool = False) -> None:
+        super().__init__(message)
+        self.is_node_fault = is_node_fault
+        """Whether the engine was unreachable, which says nothing about the task's version."""
+
 
 class TaskRejected(TaskFailed):
     """The node cannot create the container, for example because of its image, a mount or a host port in use."""

@@ -81,7 +81,7 @@ def _is_redeploy(service: Service, spec: ServiceSpec) -> bool:
     """Whether the spec equals the current one, or only retries an update that has not succeeded."""
     before, after = _normalized(service.spec), _normalized(spec)
     status = service.update_status
-    if status is not None and (status.state.is_active or status.state.is_paused):
+    if status is not None and status.state.is_unfinished:
         after = replace(after, task=replace(after.task, force_update=before.task.force_update))
     return before == after
 

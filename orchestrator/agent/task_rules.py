@@ -101,6 +101,7 @@ def first_status(task: Task, found: TaskStatus | None, now: float) -> TaskStatus
         return replace(task.status, is_running_unhealthy=found is not None and found.state is _S.RUNNING)
     state = resumed_state(task.status.state, found.state if found else None)
     known = found.with_listening_ports(task.status.listening_ports, task.status.closed_ports) if found else task.status
+    known = replace(known, is_node_fault=state.is_terminal)
     if state is _S.FAILED and not known.state.is_terminal:
         return replace(known, state=state, message="finished", error="the container is gone", at=now)
     # A running task's error, which lists its closed ports, is still valid.
@@ -168,6 +169,8 @@ class TaskStateMachine:
         self.status = status
         self._now = now
         self._report = report
+        self._ready_at: float | None = None
+        self._has_started = bool(status.process_id)
 
     def step(self) -> Operations:
         """Return the next step. It is safe to cancel: the next call restarts it."""
@@ -176,7 +179,8 @@ class TaskStateMachine:
         step = next_step(self.status.state, self.task.dispatched_state)
         if step is Step.PREPARE:
             return self._prepare()
-        if step is Step.START:
+        # STARTING is reported before the container starts, and the agent may have died in between.
+        if step is Step.START or (step is Step.AWAIT_READINESS and not self._has_started):
             return self._start()
         if step is Step.AWAIT_READINESS:
             return self._await_readiness()
@@ -204,9 +208,9 @@ class TaskStateMachine:
         """REJECTED if the task never started, else FAILED. Stop a FAILED task's container before calling `fail`."""
         return _S.REJECTED if is_rejection or self.status.state < _S.STARTING else _S.FAILED
 
-    def fail(self, state: TaskState, error: str) -> None:
+    def fail(self, state: TaskState, error: str, *, is_node_fault: bool = False) -> None:
         """Move the task to the terminal state that `state_after_failure` returned."""
-        self.status = replace(self.status, error=error, is_running_unhealthy=False)
+        self.status = replace(self.status, error=error, is_running_unhealthy=False, is_node_fault=is_node_fault)
         self._observe(state, "preparing" if state is _S.REJECTED else "starting")
 
     def _prepare(self) -> Operations:
@@ -228,6 +232,7 @@ class TaskStateMachine:
     def _start(self) -> Operations:
         self._observe(_S.STARTING, "starting")
         started = (yield Operation(OperationKind.START)).status or self.status
+        self._has_started = True
         started = started.with_listening_ports(self.status.listening_ports, self.status.closed_ports)
         self._set_status(replace(started, state=_S.STARTING, message="starting", at=self._now()))
 
@@ -236,6 +241,7 @@ class TaskStateMachine:
         if result.status is not None:
             self._record_exit(result.status)
         elif not result.cancelled:
+            self._ready_at = self._now()
             self._observe(_S.RUNNING, "started")
 
     def _await_exit(self) -> Operations:
@@ -286,6 +292,7 @@ class TaskStateMachine:
             error=exit_status.error,
             exit_code=exit_status.exit_code,
             is_running_unhealthy=exit_status.is_running_unhealthy,
+            run_seconds=None if self._ready_at is None else self._now() - self._ready_at,
         )
         if not exit_status.is_running_unhealthy:
             self.status = replace(self.status.without_published_ports, process_id=0)

@@ -172,7 +172,7 @@ class TaskRunner:
                 await self._node.engine.stop(self._task)
             except OSError as error:
                 logger.error("a failed task may still be running task=%s error=%s", self._task.id, error)
-        self._machine.fail(state, str(failure))
+        self._machine.fail(state, str(failure), is_node_fault=failure.is_node_fault)
 
 
 async def _wait_forever() -> None:

@@ -12,8 +12,8 @@ from orchestrator.model.node import Availability, Node, NodeState
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import Placement, Service, ServiceSpec, TaskSpec
 from orchestrator.model.task import Task, TaskState
-from orchestrator.state.apply_service import template_of
 from orchestrator.state.cluster_state import ClusterState
+from orchestrator.state.unfinished_updates import template_of
 
 
 def is_current(state: ClusterState, service: Service, task: Task) -> bool:
@@ -59,7 +59,7 @@ def effective_spec(service: Service, task: Task) -> TaskSpec:
     While an update is running or paused, the updater handles tasks with an outdated placement.
     """
     status = service.update_status
-    has_no_pending_update = status is None or not (status.state.is_active or status.state.is_paused)
+    has_no_pending_update = status is None or not status.state.is_unfinished
     if (
         has_no_pending_update
         and task.spec_version != service.spec_version

@@ -13,12 +13,13 @@ from msgspec import Struct
 
 from orchestrator.control import update_failures
 from orchestrator.control.overlap import must_wait
-from orchestrator.control.placement import is_current
+from orchestrator.control.placement import has_other_version, is_current
 from orchestrator.control.plan import EMPTY_PLAN, Plan, ReconcileContext, earliest, merged
 from orchestrator.control.restart import restart_history_after, should_restart
 from orchestrator.control.scheduler.scheduler import would_fit
 from orchestrator.control.slots import (
     Slot,
+    SlotKey,
     has_self_terminated,
     is_global,
     is_lost,
@@ -29,7 +30,7 @@ from orchestrator.control.slots import (
     retry_at,
     slots_of,
 )
-from orchestrator.control.update_failures import Update, failed_attempt, is_created_during
+from orchestrator.control.update_failures import Update, failed_attempt, is_crash_looping, is_created_during
 from orchestrator.model.service import FailureAction, Service, UpdateOrder, UpdateState, UpdateStatus
 from orchestrator.model.task import Task, TaskState
 from orchestrator.state.actions import Action, CreateTask, SetDesiredState, SetUpdateStatus
@@ -78,8 +79,13 @@ def reconcile(context: ReconcileContext) -> Plan:
 
 def _reconcile_service(context: ReconcileContext, service: Service) -> Plan:
     status = service.update_status
-    if status is not None and status.state.is_active:
-        return _advance(context, service, status)
+    if status is not None and not status.state.is_paused:
+        update = Update(service, status, service.effective_update_config, tuple(slots_of(context.state, service)))
+        failure_action = update_failures.handle_failures(context.state, update)
+        if failure_action is not None:
+            return Plan((failure_action,))
+        if status.state.is_active:
+            return _advance(context, update)
     return _resume_for_skipped_nodes(context, service) if is_global(service) else EMPTY_PLAN
 
 
@@ -106,16 +112,43 @@ def _had_exhausted_attempts(service: Service, slot: Slot) -> bool:
     return bool(tried) and has_self_terminated(tried[-1]) and not should_restart(tried[-1], last.completed_at)
 
 
-def _advance(context: ReconcileContext, service: Service, status: UpdateStatus) -> Plan:
-    config = service.effective_update_config
-    update = Update(service, status, config, tuple(slots_of(context.state, service)))
-    failure_action = update_failures.handle_failures(context.state, update)
-    if failure_action is not None:
-        return Plan((failure_action,))
-    slots = (classify(context.state, update, slot) for slot in update.slots)
+def _advance(context: ReconcileContext, update: Update) -> Plan:
+    slots = [classify(context.state, update, slot) for slot in update.slots]
     progress = [item for item in slots if not _is_skipped(context.state, update, item)]
-    steps = [STEPS[item.phase, config.order](context, update, item) for item in progress]
-    return merged((*steps, _start_slots(context, update, progress), _complete(context, update, progress)))
+    steps = {item.slot.key: STEPS[item.phase, update.config.order](context, update, item) for item in progress}
+    kept = _slot_to_keep(context.state, update, progress, merged(steps.values()))
+    moving = [item for item in progress if item.slot.key != kept]
+    # A superseded update may have left a starting task on a node that is skipped now.
+    unfinished = sum(_is_skipped(context.state, update, item) and _is_still_replacing(item.slot) for item in slots)
+    return merged(
+        (
+            *(steps[item.slot.key] for item in moving),
+            _start_slots(context, update, moving, unfinished),
+            _complete(context, update, progress),
+        )
+    )
+
+
+def _slot_to_keep(state: ClusterState, update: Update, progress: list[Progress], steps: Plan) -> SlotKey | None:
+    """The slot whose step must wait, because the steps together would withdraw every serving task.
+
+    Swarm mode does that with stop-first, if the parallelism covers all slots or if it tolerates their failures.
+    """
+    stopped = {action.task_id for action in steps.actions if isinstance(action, SetDesiredState)}
+    if not (stopped and update.keeps_one_serving):
+        return None
+    serving = [(slot.key, task) for slot in update.slots for task in slot.live if is_serving(task)]
+    serving = [(key, task) for key, task in serving if not is_lost(state, task)]
+    if not serving or any(task.id not in stopped for _, task in serving):
+        return None
+    kept, _ = serving[-1]
+    has_successor = any(_may_serve(update, item.slot) for item in progress if item.slot.key != kept)
+    return kept if has_successor else None
+
+
+def _may_serve(update: Update, slot: Slot) -> bool:
+    """Whether the slot is worth waiting for: it neither lacks a node nor has done its work."""
+    return any(not task.status.is_unschedulable for task in slot.desired) or failed_attempt(update, slot) is not None
 
 
 def _has_exhausted_attempts(context: ReconcileContext, update: Update, item: Progress) -> bool:
@@ -141,10 +174,16 @@ def classify(state: ClusterState, update: Update, slot: Slot) -> Progress:
     version = update.service.spec_version
     old = tuple(task for task in slot.desired if task.spec_version != version)
     new = next((task for task in reversed(slot.live) if task.spec_version == version), None)
+    if new is None and any(has_other_version(update.service, task) for task in old):
+        # A replacement goes on if only the placement has changed since it began, and its task may stay.
+        new = next((task for task in reversed(slot.live) if is_current(state, update.service, task)), None)
+        old = tuple(task for task in old if task is not new)
     if new is None:
         # Only before there is a new task: a replacement that has begun continues even if the old task may stay.
         old = tuple(task for task in old if not is_current(state, update.service, task))
         is_up_to_date = not old and is_current(state, update.service, slot.latest)
+        if is_up_to_date and slot.latest.is_desired and slot.latest.status.is_node_fault:
+            return Progress(slot, Phase.STARTING, slot.latest, old)  # `restart` replaces it next
         if is_up_to_date and _is_still_replacing(slot) and _is_starting(update, slot, slot.latest):
             return Progress(slot, Phase.STARTING, slot.latest, old)
         return Progress(slot, Phase.CURRENT if is_up_to_date else Phase.OUTDATED, None, old)
@@ -161,7 +200,8 @@ def _is_still_replacing(slot: Slot) -> bool:
     new = slot.latest
     served = next((task for task in reversed(slot.tasks) if task.running_since), None)
     is_other_version = served is not None and served.spec.container != new.spec.container
-    return is_other_version and new.is_live and not missed_readiness_timeout(new)
+    is_placed = new.status.state >= TaskState.ASSIGNED
+    return is_other_version and is_placed and new.is_live and not missed_readiness_timeout(new)
 
 
 def _is_starting(update: Update, slot: Slot, new: Task) -> bool:
@@ -170,7 +210,9 @@ def _is_starting(update: Update, slot: Slot, new: Task) -> bool:
     An earlier update with the same template may have created the task. A task that is pending for unrelated reasons
     does not count, nor does a slot that has failed before: neither may block the update indefinitely.
     """
-    if new.status.state is TaskState.RUNNING or failed_attempt(update, slot):
+    if new.status.state is TaskState.RUNNING or missed_readiness_timeout(new):
+        return False
+    if failed_attempt(update, slot) or is_crash_looping(update, slot):
         return False
     has_predecessor = any(not task.status.state.is_terminal for task in slot.tasks[: slot.tasks.index(new)])
     return update.has_created(new) or new.status.state >= TaskState.ASSIGNED or has_predecessor
@@ -249,8 +291,8 @@ STEPS: Mapping[tuple[Phase, UpdateOrder], Step] = {
 # The whole service -----------------------------------------------------------------------------------------
 
 
-def _start_slots(context: ReconcileContext, update: Update, progress: list[Progress]) -> Plan:
-    """Start updating outdated slots while fewer than `parallelism` are in progress or waiting for `delay`."""
+def _start_slots(context: ReconcileContext, update: Update, progress: list[Progress], others: int) -> Plan:
+    """Start outdated slots while fewer than `parallelism` are in progress, with `others`, or waiting for `delay`."""
     outdated = [
         item for item in progress if item.phase is Phase.OUTDATED and not _has_exhausted_attempts(context, update, item)
     ]
@@ -262,13 +304,14 @@ def _start_slots(context: ReconcileContext, update: Update, progress: list[Progr
     in_progress = sum(
         _is_in_progress(update, item) and not _lacks_resources(context, update, item) for item in progress
     )
-    free = _parallelism(update, len(progress)) - len(delay_ends) - in_progress
+    limit = update.config.parallelism or len(update.slots)
+    free = limit - len(delay_ends) - in_progress - others
     wake_at = earliest(delay_ends)
     actions: list[Action] = []
     for item in sorted(outdated, key=lambda item: _slot_priority(update, item)):
         if free <= 0:
             break
-        failed = failed_attempt(update, item.slot)
+        failed = failed_attempt(update, item.slot) or _lost_attempt(update, item.slot)
         if failed and retry_at(failed) > context.now:
             wake_at = earliest((wake_at, retry_at(failed)))
             continue
@@ -277,17 +320,9 @@ def _start_slots(context: ReconcileContext, update: Update, progress: list[Progr
     return Plan(tuple(actions), wake_at)
 
 
-def _parallelism(update: Update, slots: int) -> int:
-    """The effective parallelism. If the service has clients, one slot is left to serve them where possible.
-
-    With stop-first and a parallelism of 0 or at least the replica count, swarm mode replaces all slots at once. No task
-    then serves until the first new one is ready.
-    """
-    limit = update.config.parallelism or slots
-    has_clients = bool(update.service.spec.ports or update.service.spec.task.networks)
-    if update.config.order is UpdateOrder.STOP_FIRST and has_clients and slots > 1:
-        return min(limit, slots - 1)
-    return limit
+def _lost_attempt(update: Update, slot: Slot) -> Task | None:
+    """The slot's last attempt, if its node failed it. That is no failure of the update, but a retry must wait too."""
+    return slot.latest if slot.latest.status.is_node_fault and update.has_created(slot.latest) else None
 
 
 def _slot_priority(update: Update, item: Progress) -> tuple[bool, bool]:
@@ -312,6 +347,8 @@ def _is_in_progress(update: Update, item: Progress) -> bool:
     if item.phase in (Phase.OUTDATED, Phase.CURRENT):
         return False
     # If failures are tolerated, a slot that keeps failing must not block the others.
+    if item.new is not None and missed_readiness_timeout(item.new):
+        return False
     return bool(item.old) or failed_attempt(update, item.slot) is None
 
 
@@ -328,9 +365,10 @@ def _lacks_resources(context: ReconcileContext, update: Update, item: Progress) 
 
 
 def _delay_ends_at(update: Update, item: Progress) -> float | None:
-    if item.phase is not Phase.CURRENT or item.new is None or not update.has_rolled_out(item.slot, item.new):
+    new = item.new or item.slot.latest  # after a change of the placement, the latest task may still be current
+    if item.phase is not Phase.CURRENT or not new.is_live or not update.has_rolled_out(item.slot, new):
         return None
-    return item.new.running_since + update.config.delay
+    return None if is_crash_looping(update, item.slot) else new.running_since + update.config.delay
 
 
 def _complete(context: ReconcileContext, update: Update, progress: list[Progress]) -> Plan:

@@ -1,14 +1,15 @@
 """Decides which failures count against an update, and what action they trigger.
 
 A task of this update counts as a failure if it terminated before it ran or within `monitor` of running, or if it runs
-and is not ready in time. An unready task keeps running, but the update replaces no further task. Each slot counts once.
-The counted ids are in the replicated status, so that a new leader continues the count.
+and is not ready in time. An unready task keeps running. A task that its node has failed does not count: its
+replacement is monitored instead. Each slot counts once. The counted ids are in the replicated status, so that a new
+leader continues the count.
 """
 
 from msgspec import Struct
 
-from orchestrator.control.placement import is_current
-from orchestrator.control.slots import Slot, has_self_terminated, missed_readiness_timeout, restart_policy
+from orchestrator.control.placement import has_other_version, is_current
+from orchestrator.control.slots import Slot, has_self_terminated, is_serving, missed_readiness_timeout, restart_policy
 from orchestrator.model.errors import ClusterError
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import (
@@ -17,6 +18,7 @@ from orchestrator.model.service import (
     Service,
     ServiceSpec,
     UpdateConfig,
+    UpdateOrder,
     UpdateState,
     UpdateStatus,
 )
@@ -25,9 +27,12 @@ from orchestrator.state.actions import RollbackService, SetUpdateStatus
 from orchestrator.state.apply_service import check_references
 from orchestrator.state.cluster_state import ClusterState
 
+CRASH_LOOP_EXITS = 2
+"""After this many exits of its new version, a slot no longer delays the update."""
+
 
 class Update(Struct, frozen=True):
-    """A running update or rollback."""
+    """An update or a rollback that is running or has completed."""
 
     service: Service
     status: UpdateStatus
@@ -39,17 +44,29 @@ class Update(Struct, frozen=True):
         return is_created_during(self.status, self.service, task)
 
     def has_rolled_out(self, slot: Slot, task: Task) -> bool:
-        """Whether the task belongs to this update, even if a scaling has restarted the update since its creation."""
+        """Whether the task belongs to this update, even if a change has resumed or restarted it since its creation."""
         if self.has_created(task):
             return True
-        is_current_version = task.spec_version == self.service.spec_version
-        has_replaced = any(other.spec_version != task.spec_version for other in slot.tasks)
-        return self.status.state is UpdateState.UPDATING and is_current_version and has_replaced
+        if self.status.state is not UpdateState.UPDATING or task.spec_version != self.service.spec_version:
+            return False
+        return any(other.spec_version != task.spec_version for other in slot.tasks)
+
+    @property
+    def keeps_one_serving(self) -> bool:
+        """Whether the last serving task stays until another serves."""
+        has_clients = bool(self.service.spec.ports or self.service.spec.task.networks)
+        return has_clients and self.config.order is UpdateOrder.STOP_FIRST
 
 
 def is_created_during(status: UpdateStatus, service: Service, task: Task) -> bool:
-    """Whether the task has the service's current spec, and was created after the update with this status started."""
-    return task.spec_version == service.spec_version and task.created_at >= status.started_at
+    """Whether the task has the service's version, and was created after the update with this status started."""
+    return task.created_at >= status.started_at and not has_other_version(service, task)
+
+
+def is_crash_looping(update: Update, slot: Slot) -> bool:
+    """Whether the slot's new tasks run and exit again and again. Waiting for each of them would never end."""
+    exits = sum(bool(task.running_since) and _has_exited(task) and update.has_created(task) for task in slot.tasks)
+    return exits >= CRASH_LOOP_EXITS
 
 
 def failed_attempt(update: Update, slot: Slot) -> Task | None:
@@ -59,7 +76,7 @@ def failed_attempt(update: Update, slot: Slot) -> Task | None:
     later ran well is treated like any other.
     """
     for task in reversed(slot.tasks):
-        if task.spec_version != update.service.spec_version or task.state_since < update.status.started_at:
+        if task.state_since < update.status.started_at or has_other_version(update.service, task):
             continue
         if _terminated_early(update, task):
             return task
@@ -78,18 +95,32 @@ def handle_failures(state: ClusterState, update: Update) -> SetUpdateStatus | Ro
     failed = [task for slot in update.slots for task in _uncounted(update, slot)]
     if not failed:
         return None
-    failed_ids = (*update.status.failed_task_ids, *(task.id for task in failed))
-    if len(failed_ids) / max(_affected_slots(state, update), 1) <= update.config.max_failure_ratio:
+    counted = {*update.status.failed_task_ids, *(task.id for task in failed)}
+    # A slot that was scaled away counts neither as failed nor in the total.
+    failed_ids = tuple(task.id for slot in update.slots for task in slot.tasks if task.id in counted)
+    affected = max(_affected_slots(state, update), 1)
+    failures = len(failed_ids)
+    if failures == affected - 1 and _keeps_last_old_task(update):
+        failures += 1
+    if failures / affected <= update.config.max_failure_ratio:
         return _status(update, replace(update.status, failed_task_ids=failed_ids))
     return _pause_or_roll_back(state, update, failed[-1], failed_ids)
 
 
 def monitored_until(update: Update, slot: Slot) -> float:
     """When the monitor period of the slot's new task ends, in seconds since the epoch; 0.0 without such a task."""
+    if is_crash_looping(update, slot):
+        return 0.0
     # With a delay as long as `monitor`, the last slot's failures would go unnoticed. Swarmkit adds a second.
     monitor, delay = update.config.effective_monitor, update.config.delay
     period = monitor if delay < monitor else delay + 1
     return max((task.running_since + period for task in slot.tasks if update.has_created(task)), default=0.0)
+
+
+def _keeps_last_old_task(update: Update) -> bool:
+    """Whether one old task alone serves. Its slot cannot be tried, so it counts as failed once all others have."""
+    serving = [task for slot in update.slots for task in slot.live if is_serving(task)]
+    return update.keeps_one_serving and len(serving) == 1 and has_other_version(update.service, serving[0])
 
 
 def _uncounted(update: Update, slot: Slot) -> list[Task]:
@@ -100,18 +131,30 @@ def _uncounted(update: Update, slot: Slot) -> list[Task]:
 
 
 def _has_failed(update: Update, slot: Slot, task: Task) -> bool:
-    if update.has_created(task):
-        return _terminated_early(update, task) or missed_readiness_timeout(task)
-    # A scaling restarts the update. A replacement from before it counts if it fails afterwards.
+    completed_at = update.status.completed_at
+    if completed_at is not None:
+        # The node could not report the failure in time, and only its own measurement shows that it was early.
+        was_monitored = 0 < task.running_since <= completed_at and task.status.run_seconds is not None
+        return was_monitored and update.has_created(task) and _terminated_early(update, task)
+    if missed_readiness_timeout(task):
+        return not has_other_version(update.service, task)
     is_recent = task.state_since >= update.status.started_at
-    return update.has_rolled_out(slot, task) and is_recent and _terminated_early(update, task)
+    return is_recent and _terminated_early(update, task) and update.has_rolled_out(slot, task)
 
 
 def _terminated_early(update: Update, task: Task) -> bool:
     """Whether the task terminated unexpectedly before it ran, or within `monitor` of running."""
-    if not has_self_terminated(task) or _is_completed_one_off(task):
+    if not _has_exited(task):
         return False
-    return not task.running_since or task.state_since - task.running_since <= update.config.effective_monitor
+    run_seconds = task.status.run_seconds
+    if run_seconds is None:
+        run_seconds = task.state_since - task.running_since if task.running_since else 0.0
+    return run_seconds <= update.config.effective_monitor
+
+
+def _has_exited(task: Task) -> bool:
+    """Whether the task terminated unexpectedly, and not because of its node."""
+    return has_self_terminated(task) and not task.status.is_node_fault and not _is_completed_one_off(task)
 
 
 def _is_completed_one_off(task: Task) -> bool:
@@ -141,20 +184,18 @@ def _pause_or_roll_back(
     reason = f"due to failure or early termination of task {failed.id}"
     if missed_readiness_timeout(failed):
         reason = f"since task {failed.id} is not ready: {failed.status.error}"
-    is_update = status.state is UpdateState.UPDATING
-    previous = service.previous_spec
-    # A rollback is never rolled back. Nor is an update whose previous spec has the same tasks.
-    can_roll_back = is_update and service.previous_spec_version != service.spec_version
-    if update.config.failure_action is FailureAction.ROLLBACK and can_roll_back and previous is not None:
-        rollback_error = _rollback_error(state, previous, service.id)
+    is_update = not status.state.is_rollback
+    # A rollback is never rolled back.
+    target = service.automatic_rollback if is_update else None
+    if update.config.failure_action is FailureAction.ROLLBACK and target is not None:
+        rollback_error = _rollback_error(state, target.spec, service.id)
         if rollback_error is None:
-            between = (service.spec_version, service.previous_spec_version)
+            between = (service.spec_version, target.spec_version)
             return RollbackService(service.id, expected_spec_versions=between, message=f"update rolled back {reason}")
         reason = f"{reason}; it cannot be rolled back: {rollback_error}"
     operation, paused = ("update", UpdateState.PAUSED) if is_update else ("rollback", UpdateState.ROLLBACK_PAUSED)
-    return _status(
-        update, replace(status, state=paused, message=f"{operation} paused {reason}", failed_task_ids=failed_ids)
-    )
+    message = f"{operation} paused {reason}"
+    return _status(update, UpdateStatus(paused, status.started_at, message=message, failed_task_ids=failed_ids))
 
 
 def _rollback_error(state: ClusterState, previous: ServiceSpec, service_id: str) -> str | None:

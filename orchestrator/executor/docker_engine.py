@@ -128,6 +128,8 @@ class DockerEngine(Engine):
             resolv_conf = await self._resolver_files.write(task, nameservers) if self._resolver_files else ""
             body = create_body(task, node, nameservers, resolv_conf, self._network_name)
             return await self._create(task, body)
+        except EngineError as error:
+            raise TaskRejected(str(error), is_node_fault=error.is_unreachable) from error
         except (InvalidArgument, OSError) as error:
             raise TaskRejected(str(error)) from error
 
@@ -148,7 +150,7 @@ class DockerEngine(Engine):
                 await self._recreate(task)
             return status_rules.running_status(await self._inspect(task), clock.now())
         except EngineError as error:
-            raise TaskFailed(f"starting container failed: {error}") from error
+            raise TaskFailed(f"starting container failed: {error}", is_node_fault=error.is_unreachable) from error
 
     async def _start(self, task: Task) -> None:
         await self._client.call("POST", f"{self._path(task)}/start", timeout_s=START_TIMEOUT_S)
@@ -179,7 +181,7 @@ class DockerEngine(Engine):
             except TimeoutError as error:
                 raise TaskFailed(f"container was not healthy within {timeout_s:g} s") from error
         except EngineError as error:
-            raise TaskFailed(str(error)) from error
+            raise TaskFailed(str(error), is_node_fault=error.is_unreachable) from error
 
     def has_healthcheck(self, task: Task) -> bool:
         """Whether the started container has a healthcheck; before it was started, whether its spec has one."""

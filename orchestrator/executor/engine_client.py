@@ -36,9 +36,11 @@ class EngineError(OSError):
     `status` is the HTTP status, or 0 if there was no response.
     """
 
-    def __init__(self, status: int, message: str) -> None:
+    def __init__(self, status: int, message: str, *, is_unreachable: bool = False) -> None:
         super().__init__(message)
         self.status = status
+        self.is_unreachable = is_unreachable
+        """Whether the connection failed. After a timeout, the request itself may be the cause."""
 
     @property
     def is_not_found(self) -> bool:
@@ -153,9 +155,8 @@ class EngineClient:
         except TimeoutError as error:
             raise EngineError(0, f"the engine did not respond to {method} {path} within {timeout_s:g} s") from error
         except aiohttp.ClientError as error:
-            raise EngineError(
-                0, f"the connection to the engine on {self._socket_path} failed during {method} {path}: {error}"
-            ) from error
+            message = f"the connection to the engine on {self._socket_path} failed during {method} {path}: {error}"
+            raise EngineError(0, message, is_unreachable=True) from error
 
     async def _request(
         self, method: str, path: str, *, headers: Mapping[str, str] | None = None, **options: Any

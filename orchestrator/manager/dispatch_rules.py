@@ -29,7 +29,7 @@ from orchestrator.model.session import (
 from orchestrator.model.task import TaskStatus
 from orchestrator.state.actions import Action, ReportTaskStatus, SetNodeDescription, SetNodeShuttingDown
 from orchestrator.state.cluster_state import ClusterState
-from orchestrator.state.levels import SHUTDOWN_LEVEL
+from orchestrator.state.levels import LASTING_UPDATES_LEVEL, SHUTDOWN_LEVEL
 
 NO_REVISION = -1
 """A network revision before the first one."""
@@ -204,6 +204,8 @@ class DispatcherCore:
 
     def _record_statuses(self, node_id: str, statuses: Sequence[tuple[str, TaskStatus]]) -> Proposals:
         tasks = self._state().tasks
+        if self._state().level < LASTING_UPDATES_LEVEL:
+            statuses = [(key, replace(each, run_seconds=None, is_node_fault=False)) for key, each in statuses]
         reports = [
             ReportTaskStatus(task_id, status)
             for task_id, status in statuses

@@ -72,6 +72,14 @@ class UpdateState(StrEnum):
         """Whether the update is paused after a failure, until the user intervenes."""
         return self in (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
 
+    @property
+    def is_unfinished(self) -> bool:
+        return self.is_active or self.is_paused
+
+    @property
+    def is_rollback(self) -> bool:
+        return self in (UpdateState.ROLLBACK_STARTED, UpdateState.ROLLBACK_PAUSED, UpdateState.ROLLBACK_COMPLETED)
+
 
 class EndpointMode(StrEnum):
     """How clients reach a service by name."""
@@ -252,6 +260,13 @@ class UpdateStatus(Struct, frozen=True):
     """Tasks of this update that failed within `monitor`. They are replicated, so a new leader continues the count."""
 
 
+class RollbackTarget(Struct, frozen=True):
+    """A spec that an automatic rollback restores, with its `Service.spec_version`."""
+
+    spec: ServiceSpec
+    spec_version: int
+
+
 class Service(Struct, frozen=True):
     """A service in the replicated state."""
 
@@ -260,7 +275,7 @@ class Service(Struct, frozen=True):
     spec_version: int
     """Identifies the task template. A changed template gets a new number; a rollback restores the old one."""
     previous_spec: ServiceSpec | None = None
-    """The rollback target: the most recent spec that described a different version."""
+    """What a user's rollback restores: the spec before the last change, unless that change was a redeploy."""
     previous_spec_version: int = 0
     update_status: UpdateStatus | None = None
     ports: tuple[PortConfig, ...] = ()
@@ -277,6 +292,8 @@ class Service(Struct, frozen=True):
     """Incremented only by user changes, so that the cluster's own status writes never put an update out of sequence."""
     spec_before_redeploy: ServiceSpec | None = field(default=None, name="repeated_spec")
     """The spec before the last update, if that update redeployed the same version."""
+    rollback_target: RollbackTarget | None = None
+    """The version that served before the last update: see `state/unfinished_updates.py`."""
 
     @property
     def name(self) -> str:
@@ -295,8 +312,16 @@ class Service(Struct, frozen=True):
     @property
     def effective_update_config(self) -> UpdateConfig:
         """The config that governs the current update or rollback."""
-        is_rollback = self.update_status is not None and self.update_status.state is UpdateState.ROLLBACK_STARTED
+        is_rollback = self.update_status is not None and self.update_status.state.is_rollback
         return update_config_or_default(self.spec.rollback if is_rollback else self.spec.update)
+
+    @property
+    def automatic_rollback(self) -> RollbackTarget | None:
+        """What a failed update restores, if that is another version. Below level 4, it is the previous spec."""
+        target = self.rollback_target
+        if target is None and self.previous_spec is not None:
+            target = RollbackTarget(self.previous_spec, self.previous_spec_version)
+        return target if target is not None and target.spec_version != self.spec_version else None
 
     @property
     def last_spec(self) -> ServiceSpec | None:

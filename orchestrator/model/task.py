@@ -86,6 +86,10 @@ class TaskStatus(Struct, frozen=True):
     (`closed_ports`)."""
     is_running_unhealthy: bool = field(default=False, name="still_runs")
     """Whether the task failed its healthcheck while its container still runs and serves requests."""
+    run_seconds: float | None = None
+    """How long the task had been ready when it ended by itself, if the agent saw both. A report may arrive late."""
+    is_node_fault: bool = False
+    """Whether the task ended because the engine was unreachable, or was found dead when the agent started."""
 
     @property
     def is_unschedulable(self) -> bool:

@@ -4,23 +4,16 @@ from collections.abc import Mapping
 
 from orchestrator.model.errors import AlreadyExists, FailedPrecondition, InvalidArgument, OutOfSequence
 from orchestrator.model.replacing import replace
-from orchestrator.model.service import (
-    PublishMode,
-    Service,
-    ServiceSpec,
-    TaskSpec,
-    UpdateState,
-    UpdateStatus,
-    with_defaults,
-)
+from orchestrator.model.service import PublishMode, RollbackTarget, Service, ServiceSpec, UpdateState, UpdateStatus
 from orchestrator.model.task import TaskState
 from orchestrator.state import actions as act
 from orchestrator.state.apply_files import check_files_exist
 from orchestrator.state.apply_network import check_networks_exist
 from orchestrator.state.apply_task import advance_desired_state
 from orchestrator.state.cluster_state import ApplyContext, ClusterState
-from orchestrator.state.levels import STABLE_VERSIONS_LEVEL
+from orchestrator.state.levels import LASTING_UPDATES_LEVEL, STABLE_VERSIONS_LEVEL
 from orchestrator.state.ports import port_conflicts
+from orchestrator.state.unfinished_updates import continued_status, rollback_target_after, template_of
 
 
 def create_service(context: ApplyContext, action: act.CreateService) -> None:
@@ -50,49 +43,70 @@ def update_service(context: ApplyContext, action: act.UpdateService) -> None:
     )
     if not action.is_redeploy:
         updated = replace(updated, previous_spec=service.spec, previous_spec_version=service.spec_version)
-    if action.spec.is_job:
-        context.put(_next_iteration(context, updated))
-    else:
-        context.put(updated, update_status=_initial_update_status(context, updated, UpdateState.UPDATING))
-    context.bump_network_revision()
+    status = UpdateStatus(UpdateState.UPDATING, context.at, message="update in progress")
+    updated = replace(updated, update_status=status if _has_outdated_tasks(context, updated) else None)
+    _put_changed(context, service, updated, status, is_retry=action.is_redeploy)
 
 
 def rollback_service(context: ApplyContext, action: act.RollbackService) -> None:
-    """Restore the previous spec; tasks that were created from it are up to date again."""
+    """Restore an earlier spec; tasks that were created from it are up to date again."""
     service = context.state.service(action.service_id)
-    if action.version is not None and service.version != action.version:
-        raise OutOfSequence
-    if action.expected_spec_versions is not None and action.expected_spec_versions != (
-        service.spec_version,
-        service.previous_spec_version,
-    ):
-        raise OutOfSequence
-    if service.previous_spec is None:
-        raise FailedPrecondition(f"service {service.name} does not have a previous spec")
-    check_references(context.state, service.previous_spec, service.id)
     by_user = action.version is not None
+    if by_user and service.version != action.version:
+        raise OutOfSequence
+    target = None if by_user else service.rollback_target
+    if target is None and service.previous_spec is not None:
+        target = RollbackTarget(service.previous_spec, service.previous_spec_version)
+    versions = (service.spec_version, target.spec_version if target else 0)
+    if action.expected_spec_versions not in (None, versions):
+        raise OutOfSequence
+    if target is None:
+        raise FailedPrecondition(f"service {service.name} does not have a previous spec")
+    check_references(context.state, target.spec, service.id)
+    status = UpdateStatus(UpdateState.ROLLBACK_STARTED, context.at, message=action.message)
     restored = replace(
         service,
-        spec=service.previous_spec,
-        spec_version=service.previous_spec_version,
+        spec=target.spec,
+        spec_version=target.spec_version,
         # A user can undo a rollback with another rollback. The updater never restores the spec that failed.
         previous_spec=service.spec if by_user else None,
         previous_spec_version=service.spec_version if by_user else 0,
         spec_before_redeploy=None,
+        rollback_target=None,
+        update_status=status,
     )
-    status = UpdateStatus(UpdateState.ROLLBACK_STARTED, context.at, message=action.message)
-    is_job = restored.spec.is_job
-    context.put(_next_iteration(context, restored) if is_job else replace(restored, update_status=status))
+    if by_user or restored.spec.is_job:
+        _put_changed(context, service, restored, status)
+        return
+    context.put(restored)
+    context.bump_network_revision()
+
+
+def _put_changed(
+    context: ApplyContext, before: Service, after: Service, new_status: UpdateStatus, *, is_retry: bool = False
+) -> None:
+    """Store a user's change. `new_status` resumes a paused update."""
+    if after.spec.is_job:
+        after = _next_iteration(context, after)
+    elif context.state.level >= LASTING_UPDATES_LEVEL:
+        after = replace(
+            after,
+            update_status=continued_status(before, after.spec, new_status) or after.update_status,
+            rollback_target=rollback_target_after(context.state, before, after, is_retry=is_retry),
+        )
+    context.put(after)
     context.bump_network_revision()
 
 
 def set_update_status(context: ApplyContext, action: act.SetUpdateStatus) -> None:
-    """Record the progress of the running update, or the start of a new one."""
+    """Record the progress of the running update, a failure that was reported after its end, or a new update."""
     service = context.state.service(action.service_id)
     before = service.update_status
-    active_since = before.started_at if before is not None and before.state.is_active else None
-    begins = active_since is None and action.status.state is UpdateState.UPDATING
-    if service.spec_version != action.spec_version or not (begins or action.status.started_at == active_since):
+    is_active = before is not None and before.state.is_active
+    begins = not is_active and action.status.state is UpdateState.UPDATING
+    is_same_update = before is not None and before.started_at == action.status.started_at and not before.state.is_paused
+    continues = is_same_update and (is_active or context.state.level >= LASTING_UPDATES_LEVEL)
+    if service.spec_version != action.spec_version or not (begins or continues):
         raise OutOfSequence
     _put_keeping_version(context, replace(service, update_status=action.status))
 
@@ -165,7 +179,7 @@ def _next_iteration(context: ApplyContext, job: Service) -> Service:
 
 
 def _version_of_template(context: ApplyContext, service: Service, spec: ServiceSpec) -> int:
-    """The spec version for new tasks: a new one, unless the task template equals the current or the previous one.
+    """The spec version for new tasks: a new one, unless the task template equals that of a spec that is kept.
 
     If a user reverts an update with another update, the tasks that were not replaced yet are thus up to date again.
     """
@@ -173,6 +187,8 @@ def _version_of_template(context: ApplyContext, service: Service, spec: ServiceS
         return service.spec_version
     if service.previous_spec is not None and _same_template(service.previous_spec, spec):
         return service.previous_spec_version
+    if service.rollback_target is not None and _same_template(service.rollback_target.spec, spec):
+        return service.rollback_target.spec_version
     return context.index
 
 
@@ -180,20 +196,9 @@ def _same_template(before: ServiceSpec, after: ServiceSpec) -> bool:
     return before.ports == after.ports and template_of(before) == template_of(after)
 
 
-def template_of(spec: ServiceSpec) -> TaskSpec:
-    """The task template, normalized to ignore differences that do not require new tasks.
-
-    docker-py sends back the values that `insertDefaults` filled in, and scaling with it must not replace every task.
-    New registry credentials do not affect a task that already has its image (swarmkit's `task.go`).
-    """
-    task = with_defaults(spec).task
-    return replace(task, container=replace(task.container, registry_auth=""))
-
-
-def _initial_update_status(context: ApplyContext, service: Service, state: UpdateState) -> UpdateStatus | None:
+def _has_outdated_tasks(context: ApplyContext, service: Service) -> bool:
     tasks = context.state.tasks_of_service(service.id)
     # Tasks are ordered oldest first, so this keeps each slot's latest task, even one that will not be restarted.
     latest = {(task.slot, "" if task.slot else task.node_id): task for task in tasks}
     candidates = (*(task for task in tasks if task.is_desired), *latest.values())
-    outdated = any(t.spec_version != service.spec_version and t.desired_state < TaskState.REMOVE for t in candidates)
-    return UpdateStatus(state, context.at, message="update in progress") if outdated else None
+    return any(t.spec_version != service.spec_version and t.desired_state < TaskState.REMOVE for t in candidates)

@@ -30,6 +30,10 @@ ADDED_IN_LEVEL: Mapping[str, int] = {
     "UpdateService.repeats": 2,
     "NoteShutdown": 3,
     "Node.is_shutting_down": 3,
+    "RollbackTarget": 4,
+    "Service.rollback_target": 4,
+    "TaskStatus.run_seconds": 4,
+    "TaskStatus.is_node_fault": 4,
 }
 """The level that added a class ("RaiseLevel"), a field ("Service.labels") or an enum value ("ServiceMode=global").
 
@@ -42,6 +46,8 @@ STABLE_VERSIONS_LEVEL = 2
 """From this level on, the orchestrator's own writes keep the object versions that user updates must match."""
 SHUTDOWN_LEVEL = 3
 """From this level on, managers drain a node whose host is shutting down."""
+LASTING_UPDATES_LEVEL = 4
+"""From this level on, an update outlasts changes that replace no task, and a task's status says how it ended."""
 STARTED_DNS_LEVEL = 4
 """From this level on, the start of a task's container raises the network revision, because it adds DNS records."""
 

@@ -60,15 +60,17 @@ def test_parallelism_limits_the_slots_in_progress(parallelism: int, expected: in
     assert sum(task.spec_version == rollout.service.spec_version for task in rollout.tasks()) == expected
 
 
-@pytest.mark.parametrize(
-    ("order", "expected"),
-    [(UpdateOrder.STOP_FIRST, 2), (UpdateOrder.START_FIRST, 3)],
-    ids=["stop-first", "start-first"],
-)
-def test_one_slot_is_left_to_serve_the_clients(order: UpdateOrder, expected: int) -> None:
-    rollout = Rollout(UpdateConfig(parallelism=0, order=order), ports=(PortConfig(80, 8080),))
+def test_stop_first_keeps_one_old_task_until_a_new_one_serves() -> None:
+    rollout = Rollout(UpdateConfig(parallelism=0), ports=(PortConfig(80, 8080),))
+    old_version = rollout.service.spec_version
     rollout.update()
-    assert sum(task.spec_version == rollout.service.spec_version for task in rollout.tasks()) == expected
+    for slot in (1, 2, 3):
+        rollout.report(rollout.task_in_slot(slot), TaskState.READY)
+    assert [rollout.task_in_slot(slot, old_version).is_live for slot in (1, 2, 3)] == [False, False, True]
+
+    rollout.replace_slot(1, old_version)
+
+    assert not rollout.task_in_slot(3, old_version).is_live
 
 
 def test_the_next_slot_waits_for_the_delay() -> None:
@@ -295,6 +297,7 @@ def place(rollout: Rollout, **placement: object) -> None:
 def test_a_placement_change_replaces_only_the_tasks_that_violate_it(mode: ServiceMode) -> None:
     rollout = Rollout(UpdateConfig(monitor=0.0), mode=mode)
     before = {task.id: task.node_id for task in rollout.tasks()}
+    rollout.wait(1.0)
     place(rollout, constraints=("node.id!=n9",))
     assert {task.id: task.node_id for task in rollout.tasks()} == before
     assert state_of(rollout) is UpdateState.COMPLETED

@@ -218,10 +218,25 @@ def test_missing_engine_raises_engine_error() -> None:
     asyncio.run(scenario())
 
 
+@pytest.mark.parametrize("step", ["prepare", "start", "wait_healthy"])
+def test_a_missing_engine_is_the_fault_of_the_node(step: str) -> None:
+    async def scenario(bed: LocalBed) -> None:
+        client = EngineClient(str(SOCKET.parent / "nowhere.sock"))
+        try:
+            with pytest.raises(TaskFailed) as raised:
+                await getattr(DockerEngine(client), step)(bed.task())
+        finally:
+            await client.close()
+        assert raised.value.is_node_fault
+
+    on_bed(scenario)
+
+
 def test_start_of_an_unprepared_task_fails() -> None:
     async def scenario(bed: LocalBed) -> None:
-        with pytest.raises(TaskFailed, match="No such container"):
+        with pytest.raises(TaskFailed, match="No such container") as raised:
             await bed.engine.start(bed.task())
+        assert not raised.value.is_node_fault
 
     on_bed(scenario)
 

@@ -15,7 +15,7 @@ from orchestrator.model.task import Task, TaskState, TaskStatus
 from orchestrator.state import actions as act
 from orchestrator.state.apply import apply
 from orchestrator.state.cluster_state import ClusterState
-from orchestrator.state.levels import MAX_FEATURE_LEVEL, SHUTDOWN_LEVEL
+from orchestrator.state.levels import LASTING_UPDATES_LEVEL, MAX_FEATURE_LEVEL, SHUTDOWN_LEVEL
 
 S = TaskState
 SPEC = TaskSpec(ContainerSpec("web:1"))
@@ -177,3 +177,13 @@ def test_the_shutdown_flag_is_ignored_below_its_feature_level() -> None:
     assert isinstance(first, AssignmentsDelta)
     assert first.other_fields is not None
     assert first.other_fields.may_shut_down is None
+
+
+def test_how_a_task_ended_is_not_stored_below_its_feature_level() -> None:
+    leader = Leader()
+    leader.state.level = LASTING_UPDATES_LEVEL - 1
+    ended = TaskStatus(S.FAILED, run_seconds=3.0, is_node_fault=True)
+
+    assert leader.commit_all(leader.dispatch.receive("n1", StatusReport((("t1", ended),)))) == [1]
+
+    assert leader.state.task("t1").status == TaskStatus(S.FAILED)

@@ -232,10 +232,9 @@ def test_orchestrator_writes_do_not_conflict_with_a_user_update(level: int) -> N
 def test_the_status_of_a_superseded_update_is_rejected() -> None:
     scene = a_scene()
     make_running_task(scene, "web-id", "n1")
-    spec = make_spec(image="web:2")
-    for _ in range(2):
+    for image in ("web:2", "web:3"):
         scene.now += 1.0
-        scene.apply(UpdateService("web-id", scene.state.service("web-id").version, spec))
+        scene.apply(UpdateService("web-id", scene.state.service("web-id").version, make_spec(image=image)))
     service = scene.state.service("web-id")
     assert service.update_status is not None
     paused = replace(service.update_status, state=UpdateState.PAUSED)

@@ -37,7 +37,7 @@ def test_every_addition_to_the_stored_state_has_a_level() -> None:
         "ADDED_IN_LEVEL in orchestrator/state/levels.py names what is not stored."
     )
     assert sorted(first - present) == [], "Stored data has these names: they must stay."
-    assert max(ADDED_IN_LEVEL.values()) <= MAX_FEATURE_LEVEL
+    assert max(ADDED_IN_LEVEL.values()) == MAX_FEATURE_LEVEL
     assert min(ADDED_IN_LEVEL.values()) > MIN_FEATURE_LEVEL
 
 
