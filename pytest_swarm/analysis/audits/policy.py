@@ -41,6 +41,7 @@ class PolicyViolation(Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     events: tuple[TaskEvent, ...]
     disturbance: Annotated[str, Meta(description="The name of the operation or fault just before, if any.")] = ""
     lost: Annotated[int, Meta(description="The requests that were lost in the outage that it caused.")] = 0
+    stops_task: Annotated[bool, Meta(description="Whether it took a task out of service, or may do so.")] = False
 
 
 class ServingCount(NamedTuple):

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator, Sequence
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.policy import PolicyAudit, ServicePolicy
 from pytest_swarm.analysis.budget import MIN_REPLICAS_KEY
 from pytest_swarm.checks.policy.checker import check_history
+from pytest_swarm.checks.policy.history import History
 from pytest_swarm.checks.policy.outages import blame_violations
 from pytest_swarm.checks.policy.problems import PolicyExplainer
 from pytest_swarm.checks.policy.recorder import HistoryRecorder
@@ -23,33 +24,42 @@ class PolicyCheck(Check):
     explainers = (PolicyExplainer(),)
 
     def __init__(self) -> None:
-        self._recorders: dict[str, HistoryRecorder] = {}  # by the service's name in the swarm; the measured one first
+        self._recorders: list[HistoryRecorder] = []
         self._counts_replicas = False
 
     @contextlib.contextmanager
     def during_load(self, load: ServiceLoad, observers: ServiceObservers) -> Iterator[None]:
         self._counts_replicas = MIN_REPLICAS_KEY in load.config.budget.limits
+        self._recorders = []
         nodes = []
         with contextlib.suppress(*api_errors()):  # a fault may keep the managers from responding
             nodes = load.swarm.api.nodes()
         with contextlib.ExitStack() as listening:
             for watched in observers.watched:
-                recorder = self._recorders[watched.service.name] = HistoryRecorder(load.swarm, watched, nodes)
+                recorder = HistoryRecorder(load.swarm, watched, nodes)
+                self._recorders.append(recorder)
                 listening.enter_context(watched.service.observer.listen(recorder.on_tasks))
             yield
 
     def after_diagnosis(self, ended: EndedLoad) -> EndedLoad:
+        histories = [recorder.history(ended.ledger.phases[-1].finished) for recorder in self._recorders]
         on_path = {facts.full_name for _, facts in ended.diagnosed}
-        causes = ended.causes
-        policies: list[ServicePolicy] = []
-        for name, recorder in self._recorders.items():
-            history = recorder.history(ended.ledger.phases[-1].finished)
-            policy = check_history(history, ended.operations)
-            if name in on_path:
-                policy, causes = blame_violations(policy, causes, history, ended.ledger)
-            if not policies or policy.replacements or policy.violations:
-                policies.append(policy)
-        audit = PolicyAudit(services=tuple(policies))
-        if not (audit.result or self._counts_replicas):
-            return ended
-        return dataclasses.replace(ended.with_audits(Audits(policy=audit)), causes=causes)
+        return with_policies(ended, histories, on_path, counts_replicas=self._counts_replicas)
+
+
+def with_policies(
+    ended: EndedLoad, histories: Sequence[History], on_path: Collection[str], *, counts_replicas: bool
+) -> EndedLoad:
+    """Add the audit of these services, the measured one first. Only those on the requests' paths can lose requests."""
+    causes = ended.causes
+    policies: list[ServicePolicy] = []
+    for history in histories:
+        policy = check_history(history, ended.operations)
+        if history.full_name in on_path:
+            policy, causes = blame_violations(policy, causes, history, ended.ledger)
+        if not policies or policy.replacements or policy.violations or policy.untested:
+            policies.append(policy)
+    audit = PolicyAudit(services=tuple(policies))
+    if not (audit.result or counts_replicas):
+        return ended
+    return dataclasses.replace(ended.with_audits(Audits(policy=audit)), causes=causes)

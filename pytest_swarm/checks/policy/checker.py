@@ -6,11 +6,13 @@ from collections.abc import Sequence
 
 from pytest_swarm.analysis.audits.policy import PolicyRule, PolicyViolation, ServicePolicy
 from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.checks.policy.breaches import Breach
 from pytest_swarm.checks.policy.history import History
+from pytest_swarm.checks.policy.moments import BLIND_SECONDS, CERTAINLY, POSSIBLY
 from pytest_swarm.checks.policy.rollouts import Revisions, SlotUpdate, rollouts_of
-from pytest_swarm.checks.policy.rules import CERTAINLY, POSSIBLY, Breach, breaches_of, overlaps
+from pytest_swarm.checks.policy.rules import breaches_of, overlaps
 from pytest_swarm.checks.policy.serving import serving_counts
-from pytest_swarm.checks.policy.tasks import BLIND_SECONDS, lives_by_slot
+from pytest_swarm.checks.policy.tasks import lives_by_slot
 
 _MAX_VIOLATIONS = 20
 
@@ -20,8 +22,8 @@ def check_history(history: History, operations: Sequence[Operation]) -> ServiceP
     slots = lives_by_slot(history, operations)
     rollouts, unknown = rollouts_of(history, slots)
     updates = [update for rollout in rollouts for update in rollout.updates]
-    breaches = breaches_of(history, slots, rollouts, CERTAINLY)
-    doubtful = {breach.rule for breach in breaches_of(history, slots, rollouts, POSSIBLY)}
+    breaches = breaches_of(history, operations, slots, rollouts, CERTAINLY)
+    doubtful = {breach.rule for breach in breaches_of(history, operations, slots, rollouts, POSSIBLY)}
     if unknown or (history.revisions[-1].is_in_progress and history.unobserved_seconds > BLIND_SECONDS):
         doubtful = set(PolicyRule) - {PolicyRule.HEALTH}
     broken = {breach.rule for breach in breaches}
@@ -75,6 +77,7 @@ def _violation(breach: Breach, operations: Sequence[Operation]) -> PolicyViolati
         rule=breach.rule,
         message=breach.message,
         time=breach.time,
+        stops_task=breach.stops_task,
         events=tuple(sorted(breach.events, key=lambda event: event.time)),
         disturbance=disturbance.name.removeprefix("failed ") if disturbance else "",
     )

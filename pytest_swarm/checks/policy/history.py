@@ -7,6 +7,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
 from pytest_swarm.analysis.task_lifetimes import Transition
+from pytest_swarm.checks.policy.moments import Moment
 from pytest_swarm.cluster.services.service_spec import UpdatePolicy, fingerprint, update_policy, version_of_tasks
 from pytest_swarm.runtime.nested import lookup
 
@@ -25,16 +26,21 @@ class Revision:
     state: str = ""
     """The state of the last update, such as `updating` or `rollback_completed`."""
     request: str = ""
-    """Changes whenever a client changes the service. That resumes a paused update."""
+    """Changes whenever a client changes the service, or an update begins."""
     surroundings: str = ""
     """The fingerprint of the ports and the placement, whose change replaces a task with one of the same version."""
     spec: str = ""
     previous_spec: str = ""
     """The fingerprints of the specification and of the one before it, if the swarm has kept that."""
+    previous_version: str = ""
+    previous_policies: tuple[UpdatePolicy, ...] = ()
+    """The version of the specification before it, with the policies of its update and of its rollback."""
     read: float = dataclasses.field(default=0.0, compare=False)
     """When the response arrived. That is long after `time` if the managers did not respond at first."""
     allows_early_start: bool = False
     """Whether a stop-first update may start a task beside one that only drains, as `swarmd` does by default."""
+    unseen_seconds: float = dataclasses.field(default=0.0, compare=False)
+    """The time since the previous poll: the service may have changed that long before `time`."""
 
     @property
     def is_rollback(self) -> bool:
@@ -44,9 +50,24 @@ class Revision:
     def is_in_progress(self) -> bool:
         return self.state in ("updating", "rollback_started")
 
-    def skips_one_after(self, earlier: Revision) -> bool:
-        """Whether the service had yet another specification between two polls of an update."""
-        return earlier.is_in_progress and self.spec != earlier.spec and self.previous_spec not in ("", earlier.spec)
+    @property
+    def is_paused(self) -> bool:
+        return self.state.endswith("paused")
+
+    @property
+    def is_completed(self) -> bool:
+        return self.state.endswith("completed")
+
+    def is_automatic_rollback_after(self, earlier: Revision) -> bool:
+        """Both orchestrators keep the previous specification only if a client has asked for the rollback."""
+        return self.is_rollback and not earlier.is_rollback and not self.previous_spec
+
+    def skipped_policies(self, earlier: Revision, version: str) -> tuple[UpdatePolicy, ...]:
+        """Return the policies under which the service may have had this version between two polls."""
+        if self.previous_version != version or earlier.spec in (self.spec, self.previous_spec):
+            return ()
+        may_be_rollback = earlier.is_rollback or self.is_rollback or self.previous_spec == earlier.previous_spec
+        return self.previous_policies if may_be_rollback else self.previous_policies[:1]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -60,14 +81,19 @@ class History:
     ended: float
     unobserved_seconds: float = 0.0
     """How long the load went on after the last poll."""
-    evicted: Collection[str] = ()
-    """The tasks whose node was down, drained or relabelled when they were replaced."""
+    evicted: Mapping[str, float] = dataclasses.field(default_factory=dict)
+    """The tasks whose node was down, drained or relabelled, each with the first poll that showed it."""
+    skipped: Collection[str] = ()
+    """The tasks of a global service whose node was paused when an update completed. They are replaced later."""
+    timed_out: Mapping[str, Moment] = dataclasses.field(default_factory=dict)
+    """The tasks for which `swarmd` reported an error. Before a task runs, that is its readiness timeout."""
     unready: Mapping[str, float] = dataclasses.field(default_factory=dict)
     """The tasks that were reported as running before they were healthy, each with when it was, or infinity."""
     node_names: Mapping[str, str] = dataclasses.field(default_factory=dict)
     """By node id."""
     full_name: str = ""
     """The service's name in the swarm."""
+    is_swarmd: bool = False
 
 
 def revision_of(service: Mapping[str, Any], time: float, read: float, *, is_swarmd: bool) -> Revision:
@@ -76,6 +102,8 @@ def revision_of(service: Mapping[str, Any], time: float, read: float, *, is_swar
     status = service.get("UpdateStatus") or {}
     state = status.get("State") or ""
     config = spec.get("RollbackConfig" if state.startswith("rollback") else "UpdateConfig")
+    previous = service.get("PreviousSpec")
+    previous_configs = [previous.get("UpdateConfig"), previous.get("RollbackConfig")] if previous else []
     return Revision(
         time=time,
         read=read,
@@ -85,7 +113,9 @@ def revision_of(service: Mapping[str, Any], time: float, read: float, *, is_swar
         state=state,
         request=fingerprint([spec, status.get("StartedAt")]),
         spec=fingerprint(spec),
-        previous_spec=fingerprint(service["PreviousSpec"]) if service.get("PreviousSpec") else "",
+        previous_spec=fingerprint(previous) if previous else "",
+        previous_version=version_of_tasks(previous["TaskTemplate"]) if previous else "",
+        previous_policies=tuple(update_policy({"UpdateConfig": each}) for each in previous_configs),
         surroundings=fingerprint([spec.get("EndpointSpec"), spec["TaskTemplate"].get("Placement")]),
         allows_early_start=is_swarmd and (spec.get("Labels") or {}).get("swarm.early-start") != "off",
     )

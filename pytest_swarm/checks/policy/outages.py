@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from msgspec import structs
 
-from pytest_swarm.analysis.audits.policy import PolicyRule, PolicyViolation, ServicePolicy, ServingCount
+from pytest_swarm.analysis.audits.policy import PolicyViolation, ServicePolicy, ServingCount
 from pytest_swarm.analysis.causes.advice import START_CAUSES, STOP_CAUSES, VERSION_SKEW_CAUSES, Cause
 from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.causes.traffic import Traffic, sent_at
@@ -19,11 +19,9 @@ from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS
 from pytest_swarm.checks.policy.history import History
-from pytest_swarm.checks.policy.rollouts import Revisions
+from pytest_swarm.checks.policy.moments import BLIND_SECONDS
 from pytest_swarm.checks.policy.serving import outages_in
-from pytest_swarm.checks.policy.tasks import BLIND_SECONDS
 
-_STOPPING_RULES = (PolicyRule.PARALLELISM, PolicyRule.FAILURE_ACTION, PolicyRule.DELAY, PolicyRule.ONCE)
 _LOST_ANYWAY = VERSION_SKEW_CAUSES | STOP_CAUSES | START_CAUSES | {Cause.FAILS_ANYWAY, Cause.POLICY_BROKEN}
 """The causes that would have lost their requests in a correct update too."""
 
@@ -40,7 +38,7 @@ def blame_violations(
 ) -> tuple[ServicePolicy, tuple[LossCause, ...]]:
     """Return the policy with the losses of each violation, and the causes with those losses in a cause of their own."""
     violations = list(policy.violations)
-    stopping = [number for number, violation in enumerate(violations) if _stops_a_task(violation, history)]
+    stopping = [number for number, violation in enumerate(violations) if violation.stops_task]
     losses: list[Entry] = []
     for since, until in outages_in(policy.serving) if stopping else ():
         drops = _decline(policy.serving, since, history)
@@ -56,13 +54,6 @@ def blame_violations(
         return policy, tuple(causes)
     broken = LossCause(Cause.POLICY_BROKEN, 0, (), str(Cause.POLICY_BROKEN.advice), full_name=policy.full_name)
     return policy, (broken.with_losses(losses), *causes)
-
-
-def _stops_a_task(violation: PolicyViolation, history: History) -> bool:
-    """A broken stop-first order starts a task too early, which begins no outage."""
-    if violation.rule is PolicyRule.ORDER:
-        return Revisions(history.revisions).at(violation.time).policy.order == "start-first"
-    return violation.rule in _STOPPING_RULES
 
 
 def _decline(counts: Sequence[ServingCount], outage: float, history: History) -> list[_Drop]:

@@ -126,7 +126,7 @@ def _describe(draft: Draft, service: ServicePolicy, run: Measured) -> None:
     violations = sorted(service.violations, key=lambda violation: -violation.lost)
     first = violations[0]
     draft.title = capitalized(_title(service, first, run))
-    draft.fix = _fix(service, first, run)
+    draft.fix = _fix(first, run)
     if any(violation.rule is PolicyRule.HEALTH for violation in violations):
         draft.fix += _REPLACE_UNREADY
     if _is_limited(run):
@@ -171,25 +171,16 @@ def _witness(violation: PolicyViolation, run: Measured) -> str:
     return "; ".join(f"{text} at {time - began:.1f} s" for time, text in sorted(events))
 
 
-def _fix(service: ServicePolicy, violation: PolicyViolation, run: Measured) -> str:
+def _fix(violation: PolicyViolation, run: Measured) -> str:
     """Return the advice for the broken rule, or else for the disturbance that led to it."""
     if not _is_docker(run):
         return _OF_SWARMD
     of_disturbance = _fix_for_disturbance(violation)
     if violation.rule is PolicyRule.FAILURE_ACTION:
         return _FOR_FAILURE_ACTION_AFTER_A_FAULT if of_disturbance == _AFTER_A_FAULT else _FOR_FAILURE_ACTION
-    if violation.rule is PolicyRule.ORDER and _may_be_stop_first(service, violation, run):
+    if violation.rule is PolicyRule.ORDER and not violation.stops_task:
         return f"{_FOR_A_LONG_STOP} {of_disturbance}".rstrip()
     return of_disturbance or str(Cause.POLICY_BROKEN.advice)
-
-
-def _may_be_stop_first(service: ServicePolicy, violation: PolicyViolation, run: Measured) -> bool:
-    """Only a broken start-first order loses requests, and Docker breaks that order only after a disturbance."""
-    if violation.lost:
-        return False
-    is_measured = service is _audit_of(run).services[0]
-    is_start_first = is_measured and run.service is not None and run.service.policy.order == "start-first"
-    return not (is_start_first and violation.disturbance)
 
 
 def _fix_for_disturbance(violation: PolicyViolation) -> str:

@@ -8,10 +8,9 @@ import itertools
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.checks.policy.history import History, Revision
-from pytest_swarm.checks.policy.tasks import Moment, TaskLife, first_of
+from pytest_swarm.checks.policy.moments import Moment, first_of
+from pytest_swarm.checks.policy.tasks import TaskLife
 from pytest_swarm.cluster.services.service_spec import UpdatePolicy
-
-_DEFAULT_MONITOR_SECONDS = 5.0
 
 
 @dataclasses.dataclass(frozen=True, eq=False)
@@ -27,7 +26,14 @@ class SlotUpdate:
     later: Sequence[TaskLife]
     """All tasks of the slot from `new` on."""
     revision: Revision
-    """The service when it began."""
+    """The service when its new task was created."""
+    policies: frozenset[UpdatePolicy] = frozenset()
+    """The policies of its version from the poll before that until it began. It may follow any of them."""
+
+    @property
+    def parallelism(self) -> int:
+        limits = {policy.parallelism for policy in self.policies}
+        return 0 if 0 in limits else max(limits)
 
     @property
     def slot(self) -> str:
@@ -40,22 +46,6 @@ class Rollout:
 
     revisions: Sequence[Revision]
     updates: list[SlotUpdate] = dataclasses.field(default_factory=list)
-
-    @property
-    def policy(self) -> UpdatePolicy:
-        """The most lenient of the policies under which its replacements began. Without one order, `order` is empty."""
-        policies = {update.revision.policy for update in self.updates}
-        orders = {policy.order for policy in policies}
-        actions = {policy.failure_action for policy in policies}
-        parallelisms = {policy.parallelism for policy in policies}
-        return UpdatePolicy(
-            order=orders.pop() if len(orders) == 1 else "",
-            parallelism=0 if 0 in parallelisms else max(parallelisms),
-            delay_seconds=min(policy.delay_seconds for policy in policies),
-            monitor_seconds=min(policy.monitor_seconds or _DEFAULT_MONITOR_SECONDS for policy in policies),
-            failure_action=actions.pop() if len(actions) == 1 else "",
-            max_failure_ratio=max(policy.max_failure_ratio for policy in policies),
-        )
 
 
 class Revisions:
@@ -72,6 +62,11 @@ class Revisions:
     def before(self, time: float) -> Revision:
         return self._revisions[max(bisect.bisect_left(self._times, time) - 1, 0)]
 
+    def between(self, since: float, until: float) -> Sequence[Revision]:
+        """Return the revisions that may have been in force from the poll before `since` until that of `until`."""
+        first = max(bisect.bisect_left(self._times, since) - 1, 0)
+        return self._revisions[first : max(bisect.bisect_right(self._times, until), first + 1)]
+
 
 def rollouts_of(history: History, slots: Sequence[Sequence[TaskLife]]) -> tuple[list[Rollout], int]:
     """Return the rollouts, and the number of replacements whose policy no poll of the service has shown."""
@@ -80,31 +75,33 @@ def rollouts_of(history: History, slots: Sequence[Sequence[TaskLife]]) -> tuple[
     by_revision = {id(revision): rollout for rollout in rollouts for revision in rollout.revisions}
     unknown = 0
     for tasks in slots:
-        for old, later in _successions(tasks):
-            new = later[0]
-            seen = new.created.latest
-            candidates = (revisions.at(seen), revisions.before(seen))
-            revision = next((each for each in candidates if each.version == new.version), None)
+        for update in _slot_updates(tasks, revisions):
+            seen = update.new.created.latest
+            candidates = revisions.between(seen, seen)
             is_updating = any(each.is_in_progress for each in candidates)
-            if seen < history.began or (new.version == old.version and not is_updating):
+            if seen < history.began or (update.new.version == update.old.version and not is_updating):
                 continue
-            if revision is None or candidates[0].skips_one_after(candidates[1]):
+            if update.revision.version != update.new.version:
                 unknown += 1
-            elif update := _slot_update(old, later, revision):
-                by_revision[id(revision)].updates.append(update)
+                continue
+            own = (each for each in revisions.between(seen, update.began.latest) if each.version == update.new.version)
+            skipped = candidates[-1].skipped_policies(candidates[0], update.new.version)
+            policies = frozenset([*(each.policy for each in own), *skipped])
+            by_revision[id(update.revision)].updates.append(dataclasses.replace(update, policies=policies))
     return rollouts, unknown
 
 
-def _successions(tasks: Sequence[TaskLife]) -> Iterator[tuple[TaskLife, Sequence[TaskLife]]]:
-    """Yield each task that was serving when its slot got a new task, with the tasks from that one on."""
+def _slot_updates(tasks: Sequence[TaskLife], revisions: Revisions) -> Iterator[SlotUpdate]:
+    """Yield the first attempt of each version to replace the slot's serving task. Later ones are restarts."""
     old = None
+    latest: SlotUpdate | None = None
     for number, task in enumerate(tasks):
-        if old is not None and _was_replaced(old, task):
-            previous = tasks[number - 1]
-            is_restart = previous is not old and previous.version == task.version
-            continues = previous is not old and _passes_on(old, previous, task)
-            if not (is_restart or continues):
-                yield old, tasks[number:]
+        if old is not None and _was_replaced(old, task) and not (latest and _repeats(latest, old, task)):
+            seen = task.created.latest
+            revision = revisions.at(seen) if revisions.at(seen).version == task.version else revisions.before(seen)
+            if update := _slot_update(old, tasks[number:], revision):
+                latest = update
+                yield update
         if task.has_served:
             old = task
 
@@ -112,13 +109,19 @@ def _successions(tasks: Sequence[TaskLife]) -> Iterator[tuple[TaskLife, Sequence
 def _was_replaced(old: TaskLife, new: TaskLife) -> bool:
     """Whether the new task was created for a serving one, and not because that crashed or lost its node."""
     seen = new.created.latest
-    return old.withdrawn.latest >= seen and not (old.was_lost_by(seen) or old.is_excused)
+    return old.withdrawn.latest >= seen and not old.was_excused_by(seen)
+
+
+def _repeats(update: SlotUpdate, old: TaskLife, task: TaskLife) -> bool:
+    """Whether the task is part of a replacement that has begun, or a restart of its new task."""
+    is_part = task.created.latest <= update.last.created.latest
+    return update.old.id == old.id and (is_part or task.version == update.last.version)
 
 
 def _passes_on(old: TaskLife, task: TaskLife, following: TaskLife) -> bool:
     """Whether a later update has superseded a task in the middle of a replacement, which then goes on."""
-    has_begun = task.started.has_come or old.withdrawn.latest < task.withdrawn.latest
-    is_superseded = task.withdrawn.has_come and not (task.running.has_come or task.has_failed or task.is_excused)
+    has_begun = task.started.has_come or old.withdrawn.latest <= task.withdrawn.latest
+    is_superseded = task.was_stopped_by_update and not (task.running.has_come or task.timed_out.has_come)
     return has_begun and is_superseded and following.created.latest <= task.withdrawn.latest
 
 
@@ -131,15 +134,18 @@ def _slot_update(old: TaskLife, later: Sequence[TaskLife], revision: Revision) -
             break
         last = following
         started = first_of(started, last.started)
-    ended = first_of(last.running, last.left)
+    ended = first_of(last.running, last.timed_out, last.left)
     if new.has_failed:
         started = first_of(started, new.ended)
-    # Without polls, the withdrawal lies between the creation of the new task and the exit of the old one.
-    withdrawn = Moment(max(old.withdrawn.earliest, new.created.earliest), old.left.latest)
-    began = first_of(started, withdrawn) if old.withdrawn.has_come else started
+    began = started
+    if old.was_stopped_by_update:
+        # Without polls, the withdrawal lies between the creation of the new task and the exit of the old one.
+        withdrawn = Moment(max(old.withdrawn.earliest, new.created.earliest), old.left.latest)
+        old = dataclasses.replace(old, withdrawn=withdrawn)
+        began = first_of(started, withdrawn)
+    elif old.left.latest <= started.latest:
+        return None  # the new task has filled a slot that was empty
     was_in_time = began.latest < ended.latest or last.running.has_come or last.has_failed
     if not (began.has_come and was_in_time):
         return None
-    if old.withdrawn.has_come:
-        old = dataclasses.replace(old, withdrawn=withdrawn)
     return SlotUpdate(old, new, began, ended, last, later, revision)

@@ -6,35 +6,15 @@ import dataclasses
 import math
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from typing import NamedTuple
 
 from pytest_swarm.analysis.phases import Operation, drained_node
 from pytest_swarm.analysis.task_lifetimes import Transition
 from pytest_swarm.checks.policy.history import History
+from pytest_swarm.checks.policy.moments import BLIND_SECONDS, Moment, first_of
 
-BLIND_SECONDS = 2.0
-"""After a longer time without a poll, the tasks' own timestamps say when something happened."""
 _ENDED = frozenset({"complete", "shutdown", "failed", "rejected", "remove", "orphaned", "removed"})
 _FAILED = frozenset({"complete", "failed", "rejected"})
 _WANTED = frozenset({"ready", "running", "accepted"})
-
-
-class Moment(NamedTuple):
-    """Something happened between these two times."""
-
-    earliest: float
-    latest: float
-
-    @property
-    def has_come(self) -> bool:
-        return self.latest < math.inf
-
-    def plus(self, seconds: float) -> Moment:
-        return Moment(self.earliest + seconds, self.latest + seconds)
-
-
-def first_of(*moments: Moment) -> Moment:
-    return Moment(min(moment.earliest for moment in moments), min(moment.latest for moment in moments))
 
 
 @dataclasses.dataclass(frozen=True, eq=False)
@@ -54,8 +34,14 @@ class TaskLife:
     ended: Moment
     has_failed: bool
     """Whether it exited or was rejected by itself."""
-    is_excused: bool
-    """Whether it was scaled away, or stopped because of its node."""
+    run_seconds: float
+    """How long it ran by its node's clock, which no late report distorts; infinity if that is unknown."""
+    timed_out: Moment
+    """When it missed the readiness timeout of `swarmd`. It may still get ready."""
+    removed: float
+    """The earliest time at which its slot was scaled away, or infinity."""
+    evicted: float
+    """From when its node did not let it stay, or infinity."""
     killed: float
     """When a fault killed its node, or infinity."""
     reported_early: Moment
@@ -70,9 +56,25 @@ class TaskLife:
     def has_served(self) -> bool:
         return self.running.latest < min(self.left.latest, self.killed) and not self.reported_early.has_come
 
+    @property
+    def failure(self) -> Moment | None:
+        """When it failed, or missed the readiness timeout while it was wanted."""
+        reported = self.timed_out.latest
+        if self.timed_out.has_come and reported <= self.withdrawn.latest and min(self.evicted, self.removed) > reported:
+            return self.timed_out
+        return self.ended if self.has_failed else None
+
     def was_lost_by(self, time: float) -> bool:
         """Whether the task had crashed or died with its node at this time."""
         return self.killed <= time or (self.has_failed and self.ended.earliest <= time)
+
+    def was_excused_by(self, time: float) -> bool:
+        """Whether the task had another reason to leave than an update at this time."""
+        return self.was_lost_by(time) or min(self.removed, self.evicted) <= time
+
+    @property
+    def was_stopped_by_update(self) -> bool:
+        return self.withdrawn.has_come and not self.was_excused_by(self.withdrawn.latest)
 
 
 def lives_by_slot(history: History, operations: Sequence[Operation]) -> list[list[TaskLife]]:
@@ -110,10 +112,10 @@ def _life_of(
         each for each in by_node.get(node, ()) if each.finished >= created.earliest and each.started < ended.latest
     ]
     killed = min((each.started for each in of_node if each.killed), default=math.inf)
-    withdrawn = _polled(withdrawal) if withdrawal else never
-    was_drained = any(not each.killed and each.started <= withdrawn.latest for each in of_node)
-    was_scaled_away = withdrawal is not None and withdrawal.desired == "remove"
+    drains = [each.started for each in of_node if not each.killed]
+    removal = next((each for each in transitions if each.desired == "remove"), None)
     running = _reported(run) if run else never
+    timed_out = history.timed_out.get(last.task, never)
     reported_early = never
     if (healthy := history.unready.get(last.task)) is not None:
         reported_early = running
@@ -125,10 +127,13 @@ def _life_of(
         created=Moment(created.earliest, transitions[0].time),
         started=_start(start, created) if start else never,
         running=running,
-        withdrawn=withdrawn,
+        withdrawn=_polled(withdrawal) if withdrawal else never,
         ended=ended,
         has_failed=end is not None and end.state in _FAILED and not was_told_first and killed == math.inf,
-        is_excused=last.task in history.evicted or was_drained or was_scaled_away,
+        run_seconds=end.reported - run.reported if run and run.reported and end and end.reported else math.inf,
+        timed_out=timed_out if timed_out.latest < running.latest else never,
+        removed=_polled(removal).earliest if removal else math.inf,
+        evicted=min([history.evicted.get(last.task, math.inf), *drains]),
         killed=killed,
         reported_early=reported_early,
     )

@@ -41,15 +41,17 @@ def new(name, created, started, ran=None, *later, **keywords):
     return task(name, (created, "assigned/ready"), (started, "starting"), *running, *later, **keywords)
 
 
-def revision(time, version, state="updating", request="first", replicas=2, **policy):
-    return Revision(time, version, dataclasses.replace(POLICY, **policy), replicas, state, request)
+def revision(time, version, state="updating", request="first", replicas=2, is_automatic=False, **policy):
+    """The swarm keeps no previous specification after an automatic rollback."""
+    own = dataclasses.replace(POLICY, **policy)
+    return Revision(time, version, own, replicas, state, request, previous_spec="" if is_automatic else "kept")
 
 
 def history(*tasks, revisions=(), replicas=2, ended=100.0, evicted=(), **policy):
     """The update from a to b begins at 10 s. `revisions` follow that."""
     first = [revision(0.0, "a", "", "", replicas, **policy), revision(10.0, "b", replicas=replicas, **policy)]
     transitions = sorted((transition for own in tasks for transition in own), key=lambda transition: transition.time)
-    return History("web", [*first, *revisions], transitions, 0.0, ended, evicted=evicted)
+    return History("web", [*first, *revisions], transitions, 0.0, ended, evicted=dict(evicted))
 
 
 def in_batches(replicas, parallelism):

@@ -136,7 +136,10 @@ def test_only_swarmd_may_start_a_task_beside_a_draining_one():
     ],
 )
 def test_no_slot_begins_after_a_failure(began, policy, broken):
-    assert rules(history(*FAILED, *second(began), **policy)) == broken
+    is_tolerated = {"failure_action", "max_failure_ratio"} & policy.keys()
+    paused = [] if is_tolerated else [revision(20.0, "b", "paused", **policy)]
+
+    assert rules(history(*FAILED, *second(began), revisions=paused, **policy)) == broken
 
 
 def test_a_change_of_the_service_resumes_a_paused_update():
@@ -149,7 +152,7 @@ def test_a_change_of_the_service_resumes_a_paused_update():
 def test_a_crash_counts_only_while_the_task_is_monitored(crashed, broken):
     tasks = old("a1", 10.0), new("b1", 10.0, 11.0, 20.0, (crashed, "failed/shutdown"))
 
-    assert rules(history(*tasks, *second(40.0))) == broken
+    assert rules(history(*tasks, old("a2"))) == broken
 
 
 @pytest.mark.parametrize(
@@ -163,7 +166,7 @@ def test_a_crash_counts_only_while_the_task_is_monitored(crashed, broken):
     ],
 )
 def test_the_state_after_a_failure_is_that_of_the_action(action, state, is_kept):
-    revisions = [revision(25.0, "b", state, replicas=1, failure_action=action)]
+    revisions = [revision(20.2, "b", state, replicas=1, failure_action=action)]
 
     found = rules(history(*FAILED, revisions=revisions, replicas=1, failure_action=action))
 
@@ -195,7 +198,7 @@ def test_at_completion_exactly_the_wanted_tasks_run(tasks, completed, wrong):
 LEFT_AT_15 = {
     "crashed": (task("a2", (-60.0, "running"), (15.0, "failed/shutdown")), {}, ()),
     "scaled away": (task("a2", (-60.0, "running"), (15.0, "running/remove")), {}, ()),
-    "evicted": (old("a2", 15.0), {"evicted": ["a2"]}, ()),
+    "evicted": (old("a2", 15.0), {"evicted": {"a2": 15.0}}, ()),
     "drained": (old("a2", 15.0, node="n2"), {}, [Operation("drain n2", 14.9, 16.0)]),
     "killed": (old("a2", 15.0, node="n2"), {}, [Operation("n2 killed", 12.0, math.inf, is_fault=True, killed=("n2",))]),
 }
@@ -295,3 +298,36 @@ def test_a_disturbance_may_come_before_the_poll_that_shows_the_first_replacement
 
     assert judged(scaled_during_the_first_start(), *operations).violations[0].disturbance == "scale 2 to 3"
     assert judged(scaled_during_the_first_start(), operations[0]).violations[0].disturbance == ""
+
+
+@pytest.mark.parametrize("how", ["scaled away", "evicted"])
+def test_a_violation_stays_when_its_old_task_leaves_later(how):
+    left = task("a2", (-60.0, "running"), (18.0, "running/remove" if how == "scaled away" else "running/shutdown"))
+    tasks = old("a1"), new("b1", 10.0, 11.0), left, new("b2", 14.0, 15.0)
+
+    observed = history(*tasks, order="start-first", evicted={"a2": 18.0} if how == "evicted" else {})
+
+    assert rules(observed) == ["parallelism"]
+
+
+def test_a_slot_is_judged_although_its_first_new_task_never_started():
+    lost = task("b1", (10.0, "assigned"), (25.0, "assigned/shutdown"), node="n2")
+    observed = history(old("a1", 27.0), lost, new("b1'", 25.0, 26.0, 30.0), order="start-first", evicted={"b1": 25.0})
+
+    assert rules(observed) == ["order"]
+
+
+def test_a_task_on_a_killed_node_does_not_serve():
+    kill = Operation("n2 killed", 12.0, math.inf, is_fault=True, killed=("n2",))
+
+    assert judged(history(old("a1"), old("a2", node="n2")), kill).fewest_serving == 1
+
+
+def test_a_node_that_is_declared_down_later_does_not_excuse_a_withdrawal():
+    tasks = old("a1", 14.0, exit_seconds=40), new("b1", 10.0, 11.0, 50.0)
+
+    assert rules(history(*tasks, order="start-first", evicted={"a1": 44.0})) == ["order"]
+
+
+def test_a_stop_first_task_may_not_start_beside_an_old_one_that_is_never_stopped():
+    assert rules(history(old("a1"), new("b1", 10.0, 11.0))) == ["order"]

@@ -6,15 +6,14 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.policy import PolicyAudit
 from pytest_swarm.analysis.budget import BadBudget, Budget, require_in_baselines
 from pytest_swarm.analysis.causes.causes import Cause, LossCause
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.phases import Operation, split_into_phases
-from pytest_swarm.checks.policy.checker import check_history
-from pytest_swarm.checks.policy.outages import blame_violations
+from pytest_swarm.checks.policy.check import with_policies
 from pytest_swarm.checks.registry import checks_for
+from pytest_swarm.measure.check import EndedLoad
 from pytest_swarm.measure.measurement import result_of
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, ServiceInfo
 from pytest_swarm.verdict.problems import problems_of
@@ -34,18 +33,22 @@ UPDATE = Operation("update", 10.0, 35.0)
 SCALE = Operation("scale 2 to 3", 15.9, 30.0)
 
 
-def result(observed, *operations, budget="lost=0", lost=(), cause=Cause.ALL_REPLICAS):
+def result(observed, *operations, budget="lost=0", lost=(), cause=Cause.ALL_REPLICAS, others=()):
     """One request a second for 40 s. The diagnosis has blamed `cause` for those that were `lost`."""
     records = [record(at, "refused" if at in lost else "answered", at=at + 0.5, seconds=0.01) for at in range(40)]
     ledger = balance(records, [], split_into_phases(0.0, 40.0, operations), len(records))
     causes = (
         [LossCause(cause, len(lost), (), "Use start-first.", losses=ledger.losses, full_name="web")] if lost else []
     )
-    observed = dataclasses.replace(observed, full_name="web")
-    policy, causes = blame_violations(check_history(observed, operations), causes, observed, ledger)
+    histories = [dataclasses.replace(observed, full_name="web"), *others]
+    diagnosed = EndedLoad(
+        output=None, ledger=ledger, ledger_of=None, operations=operations, audits=Audits(), causes=causes
+    )
+    judged = with_policies(diagnosed, histories, on_path=["web"], counts_replicas="min_replicas" in budget)
     service = ServiceInfo("docker", "web:1", 2, observed.revisions[1].policy)
-    audits = Audits(policy=PolicyAudit(services=(policy,)))
-    observation = Observation(LoadSettings(), ledger, operations, None, causes=causes, service=service, audits=audits)
+    observation = Observation(
+        LoadSettings(), ledger, operations, None, causes=judged.causes, service=service, audits=judged.audits
+    )
     config = MeasureConfig("test", Path(), Budget.parse(budget))
     ended = result_of(observation, config, ChangeOutcome(), checks_for(LoadSettings()))
     return dataclasses.replace(ended, measures_update=True)
@@ -89,7 +92,9 @@ def test_an_outage_goes_to_the_violation_although_the_node_stops_the_task_much_l
     """The node is out of touch with the new leader, which has withdrawn the old task at 20 s."""
     stopped = task("a1", (-60.0, "running"), (19.9, "running/shutdown"), (31.0, "shutdown/shutdown"), blind=(14, 20))
     given_up = task("b1", (10.0, "starting"), (28.0, "starting/shutdown"), (31.0, "shutdown/shutdown"))
-    observed = history(stopped, given_up, new("b1'", 28.0, 32.0, 38.0), replicas=1, order="start-first", evicted=["b1"])
+    observed = history(
+        stopped, given_up, new("b1'", 28.0, 32.0, 38.0), replicas=1, order="start-first", evicted={"b1": 28.0}
+    )
     killed = Operation("leader n3 killed", 14.1, 39.0, is_fault=True, killed=("n3",))
 
     run = result(observed, UPDATE, killed, lost=range(30, 38), cause=Cause.NODE_DIED)
@@ -181,3 +186,11 @@ def test_an_untested_policy_does_not_keep_a_limit():
     assert [limit.seen for limit in run.broken] == [None]
     assert conclusion_of(run).facts[0].startswith("policy untested")
     assert result(unknown, UPDATE).status == "passed"
+
+
+def test_the_violation_of_a_second_service_fails_the_budget():
+    worker = dataclasses.replace(scaled_during_the_first_start(), service="worker", full_name="worker")
+
+    run = result(in_batches(3, 1), UPDATE, budget="policy_violations=0", others=[worker])
+
+    assert run.status == "over-budget"
