@@ -8,6 +8,9 @@ CHANGES := $(addprefix tests/cluster/orchestrator/test_, $(addsuffix .py, planne
   slow_requests healthcheck source_ports traffic_shapes edge http_ingress)) \
   $(addprefix tests/cluster/, test_scale_and_drain.py proxies/test_updates.py proxies/test_advice.py)
 FAULTS ?= 20
+SEEDS ?= 500
+# The current time, so that no two searches run the same seeds.
+FIRST_SEED ?= $(shell date +%s)
 # The test files in the folders $(2) that use the marker $(1). Collecting the others would add seconds.
 MARKED = $(shell grep -rl --include='test_*.py' 'pytest.mark.$(1)' $(2) | sort)
 
@@ -54,12 +57,17 @@ clusters-limited: images
 	$(CLUSTER) -p tests.limited_kernel.plugin $(DEMO) tests/cluster/orchestrator/test_limited_kernel.py \
 	  tests/cluster/test_stand_in.py
 
-## Run ten times the gate's simulation and fuzz cases, and all tests marked `weekly`.
+## Search SEEDS new plans for broken updates in the simulation, without and with planted bugs.
+search: environment
+	.venv/bin/python -m tests.simulation.search --first $(FIRST_SEED) --count $(SEEDS)
+	.venv/bin/python -m tests.simulation.search --first $(FIRST_SEED) --count $(SEEDS) --bugs
+
+## Run ten times the gate's simulation and fuzz cases, the search, and all tests marked `weekly`.
 weekly: images
 	SIMULATION_TIMES=10 FUZZ_TIMES=10 $(PYTEST) -p schemathesis tests/simulation tests/fuzz
 	$(PYTEST) -m weekly tests/unit tests/architecture tests/plugin
 	$(CLUSTER) -m weekly $(call MARKED,weekly,tests/cluster tests/article)
-	@$(MAKE) --no-print-directory clusters-limited
+	@$(MAKE) --no-print-directory --keep-going clusters-limited search
 
 ## Run the long and the repeated tests. Takes hours.
 # Each part can also run by itself, for example `make soak-faults`.
@@ -99,4 +107,4 @@ soak-lasting: images
 	$(CLUSTER) -m soak tests/benchmarks/test_lasting.py
 
 .PHONY: clusters-current article clusters-all clusters-core clusters-orchestrator clusters-release clusters-network \
-  clusters-limited clusters-stand-in weekly soak soak-parts soak-updates soak-changes soak-faults soak-clusters soak-kernel soak-lasting
+  clusters-limited clusters-stand-in search weekly soak soak-parts soak-updates soak-changes soak-faults soak-clusters soak-kernel soak-lasting

@@ -5,7 +5,7 @@ All randomness comes from the cluster's generator, so a seed reproduces a histor
 
 import math
 from collections.abc import Callable, Set
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from random import Random
 
 from orchestrator.agent.agent_rules import Fence, TaskTable
@@ -26,8 +26,9 @@ from orchestrator.model.session import (
     StatusReport,
 )
 from orchestrator.model.task import Task, TaskState, TaskStatus
+from orchestrator.model.zero_loss import zero_loss_settings
 from tests.fakes.simulated_clock import SimulatedClock
-from tests.fakes.simulated_container import BAD_IMAGE, Container
+from tests.fakes.simulated_container import BAD_IMAGE, Behaviour, Container
 from tests.fakes.simulated_kernel import SimulatedKernel
 
 TASK_MEMORY = 100 << 20
@@ -51,6 +52,12 @@ class Conditions:
     """Connections to a withdrawn task close within this time."""
     most_tasks: int = 20
     """The number of tasks that fit into the node's memory."""
+    behaviours: dict[str, Behaviour] = field(default_factory=dict)
+    """By image. The containers of other images behave at random."""
+    pull_seconds: dict[str, float] = field(default_factory=dict)
+    """By node ID: how much longer its pulls take."""
+    network_seconds: dict[str, float] = field(default_factory=dict)
+    """By node ID: how much longer it takes to apply a network configuration."""
 
 
 @dataclass(slots=True, eq=False)
@@ -83,6 +90,12 @@ class SimulatedAgent:
         """Incremented when the agent exits, which cancels its pending operations."""
         self.assignments = Assignments((), NetworkConfiguration(), 0.0, ())
         """The latest assignments received from the leader."""
+        self.all_containers: dict[str, Container] = {}
+        """By task ID, with those that were removed."""
+        self.engine_down_until = 0.0
+        """Until then, the engine neither creates nor starts a container. Those that run are unaffected."""
+        self.refused: set[str] = set()
+        """IDs of the tasks that failed because the engine was down."""
         self._node = node
         self._clock = clock
         self._random = random
@@ -122,11 +135,25 @@ class SimulatedAgent:
         self._kernel.lose_power()
         for container in self._containers.values():
             if container.runs:
-                container.state = TaskState.FAILED
+                container.exit(TaskState.FAILED, self._clock.now)
 
     def boot(self) -> None:
         """Power on."""
         self.alive = True
+
+    def fail_container(self, task_id: str, *, keeps_running: bool) -> None:
+        """Kill a ready container, or let its healthcheck fail."""
+        container = self._containers.get(task_id)
+        if container is None or not container.runs or container.ready_at > self._clock.now:
+            return
+        container.failed_at = min(container.failed_at, self._clock.now)
+        container.ending = TaskStatus(TaskState.FAILED, "failed", is_running_unhealthy=keeps_running)
+        container.ends_at = self._clock.now
+        if not keeps_running:
+            container.exit(TaskState.FAILED, self._clock.now)
+        runner = self._runners.get(task_id)
+        if runner is not None and runner.operation and runner.operation.kind is OperationKind.AWAIT_EXIT:
+            self._exit(runner, container)
 
     @property
     def supports_deltas(self) -> bool:
@@ -243,12 +270,18 @@ class SimulatedAgent:
             return result
         if operation.timeout_s is not None:
             self._complete_later(runner, operation.timeout_s, lambda: self._advance(runner, Result(timed_out=True)))
-        if operation.kind is OperationKind.PULL:
+        needs_engine = operation.kind in (OperationKind.CREATE, OperationKind.START)
+        if needs_engine and self._clock.now < self.engine_down_until:
+            self.refused.add(runner.machine.task.id)
+            self._complete_later(runner, 0.0, lambda: self._fail(runner, "no engine", is_node_fault=True))
+        elif operation.kind is OperationKind.PULL:
             self._complete_later(runner, self._pull_time(), lambda: self._advance(runner, DONE))
         elif operation.kind is OperationKind.CREATE:
             return self._create(runner)
         elif operation.kind is OperationKind.START:
             self._complete_later(runner, self._random.uniform(0.01, 0.3), lambda: self._start(runner))
+        elif operation.kind is OperationKind.AWAIT_READINESS and self._behaviour_of(runner):
+            self._await_readiness(runner, self._behaviour_of(runner))
         elif operation.kind is OperationKind.AWAIT_READINESS:
             fails = self._random.random() < self._conditions.failure
             self._complete_later(
@@ -272,34 +305,67 @@ class SimulatedAgent:
 
         self._clock.call_later(delay, complete_unless_cancelled)
 
+    def _behaviour_of(self, runner: _TaskRunner) -> Behaviour | None:
+        return self._conditions.behaviours.get(runner.machine.task.spec.container.image)
+
     def _pull_time(self) -> float:
         if self._conditions.slow_pull and self._random.random() < self._conditions.slow_pull:
             return self._random.uniform(5.0, 200.0)
-        return self._random.choice((0.05, 0.3, 1.5)) * self._random.uniform(0.5, 1.5)
+        usual = self._random.choice((0.05, 0.3, 1.5)) * self._random.uniform(0.5, 1.5)
+        return usual + self._conditions.pull_seconds.get(self.node_id, 0.0)
 
     def _create(self, runner: _TaskRunner) -> Result | None:
         task = runner.machine.task
-        if task.spec.container.image == BAD_IMAGE or self._random.random() < self._conditions.failure:
+        behaviour = self._behaviour_of(runner)
+        is_missing = task.spec.container.image == BAD_IMAGE or (behaviour is not None and not behaviour.exists)
+        if is_missing or self._random.random() < self._conditions.failure:
             self._complete_later(runner, 0.0, lambda: self._fail(runner, "rejected"))
             return None
-        self._containers.setdefault(task.id, Container(task))
+        self.all_containers[task.id] = self._containers.setdefault(task.id, Container(task))
         return Result(TaskStatus(container_id=task.id))
 
     def _start(self, runner: _TaskRunner) -> None:
         container = self._containers[runner.machine.task.id]
         container.state = TaskState.RUNNING
+        container.started_at = self._clock.now
+        if behaviour := self._behaviour_of(runner):
+            self._live(container, behaviour)
         self._advance(runner, Result(self._container_status(container)))
+
+    def _live(self, container: Container, behaviour: Behaviour) -> None:
+        """Let a container get ready and crash as its image does, whether or not an agent watches."""
+        container.ending = TaskStatus(TaskState.FAILED, "failed")
+        if not behaviour.is_healthy:
+            return
+        container.ready_at = self._clock.now + behaviour.boot_seconds * self._random.uniform(0.9, 1.1)
+        if behaviour.lifetime < math.inf:
+            crash_at = container.ready_at + behaviour.lifetime
+            self._clock.call_at(crash_at, lambda: self.fail_container(container.task.id, keeps_running=False))
+
+    def _await_readiness(self, runner: _TaskRunner, behaviour: Behaviour) -> None:
+        container = self._containers[runner.machine.task.id]
+        now = self._clock.now
+        if not behaviour.is_healthy:
+            left = max(container.started_at + behaviour.boot_seconds - now, 0.0)
+            self._complete_later(runner, left, lambda: self._finish_healthcheck(runner, fails=True))
+            return
+        timeout = zero_loss_settings(runner.machine.task.labels).readiness_timeout
+        self._complete_later(runner, timeout, lambda: runner.machine.report_not_ready("no port is open", True))
+        if container.ready_at < math.inf:
+            self._complete_later(runner, max(container.ready_at - now, 0.0), lambda: self._advance(runner, DONE))
 
     def _finish_healthcheck(self, runner: _TaskRunner, fails: bool) -> None:
         """Complete a started container's healthcheck."""
         if fails:
-            self._containers[runner.machine.task.id].state = TaskState.FAILED
+            container = self._containers[runner.machine.task.id]
+            container.failed_at = self._clock.now
+            container.exit(TaskState.FAILED, self._clock.now)
             self._fail(runner, "unhealthy")
         else:
             self._advance(runner, DONE)
 
-    def _fail(self, runner: _TaskRunner, error: str) -> None:
-        runner.machine.fail(runner.machine.state_after_failure(is_rejection=False), error)
+    def _fail(self, runner: _TaskRunner, error: str, *, is_node_fault: bool = False) -> None:
+        runner.machine.fail(runner.machine.state_after_failure(is_rejection=False), error, is_node_fault=is_node_fault)
         runner.operations = runner.machine.step()
         self._advance(runner)
 
@@ -315,7 +381,7 @@ class SimulatedAgent:
     def _exit(self, runner: _TaskRunner, container: Container) -> None:
         ending = container.ending
         if ending is not None and not ending.is_running_unhealthy:
-            container.state = ending.state
+            container.exit(ending.state, self._clock.now)
         self._advance(runner, Result(ending))
 
     def _stop(self, runner: _TaskRunner) -> Result | None:
@@ -325,7 +391,7 @@ class SimulatedAgent:
         self._before_stop(runner.machine.task)
 
         def stopped() -> None:
-            container.state = TaskState.SHUTDOWN
+            container.exit(TaskState.SHUTDOWN, self._clock.now)
             self._advance(runner, DONE)
 
         self._complete_later(runner, self._random.uniform(0.02, 1.0), stopped)
@@ -335,6 +401,7 @@ class SimulatedAgent:
         container = self._containers.pop(task_id, None)
         if container is not None and container.runs:
             self._before_stop(container.task)
+            container.exit(TaskState.SHUTDOWN, self._clock.now)
         self._tasks.forget(task_id)
 
     def _container_status(self, container: Container) -> TaskStatus:
@@ -346,8 +413,9 @@ class SimulatedAgent:
             and not ending.is_running_unhealthy
             and container.ends_at <= self._clock.now
         ):
-            container.state = ending.state
-        return TaskStatus(container.state, container_id=container.task.id)
+            container.exit(ending.state, container.ends_at)
+        process_id = 1 if container.runs else 0
+        return TaskStatus(container.state, at=self._clock.now, container_id=container.task.id, process_id=process_id)
 
     def _report(self, task_id: str, status: TaskStatus) -> None:
         self._send(self, StatusReport(((task_id, status),)))
@@ -361,6 +429,7 @@ class SimulatedAgent:
         self._is_applying = True
         slow = self._random.random() < self._conditions.slow_network
         duration = self._random.uniform(0.5, 30.0) if slow else self._random.uniform(0.002, 0.05)
+        duration += self._conditions.network_seconds.get(self.node_id, 0.0)
 
         def done() -> None:
             if self.boots == boots:

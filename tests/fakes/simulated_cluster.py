@@ -72,6 +72,9 @@ class SimulatedCluster:
         """The leader's last plan."""
         self.refused = 0
         """The number of batches rejected as stale."""
+        self.after_commit: list[Callable[[Batch], None]] = []
+        """Called with each batch that has been applied."""
+        self._isolated_until: dict[str, float] = {}
         self._reconcile = Reconciler()
         self._term = 0
         self._ids = 0
@@ -155,6 +158,13 @@ class SimulatedCluster:
         if after is not None:
             self._probe_machine(node_id, until=self.clock.now + after)
 
+    def isolate(self, node_id: str, seconds: float) -> None:
+        """Cut the node off from the leader. Its agent and its containers keep running."""
+        self._isolated_until[node_id] = max(self._isolated_until.get(node_id, 0.0), self.clock.now + seconds)
+        if node_id in self._sessions:
+            self.break_session(node_id)
+        self._probe_machine(node_id, until=self.clock.now + seconds)
+
     def break_session(self, node_id: str, reconnect: bool = True, after: float | None = None) -> None:
         """Close the node's session; the agent reconnects, `after` seconds later if given."""
         self._sessions.pop(node_id, None)
@@ -168,11 +178,15 @@ class SimulatedCluster:
         node = self.state.nodes.get(node_id)
         if self.clock.now >= until or node is None:
             return
-        probe_result = HostProbe.REFUSED if self.agents[node_id].alive else HostProbe.NO_RESPONSE
+        responds = self.agents[node_id].alive and not self._is_isolated(node_id)
+        probe_result = HostProbe.REFUSED if responds else HostProbe.NO_RESPONSE
         machine = probe_result if should_probe(self._context(), node) else None
         if self._observations.record_host_probe(node_id, self.clock.now, machine):
             self._wake()
         self.clock.call_later(PROBE_INTERVAL_S, lambda: self._probe_machine(node_id, until))
+
+    def _is_isolated(self, node_id: str) -> bool:
+        return self.clock.now < self._isolated_until.get(node_id, 0.0)
 
     def _bootstrap(self, nodes: int) -> None:
         members = [
@@ -242,6 +256,8 @@ class SimulatedCluster:
                 apply(self.state, batch)
         except ClusterError as error:
             return error
+        for listener in self.after_commit:
+            listener(batch)
         for session in self._sessions.values():
             self._push_soon(session)
         self._wake()
@@ -256,7 +272,7 @@ class SimulatedCluster:
         def connect() -> None:
             if agent.boots != boots or not agent.alive or agent.node_id in self._sessions:
                 return
-            if not self.has_leader or not is_member(self.state, agent.node_id):
+            if not self.has_leader or self._is_isolated(agent.node_id) or not is_member(self.state, agent.node_id):
                 self._connect_soon(agent)
                 return
             hello = agent.hello()

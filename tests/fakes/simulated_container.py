@@ -14,6 +14,18 @@ ENDING_IMAGE = "ending"
 """Containers with this image run to completion: `ending:1`, `ending:2`."""
 
 
+@dataclass(frozen=True, slots=True)
+class Behaviour:
+    """How all containers of an image behave. Times are seconds."""
+
+    boot_seconds: float
+    """From its start until it is ready, or until its healthcheck has failed; infinite if it never listens."""
+    is_healthy: bool = True
+    lifetime: float = math.inf
+    """From when it is ready until it crashes."""
+    exists: bool = True
+
+
 @dataclass(slots=True)
 class Container:
     """The engine's state of a task."""
@@ -24,10 +36,19 @@ class Container:
     """The time at which the container exits or becomes unhealthy by itself."""
     ending: TaskStatus | None = None
     """The status at `ends_at`; None until it has been chosen."""
+    started_at: float = math.inf
+    ready_at: float = math.inf
+    failed_at: float = math.inf
+    """When it crashed or became unhealthy, for another reason than its node."""
+    exited_at: float = math.inf
 
     @property
     def runs(self) -> bool:
         return self.state is TaskState.RUNNING
+
+    def exit(self, state: TaskState, now: float) -> None:
+        self.state = state
+        self.exited_at = min(self.exited_at, now)
 
     def decide_ending(self, random: Random, failure: float, now: float) -> None:
         """Choose when and how the container exits by itself. `failure` is the probability that it fails."""

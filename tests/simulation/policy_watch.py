@@ -92,6 +92,10 @@ class PolicyWatch:
             now = self._cluster.clock.now
             self._operations.append(Operation(f"drain {node.description.hostname}", now, now + POLL_SECONDS))
 
+    def record_fault(self, name: str, seconds: float) -> None:
+        now = self._cluster.clock.now
+        self._operations.append(Operation(name, now, now + seconds, is_fault=True))
+
     def _poll(self) -> None:
         cluster = self._cluster
         cluster.clock.call_later(POLL_SECONDS, self._poll)

@@ -1,0 +1,159 @@
+"""The properties of `failure_action`: it happens exactly when the failures call for it, and restores what served."""
+
+import math
+from collections.abc import Iterator, Mapping, Sequence
+
+from orchestrator.model.service import FailureAction, UpdateOrder
+from tests.simulation.search.pace import COMMIT_SECONDS, replacements_of
+from tests.simulation.search.truth import Change, TrueTask, TrueUpdate, Truth, Violation
+
+REACTION_SECONDS = 0.5
+
+Restarts = Mapping[str, Sequence[float]]
+"""By node ID: when its daemon was killed."""
+Elections = Sequence[tuple[float, float]]
+"""When a leader was lost, and when the next was elected."""
+
+
+def broken_failure_handling(truth: Truth, restarts: Restarts, elections: Elections) -> Iterator[Violation]:
+    for update, following in zip(truth.updates[1:], [*truth.updates[2:], None], strict=True):
+        action = _action_of(update, following)
+        if action is not None:
+            yield from _justified(truth, update, action)
+        if action is not None and not action.is_paused:
+            yield from _restored(truth, update, action)
+        yield from _required(truth, update, action, restarts, elections)
+
+
+def _action_of(update: TrueUpdate, following: TrueUpdate | None) -> Change | None:
+    """The pause or the automatic rollback."""
+    paused = next((change for change in update.changes if change.is_paused), None)
+    if paused is None and following is not None:
+        first = following.changes[0]
+        return first if following.is_rollback and not first.is_by_user else None
+    return paused
+
+
+def _reported(task: TrueTask) -> float:
+    """When the managers learned that the task had failed or was not ready."""
+    return min(task.ended if task.has_failed else math.inf, task.unready if task.unready < task.withdrawn else math.inf)
+
+
+def _lifetime(task: TrueTask) -> float:
+    """How long the task had been ready when it failed."""
+    failed = min(task.container.failed_at, task.container.exited_at, task.unready)
+    return failed - task.container.ready_at if task.container.ready_at < failed else 0.0
+
+
+def _justified(truth: Truth, update: TrueUpdate, action: Change) -> Iterator[Violation]:
+    now = action.time
+    decided = now - COMMIT_SECONDS
+    policies = {update.policy_at(decided), update.policy_at(now)}
+    # The managers date a task by its reports, which an outage delays.
+    failed = [
+        task
+        for task in truth.tasks.values()
+        if task.version == update.version
+        and _reported(task) <= now
+        and (task.left if task.has_failed else math.inf) >= update.began - COMMIT_SECONDS
+        and min(_lifetime(task), task.ended - task.running) <= max(each.monitor for each in policies) + COMMIT_SECONDS
+    ]
+    slots = min(truth.slots_at(decided), truth.slots_at(now), key=len)
+    untouched = {task.slot for task in truth.serving_at(update.began) if task.version == update.version}
+
+    def calls_for_it(tasks: list[TrueTask]) -> bool:
+        count = len({task.slot for task in tasks})
+        total = max(len(slots - untouched), 1)
+        # The slot whose old task stop-first keeps can never be tried, so it counts as failed.
+        is_kept = any(each.order is UpdateOrder.STOP_FIRST for each in policies) and 0 < count == total - 1
+        halting = [each for each in policies if each.failure_action is not FailureAction.CONTINUE]
+        return any((count + is_kept) / total > each.max_failure_ratio for each in halting)
+
+    seconds = update.end_of(action) - now if action.is_paused else math.inf
+    if not calls_for_it(failed):
+        yield Violation("failure_action", f"{action.state} after {len(failed)} failures in {len(slots)} slots", seconds)
+    elif not calls_for_it([task for task in failed if not task.died_with_node]):
+        yield Violation("node fault", f"{action.state}, because a task died with its node")
+    actions = {each.failure_action for each in policies}
+    if action.is_paused and actions == {FailureAction.ROLLBACK} and _version_before(update) != update.version:
+        yield Violation("failure_action", "paused instead of rolling back", seconds)
+    if not action.is_paused and FailureAction.ROLLBACK not in actions:
+        yield Violation("failure_action", "rolled back instead of pausing")
+
+
+def _unfinished_before(update: TrueUpdate) -> list[TrueUpdate]:
+    """The update, and those that it has interrupted one after the other, latest first."""
+    chain = [update]
+    while (last := chain[-1].previous.changes[-1]).is_active or last.is_paused:
+        if chain[-1].is_rollback and not chain[-1].changes[0].is_by_user:
+            break
+        chain.append(chain[-1].previous)
+    return chain
+
+
+def _version_before(update: TrueUpdate) -> str:
+    first = _unfinished_before(update)[-1]
+    is_automatic = first.is_rollback and not first.changes[0].is_by_user
+    return first.version if is_automatic else first.previous.version
+
+
+def _restored(truth: Truth, update: TrueUpdate, rollback: Change) -> Iterator[Violation]:
+    chain = _unfinished_before(update)
+    served = {task.version for each in chain for task in truth.serving_at(each.began)}
+    paused = {each.version for each in chain if any(change.is_paused for change in each.changes)}
+    if rollback.version not in {_version_before(update), *(served - paused)}:
+        yield Violation("rollback target", f"{rollback.version} was restored, which did not serve before the update")
+    replicas = [change.service.spec.replicas for change in update.changes]
+    if len(set(replicas)) > 1 and rollback.service.spec.replicas != replicas[-1]:
+        yield Violation("rollback target", "the rollback undid a scaling")
+
+
+def _required(
+    truth: Truth, update: TrueUpdate, action: Change | None, restarts: Restarts, elections: Elections
+) -> Iterator[Violation]:
+    acted = action.time if action else math.inf
+    failures = sorted(_certain_failures(truth, update, restarts), key=_reported)
+    for fatal in failures:
+        now = _reported(fatal)
+        policy = update.policy_at(now)
+        failed_slots = {task.slot for task in failures if _reported(task) <= now < task.removed - COMMIT_SECONDS}
+        is_new_slot = not any(task.slot == fatal.slot and _reported(task) < now for task in failures)
+        total = max(len(truth.slots_at(time)) for time in (now, now + REACTION_SECONDS))
+        if not is_new_slot or len(failed_slots) <= policy.max_failure_ratio * total:
+            continue
+        if update.policy_at(now + COMMIT_SECONDS) != policy:
+            return
+        # A leader that is lost takes its last decision with it.
+        due = max([now, *(elected for lost, elected in elections if lost <= now + COMMIT_SECONDS)])
+        late = min(acted, update.until, truth.cluster.clock.now) - due
+        if late > REACTION_SECONDS:
+            yield Violation("failure_action", f"no {policy.failure_action} after the failure of {fatal}", late)
+        for each in replacements_of(truth):
+            if now + COMMIT_SECONDS < each.new.created < update.until:
+                yield Violation("failure_action", f"{each.new} began after the failure of {fatal}")
+        return
+
+
+def _certain_failures(truth: Truth, update: TrueUpdate, restarts: Restarts) -> Iterator[TrueTask]:
+    """The failures that count under any reading of the manual."""
+    completed = next((change.time for change in update.changes if not change.is_active), math.inf)
+    # Once an update has completed, a change of the service ends it for good.
+    forgotten = next((each.time for each in update.changes if each.is_by_user and each.time > completed), math.inf)
+    replacements = replacements_of(truth)
+    for task in truth.tasks.values():
+        reported = _reported(task)
+        if task.version != update.version or not update.began <= task.created < completed or task.died_with_node:
+            continue
+        if not task.has_failed and task.withdrawn <= reported + COMMIT_SECONDS and task.evicted < math.inf:
+            continue  # it was moved just as it missed its timeout
+        is_first_attempt = any(each.new is task and not each.is_retry for each in replacements)
+        is_monitored = reported <= completed or task.running <= completed or is_first_attempt
+        if reported >= min(update.until, forgotten) or not is_monitored:
+            continue
+        policies = {update.policy_at(task.created), update.policy_at(reported)}
+        policies |= {update.policy_at(each.time) for each in update.changes if task.created <= each.time <= reported}
+        if any(each.failure_action is FailureAction.CONTINUE for each in policies):
+            continue
+        was_watched = not any(task.created <= time <= reported for time in restarts.get(task.task.node_id, ()))
+        if was_watched and _lifetime(task) < min(each.monitor for each in policies) - COMMIT_SECONDS:
+            yield task

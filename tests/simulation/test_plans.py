@@ -1,0 +1,172 @@
+"""Plans that once broke a property of `swarmd` or misled the checker, as the search shrank them, and a few new ones."""
+
+import pytest
+
+from pytest_swarm.plans.generator import draw_plan
+from pytest_swarm.plans.plan import PlannedPolicy, PlannedStep, StepKind, StepTarget, UpdatePlan, VersionKind
+from tests.simulation.search.run import run_plan
+
+ROLLS_BACK = PlannedPolicy(failure_action="rollback")
+START_FIRST = PlannedPolicy(order="start-first")
+
+SHRUNK = {
+    "a version that crashes after the monitor period ends its update": (
+        71,
+        UpdatePlan(VersionKind.CRASHES_LATER, replicas=3),
+    ),
+    "DNS names no container that is only prepared": (8, UpdatePlan(replicas=1)),
+    "a slot that keeps failing counts once": (
+        34,
+        UpdatePlan(
+            VersionKind.CRASHES_SOON, update=PlannedPolicy(monitor=8, failure_action="rollback", max_failure_ratio=1)
+        ),
+    ),
+    "stop-first keeps one task although failures are tolerated": (
+        171,
+        UpdatePlan(VersionKind.NEVER_HEALTHY, update=PlannedPolicy(failure_action="continue")),
+    ),
+    "the kept slot counts as failed": (
+        0,
+        UpdatePlan(VersionKind.NEVER_HEALTHY, update=PlannedPolicy(failure_action="rollback", max_failure_ratio=0.5)),
+    ),
+    "a tolerated task that never listens blocks no other slot": (
+        0,
+        UpdatePlan(
+            VersionKind.NEVER_LISTENS, replicas=3, update=PlannedPolicy(order="start-first", max_failure_ratio=0.5)
+        ),
+    ),
+    "a rollback skips a version that never served": (
+        69,
+        UpdatePlan(update=ROLLS_BACK, steps=(PlannedStep(StepKind.UPDATE, version=VersionKind.CRASHES_SOON),)),
+    ),
+    "a scaling does not cancel the rollback": (
+        164,
+        UpdatePlan(VersionKind.NEVER_HEALTHY, update=ROLLS_BACK, steps=(PlannedStep(StepKind.SCALE),)),
+    ),
+    "a scaling does not end the monitor period": (
+        102,
+        UpdatePlan(
+            VersionKind.CRASHES_LATER,
+            update=PlannedPolicy(monitor=20),
+            moment="monitoring",
+            steps=(PlannedStep(StepKind.SCALE),),
+        ),
+    ),
+    "a scaling does not end the delay": (
+        0,
+        UpdatePlan(update=PlannedPolicy(delay=8), moment="between-batches", steps=(PlannedStep(StepKind.SCALE),)),
+    ),
+    "a label does not hide a task that never listens": (
+        313,
+        UpdatePlan(VersionKind.NEVER_LISTENS, steps=(PlannedStep(StepKind.LABEL),)),
+    ),
+    "a new constraint does not hide a failure": (
+        218,
+        UpdatePlan(VersionKind.NEVER_HEALTHY, update=ROLLS_BACK, steps=(PlannedStep(StepKind.CONSTRAIN),)),
+    ),
+    "a new constraint does not end the delay": (
+        1223,
+        UpdatePlan(
+            replicas=5,
+            update=PlannedPolicy(parallelism=2, delay=1),
+            moment="starting",
+            steps=(PlannedStep(StepKind.CONSTRAIN),),
+        ),
+    ),
+    "a new constraint does not restart a replacement": (
+        2426,
+        UpdatePlan(
+            VersionKind.NEVER_LISTENS,
+            replicas=4,
+            update=PlannedPolicy("start-first", parallelism=2, failure_action="continue"),
+            moment="starting",
+            steps=(PlannedStep(StepKind.CONSTRAIN, after=10, target=StepTarget.LEADER),),
+        ),
+    ),
+    "a label does not give a rollback the policy of the update": (
+        265,
+        UpdatePlan(
+            update=PlannedPolicy("start-first", parallelism=2),
+            steps=(PlannedStep(StepKind.ROLLBACK, after=2), PlannedStep(StepKind.LABEL)),
+        ),
+    ),
+    "a task that dies with its node is no failure": (
+        245,
+        UpdatePlan(
+            VersionKind.SLOW, update=ROLLS_BACK, moment="starting", steps=(PlannedStep(StepKind.KILL, after=2),)
+        ),
+    ),
+    "a task that meets a dead engine is no failure": (
+        0,
+        UpdatePlan(update=ROLLS_BACK, steps=(PlannedStep(StepKind.KILL_ENGINE, seconds=8),)),
+    ),
+    "a restarted agent starts a container that it had only announced": (
+        231,
+        UpdatePlan(
+            update=PlannedPolicy("start-first", parallelism=0),
+            moment="starting",
+            steps=(PlannedStep(StepKind.KILL_SWARMD),),
+        ),
+    ),
+    "a crash that is reported after the completion counts": (
+        0,
+        UpdatePlan(
+            VersionKind.CRASHES_SOON,
+            1,
+            ROLLS_BACK,
+            moment="monitoring",
+            steps=(PlannedStep(StepKind.ISOLATE, seconds=6),),
+        ),
+    ),
+    "a slot on a paused node still counts as being replaced": (
+        1489,
+        UpdatePlan(
+            VersionKind.NEVER_HEALTHY,
+            replicas=None,
+            steps=(
+                PlannedStep(StepKind.CORDON, target=StepTarget.LEADER, seconds=3),
+                PlannedStep(StepKind.UPDATE, after=1),
+            ),
+        ),
+    ),
+    "the checker lets a global service skip a paused node": (
+        0,
+        UpdatePlan(replicas=None, steps=(PlannedStep(StepKind.CORDON, seconds=45, target=StepTarget.WORKER),)),
+    ),
+    "the checker knows a policy that held between two polls": (
+        195,
+        UpdatePlan(replicas=3, update=PlannedPolicy(parallelism=2), steps=(PlannedStep(StepKind.POLICY),)),
+    ),
+    "the checker does not blame a rollback for the update before it": (
+        76,
+        UpdatePlan(
+            replicas=4,
+            update=PlannedPolicy(parallelism=0),
+            rollback=START_FIRST,
+            steps=(
+                PlannedStep(StepKind.LABEL, after=0.3),
+                PlannedStep(StepKind.DEMOTE_LEADER),
+                PlannedStep(StepKind.ROLLBACK),
+            ),
+        ),
+    ),
+    "the checker does not blame an update for a task that moves": (
+        657,
+        UpdatePlan(replicas=1, steps=(PlannedStep(StepKind.REBOOT, target=StepTarget.OLDEST_TASK),)),
+    ),
+}
+"""Each with the seed of its timing."""
+
+
+@pytest.mark.parametrize("name", SHRUNK)
+def test_a_shrunk_plan_breaks_nothing(name):
+    seed, plan = SHRUNK[name]
+
+    assert run_plan(plan, seed).findings == []
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_a_drawn_plan_breaks_nothing(seed):
+    repeat = f"repeat: python -m tests.simulation.search --first {seed} --count 1 --timeline"
+
+    assert run_plan(draw_plan(seed), seed).findings == [], repeat
