@@ -154,6 +154,20 @@ SHRUNK = {
         657,
         UpdatePlan(replicas=1, steps=(PlannedStep(StepKind.REBOOT, target=StepTarget.OLDEST_TASK),)),
     ),
+    "the checker allows for a task that runs and crashes between two polls": (
+        100040,
+        UpdatePlan(update=START_FIRST, moment="monitoring", steps=(PlannedStep(StepKind.KILL_TASK),)),
+    ),
+    "the checker does not count a slot that a constraint has removed": (
+        100194,
+        UpdatePlan(
+            VersionKind.NEVER_LISTENS,
+            replicas=None,
+            update=PlannedPolicy(failure_action="rollback", max_failure_ratio=0.3),
+            moment="starting",
+            steps=(PlannedStep(StepKind.CONSTRAIN),),
+        ),
+    ),
 }
 """Each with the seed of its timing."""
 

@@ -226,9 +226,11 @@ def _may_have_failed(history: History, task: TaskLife, attempt: UpdateAttempt, a
 
 def _was_outdated(tasks: Sequence[TaskLife], first: Revision, until: float) -> bool:
     """Whether the slot had no task of the new version at that revision, and existed until that time."""
-    present = [task for task in tasks if task.created.latest < until < task.removed]
+    earlier = [task for task in tasks if task.created.latest < until]
+    present = [task for task in earlier if until < task.removed]
     was_current = any(task.version == first.version and task.created.latest < first.time for task in present)
-    return bool(present) and not was_current and tasks[-1].removed > until
+    # A task that has already ended shows no removal, so the slot's latest task decides.
+    return bool(earlier) and earlier[-1].removed > until and not was_current
 
 
 def _monitor_seconds(revision: Revision) -> float:

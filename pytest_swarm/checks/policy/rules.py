@@ -134,7 +134,7 @@ def _order(history: History, rollout: Rollout, precedence: Precedence) -> Iterat
 
 def _start_first(update: SlotUpdate, precedence: Precedence) -> Iterator[Breach]:
     old = update.old
-    replaced = first_of(*(task.running for task in update.later))
+    replaced = first_of(*(task.earliest_run for task in update.later))
     # A task that has only just begun to run may have been withdrawn while it was still starting.
     was_serving = old.running.latest + REACTION_SECONDS < old.withdrawn.latest
     if old.was_stopped_by_update and was_serving and precedence.is_before(old.withdrawn, replaced):

@@ -53,6 +53,13 @@ class TaskLife:
         return first_of(self.withdrawn, self.ended)
 
     @property
+    def earliest_run(self) -> Moment:
+        """When it began to run, or may have: a task can run and crash between two polls."""
+        if self.has_failed and not self.running.has_come:
+            return self.ended
+        return self.running
+
+    @property
     def has_served(self) -> bool:
         return self.running.latest < min(self.left.latest, self.killed) and not self.reported_early.has_come
 

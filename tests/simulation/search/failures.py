@@ -72,7 +72,7 @@ def _justified(truth: Truth, update: TrueUpdate, action: Change) -> Iterator[Vio
     seconds = update.end_of(action) - now if action.is_paused else math.inf
     if not calls_for_it(failed):
         yield Violation("failure_action", f"{action.state} after {len(failed)} failures in {len(slots)} slots", seconds)
-    elif not calls_for_it([task for task in failed if not task.died_with_node]):
+    elif not calls_for_it([task for task in failed if task.unready <= now or not task.died_with_node]):
         yield Violation("node fault", f"{action.state}, because a task died with its node")
     actions = {each.failure_action for each in policies}
     if action.is_paused and actions == {FailureAction.ROLLBACK} and _version_before(update) != update.version:

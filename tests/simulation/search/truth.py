@@ -174,7 +174,9 @@ class Truth:
         return [task for task in self.tasks.values() if task.slot == slot]
 
     def slots_at(self, time: float) -> set[int | str]:
-        return {task.slot for task in self.tasks.values() if task.created <= time < task.removed}
+        """A task that was deleted as history is never marked as removed, so each slot's latest task decides."""
+        latest = {task.slot: task for task in self.tasks.values() if task.created <= time}
+        return {slot for slot, task in latest.items() if time < task.removed}
 
     def serving_at(self, time: float) -> Iterator[TrueTask]:
         return (task for task in self.tasks.values() if task.serves_at(time))
