@@ -10,10 +10,10 @@ from orchestrator.control.constraints import node_matches, node_may_keep
 from orchestrator.control.scheduler.node_load import overcommitted_tasks
 from orchestrator.model.node import Availability, Node, NodeState
 from orchestrator.model.replacing import replace
-from orchestrator.model.service import Placement, Service, ServiceSpec, TaskSpec
+from orchestrator.model.service import Placement, Service, TaskSpec
 from orchestrator.model.task import Task, TaskState
 from orchestrator.state.cluster_state import ClusterState
-from orchestrator.state.unfinished_updates import template_of
+from orchestrator.state.unfinished_updates import unplaced
 
 
 def is_current(state: ClusterState, service: Service, task: Task) -> bool:
@@ -78,11 +78,7 @@ def _differs_only_in_placement(service: Service, task: Task) -> bool:
         for port, requested in zip(task.ports, service.spec.ports, strict=True)
     ):
         return False
-    return _template(actual) == _template(desired)
-
-
-def _template(spec: TaskSpec) -> TaskSpec:
-    return template_of(ServiceSpec("", replace(spec, placement=None)))
+    return unplaced(actual) == unplaced(desired)
 
 
 def _satisfies_placement(state: ClusterState, service: Service, task: Task) -> bool:

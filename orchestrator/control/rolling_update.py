@@ -35,6 +35,7 @@ from orchestrator.model.service import FailureAction, Service, UpdateOrder, Upda
 from orchestrator.model.task import Task, TaskState
 from orchestrator.state.actions import Action, CreateTask, SetDesiredState, SetUpdateStatus
 from orchestrator.state.cluster_state import ClusterState
+from orchestrator.state.unfinished_updates import unplaced
 
 
 class Phase(Enum):
@@ -198,10 +199,12 @@ def classify(state: ClusterState, update: Update, slot: Slot) -> Progress:
 def _is_still_replacing(slot: Slot) -> bool:
     """Whether an earlier update has begun to replace the slot's task, and its new task may still get ready."""
     new = slot.latest
-    served = next((task for task in reversed(slot.tasks) if task.running_since), None)
-    is_other_version = served is not None and served.spec.container != new.spec.container
+    served = [number for number, task in enumerate(slot.tasks) if task.running_since]
     is_placed = new.status.state >= TaskState.ASSIGNED
-    return is_other_version and is_placed and new.is_live and not missed_readiness_timeout(new)
+    if not (served and is_placed and new.is_live) or missed_readiness_timeout(new):
+        return False
+    # A rollback returns to the version that served last, so the attempts since then count too.
+    return any(unplaced(task.spec) != unplaced(new.spec) for task in slot.tasks[served[-1] : -1])
 
 
 def _is_starting(update: Update, slot: Slot, new: Task) -> bool:

@@ -21,6 +21,11 @@ def template_of(spec: ServiceSpec) -> TaskSpec:
     return replace(task, container=replace(task.container, registry_auth=""))
 
 
+def unplaced(task: TaskSpec) -> TaskSpec:
+    """The normalized template without its placement, which all tasks of one version share."""
+    return replace(template_of(ServiceSpec("", task)), placement=None)
+
+
 def continued_status(before: Service, spec: ServiceSpec, new_status: UpdateStatus) -> UpdateStatus | None:
     """The status of the update that a change to `spec` leaves running or resumes; None if there is no such update."""
     status = before.update_status
@@ -44,11 +49,7 @@ def rollback_target_after(
 
 def _is_same_version(before: ServiceSpec, after: ServiceSpec) -> bool:
     """Whether a change replaces no task, except those that a new placement moves."""
-    return before.ports == after.ports and _unplaced(before) == _unplaced(after)
-
-
-def _unplaced(spec: ServiceSpec) -> TaskSpec:
-    return replace(template_of(spec), placement=None)
+    return before.ports == after.ports and unplaced(before.task) == unplaced(after.task)
 
 
 def _has_taken_over(state: ClusterState, service: Service) -> bool:
@@ -56,8 +57,8 @@ def _has_taken_over(state: ClusterState, service: Service) -> bool:
     if service.update_status is not None and service.update_status.failed_task_ids:
         return False
     serving = [task for task in state.tasks_of_service(service.id) if task.endpoint is EndpointState.SERVING]
-    template = _unplaced(service.spec)
-    return bool(serving) and all(_unplaced(ServiceSpec("", task.spec)) == template for task in serving)
+    template = unplaced(service.spec.task)
+    return bool(serving) and all(unplaced(task.spec) == template for task in serving)
 
 
 def _with_changes(target: ServiceSpec, before: ServiceSpec, after: ServiceSpec) -> ServiceSpec:

@@ -129,6 +129,15 @@ SHRUNK = {
             ),
         ),
     ),
+    "a new constraint does not complete a rollback whose task is starting": (
+        201026,
+        UpdatePlan(
+            replicas=1,
+            rollback=PlannedPolicy(failure_action="continue"),
+            moment="starting",
+            steps=(PlannedStep(StepKind.ROLLBACK), PlannedStep(StepKind.CONSTRAIN, target=StepTarget.FOLLOWER)),
+        ),
+    ),
     "the checker lets a global service skip a paused node": (
         0,
         UpdatePlan(replicas=None, steps=(PlannedStep(StepKind.CORDON, seconds=45, target=StepTarget.WORKER),)),
