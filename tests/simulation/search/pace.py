@@ -203,6 +203,9 @@ def _moves(truth: Truth) -> Iterator[Violation]:
         if old.task.node_id in truth.down or spec.task.placement.max_replicas or spec.task.placement.constraints:
             continue
         later = [task for task in truth.in_slot(old.slot) if task.created > old.created]
+        decided = max((task.created for task in later if task.created <= old.withdrawn), default=0) - COMMIT_SECONDS
+        if decided > old.evicted and not truth.is_unavailable(old.task.node_id, decided):
+            continue  # its node was active again, so an update has replaced it
         has_room = not all(truth.is_unavailable(node, old.withdrawn) for node in truth.cluster.agents)
         if not spec.task.container.mounts and has_room and not any(task.running <= old.withdrawn for task in later):
             yield Violation("move", f"{old} left its node before its replacement ran")
