@@ -10,7 +10,8 @@ from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.findings import Code, RunFinding, Severity
 from pytest_swarm.analysis.kinds import NOT_JUDGED
 from pytest_swarm.analysis.ledger import Ledger
-from pytest_swarm.analysis.phases import AFTER, BEFORE, MIGRATION, ROLLBACK, Operation, Phase, is_named, operations_in
+from pytest_swarm.analysis.operation_kinds import OperationKind
+from pytest_swarm.analysis.phases import AFTER, BEFORE, Operation, Phase, of_kind, operations_in
 from pytest_swarm.analysis.responses.denials import reports_quota
 from pytest_swarm.runtime.messages import Message
 from swarm_loadgen.record import ANSWERED, TIMED_OUT, UNSENT, ClientRecord
@@ -188,7 +189,7 @@ def _has_only_a_constant_version(ledger: Ledger) -> bool:
 
 def _all_lost_afterwards(ledger: Ledger) -> bool:
     """Whether every request was lost after the last change, or just before a rollback: a version may be missing."""
-    rollbacks = {operation.started for operation in operations_in(ledger.phases) if is_named(operation, ROLLBACK)}
+    rollbacks = {operation.started for operation in of_kind(operations_in(ledger.phases), OperationKind.ROLLBACK)}
     periods = [[entry for entry in ledger.entries if _shows(entry, AFTER)]]
     for started in rollbacks:
         earlier = (entry for entry in ledger.entries if entry.record.scheduled < started)
@@ -224,7 +225,7 @@ def _empty_phases(ledger: Ledger) -> list[str]:
     measured = [
         operation
         for operation in operations
-        if not is_named(operation, MIGRATION) or operation.seconds >= PAUSE_SECONDS
+        if operation.kind is not OperationKind.MIGRATION or operation.seconds >= PAUSE_SECONDS
     ]
     spans: list[Operation | Phase] = [*measured, *pauses]
     records = [entry.record for entry in ledger.entries]

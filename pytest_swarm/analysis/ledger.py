@@ -19,7 +19,8 @@ from pytest_swarm.analysis.entry import Entry, ServerEvent
 from pytest_swarm.analysis.held_connections import WebSockets
 from pytest_swarm.analysis.kinds import NOT_JUDGED, format_kinds
 from pytest_swarm.analysis.log_join import join
-from pytest_swarm.analysis.phases import MIGRATION, ROLLBACK, Phase, is_named, operations_in
+from pytest_swarm.analysis.operation_kinds import OperationKind
+from pytest_swarm.analysis.phases import Phase, of_kind, operations_in
 from pytest_swarm.analysis.responses.changes import Change
 from pytest_swarm.analysis.responses.classification import DEFAULT_RULES, Rules, classify
 from pytest_swarm.analysis.responses.rejections import rejection_notes
@@ -290,8 +291,8 @@ class Ledger:
         if not done:
             return "with no recorded operation"
         # A release's migrations belong to its update, and its rollback is another update.
-        updates = [operation for operation in changes if not is_named(operation, MIGRATION)]
-        is_release = bool(updates) and all(is_named(operation, "update", ROLLBACK) for operation in updates)
+        updates = [operation for operation in changes if operation.kind is not OperationKind.MIGRATION]
+        is_release = bool(updates) and updates == of_kind(updates, OperationKind.UPDATE, OperationKind.ROLLBACK)
         if is_release:
             changes = updates
         what = "update" if is_release else "change"

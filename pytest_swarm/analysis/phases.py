@@ -6,12 +6,12 @@ import dataclasses
 import itertools
 import math
 from collections.abc import Iterable, Mapping, Sequence
+from typing import TypedDict, Unpack
+
+from pytest_swarm.analysis.operation_kinds import OperationKind, OperationOutcome, operation_name, read_legacy_name
 
 BEFORE = "before"
 AFTER = "after"
-# The names of the operations of a release, besides its update.
-MIGRATION = "migration"
-ROLLBACK = "rollback"
 
 SETTLING_SECONDS = 5.0
 """The assumed time until a new task listens, if no log shows when it first served a request."""
@@ -27,6 +27,13 @@ class Replacement:
     task: str = dataclasses.field(default="", compare=False)
     served: float | None = None
     """When the new task first served a request, which may be long after it started to run."""
+
+
+class _Details(TypedDict, total=False):
+    replacements: tuple[Replacement, ...]
+    images: tuple[str, ...]
+    killed: tuple[str, ...]
+    stranded: tuple[str, ...]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -54,6 +61,46 @@ class Operation:
     """Whether the `during` function of an update replaced it with another update or a rollback."""
     missed_moment: str = ""
     """The `when` of an update that ended before that moment, so that its `during` function was not called."""
+    kind: OperationKind = OperationKind.OTHER
+    subject: str | None = None
+    """The node of a drain, the replicas of a scaling (`2 to 3`), or the description of a fault."""
+
+    def __post_init__(self) -> None:
+        # Older recordings, and tests that record their own operations, give a name instead of a kind.
+        if self.name != operation_name(self.kind, self.subject, has_failed=self.has_failed):
+            kind, subject, has_failed = read_legacy_name(self.name, is_fault=self.is_fault)
+            object.__setattr__(self, "kind", kind)
+            object.__setattr__(self, "subject", subject)
+            object.__setattr__(self, "has_failed", self.has_failed or has_failed)
+
+    @classmethod
+    def of(
+        cls,
+        kind: OperationKind,
+        started: float,
+        finished: float,
+        *,
+        subject: str | None = None,
+        has_failed: bool = False,
+        **details: Unpack[_Details],
+    ) -> Operation:
+        """Return an operation whose name is derived from its kind, its subject and its outcome."""
+        name = operation_name(kind, subject, has_failed=has_failed)
+        is_fault = kind is OperationKind.FAULT
+        return cls(
+            name, started, finished, has_failed=has_failed, is_fault=is_fault, kind=kind, subject=subject, **details
+        )
+
+    @property
+    def outcome(self) -> OperationOutcome:
+        if self.has_failed:
+            return OperationOutcome.FAILED
+        return OperationOutcome.SUPERSEDED if self.is_superseded else OperationOutcome.COMPLETED
+
+    @property
+    def label(self) -> str:
+        """The name without the outcome."""
+        return self.kind.label(self.subject)
 
     @property
     def seconds(self) -> float:
@@ -61,15 +108,9 @@ class Operation:
         return self.finished - self.started
 
 
-def is_named(operation: Operation, *names: str) -> bool:
-    """Whether the operation has one of these names, also if it failed."""
-    return operation.name.removeprefix("failed ") in names
-
-
-def drained_node(operation: Operation) -> str:
-    """Return the node of a drain, also of a failed one, or "" for any other operation."""
-    verb, _, node = operation.name.removeprefix("failed ").partition(" ")
-    return node if verb == "drain" else ""
+def of_kind(operations: Iterable[Operation], *kinds: OperationKind) -> list[Operation]:
+    """Return the operations of these kinds, whatever their outcome."""
+    return [operation for operation in operations if operation.kind in kinds]
 
 
 def describe_moment(moment: float, operations: Iterable[Operation]) -> str:
@@ -96,8 +137,8 @@ def images_in_service(operations: Iterable[Operation]) -> frozenset[str]:
     """Return the images that must have served requests. That of a failed or superseded update may never have run."""
     changes = [operation for operation in operations if operation.images]
     images = {image for change in changes if not change.has_failed for image in change.images}
-    deployed = {change.images[-1] for change in changes if not (change.has_failed or change.is_superseded)}
-    abandoned = {change.images[-1] for change in changes if change.has_failed or change.is_superseded}
+    deployed = {change.images[-1] for change in changes if change.outcome is OperationOutcome.COMPLETED}
+    abandoned = {change.images[-1] for change in changes if change.outcome is not OperationOutcome.COMPLETED}
     return frozenset(images - (abandoned - deployed))
 
 

@@ -7,7 +7,8 @@ from collections.abc import Iterable, Iterator
 
 from pytest_swarm.analysis.findings import Code, RunFinding
 from pytest_swarm.analysis.ledger import Ledger
-from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.analysis.operation_kinds import OperationKind
+from pytest_swarm.analysis.phases import Operation, of_kind
 from pytest_swarm.runtime.messages import Message
 
 GATEWAY_STATUSES = (502, 503, 504)
@@ -51,7 +52,7 @@ def route_findings(ledger: Ledger, operations: Iterable[Operation], route: Servi
     """Yield the reasons why the losses of a run, or their absence, may not be those of the update."""
     service = route.service
     reached = is_reached(ledger, route)
-    updates = [operation for operation in operations if operation.name == "update"]
+    updates = [update for update in of_kind(operations, OperationKind.UPDATE) if not update.has_failed]
     if updates and not any(update.replacements or update.images for update in updates):
         yield Code.NO_TASK_REPLACED()
     if reached is False and route.arrivals is not None and not route.arrivals.listens:
@@ -76,7 +77,7 @@ def saw_change(ledger: Ledger, operations: Iterable[Operation], task_changes: It
     """Whether anything changed after the warm-up. Tasks and versions also show a change that another client made."""
     return (
         # Scaling counts only by its task changes, because the service may already have had that many replicas.
-        any(not operation.name.startswith("scale ") for operation in operations)
+        any(operation.kind is not OperationKind.SCALE or operation.has_failed for operation in operations)
         or any(time > ledger.untouched_until for time in task_changes)
         or len(ledger.versions) > 1
     )

@@ -11,7 +11,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from pytest_swarm.analysis.audits.locustfile import RejectedRoute
-from pytest_swarm.analysis.phases import MIGRATION, Operation, is_named
+from pytest_swarm.analysis.operation_kinds import OperationKind
+from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.analysis.responses.significance import Share, has_risen, is_significant
 from swarm_loadgen.record import ACCEPTED, ANSWERED, ClientRecord
 from swarm_loadgen.user_file.accepted import route_of
@@ -127,7 +128,7 @@ def frequent_routes(records: Iterable[ClientRecord], users: int) -> set[str]:
 
 
 def _settled_periods(operations: Iterable[Operation]) -> list[_Settled]:
-    changes = [operation for operation in operations if not operation.is_fault and not is_named(operation, MIGRATION)]
+    changes = [each for each in operations if not each.is_fault and each.kind is not OperationKind.MIGRATION]
     periods = []
     for change in changes:
         if any(other.started < change.finished < other.finished for other in changes):

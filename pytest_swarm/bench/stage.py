@@ -9,6 +9,7 @@ import time
 from collections.abc import Mapping
 
 from pytest_swarm.analysis.load_settings.keywords import LoadOptions
+from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.bench.disturbed import DisturbedUpdate
 from pytest_swarm.bench.images import NEW_NAME, OLD_NAME
@@ -124,7 +125,7 @@ class PreparedScenario:
         superseded = [task["ID"] for task in self.service.tasks()]
         self.service.reconfigure(with_network)
         self.service.wait_converged(superseded=superseded)
-        self.cluster.operations.append(Operation(Event.NETWORK.value, started, clock.now()))
+        self.cluster.operations.append(Operation.of(OperationKind.NETWORK_CHANGE, started, clock.now()))
 
     def _wait_running_elsewhere(self) -> None:
         victim = self.cluster.node_ids()[self.victim]

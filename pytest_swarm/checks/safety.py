@@ -9,7 +9,8 @@ from pytest_swarm.analysis.audits.release.release import ReleaseCode
 from pytest_swarm.analysis.audits.release.skew import NOT_IN_RELEASE, SkewAudit
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.findings import Severity
-from pytest_swarm.analysis.phases import ROLLBACK, is_named
+from pytest_swarm.analysis.operation_kinds import OperationKind
+from pytest_swarm.analysis.phases import of_kind
 from pytest_swarm.checks.skew.explainers.accepted import has_accepted
 from pytest_swarm.checks.skew.explainers.problems import step_of
 from pytest_swarm.checks.sweeps.problems import blocks_rollback, suspect_cells, untested_cells
@@ -126,7 +127,7 @@ def _loses_rows(step: Step, run: Measured) -> bool:
 
 
 def _has_accepted_downtime(step: Step, run: Measured) -> bool:
-    rollbacks = [operation for operation in run.operations if is_named(operation, ROLLBACK)]
+    rollbacks = of_kind(run.operations, OperationKind.ROLLBACK)
     for restart in run.audits.downtime.accepted if run.audits.downtime else ():
         is_of_rollback = any(rollback.started <= restart.started <= rollback.finished for rollback in rollbacks)
         if is_of_rollback == (step is Step.ROLLBACK):
@@ -138,7 +139,9 @@ def _is_hidden_by_fault(step: Step, run: Measured) -> bool:
     """Whether a fault was active during the step, whose own losses would then be attributed to the fault."""
     is_rollback = step is Step.ROLLBACK
     faults = [operation for operation in run.operations if operation.is_fault]
-    own = [each for each in run.operations if not each.is_fault and is_named(each, ROLLBACK) == is_rollback]
+    own = [
+        each for each in run.operations if not each.is_fault and (each.kind is OperationKind.ROLLBACK) == is_rollback
+    ]
     return any(fault.started <= each.finished and each.started <= fault.finished for fault in faults for each in own)
 
 
@@ -165,4 +168,4 @@ def _is_tested(step: Step, run: Measured) -> bool:
         return run.measures_update or (skew is not None and step in map(step_of, skew.combinations))
     if skew is not None:
         return Combination.ROLLED_BACK in skew.combinations
-    return any(is_named(operation, ROLLBACK) for operation in run.operations)
+    return bool(of_kind(run.operations, OperationKind.ROLLBACK))

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeAlias, TypeVar
 
 from pytest_swarm.analysis.audits.release.commits import Commits
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
+from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import Operation, Replacement
 from pytest_swarm.cluster.access import RunningLoad, SwarmNode
 from pytest_swarm.cluster.engines import Engine
@@ -219,7 +220,7 @@ class Swarm(abc.ABC):
         """
         name = self.node(name).name
         stranded: set[str] = set()
-        with self._in_progress(f"drain {name}") as started:
+        with self._in_progress(OperationKind.DRAIN, name) as started:
             node_id = self._set_availability(name, "drain", timeout)
             has_failed = True
             try:
@@ -232,12 +233,9 @@ class Swarm(abc.ABC):
                 has_failed = False
             finally:
                 # A failed drain is recorded too: it affected clients.
-                operation = Operation(
-                    f"failed drain {name}" if has_failed else f"drain {name}",
-                    started,
-                    clock.now(),
-                    has_failed=has_failed,
-                    stranded=tuple(service.name for service in self._services if service.id in stranded),
+                names = tuple(service.name for service in self._services if service.id in stranded)
+                operation = Operation.of(
+                    OperationKind.DRAIN, started, clock.now(), subject=name, has_failed=has_failed, stranded=names
                 )
                 self.operations.append(operation)
         return operation
@@ -282,20 +280,22 @@ class Swarm(abc.ABC):
             raise BadArgument(f"task {task['ID']} is not running: its state is {task['Status']['State']}")
         service = self.service(task["ServiceID"])
         client = self.node_of(task).client
-        name = f"task of {service.name} killed"
-        with self._in_progress(name, is_fault=True) as started:
+        fault = f"task of {service.name} killed"
+        with self._in_progress(OperationKind.FAULT, fault) as started:
             client.api.kill(task["Status"]["ContainerStatus"]["ContainerID"])
             service.wait_converged(superseded=[task["ID"]], timeout=timeout, ends=AT_REST)
         successors = [other["ID"] for other in service.tasks() if is_running(other) and slot_of(other) == slot_of(task)]
         replaced = Replacement(f"slot {task.get('Slot', 0)}", started, clock.now(), successors[0] if successors else "")
-        operation = Operation(name, started, replaced.finished, (replaced,), is_fault=True)
+        operation = Operation.of(
+            OperationKind.FAULT, started, replaced.finished, subject=fault, replacements=(replaced,)
+        )
         self.operations.append(operation)
         return operation
 
     @contextlib.contextmanager
-    def _in_progress(self, name: str, *, is_fault: bool = False) -> Iterator[float]:
+    def _in_progress(self, kind: OperationKind, subject: str) -> Iterator[float]:
         """List an operation that reaches `operations` only at its end, and yield its start."""
-        operation = Operation(name, clock.now(), math.inf, is_fault=is_fault)
+        operation = Operation.of(kind, clock.now(), math.inf, subject=subject)
         self.operations_in_progress.append(operation)
         try:
             yield operation.started

@@ -15,6 +15,7 @@ from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.findings import Code, RunFinding
 from pytest_swarm.analysis.guards import LoadOutput
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.analysis.reachability import ServiceRoute, saw_change
 from pytest_swarm.cluster.services.conditions import is_updating, was_updating_at
@@ -44,7 +45,9 @@ def cooldown_after(operations: Sequence[Operation], task_changes: Sequence[float
     An update is reported complete some seconds after its last task change; those seconds are subtracted.
     """
     last = operations[-1] if operations else None
-    if last is None or last.name not in ("update", "rollback") or now - last.finished > _MIN_COOLDOWN_SECONDS:
+    if last is None or last.kind not in (OperationKind.UPDATE, OperationKind.ROLLBACK):
+        return AFTER_SECONDS
+    if last.has_failed or now - last.finished > _MIN_COOLDOWN_SECONDS:
         return AFTER_SECONDS
     return min(max(max(task_changes, default=now) + AFTER_SECONDS - now, _MIN_COOLDOWN_SECONDS), AFTER_SECONDS)
 

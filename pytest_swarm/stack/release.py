@@ -18,6 +18,7 @@ from pytest_swarm.analysis.audits.release.release import (
 )
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.load_settings.settings import MAX_LOAD_SECONDS
+from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_log
 from pytest_swarm.cluster.services.conditions import OperationFailed, has_run_once, is_live
@@ -258,7 +259,7 @@ class Release:
         timeout = timeout or self._longest_update()
         self.swarm.progress(f"rolling back {', '.join([*self._old_tasks, *self._created])}")
         undisturbed = Disturbance()
-        with recorded(self.swarm, "rollback", steps, self.services[self.main], undisturbed) as operations:
+        with recorded(self.swarm, OperationKind.ROLLBACK, steps, self.services[self.main], undisturbed) as operations:
             roll_out(steps, 0.0, timeout, undisturbed)
             while self._created:
                 service = self.services.pop(name := self._created.pop())
@@ -335,7 +336,8 @@ class Release:
         pending = [name for name in [*changes, *added] if name not in self._converged]
         self.swarm.progress(f"updating {', '.join(pending or changes)}")
         disturbance = disturbance or Disturbance()
-        with disturbance, recorded(self.swarm, "update", steps, self.services[self.main], disturbance) as operations:
+        main = self.services[self.main]
+        with disturbance, recorded(self.swarm, OperationKind.UPDATE, steps, main, disturbance) as operations:
             # The changed services may call the new ones, and the new ones may not start without the changed ones.
             self._create(added)
             roll_out(steps, hold, timeout, disturbance)
@@ -366,8 +368,7 @@ class Release:
         ended = run_once(self.swarm, migration.spec, timeout, stops_server=migration.direct_spec is not None)
         if ended.is_server and migration.direct_spec is not None:
             ended = run_once(self.swarm, migration.direct_spec, timeout)
-        name = "failed migration" if ended.failure else "migration"
-        operation = Operation(name, started, clock.now(), has_failed=bool(ended.failure))
+        operation = Operation.of(OperationKind.MIGRATION, started, clock.now(), has_failed=bool(ended.failure))
         self.swarm.operations.append(operation)
         image = pinned_image_of(migration.spec)
         seconds = round(operation.seconds, 3)

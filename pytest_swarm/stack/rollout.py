@@ -7,6 +7,7 @@ import dataclasses
 import time
 from collections.abc import Callable, Collection, Iterator, Sequence
 
+from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.access import SwarmAccess
 from pytest_swarm.cluster.image_names import version_names
@@ -35,7 +36,7 @@ class ServiceStep:
 
 @contextlib.contextmanager
 def recorded(
-    swarm: SwarmAccess, name: str, steps: Sequence[ServiceStep], main: Service, disturbance: Disturbance
+    swarm: SwarmAccess, kind: OperationKind, steps: Sequence[ServiceStep], main: Service, disturbance: Disturbance
 ) -> Iterator[list[Operation]]:
     """Record the block as one operation, also if it fails, and add that to the yielded list.
 
@@ -55,8 +56,8 @@ def recorded(
         finally:
             finished = clock.now()
             replaced = replacements(followed.transitions, started, finished)
-            name = f"failed {name}" if has_failed else name
-            result.append(disturbance.noted_in(Operation(name, started, finished, replaced, images, has_failed)))
+            ended = Operation.of(kind, started, finished, has_failed=has_failed, replacements=replaced, images=images)
+            result.append(disturbance.noted_in(ended))
             swarm.operations += result
 
 

@@ -15,7 +15,8 @@ from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.analysis.kinds import MISSING_ASSET, format_times
 from pytest_swarm.analysis.loss_groups import group_losses, groups_with_entries
 from pytest_swarm.analysis.moments import time_origin
-from pytest_swarm.analysis.phases import ROLLBACK, describe_moment, is_named
+from pytest_swarm.analysis.operation_kinds import OperationKind
+from pytest_swarm.analysis.phases import describe_moment, of_kind
 from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
 from pytest_swarm.verdict.drafts import Draft, FailedRoute, LoggedLine, Rank
 from pytest_swarm.verdict.model import Step
@@ -76,7 +77,7 @@ def loss_drafts(run: Measured, versions: Versions) -> list[Draft]:
     rest = [entry for entry in run.judged.losses if id(entry) not in explained]
     drafts += _by_appearance(rest, is_watched=run.service is None)
     rolled_back = min(
-        (operation.started for operation in run.operations if is_named(operation, ROLLBACK)), default=float("inf")
+        (operation.started for operation in of_kind(run.operations, OperationKind.ROLLBACK)), default=float("inf")
     )
     for draft in drafts:
         # What an injected fault loses says nothing about a step of the release.

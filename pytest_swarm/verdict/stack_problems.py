@@ -9,7 +9,8 @@ from pytest_swarm.analysis.audits.release.services import VERBS, ServiceFailure,
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.log_errors import relevant_line
-from pytest_swarm.analysis.phases import MIGRATION, ROLLBACK, Operation, drained_node, is_named
+from pytest_swarm.analysis.operation_kinds import OperationKind
+from pytest_swarm.analysis.phases import Operation, of_kind
 from pytest_swarm.verdict.drafts import Draft, LoggedLine, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer
 from pytest_swarm.verdict.model import Step
@@ -62,7 +63,9 @@ def crash_drafts(run: Measured, versions: Versions) -> Iterator[Draft]:
             draft.add("machine", failure.starvation)
         if failure.line:
             draft.logged.append(LoggedLine(f"{age} {failure.service}".strip(), failure.line))
-        draft.steps = {Step.ROLLBACK if failure.when.endswith(ROLLBACK) and age != "new" else Step.ROLLOUT}
+        draft.steps = {
+            Step.ROLLBACK if failure.when.endswith(OperationKind.ROLLBACK) and age != "new" else Step.ROLLOUT
+        }
         draft.keys = {"services_failed"}
         yield draft
 
@@ -118,15 +121,16 @@ def with_failed_step(run: Measured, drafts: Sequence[Draft]) -> list[Draft]:
 
 def _failed_move(operation: Operation) -> Draft | None:
     """Return the problem of a drain or a scaling. Neither is a step of a release."""
-    if node := drained_node(operation):
+    if operation.kind is OperationKind.DRAIN:
+        node = operation.subject
         fix = (
             f"Let each task of {node} run on another node. If one must stay, as with a local volume, "
             "drain(node, reactivate=True) measures its downtime."
         )
         return Draft(Rank.STEP, "drain-incomplete", f"The drain of {node} failed", fix)
-    if operation.name.startswith("failed scale "):
+    if operation.kind is OperationKind.SCALE:
         fix = "Let each new task find a node, start and pass its healthcheck: the error says what it lacked."
-        title = f"Scaling from {operation.name.removeprefix('failed scale ')} replicas failed"
+        title = f"Scaling from {operation.subject} replicas failed"
         return Draft(Rank.STEP, "scale-incomplete", title, fix)
     return None
 
@@ -134,16 +138,16 @@ def _failed_move(operation: Operation) -> Draft | None:
 def _failed_step(run: Measured) -> Draft:
     migrations = run.audits.release.migrations if run.audits.release else ()
     migration = next((migration for migration in migrations if migration.failure), None)
-    is_rollback = any(is_named(operation, ROLLBACK) for operation in run.operations)
+    is_rollback = bool(of_kind(run.operations, OperationKind.ROLLBACK))
     last = next((operation for operation in reversed(run.operations) if operation.has_failed), None)
     if last and (moving := _failed_move(last)):
         moving.add("error", run.change.failure.partition("\n")[0])
         return moving
-    if migration or any(operation.has_failed and is_named(operation, MIGRATION) for operation in run.operations):
+    if migration or any(operation.has_failed for operation in of_kind(run.operations, OperationKind.MIGRATION)):
         fix = "Make the migration succeed on the data that the old version has written."
         draft = Draft(Rank.STEP, "migration-failed", "The migration failed, so no service was updated", fix)
     else:
-        name = ROLLBACK if is_rollback else "update"
+        name = "rollback" if is_rollback else "update"
         age = "old" if is_rollback else "new"
         fix = f"Make the {age} version start and pass its healthcheck: the saved log has its output."
         draft = Draft(Rank.STEP, f"{name}-incomplete", f"The {name} failed", fix)

@@ -16,6 +16,7 @@ from pytest_swarm.analysis.budget import Verdict
 from pytest_swarm.analysis.guards import Expectations, LoadOutput
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import Operation, Replacement, split_into_phases
 from pytest_swarm.load.generator import InvalidRun, LoadFailed, LoadGenerator
 from pytest_swarm.load.host_target import HostTarget
@@ -63,7 +64,7 @@ class UrlTarget:
     @property
     def deploy(self) -> Operation:
         """The deploy so far."""
-        return Operation("update", self._began, self._finished or time.time())
+        return Operation.of(OperationKind.UPDATE, self._began, self._finished or time.time())
 
     def start(self, workload: LoadSettings, config: MeasureConfig) -> None:
         """Start the load, and measure the service before the deploy. Raises InvalidRun, LoadFailed or NoSuchHost."""
@@ -101,8 +102,9 @@ class UrlTarget:
         elif self.workload.read_back and self.generator.has_output and not change.was_interrupted:
             self._read_writes()
         output = self.generator.output() if self.generator.has_output else self.generator.partial_output()
-        ran = change.undo
-        undone = Operation("undo", ran.started, ran.finished, has_failed=bool(ran.failure)) if ran else None
+        undone = None
+        if ran := change.undo:
+            undone = Operation.of(OperationKind.UNDO, ran.started, ran.finished, has_failed=bool(ran.failure))
         observed = self._observe(output, self._containers.stop(), undone)
         self._unmarked = observed.operations
         return observed

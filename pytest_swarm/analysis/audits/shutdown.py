@@ -15,6 +15,8 @@ from pytest_swarm.analysis.causes.fixes import Fix
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 
 StopOutcome = Literal["finished", "abandoned", "rejected", "allowed"]
+SUSPENDED_CLIENTS = {kind: f"held {kind}" for kind in ("head", "body", "response", "pipeline", "dependency")}
+"""The `client` of a request that the check suspended, by the kind of the suspension."""
 
 _KILLED = 137
 _PAUSE_SECONDS = 1.0
@@ -49,6 +51,14 @@ class StopRequest(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     ]
     count: int = 1
 
+    @property
+    def is_suspended(self) -> bool:
+        return self.client in SUSPENDED_CLIENTS.values()
+
+    @property
+    def is_at_dependency(self) -> bool:
+        return self.client == SUSPENDED_CLIENTS["dependency"]
+
 
 class TaskStop(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """One stop of one task."""
@@ -79,7 +89,7 @@ class TaskStop(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     @property
     def held_seconds(self) -> float:
         """How long after the signal the check kept a request in flight."""
-        return max((request.ended for request in self.requests if request.client.startswith("held ")), default=0.0)
+        return max((request.ended for request in self.requests if request.is_suspended), default=0.0)
 
     @property
     def may_be_killed_by_check(self) -> bool:
@@ -201,7 +211,7 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
         caveats = []
         if first.abandoned:
             caveats.append(f"one stop abandoned requests ({first.abandoned}), and two others did not")
-        if any((request.client, request.outcome) == ("held dependency", "rejected") for request in last.requests):
+        if any(request.is_at_dependency and request.outcome == "rejected" for request in last.requests):
             caveats.append(
                 f"{self.request} returned 503 after its query. Only a health route may do that: on any other, the "
                 "server closes its pool too early"
@@ -261,14 +271,14 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
     def _limits_of_pass(self, dialect: Dialect) -> Iterator[str]:
         stop = self.stops[-1]
         yield self.limit_of_every_pass(dialect)
-        if {request.outcome for request in stop.requests if request.client.startswith("held ")} == {"allowed"}:
+        if {request.outcome for request in stop.requests if request.is_suspended} == {"allowed"}:
             yield (
                 f"the server finished its requests of {self.latency_seconds * 1000:.0f} ms, but cut slow clients: it "
                 "may wait only for its handlers, or only for a fixed time"
             )
         if stop.dependency_obstacle:
             yield f"no request was suspended at a dependency: {stop.dependency_obstacle}"
-        if any(request.client == "held dependency" for request in stop.requests):
+        if any(request.is_at_dependency for request in stop.requests):
             yield SUSPENDED_AT_DEPENDENCY
         if stop.may_be_killed_by_check:
             yield (

@@ -17,7 +17,8 @@ from pytest_swarm.analysis.causes.upstream_errors import Failure, UpstreamError
 from pytest_swarm.analysis.causes.version_skew import is_migration
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger
-from pytest_swarm.analysis.phases import Operation, is_named, operations_in
+from pytest_swarm.analysis.operation_kinds import OperationKind
+from pytest_swarm.analysis.phases import Operation, of_kind, operations_in
 from pytest_swarm.analysis.responses.changes import Endpoint, endpoint_of
 from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS, Gap, TaskLifetime, gaps_between
 from swarm_loadgen.record import ANSWERED, CLOSED_EARLY, HTTP_ERROR, REFUSED, RESET, TRUNCATED
@@ -58,7 +59,7 @@ class Circumstances:
     def migrates_at_start(self) -> bool:
         """Whether the schema changed in an update that had no migration step."""
         operations = operations_in(self.ledger.phases)
-        has_update = any(is_named(operation, "update") for operation in operations)
+        has_update = bool(of_kind(operations, OperationKind.UPDATE))
         return self.facts.has_new_schema and has_update and not any(map(is_migration, operations))
 
     @functools.cached_property

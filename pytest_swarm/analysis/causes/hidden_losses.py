@@ -11,7 +11,8 @@ from pytest_swarm.analysis.causes.fixes import Advice, Fix
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts, TaskFacts
 from pytest_swarm.analysis.causes.start_advice import for_missing_healthcheck
 from pytest_swarm.analysis.causes.stops import Stop
-from pytest_swarm.analysis.phases import Operation, drained_node
+from pytest_swarm.analysis.operation_kinds import OperationKind
+from pytest_swarm.analysis.phases import Operation, of_kind
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime, Transition, lifetimes_of
 
 UPDATE_CONFIG = "update_config"
@@ -79,7 +80,7 @@ def safeguards_used(
     covered = [new for new, serving in beside.items() if serving]
     waits = [new.waited_seconds for new in covered if new.task in facts and not facts[new.task].healthcheck]
     moved = {new: serving for new, serving in beside.items() if not new.section}
-    drains = [operation for operation in operations if drained_node(operation)]
+    drains = of_kind(operations, OperationKind.DRAIN)
     drained = [_replicas_bridged(drain, moved, lifetimes, nodes) for drain in drains]
     return Safeguards(
         withheld_seconds=max((wait for wait in waits if wait >= SLOW_START_SECONDS), default=0.0),

@@ -8,7 +8,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from pytest_swarm.analysis.causes.advice_context import AdviceContext
 from pytest_swarm.analysis.causes.fixes import Advice
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts
-from pytest_swarm.analysis.phases import Operation, drained_node
+from pytest_swarm.analysis.operation_kinds import OperationKind
+from pytest_swarm.analysis.phases import Operation
 
 
 def for_dead_node(context: AdviceContext) -> Advice:
@@ -29,7 +30,7 @@ def unless_drained(for_update: Callable[[AdviceContext], Advice]) -> Callable[[A
     """Return the advice for a service without a task. No update policy helps if only drains have stopped it."""
 
     def advise(context: AdviceContext) -> Advice:
-        is_drained = bool(context.operations) and all(map(drained_node, context.operations))
+        is_drained = {operation.kind for operation in context.operations} == {OperationKind.DRAIN}
         return _for_drain(context) if is_drained else for_update(context)
 
     return advise
@@ -37,7 +38,7 @@ def unless_drained(for_update: Callable[[AdviceContext], Advice]) -> Callable[[A
 
 def _for_drain(context: AdviceContext) -> Advice:
     facts = context.facts
-    if node := next((drained_node(drain) for drain in context.operations if facts.full_name in drain.stranded), ""):
+    if node := next((drain.subject for drain in context.operations if facts.full_name in drain.stranded), None):
         return (
             f"{facts.name} can run only on {node}, so it is down while that node is drained. Leave the node of "
             f"{facts.name} out of the test, or accept its restart with the budget key downtime."

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from pytest_swarm.analysis.causes.advice import DOWN_CAUSES, STOP_CAUSES, Cause
 from pytest_swarm.analysis.causes.blame import Blame
 from pytest_swarm.analysis.causes.circumstances import Circumstances
+from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import operations_behind
 
 FAILED_BEFORE = "the old version failed these requests before the release began"
@@ -23,7 +24,7 @@ def why_preexisting(blame: Blame, services: Sequence[Circumstances]) -> str:
         return ""
     # A rollback stops tasks of the new version, and a drain or a failed update is no ordinary release.
     operations = operations_behind(run.ledger.phases, [(loss.began, loss.ended) for loss in blame.losses])
-    if [operation.name for operation in operations] != ["update"]:
+    if [operation.kind for operation in operations] != [OperationKind.UPDATE] or operations[0].has_failed:
         return ""
     if blame.cause in STOP_CAUSES and _has_stopped_only_old_tasks(run):
         return "the tasks that stopped ran the old version, with its own stop signal and grace period"

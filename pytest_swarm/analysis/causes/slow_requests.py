@@ -11,7 +11,8 @@ from typing import NamedTuple
 from pytest_swarm.analysis.cpu_pressure import CpuSample, describe_shortage
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger
-from pytest_swarm.analysis.phases import ROLLBACK, Operation, is_named
+from pytest_swarm.analysis.operation_kinds import OperationKind
+from pytest_swarm.analysis.phases import Operation, of_kind
 from pytest_swarm.analysis.single_instances import harm_of_second_task
 
 _MOST = 0.8
@@ -60,7 +61,7 @@ def cause_of_slow_requests(ledger: Ledger, operations: Sequence[Operation], limi
         )
     images = [image for operation in operations for image in operation.images]
     is_store = any(harm_of_second_task(image, (), ()) for image in images)
-    has_update = any(is_named(operation, "update", ROLLBACK, "restore") for operation in operations)
+    has_update = bool(of_kind(operations, OperationKind.UPDATE, OperationKind.ROLLBACK, OperationKind.RESTORE))
     most = _MOST * len(slow)
     if sum(entry.record.seconds - (entry.record.held_seconds or 0.0) <= limit for entry in slow) >= most:
         fix = "Use the order start-first, or add replicas." if has_update else "Add replicas."

@@ -12,7 +12,8 @@ from pytest_swarm.analysis.budget import LOCK_KEY, LOCK_SECONDS
 from pytest_swarm.analysis.cpu_pressure import CpuSample, describe_shortage
 from pytest_swarm.analysis.findings import Code, RunFinding
 from pytest_swarm.analysis.ledger import Ledger, nearest_rank
-from pytest_swarm.analysis.phases import MIGRATION, Operation, is_named, operations_in
+from pytest_swarm.analysis.operation_kinds import OperationKind
+from pytest_swarm.analysis.phases import Operation, of_kind, operations_in
 from pytest_swarm.runtime.messages import counted
 from swarm_loadgen.record import ANSWERED, ClientRecord
 
@@ -29,7 +30,7 @@ def migration_stalls(
     cpu_samples: Sequence[CpuSample] = (),
 ) -> Iterator[RunFinding]:
     """Yield one finding that names the longest stall, unless the `audited` metrics make a problem of it."""
-    migrations = [operation for operation in operations_in(ledger.phases) if is_named(operation, MIGRATION)]
+    migrations = of_kind(operations_in(ledger.phases), OperationKind.MIGRATION)
     if not migrations or (audited or {}).get(LOCK_KEY, 0) > LOCK_SECONDS:
         return
     began = min(migration.started for migration in migrations)
@@ -67,7 +68,7 @@ def migration_stalls(
 
 def delays_between(ledger: Ledger, started: float, finished: float) -> dict[str, float]:
     """Return the longest time that a request of each route spent in a period, beyond the route's usual latency."""
-    period = [Operation(MIGRATION, started, finished)]
+    period = [Operation.of(OperationKind.MIGRATION, started, finished)]
     records = [entry.record for entry in ledger.entries if entry.record.timed]
     delays = {}
     for route, own in _by_route(records).items():

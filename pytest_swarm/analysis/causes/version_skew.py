@@ -20,6 +20,7 @@ from pytest_swarm.analysis.causes.service_facts import ServiceFacts
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.kinds import MISSING_ASSET
 from pytest_swarm.analysis.ledger import Ledger
+from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import Operation, operations_in
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
 from swarm_loadgen.ids import path_without_ids
@@ -143,7 +144,7 @@ def _broken_likewise(routes: Sequence[Sequence[Entry]], cause: Cause, causes: Ma
 
 
 def is_migration(operation: Operation) -> bool:
-    return operation.name in ("migration", "failed migration")
+    return operation.kind is OperationKind.MIGRATION
 
 
 def version_changes(ledger: Ledger, tasks: Sequence[TaskLifetime]) -> Iterator[VersionChange]:
@@ -165,7 +166,7 @@ def version_changes(ledger: Ledger, tasks: Sequence[TaskLifetime]) -> Iterator[V
         old = [task for task in tasks if task.since < operation.started and began < task.finished]
         new = [task for task in tasks if operation.started <= task.since < until and operation.images]
         if old and (new or migrations):
-            is_rollback = operation.name.endswith("rollback") or not seen.isdisjoint(operation.images[-1:])
+            is_rollback = operation.kind is OperationKind.ROLLBACK or not seen.isdisjoint(operation.images[-1:])
             yield VersionChange(operation, since, until, is_rollback, old, new, migrations)
         seen |= set(operation.images)
         since = min(operation.finished, until)  # a superseded update ends only with its successor

@@ -79,7 +79,7 @@ def _violation(breach: Breach, operations: Sequence[Operation]) -> PolicyViolati
         time=breach.time,
         stops_task=breach.stops_task,
         events=tuple(sorted(breach.events, key=lambda event: event.time)),
-        disturbance=disturbance.name.removeprefix("failed ") if disturbance else "",
+        disturbance=disturbance.label if disturbance else "",
     )
 
 

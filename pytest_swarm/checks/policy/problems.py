@@ -9,6 +9,8 @@ from pytest_swarm.analysis.budget import VIOLATIONS_KEY
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.fixes import STOP_FIRST_LIMIT
 from pytest_swarm.analysis.moments import time_origin
+from pytest_swarm.analysis.operation_kinds import OperationKind
+from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict.drafts import Draft, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Routine, Topic
@@ -160,13 +162,17 @@ def _when(violation: PolicyViolation, run: Measured) -> str:
     return f"at {violation.time - _origin(run):.1f} s{after}"
 
 
+def _disturbance(violation: PolicyViolation, run: Measured) -> Operation | None:
+    """Return the operation that the violation refers to by its label."""
+    begun = [each for each in run.operations if each.label == violation.disturbance and each.started <= violation.time]
+    return max(begun, key=lambda operation: operation.started, default=None)
+
+
 def _witness(violation: PolicyViolation, run: Measured) -> str:
     """Return the events and the disturbance in the order of time. They are one text, so that none is cut off."""
-    names = (violation.disturbance, f"failed {violation.disturbance}")
-    starts = [each.started for each in run.operations if each.name in names and each.started <= violation.time]
     events = [(event.time, event.text) for event in violation.events]
-    if starts:
-        events.append((max(starts), violation.disturbance))
+    if disturbance := _disturbance(violation, run):
+        events.append((disturbance.started, disturbance.label))
     began = _origin(run)
     return "; ".join(f"{text} at {time - began:.1f} s" for time, text in sorted(events))
 
@@ -175,7 +181,7 @@ def _fix(violation: PolicyViolation, run: Measured) -> str:
     """Return the advice for the broken rule, or else for the disturbance that led to it."""
     if not _is_docker(run):
         return _OF_SWARMD
-    of_disturbance = _fix_for_disturbance(violation)
+    of_disturbance = _fix_for_disturbance(_disturbance(violation, run))
     if violation.rule is PolicyRule.FAILURE_ACTION:
         return _FOR_FAILURE_ACTION_AFTER_A_FAULT if of_disturbance == _AFTER_A_FAULT else _FOR_FAILURE_ACTION
     if violation.rule is PolicyRule.ORDER and not violation.stops_task:
@@ -183,10 +189,9 @@ def _fix(violation: PolicyViolation, run: Measured) -> str:
     return of_disturbance or str(Cause.POLICY_BROKEN.advice)
 
 
-def _fix_for_disturbance(violation: PolicyViolation) -> str:
-    verb = violation.disturbance.partition(" ")[0]
-    if verb in ("scale", "update", "rollback"):
+def _fix_for_disturbance(disturbance: Operation | None) -> str:
+    if disturbance is None:
+        return ""
+    if disturbance.kind in (OperationKind.SCALE, OperationKind.UPDATE, OperationKind.ROLLBACK):
         return _AFTER_A_CHANGE
-    if verb == "drain":
-        return _AFTER_A_DRAIN
-    return _AFTER_A_FAULT if verb else ""
+    return _AFTER_A_DRAIN if disturbance.kind is OperationKind.DRAIN else _AFTER_A_FAULT

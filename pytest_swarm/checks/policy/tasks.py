@@ -7,7 +7,8 @@ import math
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
-from pytest_swarm.analysis.phases import Operation, drained_node
+from pytest_swarm.analysis.operation_kinds import OperationKind
+from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.analysis.task_lifetimes import Transition
 from pytest_swarm.checks.policy.history import History
 from pytest_swarm.checks.policy.moments import BLIND_SECONDS, Moment, first_of
@@ -91,7 +92,8 @@ def lives_by_slot(history: History, operations: Sequence[Operation]) -> list[lis
         by_task[transition.task].append(transition)
     by_node = defaultdict(list)
     for operation in operations:
-        for node in filter(None, (*operation.killed, drained_node(operation))):
+        drained = operation.subject if operation.kind is OperationKind.DRAIN else None
+        for node in filter(None, (*operation.killed, drained)):
             by_node[node].append(operation)
     by_slot = defaultdict(list)
     for transitions in sorted(by_task.values(), key=lambda own: (own[0].time, own[0].created or 0.0)):

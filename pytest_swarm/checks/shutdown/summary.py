@@ -5,7 +5,7 @@ from __future__ import annotations
 import textwrap
 from collections.abc import Callable, Iterator
 
-from pytest_swarm.analysis.audits.shutdown import StopOutcome, StopRequest, TaskProcess, TaskStop
+from pytest_swarm.analysis.audits.shutdown import SUSPENDED_CLIENTS, StopOutcome, StopRequest, TaskProcess, TaskStop
 from pytest_swarm.checks.shutdown.observation import ObservedStop
 
 _COMMAND_WIDTH = 70
@@ -49,7 +49,7 @@ def _suspensions(stop: ObservedStop) -> Iterator[StopRequest]:
             outcome = "abandoned"
         elif not suspension.status:
             outcome = "allowed"
-        yield _request(f"held {suspension.kind}", suspension.sent, suspension.ended, outcome)
+        yield _request(SUSPENDED_CLIENTS[suspension.kind], suspension.sent, suspension.ended, outcome)
 
 
 def _runs(stop: ObservedStop) -> Iterator[StopRequest]:

@@ -7,7 +7,8 @@ from collections.abc import Iterable, Sequence
 
 from pytest_swarm.analysis.audits.release.observations import Cell, Judgment
 from pytest_swarm.analysis.audits.release.task_failures import AFTER_FAULT_SECONDS
-from pytest_swarm.analysis.phases import Operation, drained_node
+from pytest_swarm.analysis.operation_kinds import OperationKind
+from pytest_swarm.analysis.phases import Operation
 
 
 def disturbances_between(began: float, ended: float, operations: Iterable[Operation]) -> list[Operation]:
@@ -15,7 +16,7 @@ def disturbances_between(began: float, ended: float, operations: Iterable[Operat
     return [
         operation
         for operation in operations
-        if operation.is_fault or drained_node(operation)
+        if operation.is_fault or operation.kind is OperationKind.DRAIN
         if operation.started <= ended and began <= operation.finished + AFTER_FAULT_SECONDS
     ]
 
@@ -26,7 +27,7 @@ def recovered_at(disturbances: Iterable[Operation]) -> float:
 
 
 def named(disturbance: Operation) -> str:
-    return f'the fault "{disturbance.name}"' if disturbance.is_fault else f"the drain of {drained_node(disturbance)}"
+    return f'the fault "{disturbance.name}"' if disturbance.is_fault else f"the drain of {disturbance.subject}"
 
 
 def first_new_symptom(before: Sequence[Cell], after: Sequence[Cell]) -> Cell | None:

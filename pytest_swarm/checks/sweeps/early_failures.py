@@ -8,7 +8,8 @@ from collections.abc import Sequence
 
 from pytest_swarm.analysis.audits.release.sweeps import EarlyFailure
 from pytest_swarm.analysis.guards import LoadOutput
-from pytest_swarm.analysis.phases import ROLLBACK, Operation, is_named
+from pytest_swarm.analysis.operation_kinds import OperationKind
+from pytest_swarm.analysis.phases import Operation, of_kind
 from swarm_loadgen.record import HTTP_ERROR, ClientRecord
 from swarm_loadgen.user_file.accepted import route_of
 from swarm_loadgen.user_file.reports import TaskError
@@ -20,9 +21,9 @@ def without_early_failures(
     """Remove the early failures, except between the update's end and a rollback, when only the new version serves."""
     if not early:
         return output
-    updates = [operation.finished for operation in operations if operation.name == "update"]
+    updates = [update.finished for update in of_kind(operations, OperationKind.UPDATE) if not update.has_failed]
     updated = max(updates, default=math.inf)
-    rollbacks = [operation.started for operation in operations if is_named(operation, ROLLBACK)]
+    rollbacks = [operation.started for operation in of_kind(operations, OperationKind.ROLLBACK)]
     rolled_back = min(rollbacks, default=math.inf)
     responses = {(failure.route, failure.status) for failure in early}
     locations = {failure.location for failure in early}

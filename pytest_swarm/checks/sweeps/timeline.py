@@ -5,19 +5,20 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.phases import MIGRATION, ROLLBACK, Operation
+from pytest_swarm.analysis.operation_kinds import OperationKind
+from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.checks.sweeps.disturbances import disturbances_between
 
 _DURING_AND_AFTER = {
-    MIGRATION: (State.MIGRATION, State.MIGRATED),
-    "update": (State.UPDATE, State.NEW),
-    ROLLBACK: (State.ROLLBACK, State.ROLLED_BACK),
+    OperationKind.MIGRATION: (State.MIGRATION, State.MIGRATED),
+    OperationKind.UPDATE: (State.UPDATE, State.NEW),
+    OperationKind.ROLLBACK: (State.ROLLBACK, State.ROLLED_BACK),
 }
 
 
 def step_of(operation: Operation) -> State | None:
     """Return the state during an operation, if that is a step of a release."""
-    during, _ = _DURING_AND_AFTER.get(operation.name.removeprefix("failed "), (None, None))
+    during, _ = _DURING_AND_AFTER.get(operation.kind, (None, None))
     return during
 
 
@@ -30,7 +31,7 @@ def state_at(moment: float, operations: Sequence[Operation]) -> State | None:
         if moment < operation.started:
             continue
         is_running = moment <= operation.finished
-        if step := _DURING_AND_AFTER.get(operation.name.removeprefix("failed ")):
+        if step := _DURING_AND_AFTER.get(operation.kind):
             during, after = step
             state = during if is_running or operation.has_failed else after
         elif is_running:

@@ -10,6 +10,7 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
+from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.faults.network_rules import Cut
 from pytest_swarm.cluster.node import Node
@@ -100,7 +101,9 @@ class Fault:
     def operation(self) -> Operation:
         """The fault's entry on the cluster's timeline. Its end time is infinite while the fault is active."""
         killed = tuple(node.name for node in self.nodes) if self.kind is Kind.KILLED else ()
-        return Operation(self.name, self.started, self.finished, is_fault=True, killed=killed, stranded=self._stranded)
+        return Operation.of(
+            OperationKind.FAULT, self.started, self.finished, subject=self.name, killed=killed, stranded=self._stranded
+        )
 
     @property
     def seconds(self) -> float:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import time
 from collections.abc import Callable, Collection, Iterable
 from typing import Any, TypeVar, Unpack
 
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.load_settings.keywords import RequestOptions
+from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.analysis.task_lifetimes import Transition
 from pytest_swarm.cluster.access import SwarmAccess
@@ -203,7 +205,7 @@ class Service:
             if hold and (image or superseded):
                 operation = self._update_with_hold(change, goal, hold, timeout, disturbance)
             else:
-                operation = self._apply("update", change, goal, timeout, disturbance)
+                operation = self._apply(OperationKind.UPDATE, change, goal, timeout, disturbance)
         warn_of_missed_moment(self.cluster, operation)
         return operation
 
@@ -239,8 +241,8 @@ class Service:
         if previous is not None and image == pinned_image_of(current["Spec"]):
             superseded = conditions.tasks_unlike(previous, current["Spec"], self.tasks())
         if held is not None:
-            return self._apply("rollback", lambda _: held, Goal(self, image, superseded), timeout)
-        return self._apply("rollback", None, Goal(self, image, superseded, ROLLED_BACK), timeout)
+            return self._apply(OperationKind.ROLLBACK, lambda _: held, Goal(self, image, superseded), timeout)
+        return self._apply(OperationKind.ROLLBACK, None, Goal(self, image, superseded, ROLLED_BACK), timeout)
 
     def reconfigure(self, change: Callable[[Spec], Spec], *, timeout: Duration = CONVERGE_SECONDS) -> None:
         """Change any field of the service's specification, and do not wait for its tasks, unlike `update`.
@@ -262,7 +264,8 @@ class Service:
 
     def put_back(self, spec: Spec, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
         """Restore an earlier specification in full, and wait until the service has converged."""
-        return self._apply("restore", lambda _: dict(spec), Goal(self, pinned_image_of(spec), ends=AT_REST), timeout)
+        goal = Goal(self, pinned_image_of(spec), ends=AT_REST)
+        return self._apply(OperationKind.RESTORE, lambda _: dict(spec), goal, timeout)
 
     def take_back(self, before: Spec, changed: Spec, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
         """Revert the change from specification `before` to `changed`, keeping later changes by other clients.
@@ -270,7 +273,9 @@ class Service:
         Raises ChangedSince, and changes nothing, if another client has changed the same field.
         """
         goal = Goal(self, pinned_image_of(before), ends=AT_REST)
-        return self._apply("restore", lambda spec: service_spec.reverted(spec, before, changed), goal, timeout)
+        return self._apply(
+            OperationKind.RESTORE, lambda spec: service_spec.reverted(spec, before, changed), goal, timeout
+        )
 
     def scale(self, replicas: Replicas, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
         """Set the number of replicas, and wait until exactly that many are running.
@@ -292,8 +297,9 @@ class Service:
                 assert run.lost == 0, run.explain()
             ```
         """
-        name = f"scale {conditions.replicas_of(self.inspect())} to {replicas}"
-        return self._apply(name, lambda spec: service_spec.with_replicas(spec, replicas), Goal(self, None), timeout)
+        counts = f"{conditions.replicas_of(self.inspect())} to {replicas}"
+        change = functools.partial(service_spec.with_replicas, replicas=replicas)
+        return self._apply(OperationKind.SCALE, change, Goal(self, None), timeout, subject=counts)
 
     def check_shutdown(self, **request: Unpack[RequestOptions]) -> ShutdownAudit:
         """Stop a task while it has requests in flight, and return how many it abandoned, and why.
@@ -422,16 +428,19 @@ class Service:
             hold.resume(timeout)
             self.spec_before_hold = before
 
-        return self._apply("update", hold.begin(seconds + timeout), goal, timeout, disturbance, hold_then_resume)
+        return self._apply(
+            OperationKind.UPDATE, hold.begin(seconds + timeout), goal, timeout, disturbance, hold_then_resume
+        )
 
     def _apply(
         self,
-        name: str,
+        kind: OperationKind,
         change: Callable[[Spec], Spec] | None,
         goal: Goal,
         timeout: float,
         disturbance: Disturbance | None = None,
         after_submit: Callable[[], None] = lambda: None,
+        subject: str | None = None,
     ) -> Operation:
         """Submit a change (None: the API's rollback), wait for convergence, and record the operation."""
         self.spec_before_hold = None
@@ -464,8 +473,16 @@ class Service:
                 finished = clock.now()
                 replaced = replacements(self.transitions, started, finished)
                 images = () if goal.image is None else version_names(old_image, goal.image)
-                name = f"failed {name}" if has_failed else name
-                operation = disturbance.noted_in(Operation(name, started, finished, replaced, images, has_failed))
+                ended = Operation.of(
+                    kind,
+                    started,
+                    finished,
+                    subject=subject,
+                    has_failed=has_failed,
+                    replacements=replaced,
+                    images=images,
+                )
+                operation = disturbance.noted_in(ended)
                 self.cluster.operations.append(operation)
         return operation
 

@@ -9,7 +9,8 @@ from collections.abc import Collection, Iterable, Sequence
 
 from pytest_swarm.analysis.audits.release.services import How, ServiceFailure
 from pytest_swarm.analysis.cpu_pressure import CpuSample, describe_shortage
-from pytest_swarm.analysis.phases import Operation, describe_moment
+from pytest_swarm.analysis.operation_kinds import OperationKind
+from pytest_swarm.analysis.phases import Operation, describe_moment, of_kind
 from swarm_loadgen.ids import without_ids
 
 _EXIT_CODE = re.compile(r"exit\D{1,12}(\d+)")
@@ -69,7 +70,7 @@ def judge_failures(
         if not any(fault.started <= task.time <= fault.finished + AFTER_FAULT_SECONDS for fault in faults)
     ]
     earlier = [task for task in own if task.time < began and task.service not in stable]
-    rollbacks = [operation.started for operation in operations if operation.name.endswith("rollback")]
+    rollbacks = [operation.started for operation in of_kind(operations, OperationKind.ROLLBACK)]
     started: dict[tuple[str, str, int], list[FailedTask]] = defaultdict(list)
     continued = {task.service: [task] for task in earlier if task.service in down}
     later = [task for task in own if task.time >= began]

@@ -19,7 +19,8 @@ from pytest_swarm.analysis.audits.release.services import Restart, ServiceFailur
 from pytest_swarm.analysis.findings import RunFinding
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.log_errors import SEARCHED_LINES, excerpt
-from pytest_swarm.analysis.phases import MIGRATION, Operation
+from pytest_swarm.analysis.operation_kinds import OperationKind
+from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.checks.schema.watch import DatabaseWatch
 from pytest_swarm.checks.skew.compose.arrivals import RequestArrivals
 from pytest_swarm.checks.skew.compose.containers import Task, Template
@@ -299,8 +300,7 @@ class ComposeBackend:
             failure = f"exit code {code}" if (code := task.wait_until_exited(MIGRATION_SECONDS)) else ""
         except DeadlineExceeded:
             failure = f"it did not end within {MIGRATION_SECONDS:g} s"
-        name = f"failed {MIGRATION}" if failure else MIGRATION
-        operation = Operation(name, started, clock.now(), has_failed=bool(failure))
+        operation = Operation.of(OperationKind.MIGRATION, started, clock.now(), has_failed=bool(failure))
         self.operations.append(operation)
         lines = task.log(0.0, self.confidential)[-SEARCHED_LINES:] if failure else []
         log = tuple(map(mask, excerpt([line.text for line in lines], _LOG_LINES, lines[0].redact))) if lines else ()

@@ -15,7 +15,8 @@ from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger, balance
 from pytest_swarm.analysis.load_settings.routes import RouteSettings
-from pytest_swarm.analysis.phases import MIGRATION, Operation, split_into_phases
+from pytest_swarm.analysis.operation_kinds import OperationKind
+from pytest_swarm.analysis.phases import Operation, split_into_phases
 from pytest_swarm.checks.skew.replay.markers import new_marker
 from pytest_swarm.checks.skew.replay.replayer import Send
 from pytest_swarm.runtime import clock
@@ -61,7 +62,7 @@ class MigrationLoad:
                 yield
             finally:
                 has_ended.set()
-                self._periods = [Operation(MIGRATION, started, clock.now())]
+                self._periods = [Operation.of(OperationKind.MIGRATION, started, clock.now())]
 
     def ledger(self, operations: Sequence[Operation], acceptance: AcceptanceAudit | None = None) -> Ledger:
         """Return the requests that count if they are lost. Without a migration step, the combinations judge errors."""
