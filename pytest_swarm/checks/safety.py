@@ -17,7 +17,7 @@ from pytest_swarm.checks.sweeps.problems import blocks_rollback, suspect_cells, 
 from pytest_swarm.checks.writes.problems import WRITES_DISTURBED, WRITES_LOST
 from pytest_swarm.options import ENGINE_TITLES
 from pytest_swarm.runtime.messages import Dialect
-from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Routine, Topic
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.model import Problem, Safety, Step
 from pytest_swarm.verdict.outcome import Measured, Status
 from pytest_swarm.verdict.problems import OVER_BUDGET
@@ -38,29 +38,22 @@ class ReleaseExplainer(Explainer):
     def applies_to(self, run: Measured) -> bool:
         return run.audits.release is not None or run.audits.skew is not None
 
-    def subject(self, run: ExplainedRun) -> str:
-        changed = str(Versions.of(run)) or _changed_services(run)
-        # A result on one orchestrator does not apply to the other.
-        return f"{changed} on {ENGINE_TITLES[run.service.engine]}" if changed and run.service else changed
-
     def safety(self, run: ExplainedRun, problems: Sequence[Problem]) -> Mapping[Step, Safety]:
         return {step: _safety(step, run, problems) for step in Step}
 
-    def facts(self, run: ExplainedRun) -> Iterator[str]:
-        if run.audits.release is None or run.service is None:
-            return
-        yield _durations(run)
-        if services := _changed_services(run):
-            yield f"the release changes {services}"
-
-    def notes(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
+    def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
+        services = _changed_services(run)
+        changed = str(Versions.of(run)) or services
+        # A result on one orchestrator does not apply to the other.
+        engine = f" on {ENGINE_TITLES[run.service.engine]}" if changed and run.service else ""
+        yield Section.SUBJECT(changed + engine)
+        if run.audits.release is not None and run.service is not None:
+            yield Section.FACT.routine(_durations(run))
+            if services:
+                yield Section.FACT(f"the release changes {services}")
         if _lacks_skew_test(run) and not dialect.is_command:  # `SkewExplainer` names the commands' options
-            yield _NO_SKEW_TEST
-
-    def routine(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Routine]:
-        # The note stays whole, because it says how to test that.
-        yield Routine(_NO_SKEW_TEST, ("version skew",), short=_NO_SKEW_TEST)
-        yield Routine(_durations(run))
+            # The note stays whole, because it says how to test that.
+            yield Section.NOTE.routine(_NO_SKEW_TEST, untested="version skew", brief=_NO_SKEW_TEST)
 
 
 def _durations(run: Measured) -> str:

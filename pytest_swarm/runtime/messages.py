@@ -69,7 +69,7 @@ class Message:
 
 
 class Detail(str):
-    """A progress message that is part of a larger step, or that most runs have. A test's log shows it only with -v."""
+    """A message that is part of a larger step, or that most runs have. A test shows it only with -v."""
 
 
 class Spelled(Message):

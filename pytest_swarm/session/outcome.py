@@ -57,7 +57,9 @@ def outcome_of(session: Session) -> ProcessOutcome:
 
 def _verdict(session: Session, run: Result, summary: RunSummary) -> TerminalVerdict:
     is_explained = (summary.test, summary.load) in session.explained_runs
-    brief = None if session.is_verbose else without_routine(run, summary.concluded, session.dialect)
+    brief = (
+        None if session.is_verbose else without_routine(run, summary.concluded, summary.problems or (), session.dialect)
+    )
     return TerminalVerdict(brief, is_explained)
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pytest_swarm.runtime.messages import Dialect
-from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Routine, Topic
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.outcome import Measured, Status
 from pytest_swarm.verdict.wording import Versions
 
@@ -19,8 +19,5 @@ class ChangedFilesExplainer(Explainer):
         names = Versions.of(run).names
         return run.status is Status.PASSED and bool(names and names.changed_files)
 
-    def closing_notes(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
-        yield _NOTE
-
-    def routine(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Routine]:
-        yield Routine(_NOTE, ("whether the changed code ran",))
+    def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
+        yield Section.CLOSING_NOTE.routine(_NOTE, untested="whether the changed code ran")

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from msgspec import structs
 
-from pytest_swarm.analysis.findings import Code, FindingKind, Severity
-from pytest_swarm.runtime.messages import Dialect
+from pytest_swarm.analysis.findings import Code, Severity
+from pytest_swarm.runtime.messages import Dialect, Message
 from pytest_swarm.verdict import scope
-from pytest_swarm.verdict.explainer import ExplainedRun
-from pytest_swarm.verdict.explainers import COMMON_LIMITS, NOT_DOCKER
+from pytest_swarm.verdict.explainer import ExplainedRun, Remark, Section
+from pytest_swarm.verdict.explainers import COMMON_LIMITS
 from pytest_swarm.verdict.model import Conclusion, Evidence, Problem, Safety, Step, Word
 from pytest_swarm.verdict.outcome import Status
 from pytest_swarm.verdict.override import override_for
@@ -19,6 +20,8 @@ from pytest_swarm.verdict.wording import Versions, capitalized
 
 _WORDS = {Status.PASSED: Word.PASSED, Status.UNPROVEN: Word.UNPROVEN, Status.INVALID: Word.INVALID}
 _NO_NEW_VERSION = (Code.SAME_VERSION, Code.ONLY_BODIES_CHANGED, Code.ONLY_RECONNECTED)
+_NOT_DOCKER = Message("this result does not apply to Docker's swarm mode: test that with {option.engine}=docker")
+_NOTES = (Section.NOTE, Section.CLOSING_NOTE)
 
 
 def verdict_of(
@@ -37,49 +40,52 @@ def verdict_of(
 
 
 def conclude(run: ExplainedRun, problems: Sequence[Problem], dialect: Dialect) -> Conclusion:
+    remarks = _remarks(run, problems, dialect)
     versions = Versions.of(run)
-    explainers = run.explainers
 
-    def distinct(lines: Iterable[str]) -> tuple[str, ...]:
-        return tuple(dict.fromkeys(versions.shorten(line) for line in lines if line))
+    def texts(*sections: Section) -> list[str]:
+        return [remark.text for section in sections for remark in remarks[section]]
 
     safety: dict[Step, Safety] = {}
-    for explainer in explainers:
+    for explainer in run.explainers:
         safety.update(explainer.safety(run, problems))
-    subject = first_text(explainer.subject(run) for explainer in explainers)
     image = run.service.image if run.service else ""
-    coverage = first_text(explainer.coverage(run) for explainer in explainers) or scope.tested_by_load(run)
-    stated = {evidence.text for problem in problems if not problem.is_allowed for evidence in problem.evidence}
+    coverage = first_text(texts(Section.COVERAGE)) or scope.tested_by_load(run)
     override = override_for(run, problems)
     return Conclusion(
         result=Word.INTERRUPTED if run.change.was_interrupted else _WORDS.get(run.status, Word.FAILED),
-        subject=subject or str(versions) or image,
+        subject=first_text([*texts(Section.SUBJECT), str(versions), image]),
         safety=safety,
         totals=" ".join(filter(None, [_lost(run), scope.injected_faults(run), coverage])),
         override=override.how_to_try(run.results, dialect) if override else "",
-        facts=distinct(fact for explainer in explainers for fact in explainer.facts(run)),
-        acceptance=tuple(line for explainer in explainers for line in explainer.acceptance(run)),
-        warnings=tuple(warning for warning in distinct(_warnings(run, dialect)) if warning not in stated),
-        notes=distinct([*_notes(run, dialect), versions.names.note if versions.names else ""]),
+        facts=_distinct(texts(Section.FACT), versions),
+        acceptance=tuple(texts(Section.ACCEPTANCE)),
+        warnings=_distinct(texts(Section.WARNING), versions),
+        notes=_distinct(texts(*_NOTES), versions),
         commits=versions.names.commits.lines() if versions.names and versions.names.commits else (),
         override_name=override.name if override else "",
         override_text=override.text if override else "",
     )
 
 
-def without_routine(run: ExplainedRun, conclusion: Conclusion, dialect: Dialect) -> tuple[Conclusion, list[str]]:
+def without_routine(
+    run: ExplainedRun, conclusion: Conclusion, problems: Sequence[Problem], dialect: Dialect
+) -> tuple[Conclusion, list[str]]:
     """Return the conclusion without the lines that most runs have, and what those say was not tested."""
-    shorten = Versions.of(run).shorten
-    routine = {shorten(each.line): each for explainer in run.explainers for each in explainer.routine(run, dialect)}
+    remarks = _remarks(run, problems, dialect)
 
-    def kept(lines: Iterable[str]) -> tuple[str, ...]:
-        return tuple(filter(None, (shorten(routine[line].short) if line in routine else line for line in lines)))
+    def briefs(*sections: Section) -> tuple[str, ...]:
+        return _distinct((remark.brief for section in sections for remark in remarks[section]), Versions.of(run))
 
-    untested = [what for note in conclusion.notes if note in routine for what in routine[note].untested]
+    untested = [remark.untested for section in _NOTES for remark in remarks[section] if remark.untested]
     rest = structs.replace(
-        conclusion, facts=kept(conclusion.facts), warnings=kept(conclusion.warnings), notes=kept(conclusion.notes)
+        conclusion, facts=briefs(Section.FACT), warnings=briefs(Section.WARNING), notes=briefs(*_NOTES)
     )
     return rest, list(dict.fromkeys(untested))
+
+
+def _distinct(lines: Iterable[str | None], versions: Versions) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(versions.shorten(line) for line in lines if line))
 
 
 def first_text(texts: Iterable[str]) -> str:
@@ -102,29 +108,32 @@ def _lost(run: ExplainedRun) -> str:
     return f"{capitalized(ledger.verdict())}."
 
 
-def _warning_kinds(run: ExplainedRun) -> set[FindingKind]:
-    return {kind for explainer in run.explainers for kind in explainer.warning_kinds}
+def _remarks(run: ExplainedRun, problems: Sequence[Problem], dialect: Dialect) -> Mapping[Section, list[Remark]]:
+    """Return the remarks by section, without the warnings that a problem already shows as its evidence."""
+    stated = {evidence.text for problem in problems if not problem.is_allowed for evidence in problem.evidence}
+    shorten = Versions.of(run).shorten
+    remarks = defaultdict(list)
+    for remark in _in_order(run, dialect):
+        if remark.section is not Section.WARNING or shorten(remark.text) not in stated:
+            remarks[remark.section].append(remark)
+    return remarks
 
 
-def _warnings(run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
+def _in_order(run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
     # The doubts of a run are its problems, unless its change has failed.
     severities = (Severity.CAVEAT, Severity.UNPROVEN) if run.change.failure else (Severity.CAVEAT,)
-    kinds = _warning_kinds(run)
+    warning_kinds = {kind for explainer in run.explainers for kind in explainer.warning_kinds}
     for finding in run.findings:
-        if finding.severity in severities or finding.kind in kinds:
-            yield finding.message.render(dialect)
-    for explainer in run.explainers:
-        yield from explainer.warnings(run, dialect)
-
-
-def _notes(run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
+        if finding.severity in severities or finding.kind in warning_kinds:
+            yield Section.WARNING(finding.message.render(dialect))
     if run.status is Status.PASSED and run.service is not None and run.service.engine == "orchestrator":
-        yield NOT_DOCKER.format(prefix=dialect.option_prefix)
+        yield Section.NOTE.routine(_NOT_DOCKER.render(dialect), untested="Docker's swarm mode")
     for explainer in run.explainers:
-        yield from explainer.notes(run, dialect)
-    shown_elsewhere = {*_warning_kinds(run), *COMMON_LIMITS}
+        yield from explainer.remarks(run, dialect)
     for finding in run.findings:
-        if finding.severity is Severity.NOTE and finding.kind not in shown_elsewhere:
-            yield finding.message.render(dialect)
-    for explainer in run.explainers:
-        yield from explainer.closing_notes(run, dialect)
+        if finding.kind is Code.NO_REQUEST_IDS:
+            yield Section.NOTE.routine(finding.message.render(dialect), untested="duplicates")
+        elif finding.severity is Severity.NOTE and finding.kind not in {*warning_kinds, *COMMON_LIMITS}:
+            yield Section.NOTE(finding.message.render(dialect))
+    if names := Versions.of(run).names:
+        yield Section.CLOSING_NOTE(names.note)

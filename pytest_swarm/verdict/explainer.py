@@ -34,13 +34,32 @@ class ExplainedRun(Measured, Protocol):
         """The explainers that apply to this run, by topic."""
 
 
-class Routine(NamedTuple):
-    """A line that most runs have, and what remains of it in pytest's output without -v."""
+class Section(enum.Enum):
+    """The parts of a verdict's conclusion."""
 
-    line: str
-    untested: tuple[str, ...] = ()
-    """A few words each, for the line "not tested"."""
-    short: str = ""
+    SUBJECT = enum.auto()  # what was changed; only the first is shown
+    COVERAGE = enum.auto()  # a sentence on what was tested; only the first is shown
+    FACT = enum.auto()
+    ACCEPTANCE = enum.auto()
+    WARNING = enum.auto()  # what may harm users, but does not fail the run
+    NOTE = enum.auto()  # what the run did not test
+    CLOSING_NOTE = enum.auto()  # a limit that most runs have, such as the size of the sample
+
+    def __call__(self, text: str) -> Remark:
+        return Remark(self, text, brief=text)
+
+    def routine(self, text: str, *, untested: str | None = None, brief: str | None = None) -> Remark:
+        """Return a line that most runs have, so that pytest shows it whole only with -v."""
+        return Remark(self, text, brief, untested)
+
+
+class Remark(NamedTuple):
+    section: Section
+    text: str
+    brief: str | None
+    """What remains of it in pytest's output without -v."""
+    untested: str | None = None
+    """A few words for that output's line "not tested"."""
 
 
 class Explainer:
@@ -72,35 +91,9 @@ class Explainer:
         """Return the verdict in one line, if the number of lost requests is not the run's result."""
         return ""
 
-    def subject(self, run: ExplainedRun) -> str:
-        """Return what was changed. The first explainer with a subject names it."""
-        return ""
-
-    def coverage(self, run: ExplainedRun) -> str:
-        """Return a sentence on what was tested. The first explainer with one states it."""
-        return ""
-
     def safety(self, run: ExplainedRun, problems: Sequence[Problem]) -> Mapping[Step, Safety]:
         return {}
 
-    def facts(self, run: ExplainedRun) -> Iterable[str]:
-        return ()
-
-    def acceptance(self, run: ExplainedRun) -> Iterable[str]:
-        return ()
-
-    def warnings(self, run: ExplainedRun, dialect: Dialect) -> Iterable[str]:
-        """Return what may harm users, but does not fail the run."""
-        return ()
-
-    def notes(self, run: ExplainedRun, dialect: Dialect) -> Iterable[str]:
-        """Return what the run did not test."""
-        return ()
-
-    def closing_notes(self, run: ExplainedRun, dialect: Dialect) -> Iterable[str]:
-        """Return the limits that most runs have, such as the size of the sample."""
-        return ()
-
-    def routine(self, run: ExplainedRun, dialect: Dialect) -> Iterable[Routine]:
-        """Return which of this check's facts, warnings and notes are routine. All others are always printed."""
+    def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterable[Remark]:
+        """Return this check's lines of the conclusion. Each section keeps their order."""
         return ()

@@ -12,7 +12,7 @@ from pytest_swarm.analysis.resolution import resolution_line
 from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.verdict.clients import asset_count, broken_asset_lines, format_duration, keep_alive_lines
 from pytest_swarm.verdict.drafts import Draft, Rank
-from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Topic
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.outcome import SURVIVED, Measured, Status, Undo
 from pytest_swarm.verdict.wording import capitalized
 from pytest_swarm.watch.outage import outage_of
@@ -57,48 +57,55 @@ class DeployExplainer(Explainer):
             found[0].add("limit", *map(str, run.change.undo.broken))
         return found
 
-    def subject(self, run: ExplainedRun) -> str:
-        text = run.address
-        if run.change.command:
-            text += f"  `{run.change.command}` in {run.operations[0].seconds:.1f} s"
-        if run.change.undo and not run.change.undo.failure:
-            text += ", then undone"
-        return text
-
-    def warnings(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
-        # A pass does not show the evidence of the losses that its budget allows.
-        if not run.ledger.lost or run.status is Status.PASSED:
-            yield _downtime(run, only_long=True)
-        if run.change.cut_short and run.status is not Status.INVALID and not run.change.was_interrupted:
-            yield f"only a part of the run was measured: {run.change.cut_short}"
-        undo = run.change.undo
-        began = run.operations[0].started
-        if undo and is_still_old_version([entry.record for entry in _pages(run)], began, undo.started):
-            yield (
-                "no response had shown a new version before the undo. A rollback by one release may have replaced "
-                f"the good one: check what is running, and {NAME_THE_VERSION}"
-            )
-
-    def facts(self, run: ExplainedRun) -> Iterator[str]:
-        began = run.operations[0].started
-        if run.change.undo:
-            yield from undo_lines(run.change.undo, run.ledger, began)
-        if run.change.was_interrupted and not run.change.is_half_done:
-            yield "the interruption came after the command had ended"
-        if run.status is Status.UNPROVEN and any(finding.kind is Code.NO_CHANGE_SEEN for finding in run.findings):
-            return  # the figures say nothing about a deploy
-        yield from keep_alive_lines(_pages(run), began)
-        if not (run.ledger.lost or _downtime(run, only_long=True)):
-            yield _downtime(run)
-        if run.settings.assets:
-            yield asset_count(_assets(run))
-        if run.ledger.entries:
-            yield _latency_line(run.ledger)
-
-    def closing_notes(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
-        yield from _upload_lines(run)
+    def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
+        yield Section.SUBJECT(_subject(run))
+        yield from map(Section.WARNING, _warnings(run))
+        yield from map(Section.FACT, _facts(run))
+        yield from map(Section.CLOSING_NOTE, _upload_lines(run))
         if run.status is Status.PASSED and not run.ledger.lost:
-            yield "; ".join(filter(None, ["one deploy is one sample", resolution_line(run.ledger)]))
+            clauses = ["one deploy is one sample", resolution_line(run.ledger)]
+            yield Section.CLOSING_NOTE("; ".join(filter(None, clauses)))
+
+
+def _subject(run: Measured) -> str:
+    text = run.address
+    if run.change.command:
+        text += f"  `{run.change.command}` in {run.operations[0].seconds:.1f} s"
+    if run.change.undo and not run.change.undo.failure:
+        text += ", then undone"
+    return text
+
+
+def _warnings(run: Measured) -> Iterator[str]:
+    # A pass does not show the evidence of the losses that its budget allows.
+    if not run.ledger.lost or run.status is Status.PASSED:
+        yield _downtime(run, only_long=True)
+    if run.change.cut_short and run.status is not Status.INVALID and not run.change.was_interrupted:
+        yield f"only a part of the run was measured: {run.change.cut_short}"
+    undo = run.change.undo
+    began = run.operations[0].started
+    if undo and is_still_old_version([entry.record for entry in _pages(run)], began, undo.started):
+        yield (
+            "no response had shown a new version before the undo. A rollback by one release may have replaced "
+            f"the good one: check what is running, and {NAME_THE_VERSION}"
+        )
+
+
+def _facts(run: Measured) -> Iterator[str]:
+    began = run.operations[0].started
+    if run.change.undo:
+        yield from undo_lines(run.change.undo, run.ledger, began)
+    if run.change.was_interrupted and not run.change.is_half_done:
+        yield "the interruption came after the command had ended"
+    if run.status is Status.UNPROVEN and any(finding.kind is Code.NO_CHANGE_SEEN for finding in run.findings):
+        return  # the figures say nothing about a deploy
+    yield from keep_alive_lines(_pages(run), began)
+    if not (run.ledger.lost or _downtime(run, only_long=True)):
+        yield _downtime(run)
+    if run.settings.assets:
+        yield asset_count(_assets(run))
+    if run.ledger.entries:
+        yield _latency_line(run.ledger)
 
 
 def _fix(kind: FindingKind, ledger: Ledger) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import enum
 import re
 import textwrap
 from collections.abc import Iterator, Mapping
@@ -12,7 +13,7 @@ from msgspec import Meta, Struct, structs
 from pytest_swarm.analysis.audits.base import Audit
 from pytest_swarm.analysis.budget import ABANDONED_KEY
 from pytest_swarm.analysis.causes.fixes import Fix
-from pytest_swarm.runtime.messages import KEYWORDS, Dialect
+from pytest_swarm.runtime.messages import KEYWORDS, Detail, Dialect
 
 StopOutcome = Literal["finished", "abandoned", "rejected", "allowed"]
 SUSPENDED_CLIENTS = {kind: f"held {kind}" for kind in ("head", "body", "response", "pipeline", "dependency")}
@@ -22,12 +23,21 @@ _KILLED = 137
 _PAUSE_SECONDS = 1.0
 _SUSPENDED_SHARE = 0.25
 _COMMANDS_SHOWN = 6
-SUSPENDED_AT_DEPENDENCY = (
+_AT_DEPENDENCY = Detail(
     "the request was suspended inside its handler, at a dependency. Slow uploads and downloads were not tested"
 )
-DOWNTIME_IS_ACCEPTED = "its downtime is accepted"
 _WIDTH = 100
 _LABEL_WIDTH = 11
+
+
+class Exemption(enum.StrEnum):
+    """The values of `not_tested` for a service that needs no check."""
+
+    WORKER = "it accepts no connections"
+    STORE = "it is a database or a broker"
+    DASHBOARD = "it is a dashboard or a tool, and not the load's target"
+    UNUSED = "it got none of the load's requests"
+    DOWNTIME_ACCEPTED = "its downtime is accepted"
 
 
 class TaskProcess(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -263,14 +273,10 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
         lines += [_labelled("note", text) for text in self.limits()]
         return "\n".join(lines)
 
-    def limit_of_every_pass(self, dialect: Dialect) -> str:
-        times = self.stops[-1].times
-        longer = dialect.use("longest_request", "'30s'")
-        return f"{times}. Longer requests (name one with {longer}), streams and background work were not tested"
-
     def _limits_of_pass(self, dialect: Dialect) -> Iterator[str]:
         stop = self.stops[-1]
-        yield self.limit_of_every_pass(dialect)
+        longer = f"Longer requests (name one with {dialect.use('longest_request', repr('30s'))})"
+        yield Detail(f"{stop.times}. {longer}, streams and background work were not tested")
         if {request.outcome for request in stop.requests if request.is_suspended} == {"allowed"}:
             yield (
                 f"the server finished its requests of {self.latency_seconds * 1000:.0f} ms, but cut slow clients: it "
@@ -279,7 +285,7 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
         if stop.dependency_obstacle:
             yield f"no request was suspended at a dependency: {stop.dependency_obstacle}"
         if any(request.is_at_dependency for request in stop.requests):
-            yield SUSPENDED_AT_DEPENDENCY
+            yield _AT_DEPENDENCY
         if stop.may_be_killed_by_check:
             yield (
                 f"whether the task exits in time was not tested: the check suspended a request for "

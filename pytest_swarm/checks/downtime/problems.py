@@ -11,7 +11,7 @@ from pytest_swarm.analysis.causes.fixes import Fix
 from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict.downtime_budget import line_that_accepts
 from pytest_swarm.verdict.drafts import Draft
-from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Topic
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.outcome import Measured
 from pytest_swarm.verdict.problems import OVER_BUDGET
 
@@ -56,7 +56,7 @@ class DowntimeExplainer(Explainer):
                 draft.fixes = [*draft.fixes, Fix(instruction=line, is_alternative=bool(draft.fixes))]
         return drafts
 
-    def acceptance(self, run: ExplainedRun) -> Iterator[str]:
+    def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         audit = _audit_of(run)
         parts = []
         for name, restart in longest_by_service(audit.accepted).items():
@@ -64,7 +64,8 @@ class DowntimeExplainer(Explainer):
             share = f" ({waited:.1f} s for its healthcheck's interval)" if waited else ""
             parts.append(f"{name} {restart.seconds:.1f} s of {run.budget.downtimes[name]:g} s{share}")
         if parts:
-            yield f"accepted downtime: {', '.join(parts)}; {counted(audit.accepted_lost, 'request')} lost"
+            lost = counted(audit.accepted_lost, "request")
+            yield Section.ACCEPTANCE(f"accepted downtime: {', '.join(parts)}; {lost} lost")
 
 
 def _audit_of(run: Measured) -> DowntimeAudit:

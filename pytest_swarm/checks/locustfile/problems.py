@@ -16,7 +16,7 @@ from pytest_swarm.analysis.route_history import families_of
 from pytest_swarm.runtime.messages import Dialect, Message, counted
 from pytest_swarm.verdict.clients import format_duration
 from pytest_swarm.verdict.drafts import Draft, Rank
-from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Routine, Topic
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.model import Step
 from swarm_loadgen.user_file.accepted import Accepted, has_error_status, route_of
 
@@ -64,17 +64,13 @@ class LocustfileExplainer(Explainer):
                 draft.fix = _TASK_FIX.render(dialect)
         return drafts
 
-    def facts(self, run: ExplainedRun) -> Iterator[str]:
+    def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         audit = run.audits.locustfile
         if audit is None:
             return
         if audit.accepted:
-            yield f"{counted(audit.accepted, 'response')} had an accepted error status"
-        yield from map(_describe_phase, audit.phases)
-
-    def routine(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Routine]:
-        for phase in run.audits.locustfile.phases if run.audits.locustfile else ():
-            yield Routine(_describe_phase(phase))
+            yield Section.FACT(f"{counted(audit.accepted, 'response')} had an accepted error status")
+        yield from (Section.FACT.routine(_describe_phase(phase)) for phase in audit.phases)
 
 
 def _of_failing_task(task: FailingTask) -> Draft:

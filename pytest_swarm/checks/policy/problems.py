@@ -13,7 +13,7 @@ from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict.drafts import Draft, Rank
-from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Routine, Topic
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
 from pytest_swarm.verdict.wording import capitalized, listed
@@ -66,29 +66,20 @@ class PolicyExplainer(Explainer):
                 _describe(draft, service, run)
         return [*drafts, *added]
 
-    def facts(self, run: ExplainedRun) -> Iterator[str]:
-        yield _line(_audit_of(run))
+    def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
+        yield Section.FACT(_line(_audit_of(run)))
         for service in _audit_of(run).services:
-            yield _early_starts(service)
-
-    def warnings(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
-        for service in () if _is_limited(run) else _audit_of(run).services:
-            if service.violations and not any(violation.lost for violation in service.violations):
+            yield Section.FACT.routine(_early_starts(service))
+            if not _is_limited(run) and service.violations and not any(each.lost for each in service.violations):
                 first = service.violations[0]
                 others = service.violation_count - 1
                 more = f", and {counted(others, 'more violation')}" if others else ""
                 found = f"{_title(service, first, run)} ({_when(first, run)}){more}"
-                yield f"{found}; the budget {VIOLATIONS_KEY}=0 fails on this"
-
-    def notes(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
-        for service in _audit_of(run).services:
+                yield Section.WARNING(f"{found}; the budget {VIOLATIONS_KEY}=0 fails on this")
             if service.untested:
                 rules = listed(rule.value for rule in service.untested)
-                yield f"the update policy of {service.service} was not tested for {rules}: not every step was observed"
-
-    def routine(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Routine]:
-        for service in _audit_of(run).services:
-            yield Routine(_early_starts(service))
+                untested = f"the update policy of {service.service} was not tested for {rules}"
+                yield Section.NOTE(f"{untested}: not every step was observed")
 
 
 def _audit_of(run: Measured) -> PolicyAudit:

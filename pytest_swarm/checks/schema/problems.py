@@ -10,7 +10,7 @@ from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.checks.schema.migration_problems import explain_by_rows, rule_out_the_schema, with_lock
 from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict.drafts import Draft
-from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Topic
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.outcome import Measured
 from pytest_swarm.verdict.problems import merged_symptoms
 
@@ -78,14 +78,14 @@ class SchemaExplainer(Explainer):
             rule_out_the_schema(draft, run)
         return drafts
 
-    def warnings(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
+    def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         changes = unexplained_changes(run)
         is_ambiguous = len({(change.service, change.database) for change in changes}) > 1
         for change in changes[:_CHANGES_SHOWN]:
             where = f" in {change.service}/{change.database.lstrip('/')}" if is_ambiguous else ""
-            yield f"a schema change{where} can break the old version: {change.with_use()}"
-        if len(changes) > _CHANGES_SHOWN:
-            yield f"{counted(len(changes) - _CHANGES_SHOWN, 'more schema change')} can break the old version"
+            yield Section.WARNING(f"a schema change{where} can break the old version: {change.with_use()}")
+        if rest := changes[_CHANGES_SHOWN:]:
+            yield Section.WARNING(f"{counted(len(rest), 'more schema change')} can break the old version")
 
 
 def _changes_of(run: Measured) -> list[SchemaChange]:

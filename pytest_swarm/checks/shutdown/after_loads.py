@@ -9,7 +9,7 @@ from collections.abc import Collection, Sequence
 
 from msgspec import structs
 
-from pytest_swarm.analysis.audits.shutdown import DOWNTIME_IS_ACCEPTED, ShutdownAudit
+from pytest_swarm.analysis.audits.shutdown import Exemption, ShutdownAudit
 from pytest_swarm.analysis.budget import ABANDONED_KEY
 from pytest_swarm.analysis.single_instances import STORE_PORTS
 from pytest_swarm.analysis.task_lifetimes import lifetimes_of
@@ -36,11 +36,6 @@ from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_un
 _START_SECONDS = 2.0
 """How long a task may need until it serves requests. Short, because the tasks have already served the load."""
 _REPLACEMENT_SECONDS = 30.0
-_WORKER = "it accepts no connections"
-_STORE = "it is a database or a broker"
-_DASHBOARD = "it is a dashboard or a tool, and not the load's target"
-_UNUSED = "it got none of the load's requests"
-_NO_SERVER = (_WORKER, _STORE, _DASHBOARD, _UNUSED, DOWNTIME_IS_ACCEPTED)
 _REMOVED = "the service was removed before the end of the test"
 
 
@@ -97,7 +92,7 @@ class ShutdownAfterLoads:
         for service in changed:
             if service is not measured and not obstacles[service]:
                 obstacles[service] = self._why_no_server(service, entrance, result)
-        if is_required and measured not in changed and all(obstacles[service] in _NO_SERVER for service in changed):
+        if is_required and measured not in changed and all(isinstance(obstacles[each], Exemption) for each in changed):
             changed.append(measured)  # the budget needs evidence
         audits = []
         stopped: list[Service] = []
@@ -142,17 +137,17 @@ class ShutdownAfterLoads:
         if service is entrance or any(read.port in service.published_ports for read in result.reads):
             return self._why_no_http(service)
         if _is_dashboard(service):
-            return _DASHBOARD
-        return self._why_no_http(service) or (_UNUSED if self._clients[service] is ClientKind.NONE else "")
+            return Exemption.DASHBOARD
+        return self._why_no_http(service) or (Exemption.UNUSED if self._clients[service] is ClientKind.NONE else "")
 
     def _why_no_http(self, service: Service) -> str:
         with contextlib.suppress(*api_errors()):  # the check reports that
             tables = [socket_tables(self.swarm, task) for task in service.tasks() if is_running(task)]
             ports = listening_ports("\n".join(tables))
             if ports & STORE_PORTS:
-                return _STORE
+                return Exemption.STORE
             if any(tables) and not ports:
-                return _WORKER
+                return Exemption.WORKER
         return ""
 
     def _wait_for_replacements(self, stopped: Collection[Service]) -> None:
@@ -230,7 +225,7 @@ def _as_one(audits: Sequence[ShutdownAudit], measured: Service) -> ShutdownAudit
     """
 
     def rank(audit: ShutdownAudit) -> tuple[bool, ...]:
-        needs_no_check = audit.not_tested in _NO_SERVER
+        needs_no_check = isinstance(audit.not_tested, Exemption)
         return audit.fault is None, needs_no_check, audit.service != measured.name, bool(audit.not_tested)
 
     first, *others = sorted(audits, key=rank)
@@ -246,7 +241,7 @@ def _acceptance(service: Service, result: Result) -> str:
     if name_in_stack(service) not in result.budget.downtimes or result.audits.downtime is None:
         return ""
     has_restarted = any(restart.full_name == service.name for restart in result.audits.downtime.restarts)
-    return DOWNTIME_IS_ACCEPTED if has_restarted or not _changed(service, result) else ""
+    return Exemption.DOWNTIME_ACCEPTED if has_restarted or not _changed(service, result) else ""
 
 
 def _is_dashboard(service: Service) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.shutdown import DOWNTIME_IS_ACCEPTED, ShutdownAudit
+from pytest_swarm.analysis.audits.shutdown import Exemption, ShutdownAudit
 from pytest_swarm.analysis.budget import ABANDONED_KEY, Verdict
 from pytest_swarm.checks.shutdown.problems import ShutdownExplainer
 from pytest_swarm.measure.check import Check
@@ -30,6 +30,6 @@ def add_audit(result: Result, audit: ShutdownAudit | None) -> Result:
         return result
     verdicts = result.verdicts
     limit = result.budget.limits.get(ABANDONED_KEY)
-    if limit is not None and audit.not_tested != DOWNTIME_IS_ACCEPTED:
+    if limit is not None and audit.not_tested is not Exemption.DOWNTIME_ACCEPTED:
         verdicts += (Verdict(ABANDONED_KEY, limit, audit.metrics().get(ABANDONED_KEY), audit.not_tested),)
     return dataclasses.replace(result, verdicts=verdicts, audits=result.audits.merged(Audits(shutdown=audit)))

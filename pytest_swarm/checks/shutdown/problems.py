@@ -7,13 +7,13 @@ from collections.abc import Iterator, Sequence
 
 from msgspec import structs
 
-from pytest_swarm.analysis.audits.shutdown import SUSPENDED_AT_DEPENDENCY, ShutdownAudit
+from pytest_swarm.analysis.audits.shutdown import ShutdownAudit, ShutdownFault
 from pytest_swarm.analysis.budget import ABANDONED_KEY
 from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.checks.shutdown.same_stop import FIXED_BY_A_SHUTDOWN, with_one_explanation
-from pytest_swarm.runtime.messages import Dialect
+from pytest_swarm.runtime.messages import Detail, Dialect
 from pytest_swarm.verdict.drafts import Draft, Rank
-from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Routine, Topic
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
 from pytest_swarm.verdict.problems import OVER_BUDGET
@@ -37,51 +37,46 @@ class ShutdownExplainer(Explainer):
             drafts = with_one_explanation(drafts, audit)
         return drafts
 
-    def warnings(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
-        for audit in _audits(run):
-            yield from _named(run, audit, audit.caveats())
-            if audit.fault is not None and not _is_limited(run):
-                details = f"{audit.abandoned} abandoned; {audit.stops[0]}"
-                origin = f"; already in {Versions.of(run).old_name}" if _why_preexisting(run, audit) else ""
-                yield f"{audit.headline} ({details}){origin}; the budget abandoned=0 fails on this"
-                yield from _advice(audit)
-
-    def facts(self, run: ExplainedRun) -> Iterator[str]:
-        for audit in _audits(run):
-            if not audit.not_tested and audit.fault is None:
-                yield audit.headline
-
-    def notes(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
+    def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         jobs = run.audits.sweeps.jobs if run.audits.sweeps else None
         stopped = {stop.service for stop in jobs.stops} if jobs else set()
         for number, audit in enumerate(_audits(run)):
-            fails_budget = number == 0 and _is_limited(run)
-            if audit.not_tested and not fails_budget and _name_in_stack(run, audit.service) not in stopped:
-                yield f"{audit.headline}. {audit.remedy}" if audit.remedy else audit.headline
-            yield from _named(run, audit, audit.limits(dialect))
-
-    def routine(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Routine]:
-        for audit in _audits(run):
             name = _name_in_stack(run, audit.service)
-            if audit.not_tested:
-                # With a remedy, the note is longer than this headline, and is still shown.
-                yield Routine(audit.headline, (f"{name}'s shutdown",))
-            elif audit.fault is not None:
-                yield from map(Routine, _advice(audit))  # pytest's own warning includes the advice
+            fails_budget = number == 0 and _is_limited(run)
+            if not audit.not_tested:
+                yield from _of_tested(run, audit, dialect)
+            elif fails_budget or name in stopped:
+                continue
+            elif audit.remedy:
+                yield Section.NOTE(f"{audit.headline}. {audit.remedy}")
             else:
-                headline = structs.replace(audit, service=name).headline
-                yield Routine(audit.headline, short=headline.removesuffix(f": {audit.stops[-1]}"))
-                for limit in _named(run, audit, [audit.limit_of_every_pass(dialect), SUSPENDED_AT_DEPENDENCY]):
-                    yield Routine(limit, ("long or background work at a stop",))
+                yield Section.NOTE.routine(audit.headline, untested=f"{name}'s shutdown")
 
 
-def _advice(audit: ShutdownAudit) -> Iterator[str]:
-    if audit.fault is not None:
-        settings = [line for line in audit.fault.config.splitlines() if not line.startswith("#")]
-        yield f"to fix the shutdown: {audit.fault.fix} {' and '.join(settings)}"
-        if fixes.exceeds_stop_first_limit(fixes.preferred(audit.fault.fixes)):
-            yield fixes.STOP_FIRST_LIMIT
-        yield audit.fault.cost
+def _of_tested(run: Measured, audit: ShutdownAudit, dialect: Dialect) -> Iterator[Remark]:
+    prefix = f"{audit.service}: " if len(_audits(run)) > 1 else ""
+    yield from (Section.WARNING(prefix + caveat) for caveat in audit.caveats())
+    if audit.fault is None:
+        headline = structs.replace(audit, service=_name_in_stack(run, audit.service)).headline
+        yield Section.FACT.routine(audit.headline, brief=headline.removesuffix(f": {audit.stops[-1]}"))
+    elif not _is_limited(run):
+        details = f"{audit.abandoned} abandoned; {audit.stops[0]}"
+        origin = f"; already in {Versions.of(run).old_name}" if _why_preexisting(run, audit) else ""
+        yield Section.WARNING(f"{audit.headline} ({details}){origin}; the budget abandoned=0 fails on this")
+        yield from map(Section.WARNING.routine, _advice(audit.fault))  # pytest's own warning includes the advice
+    for limit in audit.limits(dialect):
+        if isinstance(limit, Detail):
+            yield Section.NOTE.routine(prefix + limit, untested="long or background work at a stop")
+        else:
+            yield Section.NOTE(prefix + limit)
+
+
+def _advice(fault: ShutdownFault) -> Iterator[str]:
+    settings = [line for line in fault.config.splitlines() if not line.startswith("#")]
+    yield f"to fix the shutdown: {fault.fix} {' and '.join(settings)}"
+    if fixes.exceeds_stop_first_limit(fixes.preferred(fault.fixes)):
+        yield fixes.STOP_FIRST_LIMIT
+    yield fault.cost
 
 
 def _why_preexisting(run: Measured, audit: ShutdownAudit) -> str:
@@ -107,10 +102,6 @@ def _audits(run: Measured) -> list[ShutdownAudit]:
     if run.audits.release and run.audits.release.names:  # a generated tag means nothing to the reader
         return [structs.replace(audit, image="") for audit in audits]
     return audits
-
-
-def _named(run: Measured, audit: ShutdownAudit, texts: Sequence[str]) -> Sequence[str]:
-    return [f"{audit.service}: {text}" for text in texts] if len(_audits(run)) > 1 else texts
 
 
 def shutdown_drafts(run: Measured) -> Iterator[Draft]:

@@ -28,7 +28,7 @@ from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.log_errors import shows_missing_schema
 from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict.drafts import Draft, LoggedLine, Rank
-from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Topic
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.loss_problems import route_of_loss
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured, Status
@@ -88,19 +88,17 @@ class SweepExplainer(Explainer):
                 draft.keys.add("services_failed")
         return _with_missing_schema(run, drafts)
 
-    def coverage(self, run: ExplainedRun) -> str:
-        sentences = [tested_by_load(run), f"Ran {_audit_of(run).coverage()} of the release."]
+    def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
+        audit = _audit_of(run)
+        sentences = [tested_by_load(run), f"Ran {audit.coverage()} of the release."]
         if run.status is Status.PASSED:
             for label, find in (("Suspect", suspect_cells), ("Not tested", untested_cells)):
                 if names := dict.fromkeys(_name(cell) for step in Step for cell in find(run, step)):
                     sentences.append(f"{label}: {listed(names)}.")
-        return " ".join(sentences)
-
-    def warnings(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
-        audit = _audit_of(run)
+        yield Section.COVERAGE(" ".join(sentences))
         if audit.missing_assets and not _counts_assets(run):
             option = dialect.use("assets", "True")
-            yield (
+            yield Section.WARNING(
                 f"old or new pages cannot load their assets from the new version: {_missing_assets(audit)}; "
                 f"{option} makes this a failure"
             )

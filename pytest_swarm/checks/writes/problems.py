@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pytest_swarm.analysis.causes.fixes import STOP_FIRST_LIMIT, Fix
 from pytest_swarm.runtime.messages import Dialect, Message
 from pytest_swarm.verdict.drafts import Draft, Rank
-from pytest_swarm.verdict.explainer import ExplainedRun, Explainer
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
 
@@ -68,13 +68,11 @@ class WritesExplainer(Explainer):
                 draft.fixes = [Fix(instruction=_JOB_SETTINGS)]
         yield draft
 
-    def facts(self, run: ExplainedRun) -> Iterator[str]:
-        if run.audits.writes:
-            yield f"writes: {', '.join(run.audits.writes.counts())}"
-
-    def notes(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
-        if run.audits.writes and run.audits.writes.may_show_only_acceptance:
-            yield _ONLY_ACCEPTED.render(dialect)
+    def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
+        if writes := run.audits.writes:
+            yield Section.FACT(f"writes: {', '.join(writes.counts())}")
+            if writes.may_show_only_acceptance:
+                yield Section.NOTE(_ONLY_ACCEPTED.render(dialect))
 
 
 def _replaced_no_worker(run: Measured) -> bool:

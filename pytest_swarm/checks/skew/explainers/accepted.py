@@ -9,7 +9,7 @@ from pytest_swarm.analysis.audits.release.replay import MAX_ASSETS
 from pytest_swarm.checks.skew.explainers.problems import step_of
 from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.verdict.drafts import Draft
-from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Topic
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.wording import listed
 
@@ -30,14 +30,15 @@ class AcceptanceExplainer(Explainer):
                 draft.fix += f" If a CDN keeps them, {how}."
         return drafts
 
-    def acceptance(self, run: ExplainedRun) -> Iterator[str]:
+    def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         if (audit := run.audits.acceptance) is None:
             return
         for accepted in audit.accepted:
             others = listed(name for name in accepted.covers if name != accepted.entry.name)
-            yield f"accepted: {accepted.entry}: {accepted.entry.reason}" + (f" (covers {others})" if others else "")
-        if audit.unused:
-            yield f"note: accepted in the settings, but not found in this run: {', '.join(map(str, audit.unused))}"
+            covers = f" (covers {others})" if others else ""
+            yield Section.ACCEPTANCE(f"accepted: {accepted.entry}: {accepted.entry.reason}{covers}")
+        if unused := ", ".join(map(str, audit.unused)):
+            yield Section.ACCEPTANCE(f"note: accepted in the settings, but not found in this run: {unused}")
 
 
 def _can_be_accepted(draft: Draft, run: ExplainedRun) -> bool:

@@ -12,7 +12,7 @@ from pytest_swarm.checks.skew.explainers.problems import skew_drafts
 from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict import scope
 from pytest_swarm.verdict.drafts import Draft
-from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Topic
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.outcome import Measured, Status
 from pytest_swarm.verdict.wording import Versions, listed
 from swarm_loadgen.config import SAFE_METHODS
@@ -33,56 +33,53 @@ class SkewExplainer(Explainer):
     def summary(self, run: ExplainedRun, titles: Sequence[str], dialect: Dialect) -> str:
         return "" if run.measures_update else summary_without_update(run, titles, dialect, "no version skew found")
 
-    def coverage(self, run: ExplainedRun) -> str:
-        replay = run.audits.replay
-        skew = run.audits.skew
-        if replay is None or not replay.combinations:
-            return ""
-        writes = sum(route.method not in SAFE_METHODS and not route.is_query for route in replay.routes)
-        coverage = scope.format_coverage(len(replay.routes), writes, replay.is_logged_in)
-        where = counted(len(replay.combinations), "combination" if run.measures_update else "version combination")
-        if skew is None or Method.RERUN not in skew.methods:
-            return f"Replayed in {where}: {coverage}."
-        tests = counted(len(skew.tests), "test")
-        if skew.is_subset:
-            tests = f"{len(skew.tests)} of {skew.exercised.tests} tests"
-        text = f"Reran {tests} in {where}: {coverage}."
-        if outdated := listed(test.name for test in skew.tests if test.is_outdated):
-            text += f" Outdated: {outdated}."
-        return text
-
-    def facts(self, run: ExplainedRun) -> Iterator[str]:
-        if run.ledger.sent and not run.measures_update:
-            yield f"requests during the migration: {run.ledger.lost} of {run.ledger.sent} lost"
-
-    def warnings(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
-        if run.status is Status.OVER_BUDGET:
-            yield from (finding.message.render(dialect) for finding in run.audits.missing_evidence())
-        if run.status is Status.PASSED and run.audits.skew and run.audits.release:
-            yield from untested_services(run.audits.release)
-
-    def notes(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
+    def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         audits = run.audits
+        if audits.replay and audits.replay.combinations:
+            yield Section.COVERAGE(_coverage(run, audits.replay))
+        if run.ledger.sent and not run.measures_update:
+            yield Section.FACT(f"requests during the migration: {run.ledger.lost} of {run.ledger.sent} lost")
+        if run.status is Status.OVER_BUDGET:
+            yield from (Section.WARNING(finding.message.render(dialect)) for finding in audits.missing_evidence())
+        if run.status is Status.PASSED and audits.skew and audits.release:
+            yield from map(Section.WARNING, untested_services(audits.release))
         if not run.measures_update and not audits.statements:
-            yield NO_UPDATE
+            yield Section.NOTE(NO_UPDATE)
         if audits.skew and audits.skew.combinations:
-            yield from untested_by_tests(audits.skew)
+            yield from map(Section.NOTE, untested_by_tests(audits.skew))
         if audits.replay:
-            yield from untested_routes(audits.replay)
+            yield from map(Section.NOTE, untested_routes(audits.replay))
         has_passed = run.status is Status.PASSED and not run.ledger.lost
         has_only_load = audits.release and not (audits.statements or audits.replay)
         if has_passed and has_only_load and dialect.is_command and scope.reads_one_page(run):
-            yield ONE_PAGE
+            yield Section.NOTE(ONE_PAGE)
 
 
 class ChangedRoutesExplainer(Explainer):
     topic = Topic.RESPONSES
 
-    def warnings(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
+    def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         routes = run.audits.replay.routes if run.audits.replay else ()
         if changed := [route for route in routes if route.change]:
             first = changed[0]
-            yield f"changed for clients: {first.method} {first.route} {first.change}{_more(len(changed))}"
+            more = _more(len(changed))
+            yield Section.WARNING(f"changed for clients: {first.method} {first.route} {first.change}{more}")
+
+
+def _coverage(run: Measured, replay: ReplayAudit) -> str:
+    skew = run.audits.skew
+    writes = sum(route.method not in SAFE_METHODS and not route.is_query for route in replay.routes)
+    coverage = scope.format_coverage(len(replay.routes), writes, replay.is_logged_in)
+    where = counted(len(replay.combinations), "combination" if run.measures_update else "version combination")
+    if skew is None or Method.RERUN not in skew.methods:
+        return f"Replayed in {where}: {coverage}."
+    tests = counted(len(skew.tests), "test")
+    if skew.is_subset:
+        tests = f"{len(skew.tests)} of {skew.exercised.tests} tests"
+    text = f"Reran {tests} in {where}: {coverage}."
+    if outdated := listed(test.name for test in skew.tests if test.is_outdated):
+        text += f" Outdated: {outdated}."
+    return text
 
 
 def summary_without_update(run: Measured, titles: Sequence[str], dialect: Dialect, if_passed: str) -> str:

@@ -9,7 +9,7 @@ from pytest_swarm.analysis.audits.release.statements import KEY, ON_ROWS, Failed
 from pytest_swarm.checks.skew.explainers.scope import summary_without_update
 from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict.drafts import Draft, LoggedLine, Rank
-from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Topic
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
 
@@ -62,11 +62,10 @@ class StatementsExplainer(Explainer):
             if_passed = f"no replayed statement fails; not tested: {_without_rows(run.audits.statements)}"
         return summary_without_update(run, titles, dialect, if_passed)
 
-    def coverage(self, run: ExplainedRun) -> str:
-        return replayed(run.audits.statements) if run.audits.statements else ""
-
-    def notes(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
-        yield ONLY_SQL
+    def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
+        if run.audits.statements:
+            yield Section.COVERAGE(replayed(run.audits.statements))
+        yield Section.NOTE(ONLY_SQL)
 
 
 def replayed(audit: StatementsAudit) -> str:

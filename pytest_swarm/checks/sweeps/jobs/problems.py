@@ -12,9 +12,9 @@ from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.budget import JOBS_LOST_KEY
 from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.analysis.causes.service_facts import SHELLS
-from pytest_swarm.runtime.messages import counted
+from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict.drafts import Draft, Rank
-from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Topic
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
 
@@ -46,10 +46,11 @@ class JobExplainer(Explainer):
         for service, cells in losses.items():
             yield _of_losses(service, cells, _jobs_of(run))
 
-    def facts(self, run: ExplainedRun) -> Iterator[str]:
+    def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         jobs = _jobs_of(run)
         passed = [stop for stop in jobs.stops if stop.outcome in _OF_A_PASS]
-        yield "; ".join([jobs.summary, *(f"the stop of {stop.service} {_OF_A_PASS[stop.outcome]}" for stop in passed)])
+        stops = [f"the stop of {stop.service} {_OF_A_PASS[stop.outcome]}" for stop in passed]
+        yield Section.FACT("; ".join([jobs.summary, *stops]))
 
 
 def _jobs_of(run: Measured) -> JobsAudit:

@@ -36,7 +36,7 @@ def test_the_built_in_load_does_not_test_version_skew(locustfile, is_restart, is
     run = release(Audits(release=structs.replace(RELEASE, is_restart=is_restart)))
     run = replace(run, settings=replace(run.settings, locustfile=locustfile))
 
-    shown, untested = without_routine(run, conclusion_of(run), KEYWORDS)
+    shown, untested = without_routine(run, conclusion_of(run), (), KEYWORDS)
 
     assert ("version skew" in untested) == is_said
     assert any("locustfile=" in note for note in shown.notes) == is_said

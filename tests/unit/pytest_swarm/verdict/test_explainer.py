@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.verdict.conclusion import verdict_of
 from pytest_swarm.verdict.drafts import Draft, Rank
-from pytest_swarm.verdict.explainer import ExplainedRun, Explainer
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section
 from tests.unit.pytest_swarm.rollouts import books, load_run
 
 
@@ -16,11 +16,9 @@ class CacheExplainer(Explainer):
     def symptoms(self, run: ExplainedRun) -> Iterator[Draft]:
         yield Draft(Rank.DATA, "cache-emptied", "The update emptied the cache", "Warm it before the switch.")
 
-    def facts(self, run: ExplainedRun) -> Iterator[str]:
-        yield f"cache: 3 hits in {run.ledger.sent} requests"
-
-    def notes(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
-        yield "the CDN's cache was not tested"
+    def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
+        yield Section.FACT(f"cache: 3 hits in {run.ledger.sent} requests")
+        yield Section.NOTE("the CDN's cache was not tested")
 
 
 def test_a_new_explainer_adds_a_problem_a_fact_and_a_note_to_those_of_the_core() -> None:
