@@ -120,7 +120,11 @@ def describe_moment(moment: float, operations: Iterable[Operation]) -> str:
         return "under load"
     active = [operation for operation in begun if moment <= operation.finished]
     last = max(active or begun, key=lambda operation: operation.started)
-    return f"{'during' if active else 'after'} the {last.name}"
+    return describe_period(last.name, is_over=not active)
+
+
+def describe_period(name: str, *, is_over: bool) -> str:
+    return f"{'after' if is_over else 'during'} the {name}"
 
 
 @dataclasses.dataclass(frozen=True)

@@ -14,16 +14,16 @@ from pytest_swarm.analysis.phases import of_kind
 from pytest_swarm.checks.skew.explainers.accepted import has_accepted
 from pytest_swarm.checks.skew.explainers.problems import step_of
 from pytest_swarm.checks.sweeps.problems import blocks_rollback, suspect_cells, untested_cells
-from pytest_swarm.checks.writes.problems import WRITES_DISTURBED, WRITES_LOST
+from pytest_swarm.checks.writes.problems import WritesProblem
 from pytest_swarm.options import ENGINE_TITLES
 from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.model import Problem, Safety, Step
 from pytest_swarm.verdict.outcome import Measured, Status
-from pytest_swarm.verdict.problems import OVER_BUDGET
+from pytest_swarm.verdict.problems import LimitProblem
 from pytest_swarm.verdict.wording import Versions, listed
 
-_UNTIMED = (OVER_BUDGET, WRITES_LOST, WRITES_DISTURBED)
+_UNTIMED = {kind.code for kind in (*LimitProblem, *WritesProblem)}
 """The problems that count against the rollout, although a rollback in the same run may have caused them."""
 _NO_SKEW_TEST = (
     "version skew was not tested, because the load repeats one request: with load(stack, locustfile=...), each of "

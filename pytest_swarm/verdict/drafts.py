@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import dataclasses
 import enum
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Hashable, Iterable, Sequence
 from typing import Literal, NamedTuple
 
 from msgspec import structs
 
 from pytest_swarm.analysis.audits.release.schema import SchemaChange, changes_named_in
+from pytest_swarm.analysis.audits.release.skew import CauseCode
 from pytest_swarm.analysis.causes.advice import VAGUE_CAUSES
 from pytest_swarm.analysis.causes.exceptions import exception_kind
 from pytest_swarm.analysis.causes.fixes import Fix
 from pytest_swarm.analysis.entry import Entry
+from pytest_swarm.runtime.messages import Message
 from pytest_swarm.verdict.model import Evidence, Step
 
 OldOrNew = Literal["old", "new", ""]
@@ -39,18 +41,55 @@ class Rank(enum.IntEnum):
     LIMIT = enum.auto()
 
 
+class ProblemKind(enum.Enum):
+    """Kinds of problems: each value is a rank, the templates of a title and a fix, and a code if it is not the name."""
+
+    def __init__(self, rank: Rank, title: str, fix: str = "", code: str | None = None) -> None:
+        self.rank = rank
+        self.title = title
+        self.fix = fix
+        self.code = code or self.name.lower().replace("_", "-")
+
+    def __call__(
+        self, subject: Hashable = None, *, steps: Iterable[Step] = (), keys: Iterable[str] = (), **details: object
+    ) -> Draft:
+        """Return a draft. The `details` only fill the templates: they do not tell two problems apart."""
+        return Draft(
+            ProblemCause(self, subject),
+            self.rank,
+            self.code,
+            title=Message(self.title, subject=subject, **details),
+            fix=Message(self.fix, subject=subject, **details) if self.fix else "",
+            steps=set(steps),
+            keys=set(keys),
+        )
+
+
+class ProblemCause(NamedTuple):
+    """What makes two problems the same, in one run or in two. It has no wording and no measured figure."""
+
+    kind: enum.Enum | CauseCode
+    """A `ProblemKind`, `Cause`, `SkewCause` or `FindingKind`."""
+    subject: Hashable = None
+    """Such as the service, the route or the node."""
+
+
 class LoggedLine(NamedTuple):
-    source: str
-    """Such as `old web`; may be empty."""
     line: str
+    age: str = ""
+    origin: str = ""
+    """The service, or else the image."""
 
 
 @dataclasses.dataclass(eq=False)
 class Draft:
+    """A problem before it is shown. Decisions read its cause, never its title or its fix."""
+
+    cause: ProblemCause
     rank: Rank
     code: str
-    title: str
-    fix: str = ""
+    title: Message
+    fix: Message | str = ""
     fixes: Sequence[Fix] = ()
     age: OldOrNew = ""
     """The version that fails, if it is only one."""
@@ -69,6 +108,8 @@ class Draft:
     """Whether it made the update or the rollback fail, which no budget allows."""
     is_of_workers: bool = False
     """Whether only workers show it, so that it explains no lost request without a common exception."""
+    has_crashed_copy: bool = False
+    """Whether a service's copy exited during a sweep."""
     known_changes: Sequence[SchemaChange] | None = None
     """The schema changes that cause it, if its source knows more than the exceptions say."""
     service: str = ""
@@ -79,6 +120,15 @@ class Draft:
     def add(self, label: str, *texts: str) -> None:
         self.evidence += [Evidence(label, text) for text in texts if text]
 
+    def add_to_fix(self, text: Message | str) -> None:
+        self.fix = Message.join(" ", [self.fix, text])
+
+    def restate(self, better: Draft) -> None:
+        """Take over a more precise cause, with its title and its fix. The stable code stays."""
+        self.cause = better.cause
+        self.title = better.title
+        self.fix = better.fix
+
     def absorb(self, other: Draft) -> None:
         """Take over the symptoms of a draft with the same cause. The title and the fix stay."""
         self.evidence += other.evidence
@@ -88,6 +138,7 @@ class Draft:
         self.steps |= other.steps
         self.keys |= other.keys
         self.accept += other.accept
+        self.has_crashed_copy |= other.has_crashed_copy
         # One symptom that may be new makes the whole problem so.
         if not other.preexisting:
             self.preexisting = ""
@@ -127,7 +178,7 @@ def join_by_exception(drafts: Sequence[Draft]) -> list[Draft]:
 
 def _home_of(draft: Draft, earlier: Collection[Draft], changes: Sequence[SchemaChange]) -> Draft | None:
     """Faults of a release have one cause if they affect the same version, and share an exception or a failed route."""
-    same = [other for other in earlier if other.title == draft.title]
+    same = [other for other in earlier if other.cause == draft.cause]
     if draft.rank is not Rank.RELEASE:
         return next(iter(same), None)
     related = [other for other in earlier if other.rank is Rank.RELEASE and {other.age, draft.age} != {"old", "new"}]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 
@@ -18,36 +19,16 @@ from pytest_swarm.analysis.moments import time_origin
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import describe_moment, of_kind
 from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
-from pytest_swarm.verdict.drafts import Draft, FailedRoute, LoggedLine, Rank
+from pytest_swarm.runtime.messages import Message
+from pytest_swarm.verdict.cause_drafts import draft_of_cause
+from pytest_swarm.verdict.drafts import Draft, FailedRoute, LoggedLine, ProblemCause, ProblemKind, Rank
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
-from pytest_swarm.verdict.wording import Versions, capitalized, listed
+from pytest_swarm.verdict.wording import Versions, listed
 from swarm_loadgen.ids import path_without_ids
 from swarm_loadgen.record import HTTP_ERROR, MISSING_OLD_ASSET, SIGNED_OUT
 
 _GROUPS_SHOWN = 5
-_Text = tuple[str, str, str]
-"""The code, the title and the fix of losses whose cause is not known."""
-_BEFORE = (
-    "lost-before",
-    "The old version already failed before the change began",
-    "The change is not the cause: repair the service, or request a page that works.",
-)
-_UNAVAILABLE = (
-    "unavailable",
-    "The service was unavailable or dropped requests during the deploy",
-    "Start the new version first, switch to it when it is ready, and shut the old one down gracefully.",
-)
-_ERRORS = (
-    "error-responses",
-    "The service returned errors after the deploy began",
-    "Read the service's log at these times. If the errors continue, roll back.",
-)
-_SIGNED_OUT = Cause.SESSION_UNKNOWN.code, "The deploy signed users out", str(Cause.SESSION_UNKNOWN.advice)
-_MISSING_ASSET = Cause.FILE_UNKNOWN.code, capitalized(Cause.FILE_UNKNOWN.message), str(Cause.FILE_UNKNOWN.advice)
-_NOT_DIAGNOSED = "not-diagnosed", "Requests were lost, and this run does not show why", ""
-_WITH_AN_ERROR = "Requests failed while the service logged an error"
-_ERROR_FIX = "Start from that error: the saved log has the lines around it. The run does not show what triggers it."
 _NOT_READY = {cause.code for cause in START_CAUSES}
 _OF_A_REPLACEMENT = {
     *(cause.code for cause in (Cause.ONE_REPLICA, Cause.ALL_REPLICAS, Cause.OVERLOADED)),
@@ -57,12 +38,31 @@ _OF_A_REPLACEMENT = {
 _OF_FAULTS = {cause.code for cause in (Cause.NODE_DIED, Cause.TASK_KILLED, Cause.FAULT)}
 
 
-def draft_of_cause(cause: Cause) -> Draft:
-    rank = Rank.RELEASE if cause in VERSION_SKEW_CAUSES else Rank.LOSSES
-    if cause is Cause.FAILS_ANYWAY:
-        rank = Rank.STEADY
-    advice = cause.advice if isinstance(cause.advice, str) else ""
-    return Draft(rank, cause.code, capitalized(cause.message), advice, age=cause.skew.version if cause.skew else "")
+class LossProblem(ProblemKind):
+    """Losses whose cause is not known."""
+
+    LOST_BEFORE = (
+        Rank.LOSSES,
+        "The old version already failed before the change began",
+        "The change is not the cause: repair the service, or request a page that works.",
+    )
+    UNAVAILABLE = (
+        Rank.LOSSES,
+        "The service was unavailable or dropped requests during the deploy",
+        "Start the new version first, switch to it when it is ready, and shut the old one down gracefully.",
+    )
+    ERROR_RESPONSES = (
+        Rank.RELEASE,
+        "The service returned errors after the deploy began",
+        "Read the service's log at these times. If the errors continue, roll back.",
+    )
+    ERROR_LOGGED = (
+        Rank.LOSSES,
+        "Requests failed while the service logged an error",
+        "Start from that error: the saved log has the lines around it. The run does not show what triggers it.",
+    )
+    SIGNED_OUT = Rank.LOSSES, "The deploy signed users out", Cause.SESSION_UNKNOWN.advice, Cause.SESSION_UNKNOWN.code
+    NOT_DIAGNOSED = Rank.LOSSES, "Requests were lost, and this run does not show why"
 
 
 def loss_drafts(run: Measured, versions: Versions) -> list[Draft]:
@@ -90,8 +90,7 @@ def loss_drafts(run: Measured, versions: Versions) -> list[Draft]:
     _add_exceptions(drafts, run, versions)
     for draft in drafts:
         if draft.code == Cause.UNEXPLAINED.code and draft.logged:
-            draft.title = _WITH_AN_ERROR
-            draft.fix = _ERROR_FIX
+            draft.restate(LossProblem.ERROR_LOGGED())
     return drafts
 
 
@@ -122,7 +121,9 @@ def _draft_with_fix(finding: LossCause) -> Draft:
     draft.fixes = finding.settings
     draft.service = finding.full_name
     draft.preexisting = finding.preexisting
-    draft.title = capitalized(finding.statement)
+    draft.title = Message("{finding.statement}", finding=finding)
+    rivals = tuple((rival.cause, rival.service) for rival in finding.alternatives)
+    draft.cause = ProblemCause(draft.cause.kind, (finding.service, rivals) if rivals else finding.service or None)
     for label, text in finding.evidence:
         draft.add(label, text)
     return draft
@@ -144,27 +145,30 @@ def route_of_loss(entry: Entry) -> FailedRoute:
 
 def _by_appearance(losses: Sequence[Entry], *, is_watched: bool) -> Iterator[Draft]:
     """Without a cluster, only the client's side of a loss is known."""
-    groups: dict[tuple[_Text, FailedRoute | None], list[Entry]] = defaultdict(list)
+    groups: dict[tuple[LossProblem | Cause, FailedRoute | None], list[Entry]] = defaultdict(list)
     for entry in losses:
-        text = _appearance(entry, is_watched=is_watched)
-        groups[text, route_of_loss(entry) if text is _ERRORS else None].append(entry)
-    for (text, route), entries in groups.items():
-        draft = Draft(Rank.RELEASE if route else Rank.LOSSES, *text, losses=entries, routes={route} if route else set())
-        if text is _BEFORE:
+        kind = _appearance(entry, is_watched=is_watched)
+        groups[kind, route_of_loss(entry) if kind is LossProblem.ERROR_RESPONSES else None].append(entry)
+    for (kind, route), entries in groups.items():
+        draft = dataclasses.replace(draft_of_cause(kind), rank=Rank.LOSSES) if isinstance(kind, Cause) else kind()
+        draft.losses = entries
+        draft.routes = {route} if route else set()
+        if kind is LossProblem.LOST_BEFORE:
             draft.preexisting = FAILED_BEFORE
         yield draft
 
 
-def _appearance(entry: Entry, *, is_watched: bool) -> _Text:
+def _appearance(entry: Entry, *, is_watched: bool) -> LossProblem | Cause:
     if entry.was_lost_before:
-        return _BEFORE
+        return LossProblem.LOST_BEFORE
     if not is_watched:
-        return _NOT_DIAGNOSED
+        return LossProblem.NOT_DIAGNOSED
     if entry.record.error in MISSING_ASSET:
-        return _MISSING_ASSET
+        return Cause.FILE_UNKNOWN
     if entry.record.error == SIGNED_OUT:
-        return _SIGNED_OUT
-    return _UNAVAILABLE if entry.request_class != HTTP_ERROR or entry.record.status in GATEWAY_STATUSES else _ERRORS
+        return LossProblem.SIGNED_OUT
+    is_unavailable = entry.request_class != HTTP_ERROR or entry.record.status in GATEWAY_STATUSES
+    return LossProblem.UNAVAILABLE if is_unavailable else LossProblem.ERROR_RESPONSES
 
 
 def _add_exceptions(drafts: Sequence[Draft], run: Measured, versions: Versions) -> None:
@@ -178,14 +182,14 @@ def _add_exceptions(drafts: Sequence[Draft], run: Measured, versions: Versions) 
                 continue
             age = versions.age(exception.version)
             # A release builds its images under generated tags.
-            source = age or ("" if run.audits.release else exception.version)
+            image = "" if age or run.audits.release else exception.version
             counts = Counter(owners[id(entry)] for entry in entries)
             # The line is about one dependency, if several were down.
             main = max(counts, key=counts.__getitem__)
             own = [draft for draft in counts if draft.service in (main.service, "")]
             own = [draft for draft in own if _may_have_logged(age, draft, run, versions)]
             for draft in [draft for draft in own if draft.age in (age, "")] or own[:1]:
-                draft.logged.append(LoggedLine(source, exception.line))
+                draft.logged.append(LoggedLine(exception.line, age, image))
 
 
 def _may_have_logged(age: str, draft: Draft, run: Measured, versions: Versions) -> bool:
@@ -230,7 +234,7 @@ def _affected_version(draft: Draft, old_assets: int) -> str:
     """Return the version that fails, where the title does not name it."""
     if draft.code in _OF_A_REPLACEMENT and not any(evidence.label == "change" for evidence in draft.evidence):
         return "any: the cause is how the service is restarted, not a difference between old and new"
-    if draft.code == _UNAVAILABLE[0]:
+    if draft.code == LossProblem.UNAVAILABLE.code:
         return "neither old nor new responded to these requests"
     if draft.code != Cause.FILE_UNKNOWN.code:
         return ""

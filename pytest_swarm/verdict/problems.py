@@ -10,9 +10,9 @@ from pytest_swarm.analysis.causes.exceptions import error_ending
 from pytest_swarm.analysis.causes.fixes import render
 from pytest_swarm.analysis.causes.slow_requests import cause_of_slow_requests, cpu_shortage
 from pytest_swarm.analysis.findings import Code, Severity
-from pytest_swarm.runtime.messages import KEYWORDS, Dialect
+from pytest_swarm.runtime.messages import KEYWORDS, Dialect, Message
 from pytest_swarm.verdict.clients import cut_lines
-from pytest_swarm.verdict.drafts import Draft, LoggedLine, Rank, join_by_exception, merge
+from pytest_swarm.verdict.drafts import Draft, LoggedLine, ProblemCause, ProblemKind, Rank, join_by_exception, merge
 from pytest_swarm.verdict.explainer import ExplainedRun
 from pytest_swarm.verdict.loss_problems import describe_losses
 from pytest_swarm.verdict.model import Evidence, Problem, Step
@@ -20,7 +20,6 @@ from pytest_swarm.verdict.outcome import Measured, Status
 from pytest_swarm.verdict.stack_problems import with_failed_step
 from pytest_swarm.verdict.wording import Versions, capitalized, listed
 
-OVER_BUDGET = "over-budget"
 _ORDER = {
     "fails": 0,
     "waits": 0,
@@ -41,9 +40,18 @@ _ORDER = {
 """Other labels follow these. The requests before a failure stay with their test."""
 
 
+class LimitProblem(ProblemKind):
+    OVER_BUDGET = Rank.LIMIT, "The run exceeds its budget for {broken}"
+
+
 def problems_of(run: ExplainedRun, dialect: Dialect = KEYWORDS) -> list[Problem]:
     versions = Versions.of(run)
-    return [_as_problem(draft, run, versions) for draft in _drafts(run, dialect)]
+    return [_as_problem(draft, run, versions, dialect) for draft in _drafts(run, dialect)]
+
+
+def failing_causes(run: ExplainedRun) -> frozenset[ProblemCause]:
+    """Return the causes of the problems that the budget does not allow. Equal sets mean that two runs failed alike."""
+    return frozenset(draft.cause for draft in _drafts(run, KEYWORDS) if not _is_allowed(draft, run))
 
 
 def titles_beyond_losses(run: ExplainedRun) -> list[str]:
@@ -54,7 +62,8 @@ def titles_beyond_losses(run: ExplainedRun) -> list[str]:
     for draft in _drafts(run, KEYWORDS):
         is_failed_change = run.change.failure and draft.rank in (Rank.RELEASE, Rank.STEP)
         if (draft.keys or is_failed_change) and draft.rank is not Rank.LIMIT:
-            titles.append(draft.title[:1].lower() + draft.title[1:])
+            title = str(draft.title)
+            titles.append(title[:1].lower() + title[1:])
     return titles
 
 
@@ -72,21 +81,19 @@ def _drafts(run: ExplainedRun, dialect: Dialect) -> list[Draft]:
     for draft in drafts:
         if draft.losses and not any(evidence.label == "fails" for evidence in draft.evidence):
             describe_losses(draft, run)
-    drafts = [*drafts, *_doubts(run, dialect), *_limits(run, drafts, dialect)]
+    drafts = [*drafts, *_doubts(run), *_limits(run, drafts, dialect)]
     for explainer in run.explainers:
         drafts = explainer.complete(run, drafts, dialect)
     return sorted(drafts, key=lambda draft: (draft.rank, -len(draft.losses) if draft.rank is Rank.LOSSES else 0))
 
 
-def _doubts(run: Measured, dialect: Dialect) -> Iterator[Draft]:
+def _doubts(run: Measured) -> Iterator[Draft]:
     """A change that failed is a result, whatever else is in doubt."""
     if run.status not in (Status.INVALID, Status.UNPROVEN) or run.change.was_interrupted:
         return
     for finding in run.findings:
         if finding.severity in (Severity.INVALID, Severity.UNPROVEN):
-            text = finding.message.render(dialect)
-            starts_with_name = finding.message.template.startswith("{")
-            yield Draft(Rank.DOUBT, finding.code, text if starts_with_name else capitalized(text))
+            yield Draft(ProblemCause(finding.kind), Rank.DOUBT, finding.code, finding.message)
 
 
 def _limits(run: Measured, drafts: Sequence[Draft], dialect: Dialect) -> Iterator[Draft]:
@@ -100,9 +107,7 @@ def _limits(run: Measured, drafts: Sequence[Draft], dialect: Dialect) -> Iterato
     if not broken:
         return
     keys = {verdict.key for verdict in broken}
-    draft = Draft(
-        Rank.LIMIT, OVER_BUDGET, f"The run exceeds its budget for {listed(verdict.key for verdict in broken)}"
-    )
+    draft = LimitProblem.OVER_BUDGET(frozenset(keys), broken=listed(verdict.key for verdict in broken))
     # Other problems name the step of the failures that they count.
     if keys - stated - OF_LOSSES:
         draft.steps = {Step.ROLLOUT}
@@ -133,27 +138,30 @@ def _add_cause_of_latency(draft: Draft, run: Measured) -> None:
         cause = None
     causes = [found for found in (cause, shortage) if found]
     draft.add("cause", *(found.text for found in causes))
-    draft.fix = " ".join([*(found.fix for found in causes), draft.fix]).strip()
+    draft.fix = " ".join([*(found.fix for found in causes), str(draft.fix)]).strip()
 
 
-def _as_problem(draft: Draft, run: Measured, versions: Versions) -> Problem:
+def _as_problem(draft: Draft, run: Measured, versions: Versions, dialect: Dialect) -> Problem:
     evidence = [Evidence(found.label, versions.shorten(found.text)) for found in draft.evidence]
     quoted = [found.text for found in draft.evidence if found.label == "log"]
     for logged in _distinct(draft.logged, run.audits.schema_changes()):
         # The diagnosis may already quote it, as the caller's account of the failure.
         if not any(text.endswith(logged.line) for text in quoted):
-            evidence.append(Evidence("log", f"{logged.source}: {logged.line}".removeprefix(": ")))
+            source = f"{logged.age} {logged.origin}".strip()
+            evidence.append(Evidence("log", f"{source}: {logged.line}" if source else logged.line))
     already_in = ""
     # Only a release has an old version to compare with.
     if draft.preexisting and run.audits.release:
         already_in = versions.old_name
         evidence.append(Evidence("origin", draft.preexisting))
+    title = draft.title.render(dialect)
+    starts_with_name = draft.rank is Rank.DOUBT and draft.title.template.startswith("{")
     return Problem(
         code=draft.code,
-        title=draft.title,
+        title=title if starts_with_name else capitalized(title),
         lost=len(draft.losses),
         evidence=tuple(sorted(dict.fromkeys(evidence), key=lambda found: _ORDER.get(found.label, len(_ORDER)))),
-        fix=draft.fix,
+        fix=draft.fix.render(dialect) if isinstance(draft.fix, Message) else draft.fix,
         accept=draft.accept_lines,
         config=render(draft.fixes),
         fixes=tuple(draft.fixes),
@@ -166,7 +174,7 @@ def _as_problem(draft: Draft, run: Measured, versions: Versions) -> Problem:
 def _distinct(logged: Sequence[LoggedLine], changes: Sequence[SchemaChange]) -> Iterator[LoggedLine]:
     """The application, its driver and the database all log one error. The application's line comes first."""
     seen: set[object] = set()
-    for message in sorted(logged, key=lambda message: not message.source.startswith(("old ", "new "))):
+    for message in sorted(logged, key=lambda message: not (message.age and message.origin)):
         traces = {error_ending(message.line), *changes_named_in(changes, message.line)}
         if not traces & seen:
             yield message

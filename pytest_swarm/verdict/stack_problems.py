@@ -9,23 +9,28 @@ from pytest_swarm.analysis.audits.release.services import VERBS, ServiceFailure,
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.log_errors import relevant_line
-from pytest_swarm.analysis.operation_kinds import OperationKind
-from pytest_swarm.analysis.phases import Operation, of_kind
-from pytest_swarm.verdict.drafts import Draft, LoggedLine, Rank
+from pytest_swarm.analysis.operation_kinds import OperationKind, operation_name
+from pytest_swarm.analysis.phases import describe_period, of_kind
+from pytest_swarm.verdict.cause_drafts import draft_of_skew
+from pytest_swarm.verdict.drafts import Draft, LoggedLine, ProblemKind, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
-from pytest_swarm.verdict.wording import Versions, capitalized, sentence
+from pytest_swarm.verdict.wording import Versions, sentence
 
+MIGRATION_FIX = "Make the migration succeed on the data that the old version has written."
+_START = "start and pass its healthcheck: the saved log has its output."
 _CRASH_FIXES = {
     "old": sentence(SkewCause.RESTART.fix),
     "new": "Correct the new version or its configuration: the saved log has the whole error.",
     "": "Read the service's saved log: the release may overload it, or send it what it cannot handle.",
 }
-_STARVATION_FIX = (
-    "This shows no fault of the release, unless that causes the load. Repeat the test with more cores, fewer nodes or"
-    " fewer users."
-)
+_IN_A_ROLLBACK = {
+    describe_period(operation_name(OperationKind.ROLLBACK, None, has_failed=has_failed), is_over=is_over)
+    for has_failed in (False, True)
+    for is_over in (False, True)
+}
+"""The values of `when` that a rollback gives a failure, which records no other time."""
 _AFTER_A_FAILED_STEP = {
     cause.code
     for cause in (
@@ -41,6 +46,35 @@ _AFTER_A_FAILED_STEP = {
 _OF_A_CRASH = {Cause.OWN_FAILURE.code, Cause.UNEXPLAINED.code, Cause.PROXY_DOWN.code}
 
 
+class StackProblem(ProblemKind):
+    SERVICE_FAILED = Rank.RELEASE, "The {what} {verb}"
+    STARVED = (
+        Rank.RELEASE,
+        "The machine was short of CPU, and the healthcheck of {subject} timed out",
+        "This shows no fault of the release, unless that causes the load. Repeat the test with more cores, fewer nodes"
+        " or fewer users.",
+        "service-failed",
+    )
+    DRAIN_INCOMPLETE = (
+        Rank.STEP,
+        "The drain of {subject} failed",
+        "Let each task of {subject} run on another node. If one must stay, as with a local volume, "
+        "drain(node, reactivate=True) measures its downtime.",
+    )
+    SCALE_INCOMPLETE = (
+        Rank.STEP,
+        "Scaling from {subject} replicas failed",
+        "Let each new task find a node, start and pass its healthcheck: the error says what it lacked.",
+    )
+    MIGRATION_FAILED = Rank.STEP, "The migration failed, so no service was updated", MIGRATION_FIX
+    UPDATE_INCOMPLETE = Rank.STEP, "The update failed", f"Make the new version {_START}"
+    ROLLBACK_INCOMPLETE = Rank.STEP, "The rollback failed", f"Make the old version {_START}"
+
+
+_OF_MOVES = {OperationKind.DRAIN: StackProblem.DRAIN_INCOMPLETE, OperationKind.SCALE: StackProblem.SCALE_INCOMPLETE}
+"""Neither is a step of a release."""
+
+
 class ServicesExplainer(Explainer):
     warning_kinds = (ServicesFinding.SERVICE_FAILED_BEFORE,)
 
@@ -54,18 +88,18 @@ def crash_drafts(run: Measured, versions: Versions) -> Iterator[Draft]:
         return
     for failure in run.audits.services.failures:
         age = versions.age(failure.version)
-        what = f"The {age} version of {failure.service}" if age else f"The service {failure.service}"
-        draft = Draft(Rank.RELEASE, "service-failed", f"{what} {VERBS[failure.how]}", _CRASH_FIXES[age], age=age)
-        draft.add("service", _describe(failure, age))
         if failure.starvation:
-            draft.title = f"The machine was short of CPU, and the healthcheck of {failure.service} timed out"
-            draft.fix = _STARVATION_FIX
-            draft.add("machine", failure.starvation)
+            draft = StackProblem.STARVED(failure.service)
+        else:
+            what = f"{age} version of {failure.service}" if age else f"service {failure.service}"
+            draft = StackProblem.SERVICE_FAILED((failure.service, age, failure.how), what=what, verb=VERBS[failure.how])
+            draft.fix = _CRASH_FIXES[age]
+        draft.age = age
+        draft.add("service", _describe(failure, age))
+        draft.add("machine", failure.starvation)
         if failure.line:
-            draft.logged.append(LoggedLine(f"{age} {failure.service}".strip(), failure.line))
-        draft.steps = {
-            Step.ROLLBACK if failure.when.endswith(OperationKind.ROLLBACK) and age != "new" else Step.ROLLOUT
-        }
+            draft.logged.append(LoggedLine(failure.line, age, failure.service))
+        draft.steps = {Step.ROLLBACK if failure.when in _IN_A_ROLLBACK and age != "new" else Step.ROLLOUT}
         draft.keys = {"services_failed"}
         yield draft
 
@@ -73,9 +107,8 @@ def crash_drafts(run: Measured, versions: Versions) -> Iterator[Draft]:
 def restart_drafts(run: Measured) -> Iterator[Draft]:
     restart = run.audits.services.restart if run.audits.services else None
     if restart and restart.failure:
-        cause = SkewCause.RESTART
-        draft = Draft(Rank.RELEASE, "restart", capitalized(cause.message), sentence(cause.fix), age="old")
-        draft.logged.append(LoggedLine(f"old {restart.service}", restart.failure))
+        draft = draft_of_skew(SkewCause.RESTART)
+        draft.logged.append(LoggedLine(restart.failure, "old", restart.service))
         draft.add("fails", f"{restart.service} exits as soon as a container of old is restarted")
         draft.steps = {Step.ROLLBACK}
         draft.keys = {"services_failed"}
@@ -97,7 +130,7 @@ def with_failed_step(run: Measured, drafts: Sequence[Draft]) -> list[Draft]:
     if run.change.failure:
         failed = _failed_step(run)
         unable = (draft for draft in drafts if draft.code == "restart" or "services_failed" in draft.keys)
-        is_of_a_version = failed.steps and failed.code != "migration-failed"
+        is_of_a_version = failed.steps and failed.cause.kind is not StackProblem.MIGRATION_FAILED
         culprit = next((draft for draft in unable if is_of_a_version and failed.steps <= draft.steps), None)
         if culprit:
             culprit.add("step", f"the {'rollback' if Step.ROLLBACK in failed.steps else 'update'} failed")
@@ -119,47 +152,28 @@ def with_failed_step(run: Measured, drafts: Sequence[Draft]) -> list[Draft]:
     return [draft for draft in drafts if draft not in caused]
 
 
-def _failed_move(operation: Operation) -> Draft | None:
-    """Return the problem of a drain or a scaling. Neither is a step of a release."""
-    if operation.kind is OperationKind.DRAIN:
-        node = operation.subject
-        fix = (
-            f"Let each task of {node} run on another node. If one must stay, as with a local volume, "
-            "drain(node, reactivate=True) measures its downtime."
-        )
-        return Draft(Rank.STEP, "drain-incomplete", f"The drain of {node} failed", fix)
-    if operation.kind is OperationKind.SCALE:
-        fix = "Let each new task find a node, start and pass its healthcheck: the error says what it lacked."
-        title = f"Scaling from {operation.subject} replicas failed"
-        return Draft(Rank.STEP, "scale-incomplete", title, fix)
-    return None
-
-
 def _failed_step(run: Measured) -> Draft:
     migrations = run.audits.release.migrations if run.audits.release else ()
     migration = next((migration for migration in migrations if migration.failure), None)
     is_rollback = bool(of_kind(run.operations, OperationKind.ROLLBACK))
-    last = next((operation for operation in reversed(run.operations) if operation.has_failed), None)
-    if last and (moving := _failed_move(last)):
+    failed = [operation for operation in run.operations if operation.has_failed]
+    if failed and failed[-1].kind in _OF_MOVES:
+        moving = _OF_MOVES[failed[-1].kind](failed[-1].subject)
         moving.add("error", run.change.failure.partition("\n")[0])
         return moving
-    if migration or any(operation.has_failed for operation in of_kind(run.operations, OperationKind.MIGRATION)):
-        fix = "Make the migration succeed on the data that the old version has written."
-        draft = Draft(Rank.STEP, "migration-failed", "The migration failed, so no service was updated", fix)
+    if migration or of_kind(failed, OperationKind.MIGRATION):
+        draft = StackProblem.MIGRATION_FAILED()
     else:
-        name = "rollback" if is_rollback else "update"
-        age = "old" if is_rollback else "new"
-        fix = f"Make the {age} version start and pass its healthcheck: the saved log has its output."
-        draft = Draft(Rank.STEP, f"{name}-incomplete", f"The {name} failed", fix)
+        draft = StackProblem.ROLLBACK_INCOMPLETE() if is_rollback else StackProblem.UPDATE_INCOMPLETE()
     draft.steps = {Step.ROLLBACK if is_rollback else Step.ROLLOUT}
     if migration:
         draft.add("service", f"new {migration.service}: {migration.failure}, after {migration.seconds:.1f} s")
         if line := relevant_line(migration.log) or "".join(migration.log[-1:]):
-            draft.logged.append(LoggedLine(f"new {migration.service}", line))
+            draft.logged.append(LoggedLine(line, "new", migration.service))
     else:
         lines = [line.strip() for line in run.change.failure.splitlines()]
         draft.add("error", *lines)
         # The error ends with the service's log, and the terminal has room only for its first lines.
         if line := relevant_line(lines[1:]):
-            draft.logged.append(LoggedLine("", line))
+            draft.logged.append(LoggedLine(line))
     return draft

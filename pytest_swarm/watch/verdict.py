@@ -11,10 +11,9 @@ from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.resolution import resolution_line
 from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.verdict.clients import asset_count, broken_asset_lines, format_duration, keep_alive_lines
-from pytest_swarm.verdict.drafts import Draft, Rank
+from pytest_swarm.verdict.drafts import Draft, ProblemKind, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.outcome import SURVIVED, Measured, Status, Undo
-from pytest_swarm.verdict.wording import capitalized
 from pytest_swarm.watch.outage import outage_of
 from pytest_swarm.watch.url_findings import is_still_old_version
 
@@ -31,6 +30,18 @@ _NOTICEABLE_SECONDS = 0.1
 _LARGE_UPLOAD_BYTES = 100_000
 _RECOVERED_AFTER = 5
 """The service counts as recovered if this many requests succeeded after the last loss."""
+
+
+class DeployProblem(ProblemKind):
+    UNDO_FAILED = (
+        Rank.URGENT,
+        "The undo {how}, so the deploy was not rolled back",
+        "Check what is deployed, and roll back by hand.",
+    )
+    DEPLOY_SURVIVED = Rank.URGENT, SURVIVED
+    INTERRUPTED = Rank.URGENT, "The deploy command was interrupted, and may be half done", "{advice}"
+    COMMAND_FAILED = Rank.URGENT, "The deploy command failed with status {subject}", "Read the command's output above."
+    UNDONE = Rank.LIMIT, "The budget broke during the deploy, so the deploy was undone"
 
 
 class DeployExplainer(Explainer):
@@ -53,7 +64,7 @@ class DeployExplainer(Explainer):
         found = [*_command_drafts(run), *drafts]
         if run.change.undo and not found:
             # A limit that broke while the deploy ran may hold for the whole run, as a percentile does.
-            found = [Draft(Rank.LIMIT, "undone", "The budget broke during the deploy, so the deploy was undone")]
+            found = [DeployProblem.UNDONE()]
             found[0].add("limit", *map(str, run.change.undo.broken))
         return found
 
@@ -118,16 +129,13 @@ def _fix(kind: FindingKind, ledger: Ledger) -> str:
 def _command_drafts(run: Measured) -> Iterator[Draft]:
     change = run.change
     if change.undo and change.undo.failure:
-        title = f"The undo {change.undo.failure}, so the deploy was not rolled back"
-        yield Draft(Rank.URGENT, "undo-failed", title, "Check what is deployed, and roll back by hand.")
+        yield DeployProblem.UNDO_FAILED(how=change.undo.failure)
     if change.has_survived:
-        yield Draft(Rank.URGENT, "deploy-survived", capitalized(SURVIVED))
+        yield DeployProblem.DEPLOY_SURVIVED()
     if change.was_interrupted and change.is_half_done:
-        title = "The deploy command was interrupted, and may be half done"
-        yield Draft(Rank.URGENT, "interrupted", title, "" if change.undo else "Check what is deployed.")
+        yield DeployProblem.INTERRUPTED(advice="" if change.undo else "Check what is deployed.")
     elif change.exit_status and not change.was_interrupted:
-        title = f"The deploy command failed with status {change.exit_status}"
-        yield Draft(Rank.URGENT, "command-failed", title, "Read the command's output above.")
+        yield DeployProblem.COMMAND_FAILED(change.exit_status)
 
 
 def _downtime(run: Measured, *, only_long: bool = False) -> str:

@@ -8,21 +8,28 @@ and `skew/core/diagnosis.py` from the combinations that fail. A message must hol
 from __future__ import annotations
 
 import enum
-from typing import Literal, NamedTuple
-
-
-class _MessageAndFix(NamedTuple):
-    message: str
-    fix: str
-    version: Literal["old", "new", ""] = ""
-    """The version that fails, if it is only one."""
-
+from typing import Literal
 
 _ACCEPT_OLD_REQUESTS = "accept the old form of the request too, until open pages and released clients no longer send it"
 _SHARE_SESSIONS = "sign sessions with a key that all tasks read from a secret, or keep them in a store or a volume"
 
 
-class SkewCause(_MessageAndFix, enum.Enum):
+@enum.unique
+class SkewCause(enum.StrEnum):
+    """A member is written as its message, so the `message` of an audit's problem keeps its type until it is JSON."""
+
+    message: str
+    fix: str
+    version: Literal["old", "new", ""]
+    """The version that fails, if it is only one."""
+
+    def __new__(cls, message: str, fix: str, version: Literal["old", "new", ""] = "") -> SkewCause:
+        cause = str.__new__(cls, message)
+        cause._value_ = cause.message = message
+        cause.fix = fix
+        cause.version = version
+        return cause
+
     SECOND_TASK = (
         "the old version fails beside a second task of itself, as in every start-first update",
         "let two tasks share their files and locks, or run one replica with `order: stop-first`",

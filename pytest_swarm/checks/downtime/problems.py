@@ -10,18 +10,22 @@ from pytest_swarm.analysis.causes.advice import DOWN_CAUSES, VAGUE_CAUSES, Cause
 from pytest_swarm.analysis.causes.fixes import Fix
 from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict.downtime_budget import line_that_accepts
-from pytest_swarm.verdict.drafts import Draft
+from pytest_swarm.verdict.drafts import Draft, ProblemKind, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.outcome import Measured
-from pytest_swarm.verdict.problems import OVER_BUDGET
+from pytest_swarm.verdict.problems import LimitProblem
 
-OUTSIDE_DOWNTIME = "outside-downtime"
 _WITHOUT_A_TASK = {cause.code for cause in DOWN_CAUSES}
 _UNEXPLAINED = {cause.code for cause in VAGUE_CAUSES}
-_OUTSIDE_FIX = (
-    "Their route did not recover, or an exception was logged that is not about a connection. Read the saved logs: "
-    "the clients of {service} must reconnect, and the route must work in the new version."
-)
+
+
+class DowntimeProblem(ProblemKind):
+    OUTSIDE_DOWNTIME = (
+        Rank.LOSSES,
+        "The accepted downtime of {subject} does not explain these failures",
+        "Their route did not recover, or an exception was logged that is not about a connection. Read the saved logs: "
+        "the clients of {subject} must reconnect, and the route must work in the new version.",
+    )
 
 
 class DowntimeExplainer(Explainer):
@@ -35,9 +39,8 @@ class DowntimeExplainer(Explainer):
         for draft in drafts:
             own = _restarts_behind(draft, run)
             if own and draft.losses and all(restart.is_accepted for restart in own):
-                draft.code = OUTSIDE_DOWNTIME
-                draft.title = f"The accepted downtime of {own[0].service} does not explain these failures"
-                draft.fix = _OUTSIDE_FIX.format(service=own[0].service)
+                draft.restate(DowntimeProblem.OUTSIDE_DOWNTIME(own[0].service))
+                draft.code = DowntimeProblem.OUTSIDE_DOWNTIME.code
                 draft.fixes = ()
                 draft.evidence = [evidence for evidence in draft.evidence if evidence.label == "log"]
         return drafts
@@ -87,7 +90,7 @@ def _other_effect(drafts: Sequence[Draft], restarts: Sequence[ServiceDowntime], 
         if draft.code == Cause.POLICY_BROKEN.code:  # the user's policy has no such downtime to accept
             continue
         is_loss = draft.service in losing or (bool(losing) and draft.code in _UNEXPLAINED)
-        is_wait = has_waited and draft.code == OVER_BUDGET and not draft.keys
+        is_wait = has_waited and draft.cause.kind is LimitProblem.OVER_BUDGET
         # A problem has room for two choices.
         if (is_loss or is_wait) and not any(fix.is_alternative for fix in draft.fixes):
             return draft

@@ -15,18 +15,27 @@ from pytest_swarm.analysis.kinds import format_times
 from pytest_swarm.analysis.route_history import families_of
 from pytest_swarm.runtime.messages import Dialect, Message, counted
 from pytest_swarm.verdict.clients import format_duration
-from pytest_swarm.verdict.drafts import Draft, Rank
+from pytest_swarm.verdict.drafts import Draft, ProblemKind, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.model import Step
 from swarm_loadgen.user_file.accepted import Accepted, has_error_status, route_of
 
-_TASK_ERROR = "task-error"
-_TASK_FIX = Message(
-    "Keep the response compatible with this client, or correct that line. If the Locust task is rare, or late in a "
-    "flow, "
-    "check whether the old version fails too, with {use.before:'30s'}."
-)
-_IF_RARE = Message(" If the status is normal but rare, {use.before:'30s'} may show it before the change.")
+_IF_RARE = Message("If the status is normal but rare, {use.before:'30s'} may show it before the change.")
+
+
+class LocustfileProblem(ProblemKind):
+    TASK_ERROR = (
+        Rank.RELEASE,
+        "The Locust file raises an exception at {subject} since the change",
+        "Keep the response compatible with this client, or correct that line. If the Locust task is rare, or late in a "
+        "flow, check whether the old version fails too, with {use.before:'30s'}.",
+    )
+    ROUTE_REJECTED = (
+        Rank.RELEASE,
+        "The route {subject} no longer succeeds",
+        "Find out why the new version rejects these requests. If the load uses up a quota or a stock, raise that, or "
+        f"allow it with the budget key {ROUTES_REJECTED_KEY}.",
+    )
 
 
 class LocustfileExplainer(Explainer):
@@ -39,13 +48,7 @@ class LocustfileExplainer(Explainer):
         yield from map(_of_failing_task, audit.failing_tasks)
         for route in audit.rejected_routes:
             if route.is_broken:
-                title = f"The route {route.route} no longer succeeds"
-                fix = (
-                    "Find out why the new version rejects these requests. If the load uses up a quota or a stock, "
-                    f"raise that, or allow it with the budget key {ROUTES_REJECTED_KEY}."
-                )
-                draft = Draft(Rank.RELEASE, "route-rejected", title, fix, steps={Step.ROLLOUT})
-                draft.keys = {ROUTES_REJECTED_KEY}
+                draft = LocustfileProblem.ROUTE_REJECTED(route.route, steps={Step.ROLLOUT}, keys={ROUTES_REJECTED_KEY})
                 draft.add("seen", str(route))
                 yield draft
 
@@ -56,12 +59,10 @@ class LocustfileExplainer(Explainer):
                 # The line replaces the test's keyword, so it includes the statuses that are already accepted.
                 accepted = _extended(run.settings.accepted, losses)
                 line = _as_options(accepted) if dialect.is_command else _as_keyword(accepted)
-                draft.fix += " If these statuses are normal, accept them:"
+                draft.add_to_fix("If these statuses are normal, accept them:")
                 draft.fixes = [Fix(instruction=line)]
             elif draft.code == Cause.REJECTED.code:
-                draft.fix += _IF_RARE.render(dialect)
-            elif draft.code == _TASK_ERROR:
-                draft.fix = _TASK_FIX.render(dialect)
+                draft.add_to_fix(_IF_RARE)
         return drafts
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
@@ -74,8 +75,7 @@ class LocustfileExplainer(Explainer):
 
 
 def _of_failing_task(task: FailingTask) -> Draft:
-    title = f"The Locust file raises an exception at {task.location} since the change"
-    draft = Draft(Rank.RELEASE, _TASK_ERROR, title, steps={Step.ROLLOUT}, keys={TASK_ERRORS_KEY})
+    draft = LocustfileProblem.TASK_ERROR(task.location, steps={Step.ROLLOUT}, keys={TASK_ERRORS_KEY})
     before = format_times(task.count_before) if task.count_before else "never"
     draft.add("fails", task.source, task.exception)
     draft.add("when", f"{format_times(task.count)}, first at {task.first_seconds:.1f} s; {before} before the change")

@@ -11,12 +11,13 @@ from pytest_swarm.analysis.causes.fixes import STOP_FIRST_LIMIT
 from pytest_swarm.analysis.moments import time_origin
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import Operation
-from pytest_swarm.runtime.messages import Dialect, counted
-from pytest_swarm.verdict.drafts import Draft, Rank
+from pytest_swarm.runtime.messages import Dialect, Message, counted
+from pytest_swarm.verdict.cause_drafts import draft_of_cause
+from pytest_swarm.verdict.drafts import Draft, ProblemCause
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
-from pytest_swarm.verdict.wording import capitalized, listed
+from pytest_swarm.verdict.wording import listed
 
 _VIOLATIONS_SHOWN = 3
 _AFTER_A_CHANGE = (
@@ -27,6 +28,10 @@ _AFTER_A_DRAIN = (
     "Docker's swarm mode does not notice that a drain has already given a slot the new version. Drain a node before "
     "an update, or after it."
 )
+_AFTER = {
+    **dict.fromkeys((OperationKind.SCALE, OperationKind.UPDATE, OperationKind.ROLLBACK), _AFTER_A_CHANGE),
+    OperationKind.DRAIN: _AFTER_A_DRAIN,
+}
 _AFTER_A_FAULT = (
     "A new leader of Docker's swarm mode does not know which slots were being replaced, and no setting changes that. "
     "Run more replicas than twice the parallelism. Or use swarmd, which keeps the policy."
@@ -44,7 +49,7 @@ _FOR_A_LONG_STOP = (
     f"{STOP_FIRST_LIMIT}, whatever the stop_grace_period is. If the two must never run together, make the task exit "
     "within that time, or scale the service to 0 and wait for the exit before you update it."
 )
-_REPLACE_UNREADY = " Docker sends no requests to a task that it has counted as running too early: force an update."
+_REPLACE_UNREADY = "Docker sends no requests to a task that it has counted as running too early: force an update."
 _OF_SWARMD = "This is a bug in swarmd: please report it with this run's summary.json."
 
 
@@ -60,7 +65,8 @@ class PolicyExplainer(Explainer):
         for service in _audit_of(run).services:
             draft = next((draft for draft in drafts if _is_of(service, draft)), None)
             if draft is None and service.violations and _is_limited(run):
-                draft = Draft(Rank.LOSSES, Cause.POLICY_BROKEN.code, "", steps={Step.ROLLOUT})
+                draft = draft_of_cause(Cause.POLICY_BROKEN)
+                draft.steps = {Step.ROLLOUT}
                 added.append(draft)
             if draft is not None:
                 _describe(draft, service, run)
@@ -118,10 +124,11 @@ def _early_starts(service: ServicePolicy) -> str:
 def _describe(draft: Draft, service: ServicePolicy, run: Measured) -> None:
     violations = sorted(service.violations, key=lambda violation: -violation.lost)
     first = violations[0]
-    draft.title = capitalized(_title(service, first, run))
+    draft.cause = ProblemCause(Cause.POLICY_BROKEN, (service.service, first.rule))
+    draft.title = _title(service, first, run)
     draft.fix = _fix(first, run)
     if any(violation.rule is PolicyRule.HEALTH for violation in violations):
-        draft.fix += _REPLACE_UNREADY
+        draft.add_to_fix(_REPLACE_UNREADY)
     if _is_limited(run):
         draft.keys.add(VIOLATIONS_KEY)
     draft.add("events", _witness(first, run))
@@ -135,9 +142,10 @@ def _others(violations: Sequence[PolicyViolation], count: int, run: Measured) ->
         yield counted(count - _VIOLATIONS_SHOWN, "more violation")
 
 
-def _title(service: ServicePolicy, violation: PolicyViolation, run: Measured) -> str:
+def _title(service: ServicePolicy, violation: PolicyViolation, run: Measured) -> Message:
     engine = "Docker" if _is_docker(run) else "swarmd"
-    return f"{engine} broke the update policy of {service.service}: {violation.message}"
+    template = "{engine} broke the update policy of {service}: {violation}"
+    return Message(template, engine=engine, service=service.service, violation=violation.message)
 
 
 def _is_docker(run: Measured) -> bool:
@@ -172,17 +180,11 @@ def _fix(violation: PolicyViolation, run: Measured) -> str:
     """Return the advice for the broken rule, or else for the disturbance that led to it."""
     if not _is_docker(run):
         return _OF_SWARMD
-    of_disturbance = _fix_for_disturbance(_disturbance(violation, run))
+    disturbance = _disturbance(violation, run)
+    of_disturbance = _AFTER.get(disturbance.kind, _AFTER_A_FAULT) if disturbance else ""
     if violation.rule is PolicyRule.FAILURE_ACTION:
-        return _FOR_FAILURE_ACTION_AFTER_A_FAULT if of_disturbance == _AFTER_A_FAULT else _FOR_FAILURE_ACTION
+        is_after_fault = disturbance is not None and disturbance.kind not in _AFTER
+        return _FOR_FAILURE_ACTION_AFTER_A_FAULT if is_after_fault else _FOR_FAILURE_ACTION
     if violation.rule is PolicyRule.ORDER and not violation.stops_task:
         return f"{_FOR_A_LONG_STOP} {of_disturbance}".rstrip()
     return of_disturbance or str(Cause.POLICY_BROKEN.advice)
-
-
-def _fix_for_disturbance(disturbance: Operation | None) -> str:
-    if disturbance is None:
-        return ""
-    if disturbance.kind in (OperationKind.SCALE, OperationKind.UPDATE, OperationKind.ROLLBACK):
-        return _AFTER_A_CHANGE
-    return _AFTER_A_DRAIN if disturbance.kind is OperationKind.DRAIN else _AFTER_A_FAULT

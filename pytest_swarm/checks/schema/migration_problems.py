@@ -10,10 +10,11 @@ from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.budget import LOCK_KEY, LOCK_SECONDS
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
-from pytest_swarm.verdict.drafts import Draft, Rank
+from pytest_swarm.verdict.cause_drafts import draft_of_skew
+from pytest_swarm.verdict.drafts import Draft, ProblemKind, Rank
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
-from pytest_swarm.verdict.wording import capitalized, sentence
+from pytest_swarm.verdict.stack_problems import StackProblem
 
 _OF_LOST_DATA = ("migration", "data-lost")
 _NOT_FOUND = (HTTPStatus.NOT_FOUND, HTTPStatus.GONE)
@@ -21,9 +22,8 @@ _MAY_MISS_RECORDS = {
     cause.code for cause in (Cause.OLD_VERSION_MIGRATED, Cause.BOTH_VERSIONS_BROKEN, Cause.REJECTED, Cause.UNEXPLAINED)
 }
 _ABOUT_THE_SCHEMA = {
-    *(cause.advice for cause in (Cause.OLD_VERSION_BROKEN, Cause.OLD_VERSION_MIGRATED, Cause.BOTH_VERSIONS_BROKEN)),
-    Cause.DURING_MIGRATION.advice,
-    sentence(SkewCause.RESTART.fix),
+    *(SkewCause.STARTUP, SkewCause.MIGRATION, SkewCause.MIGRATION_OF_BOTH, SkewCause.RESTART),
+    Cause.DURING_MIGRATION,
 }
 _SAME_SCHEMA_FIX = "The schema did not change, and no rows vanished. Read the saved log for the error."
 _QUEUE_FIX = (
@@ -36,6 +36,12 @@ _HOLD_FIX = (
 )
 
 
+class MigrationProblem(ProblemKind):
+    MIGRATION_LOCK = Rank.RELEASE, "The migration blocks requests for {seconds:.1f} s"
+    SCHEMA_CHANGED = Rank.RELEASE, "The {actor} {change}"
+    BOTH_VERSIONS_FAILED = Rank.RELEASE, "Both versions fail once the release has begun", _SAME_SCHEMA_FIX
+
+
 def with_lock(run: Measured, drafts: Sequence[Draft]) -> list[Draft]:
     """Add the problem of a lock that lasted too long. It explains the requests that failed during the migration."""
     blocked = run.audits.schema.blocked if run.audits.schema else None
@@ -43,10 +49,8 @@ def with_lock(run: Measured, drafts: Sequence[Draft]) -> list[Draft]:
     if not (routes := [wait for wait in blocked or () if wait.seconds > min(limit, LOCK_SECONDS)]):
         return list(drafts)
     lock = routes[0].lock
-    title = f"The migration blocks requests for {routes[0].seconds:.1f} s"
-    draft = Draft(Rank.RELEASE, "migration-lock", title, _QUEUE_FIX if lock.behind else _HOLD_FIX)
-    draft.steps = {Step.ROLLOUT}
-    draft.keys = {LOCK_KEY}
+    draft = MigrationProblem.MIGRATION_LOCK(steps={Step.ROLLOUT}, keys={LOCK_KEY}, seconds=routes[0].seconds)
+    draft.fix = _QUEUE_FIX if lock.behind else _HOLD_FIX
     draft.add("waits", *(f"{route} while the migration ran" for route in routes))
     draft.add("lock", lock.statement and f"{lock.service}: {lock.statement}")
     draft.add("behind", lock.behind)
@@ -65,8 +69,7 @@ def explain_by_rows(draft: Draft, run: Measured) -> None:
     if steps - {State.ROLLBACK} and _misses_records(draft, run):
         cause = SkewCause.DATA_LOST if State.MIGRATION in steps else SkewCause.ROWS_LOST
         draft.code = CODES[cause]
-        draft.title = capitalized(cause.message)
-        draft.fix = sentence(cause.fix)
+        draft.restate(draft_of_skew(cause))
     if draft.code in _OF_LOST_DATA and run.audits.schema:
         draft.add("rows", *map(str, run.audits.schema.row_findings()))
 
@@ -84,7 +87,9 @@ def _misses_records(draft: Draft, run: Measured) -> bool:
 
 
 def rule_out_the_schema(draft: Draft, run: Measured) -> None:
-    if draft.fix in _ABOUT_THE_SCHEMA and run.audits.schema and run.audits.schema.shows_no_change:
+    is_crash_of_old = draft.cause.kind is StackProblem.SERVICE_FAILED and draft.age == "old"
+    is_about_the_schema = is_crash_of_old or draft.cause.kind in _ABOUT_THE_SCHEMA
+    if is_about_the_schema and run.audits.schema and run.audits.schema.shows_no_change:
         draft.fix = _SAME_SCHEMA_FIX
         if draft.code == Cause.BOTH_VERSIONS_BROKEN.code:
-            draft.title = "Both versions fail once the release has begun"
+            draft.restate(MigrationProblem.BOTH_VERSIONS_FAILED())

@@ -7,8 +7,13 @@ from typing import NamedTuple
 
 from pytest_swarm.analysis.audits.release.schema import UPSERT_ERROR, Kind, SchemaChange
 from pytest_swarm.analysis.causes.advice import Cause
-from pytest_swarm.checks.schema.migration_problems import explain_by_rows, rule_out_the_schema, with_lock
-from pytest_swarm.runtime.messages import Dialect, counted
+from pytest_swarm.checks.schema.migration_problems import (
+    MigrationProblem,
+    explain_by_rows,
+    rule_out_the_schema,
+    with_lock,
+)
+from pytest_swarm.runtime.messages import Dialect, Message, counted
 from pytest_swarm.verdict.drafts import Draft
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.outcome import Measured
@@ -119,9 +124,12 @@ def explain_by_schema(draft: Draft, changes: Sequence[SchemaChange], *, has_migr
     if draft.age != "old":
         draft.add("schema", *map(str, named))
         return named
-    what, draft.fix = _TEXTS[first.kind]
-    what = what.format(table=first.table, column=first.column, constraint=first.constraint)
-    draft.title = f"{'The migration' if has_migration else 'The new version'} {what}"
+    what, fix = _TEXTS[first.kind]
+    change = Message(what, table=first.table, column=first.column, constraint=first.constraint)
+    actor = "migration" if has_migration else "new version"
+    subject = first.kind, first.table, first.column, first.constraint
+    draft.restate(MigrationProblem.SCHEMA_CHANGED(subject, actor=actor, change=change))
+    draft.fix = fix
     if others:
         draft.add("schema", f"{counted(len(others), 'more change')}: {'; '.join(map(str, others))}")
     return named

@@ -10,14 +10,13 @@ from msgspec import structs
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit, ShutdownFault
 from pytest_swarm.analysis.budget import ABANDONED_KEY
 from pytest_swarm.analysis.causes import fixes
-from pytest_swarm.checks.shutdown.same_stop import FIXED_BY_A_SHUTDOWN, with_one_explanation
+from pytest_swarm.checks.shutdown.same_stop import FIXED_BY_A_SHUTDOWN, ShutdownProblem, with_one_explanation
 from pytest_swarm.runtime.messages import Detail, Dialect
-from pytest_swarm.verdict.drafts import Draft, Rank
+from pytest_swarm.verdict.drafts import Draft
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
-from pytest_swarm.verdict.problems import OVER_BUDGET
-from pytest_swarm.verdict.wording import Versions, capitalized
+from pytest_swarm.verdict.wording import Versions
 
 _RELEASE_IS_THE_FIX = (
     "This release is the fix: the new version shuts down correctly, so these losses are the old version's last. Allow "
@@ -106,12 +105,13 @@ def _audits(run: Measured) -> list[ShutdownAudit]:
 
 def shutdown_drafts(run: Measured) -> Iterator[Draft]:
     for audit in _audits(run) if _is_limited(run) else ():
-        title = capitalized(audit.headline)
         if audit.fault is not None:
-            draft = Draft(Rank.LOSSES, audit.fault.code, title, audit.fault.fix, audit.fault.fixes)
+            draft = ShutdownProblem.FAULT((audit.service, audit.fault.code), audit=audit)
+            draft.code = audit.fault.code
+            draft.fixes = audit.fault.fixes
             draft.preexisting = _why_preexisting(run, audit)
         elif audit.remedy:
-            draft = Draft(Rank.LIMIT, OVER_BUDGET, title, audit.remedy)
+            draft = ShutdownProblem.NOT_TESTED(audit.service, audit=audit)
         else:
             continue
         for label, text in audit.evidence():

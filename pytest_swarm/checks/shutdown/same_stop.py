@@ -14,11 +14,15 @@ from pytest_swarm.analysis.causes.fixes import (
     exceeds_stop_first_limit,
     preferred,
 )
-from pytest_swarm.verdict.drafts import Draft
-from pytest_swarm.verdict.wording import capitalized
+from pytest_swarm.verdict.drafts import Draft, ProblemCause, ProblemKind, Rank
 
 _ENTRYPOINT = "entrypoint"
 FIXED_BY_A_SHUTDOWN = (Cause.STOPPED_BUSY.code, Cause.ERRORS_WHILE_STOPPING.code)
+
+
+class ShutdownProblem(ProblemKind):
+    FAULT = Rank.LOSSES, "{audit.headline}", "{audit.fault.fix}"
+    NOT_TESTED = Rank.LIMIT, "{audit.headline}", "{audit.remedy}", "over-budget"
 
 
 def with_one_explanation(drafts: list[Draft], audit: ShutdownAudit) -> list[Draft]:
@@ -28,7 +32,8 @@ def with_one_explanation(drafts: list[Draft], audit: ShutdownAudit) -> list[Draf
         return drafts
     own = [draft for draft in drafts if draft.service == audit.service]
     at_stop = [draft for draft in own if draft.code in FIXED_BY_A_SHUTDOWN]
-    checked = next((draft for draft in drafts if draft.title == capitalized(audit.headline)), None)
+    cause = ProblemCause(ShutdownProblem.FAULT, (audit.service, fault.code))
+    checked = next((draft for draft in drafts if draft.cause == cause), None)
     if checked is None:
         for draft in at_stop if fault.is_certain else ():
             draft.add("seen", f"the shutdown check found that {fault.title}")
@@ -36,7 +41,7 @@ def with_one_explanation(drafts: list[Draft], audit: ShutdownAudit) -> list[Draf
         return drafts
     for draft in at_stop:
         checked.absorb(draft)
-        checked.fix, checked.fixes = _with_grace(checked.fix, checked.fixes, draft)
+        checked.fix, checked.fixes = _with_grace(str(checked.fix), checked.fixes, draft)
     for draft in own:
         if draft.code == Cause.PROXY.code and _sets(fault.fixes, _ENTRYPOINT, GRACE_PERIOD):
             _keep_one_pause(draft, checked, fault.in_code)

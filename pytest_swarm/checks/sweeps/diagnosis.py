@@ -221,7 +221,7 @@ def _as_observed(cause: SkewCause, group: _Group) -> SkewCause:
 def _problem(cause: SkewCause, group: _Group) -> SweepProblem:
     return SweepProblem(
         cause=CODES[cause],
-        message=cause.message,
+        message=cause,
         fix=cause.fix,
         version=cause.version,
         states=tuple(state for state in State if state in group.states),

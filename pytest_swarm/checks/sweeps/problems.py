@@ -27,30 +27,37 @@ from pytest_swarm.analysis.budget import JOBS_FAILED_KEY, QUEUES_KEY
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.log_errors import shows_missing_schema
 from pytest_swarm.runtime.messages import Dialect, counted
-from pytest_swarm.verdict.drafts import Draft, LoggedLine, Rank
+from pytest_swarm.verdict.cause_drafts import draft_of_audited, draft_of_skew
+from pytest_swarm.verdict.drafts import Draft, LoggedLine, ProblemKind, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.loss_problems import route_of_loss
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured, Status
 from pytest_swarm.verdict.scope import tested_by_load
-from pytest_swarm.verdict.wording import capitalized, listed, sentence
+from pytest_swarm.verdict.wording import listed, sentence
 
 _FAILURES_SHOWN = 4
 _ERRORS_SHOWN = 4
 _OF_A_ROLLBACK = (State.ROLLED_BACK, State.OLD_WEB, State.OLD_WORKERS)
-_OF_CHANGES = {
-    Aspect.SHAPE: ("Responses have a shape that they never had before", sentence(SkewCause.CHANGED_RESPONSE.fix)),
-    Aspect.LATENCY: (
+
+
+class SweptProblem(ProblemKind):
+    ROUTES_CHANGED = (
+        Rank.RELEASE,
+        "Responses have a shape that they never had before",
+        sentence(SkewCause.CHANGED_RESPONSE.fix),
+    )
+    ROUTES_SLOWER = (
+        Rank.RELEASE,
         "Requests take much longer than before the release",
         "Warm new tasks up before their healthcheck passes. If a route stays slow, compare both versions of its code.",
-    ),
-}
-
-_WITHOUT_A_CAUSE = capitalized(SkewCause.UNKNOWN.message)
-_QUEUE_FIX = (
-    "Let a worker of the new version consume this queue. To retire a queue, stop sending to it one release before its "
-    "consumer goes."
-)
+    )
+    QUEUE_STALLED = (
+        Rank.RELEASE,
+        "The new version's workers no longer consume the queue {subject}",
+        "Let a worker of the new version consume this queue. To retire a queue, stop sending to it one release before "
+        "its consumer goes.",
+    )
 
 
 class SweepExplainer(Explainer):
@@ -64,27 +71,24 @@ class SweepExplainer(Explainer):
         yield from (_of_problem(problem, audit.jobs) for problem in audit.problems)
         yield from (_of_queue(queue, audit.other_errors) for queue in audit.stalled_queues)
         if audit.missing_assets and _counts_assets(run):
-            cause = SkewCause.ASSETS
-            draft = Draft(Rank.RELEASE, "address", capitalized(cause.message), sentence(cause.fix))
+            draft = draft_of_skew(SkewCause.ASSETS)
             draft.add("fails", _missing_assets(audit))
             draft.add("when", "on the new version, for its own pages, or for those of the old one that are still open")
             draft.steps = {Step.ROLLOUT}
             draft.keys = {"assets_missing"}
             yield draft
-        for aspect, (title, fix) in _OF_CHANGES.items():
+        for aspect, kind in ((Aspect.SHAPE, SweptProblem.ROUTES_CHANGED), (Aspect.LATENCY, SweptProblem.ROUTES_SLOWER)):
             if audit.changed(aspect) and any(verdict.key == KEY_OF[aspect] for verdict in run.verdicts):
-                key = KEY_OF[aspect]
-                draft = Draft(Rank.RELEASE, key.replace("_", "-"), title, fix, steps={Step.ROLLOUT}, keys={key})
+                draft = kind(steps={Step.ROLLOUT}, keys={KEY_OF[aspect]})
                 draft.add("seen", *map(str, audit.changed(aspect)[:_FAILURES_SHOWN]))
                 yield draft
 
     def diagnose(self, run: ExplainedRun, drafts: list[Draft]) -> list[Draft]:
         for own in [draft for draft in drafts if "routes_failed" in draft.keys]:
             drafts = _join_losses(run, own, drafts)
-        crashes = {crash for problem in _audit_of(run).problems for crash in problem.crashes}
         for draft in drafts:
             # The key is added after merging, because a copy's crash has caused no loss of the load and no failed step.
-            if any(evidence.text in crashes for evidence in draft.evidence):
+            if draft.has_crashed_copy:
                 draft.keys.add("services_failed")
         return _with_missing_schema(run, drafts)
 
@@ -166,7 +170,7 @@ def _join_losses(run: Measured, own: Draft, drafts: Sequence[Draft]) -> list[Dra
         if not same or draft.keys or draft.rank is Rank.STEADY:
             continue
         # The load's diagnosis also reads the proxy's log and the tasks' ports.
-        if own.title == _WITHOUT_A_CAUSE:
+        if own.cause.kind is SkewCause.UNKNOWN:
             draft.keys |= own.keys
             draft.preexisting = ""  # the sweeps' control did not have this failure
             draft.losses += own.losses
@@ -190,17 +194,14 @@ def _with_missing_schema(run: Measured, drafts: list[Draft]) -> list[Draft]:
     """Merge the problems in which the new version needs a missing table or column that no migration removed."""
     early = []
     for draft in drafts:
-        has_missed = any(
-            logged.source.startswith("new") and shows_missing_schema(logged.line) for logged in draft.logged
-        )
+        has_missed = any(logged.age == "new" and shows_missing_schema(logged.line) for logged in draft.logged)
         is_removed = bool(draft.schema_changes(run.audits.schema_changes()))
         if has_missed and not is_removed and draft.age != "old" and draft.rank in (Rank.RELEASE, Rank.LOSSES):
             early.append(draft)
     if not early:
         return drafts
     first, *others = early
-    first.title = capitalized(SkewCause.SCHEMA_MISSING.message)
-    first.fix = sentence(SkewCause.SCHEMA_MISSING.fix)
+    first.restate(draft_of_skew(SkewCause.SCHEMA_MISSING))
     first.fixes = ()
     first.preexisting = ""
     for other in others:
@@ -218,13 +219,14 @@ def _missing_assets(audit: SweepAudit) -> str:
 
 
 def _of_problem(problem: SweepProblem, jobs: JobsAudit | None) -> Draft:
-    draft = Draft(Rank.RELEASE, problem.cause, capitalized(problem.message), sentence(problem.fix), age=problem.version)
+    draft = draft_of_audited(problem)
+    draft.has_crashed_copy = bool(problem.crashes)
     failures = problem.failures
     draft.add("fails", *_failure_lines(failures))
     draft.add("service", *problem.crashes)
     draft.add("seen", *problem.seen[:_FAILURES_SHOWN])
     draft.routes = set(_routes_of(failures))
-    draft.logged = [LoggedLine(error.source, error.line) for error in problem.errors[:_ERRORS_SHOWN]]
+    draft.logged = [LoggedLine(error.line, error.version, error.service) for error in problem.errors[:_ERRORS_SHOWN]]
     first, *later = problem.states
     draft.add("when", first.description + (f", and in {counted(len(later), 'later state')}" if later else ""))
     if failures:
@@ -271,11 +273,10 @@ def _routes_of(failures: Sequence[TaskFailure]) -> Iterator[tuple[str, str, int]
 
 
 def _of_queue(queue: GrowingQueue, errors: Sequence[ServiceError]) -> Draft:
-    title = f"The new version's workers no longer consume the queue {queue.name}"
-    draft = Draft(Rank.RELEASE, "queue-stalled", title, _QUEUE_FIX, steps={Step.ROLLOUT}, keys={QUEUES_KEY})
+    draft = SweptProblem.QUEUE_STALLED(queue.name, steps={Step.ROLLOUT}, keys={QUEUES_KEY})
     draft.add("fails", f"{counted(queue.waiting, 'job')} waited in {queue.service}, and no worker took one")
     draft.add("when", f"{queue.state.description}; before the release, a worker took them")
     if of_workers := [error for error in errors if error.is_of_job and error.version == "new"]:
-        draft.logged = [LoggedLine(error.source, error.line) for error in of_workers[:_ERRORS_SHOWN]]
-        draft.fix = f"Check whether the logged error has stopped the worker from taking jobs. {_QUEUE_FIX}"
+        draft.logged = [LoggedLine(error.line, error.version, error.service) for error in of_workers[:_ERRORS_SHOWN]]
+        draft.fix = f"Check whether the logged error has stopped the worker from taking jobs. {draft.fix}"
     return draft

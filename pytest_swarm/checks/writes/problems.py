@@ -6,13 +6,11 @@ from collections.abc import Iterator
 
 from pytest_swarm.analysis.causes.fixes import STOP_FIRST_LIMIT, Fix
 from pytest_swarm.runtime.messages import Dialect, Message
-from pytest_swarm.verdict.drafts import Draft, Rank
+from pytest_swarm.verdict.drafts import Draft, ProblemKind, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
 
-WRITES_LOST = "writes-lost"
-WRITES_DISTURBED = "writes-disturbed"
 _JOB_FIX = (
     "A worker that is stopped may drop the jobs that it has taken: acknowledge each job after it has run, and set the "
     f"worker's stop_grace_period (default: 10s) above the longest job. {STOP_FIRST_LIMIT}."
@@ -22,10 +20,6 @@ Celery:  task_acks_late and task_reject_on_worker_lost; with Redis, a killed wor
          jobs return only after visibility_timeout (1 hour)
 Sidekiq: stop_grace_period above its timeout (-t, 25 s), after which it requeues its jobs
 RQ:      a killed worker's job is repeated only with retry=Retry(...)"""
-_BACKGROUND_FIX = (
-    "A stopped task drops the work that continues after its response: on the stop signal, wait for that work before "
-    "exiting, or hand it to a durable queue."
-)
 _STORAGE_FIX = (
     "The change dropped stored data: look for a migration on a copy of the database, a restored backup, or data in "
     "memory or in a container's own file system."
@@ -37,18 +31,24 @@ _ONLY_ACCEPTED = Message(
 )
 
 
+class WritesProblem(ProblemKind):
+    WRITES_LOST = Rank.DATA, "Stored data is wrong: {headline}", _DELIVERY_FIX, "writes-lost"
+    WRITES_DISTURBED = Rank.DATA, "Stored data is wrong: {headline}", _DELIVERY_FIX, "writes-disturbed"
+    WORK_DROPPED = (
+        Rank.DATA,
+        "Background work was dropped: {headline}",
+        "A stopped task drops the work that continues after its response: on the stop signal, wait for that work "
+        "before exiting, or hand it to a durable queue.",
+    )
+
+
 class WritesExplainer(Explainer):
     def symptoms(self, run: ExplainedRun) -> Iterator[Draft]:
         writes = run.audits.writes
         if writes is None or not (headline := writes.headline()):
             return
-        draft = Draft(
-            Rank.DATA,
-            WRITES_LOST if writes.lost else WRITES_DISTURBED,
-            f"Stored data is wrong: {headline}",
-            _DELIVERY_FIX,
-        )
-        draft.steps = {Step.ROLLOUT}
+        kind = WritesProblem.WRITES_LOST if writes.lost else WritesProblem.WRITES_DISTURBED
+        draft = kind(steps={Step.ROLLOUT}, headline=headline)
         draft.keys = {key for key, count in writes.metrics().items() if count}
         if writes.lost_between is not None:
             never = writes.lost - writes.vanished
@@ -61,8 +61,7 @@ class WritesExplainer(Explainer):
             if not is_of_jobs:
                 draft.fix = _STORAGE_FIX
             elif _replaced_no_worker(run):
-                draft.title = f"Background work was dropped: {headline}"
-                draft.fix = _BACKGROUND_FIX
+                draft.restate(WritesProblem.WORK_DROPPED(headline=headline))
             else:
                 draft.fix = _JOB_FIX
                 draft.fixes = [Fix(instruction=_JOB_SETTINGS)]

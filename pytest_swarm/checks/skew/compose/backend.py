@@ -20,7 +20,7 @@ from pytest_swarm.analysis.findings import RunFinding
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.log_errors import SEARCHED_LINES, excerpt
 from pytest_swarm.analysis.operation_kinds import OperationKind
-from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.analysis.phases import Operation, describe_period
 from pytest_swarm.checks.schema.watch import DatabaseWatch
 from pytest_swarm.checks.skew.compose.arrivals import RequestArrivals
 from pytest_swarm.checks.skew.compose.containers import Task, Template
@@ -72,7 +72,7 @@ class ComposeBackend:
         self._due: Mapping[str, Template | None] = {}
         self._failures: dict[Task, ServiceFailure] = {}
         self._failed_before: dict[Task, int] = {}
-        self._when = "after the migration"
+        self._when = describe_period(OperationKind.MIGRATION, is_over=True)
         self._runs: list[MigrationRun] = []
         self._skipped = list(release.skipped)
         self._schemas = Schemas(self._running_containers, stack.project.confidential)
@@ -177,7 +177,7 @@ class ComposeBackend:
         live = self._stack.live
         current = {name for name in live if live[name].template.is_new}
         self._due = {name: self._stack.project.new[name] for name in self._release.lasting if name not in current}
-        self._when = "after the update"
+        self._when = describe_period(OperationKind.UPDATE, is_over=True)
         started = [template for template in self._due.values() if template and not self._stack.is_idle(template)]
         # Start these services now, because later combinations might not.
         if any(self._stack.health.of(task) is False or task.service not in live for task in started):
@@ -186,7 +186,7 @@ class ComposeBackend:
     def rollback(self) -> None:
         self._note_failures()
         self._due = {name: self._stack.project.old.get(name) for name in self._release.lasting}
-        self._when = "after the rollback"
+        self._when = describe_period(OperationKind.ROLLBACK, is_over=True)
 
     def restart_old(self) -> Restart:
         """Start the old version again after the migration, as a crash or a rollback would. Raises OperationFailed."""

@@ -154,7 +154,7 @@ def problem_of(
     evidence = [occurrence for occurrences in failures.values() for occurrence in occurrences.values()]
     return SkewProblem(
         cause=CODES[cause],
-        message=cause.message,
+        message=cause,
         fix=cause.fix,
         version=cause.version,
         combinations=tuple(combination for combination in Combination if combination in failing),

@@ -27,7 +27,7 @@ class AcceptanceExplainer(Explainer):
                 draft.accept_lines = tuple(f'{key} = ""' for key in dict.fromkeys(draft.accept))
             if "assets_missing" in draft.keys:
                 how = "accept this" if draft.accept_lines else _ALLOW_MISSING_ASSETS
-                draft.fix += f" If a CDN keeps them, {how}."
+                draft.add_to_fix(f"If a CDN keeps them, {how}.")
         return drafts
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:

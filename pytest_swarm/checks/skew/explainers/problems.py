@@ -12,10 +12,10 @@ from pytest_swarm.analysis.audits.release.skew import SkewProblem
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.checks.skew.explainers.known_problems import entries_for
 from pytest_swarm.runtime.messages import counted
-from pytest_swarm.verdict.drafts import Draft, LoggedLine, Rank
-from pytest_swarm.verdict.loss_problems import draft_of_cause
+from pytest_swarm.verdict.cause_drafts import draft_of_audited, draft_of_cause
+from pytest_swarm.verdict.drafts import Draft, LoggedLine
 from pytest_swarm.verdict.model import Step
-from pytest_swarm.verdict.wording import Versions, capitalized, listed, sentence
+from pytest_swarm.verdict.wording import Versions, listed
 
 _OF_A_ROLLBACK = {Combination.OLD_RESTARTED, Combination.ROLLED_BACK}
 
@@ -31,8 +31,7 @@ def skew_drafts(audits: Audits, versions: Versions) -> Iterator[Draft]:
         yield from _of_a_single_replay(replay)
         return
     for problem in audits.skew.problems:
-        draft = Draft(Rank.RELEASE, problem.cause, capitalized(problem.message), sentence(problem.fix))
-        draft.age = problem.version
+        draft = draft_of_audited(problem)
         draft.accept = [entry.key for entry in entries_for(problem, audits.skew, replay)]
         draft.steps = set(map(step_of, problem.combinations))
         if problem.outlasts_rollback:  # even if a fresh session after the rollback does not run into it
@@ -40,7 +39,7 @@ def skew_drafts(audits: Audits, versions: Versions) -> Iterator[Draft]:
         if problem.tests or problem.routes or problem.errors:
             _add_symptoms(draft, problem, replay, versions)
         elif problem.cause == "restart":
-            draft.logged.append(LoggedLine("old", replay.restart_failure))
+            draft.logged.append(LoggedLine(replay.restart_failure, "old"))
             routes = counted(len(replay.routes), "route")
             draft.add("fails", f"all {routes}, as soon as a container of old is restarted")
             draft.keys.add("routes_failed")
@@ -68,7 +67,7 @@ def _add_symptoms(draft: Draft, problem: SkewProblem, replay: ReplayAudit, versi
     failures = (failure for failure in replay.failures if failure.combination in problem.combinations)
     own = [failure for failure in failures if f"{failure.method} {failure.route}" in problem.routes]
     # The logs name the service, so their lines come first.
-    draft.logged += [LoggedLine(f"{error.version} {error.service}".strip(), error.line) for error in problem.errors]
+    draft.logged += [LoggedLine(error.line, error.version, error.service) for error in problem.errors]
     _add_routes(draft, own, versions)
     draft.add("when", _when(problem))
     draft.add("service", listed(problem.services))
@@ -93,7 +92,7 @@ def _add_routes(draft: Draft, failures: Sequence[RouteFailure], versions: Versio
         verb = "does" if len(others) == 1 else "do"
         draft.add("fails", f"{route} {detail}, as {verb} {listed(others)}" if others else f"{route} {detail}")
     draft.logged += [
-        LoggedLine(versions.age(failure.version), failure.exception) for failure in first.values() if failure.exception
+        LoggedLine(failure.exception, versions.age(failure.version)) for failure in first.values() if failure.exception
     ]
 
 

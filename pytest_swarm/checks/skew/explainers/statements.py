@@ -8,10 +8,11 @@ from collections.abc import Iterator, Sequence
 from pytest_swarm.analysis.audits.release.statements import KEY, ON_ROWS, FailedStatement, StatementsAudit
 from pytest_swarm.checks.skew.explainers.scope import summary_without_update
 from pytest_swarm.runtime.messages import Dialect, counted
-from pytest_swarm.verdict.drafts import Draft, LoggedLine, Rank
+from pytest_swarm.verdict.drafts import Draft, LoggedLine, ProblemKind, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
+from pytest_swarm.verdict.stack_problems import MIGRATION_FIX
 
 ONLY_SQL = "this covers only the old code on the new schema: not the new code, its data, or requests"
 _FIX = "Keep what the statement needs in this release, and change it in the next."
@@ -20,6 +21,11 @@ _QUOTED = 3
 _SHORT = 80
 _ITEM = r"""[\w."`?:]++(?: AS [\w"`]++| ?= ?[\w?:]++)?"""
 _LIST = re.compile(rf"""(?<![\w."`?:]){_ITEM}(?:, ?{_ITEM}){{2,}}""", re.IGNORECASE)
+
+
+class SqlProblem(ProblemKind):
+    STATEMENTS_FAIL = Rank.RELEASE, "The migration breaks the old version's SQL: {subject}", _FIX, "migration"
+    FAILS_ON_ROWS = Rank.RELEASE, "The migration fails on the rows that the old tests wrote", MIGRATION_FIX, "migration"
 
 
 class StatementsExplainer(Explainer):
@@ -37,14 +43,13 @@ class StatementsExplainer(Explainer):
             failures.sort(key=lambda failure: len(failure.statement))
             first = failures[0]
             statements = list(dict.fromkeys(failure.statement for failure in failures))
-            title = f"The migration breaks the old version's SQL: {first.change or first.error}"
-            draft = Draft(Rank.RELEASE, "migration", title, _FIX, age="old", steps=set(Step), keys={KEY})
+            kind = SqlProblem.FAILS_ON_ROWS if first.statement == ON_ROWS else SqlProblem.STATEMENTS_FAIL
+            draft = kind(first.change or first.error, steps=Step, keys={KEY})
+            draft.age = "old"
             draft.known_changes = [first.change] if first.change else []
             draft.accept = [first.entry.key]
-            draft.logged.append(LoggedLine(first.service, first.error))
-            if first.statement == ON_ROWS:
-                draft.title = "The migration fails on the rows that the old tests wrote"
-                draft.fix = "Make the migration succeed on the data that the old version has written."
+            draft.logged.append(LoggedLine(first.error, origin=first.service))
+            if kind is SqlProblem.FAILS_ON_ROWS:
                 yield draft
                 continue
             draft.add("fails", f"{counted(len(statements), 'statement')} of the old tests, on the new schema only")

@@ -13,7 +13,7 @@ from pytest_swarm.analysis.budget import JOBS_LOST_KEY
 from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.analysis.causes.service_facts import SHELLS
 from pytest_swarm.runtime.messages import Dialect, counted
-from pytest_swarm.verdict.drafts import Draft, Rank
+from pytest_swarm.verdict.drafts import Draft, ProblemKind, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
@@ -30,6 +30,11 @@ _OF_A_PASS = {
     "returned": "returned its job to the queue",
 }
 _MIN_GRACE_SECONDS = 30
+
+
+class JobProblem(ProblemKind):
+    JOBS_LOST = Rank.DATA, "The stop of {subject} loses jobs"
+    FAULTY_STOP = Rank.DATA, "The stop of {subject[0]} loses jobs: {why}"
 
 
 class JobExplainer(Explainer):
@@ -60,7 +65,7 @@ def _jobs_of(run: Measured) -> JobsAudit:
 
 
 def _of_losses(service: str, cells: Sequence[Cell], jobs: JobsAudit) -> Draft:
-    draft = Draft(Rank.DATA, "jobs-lost", f"The stop of {service} loses jobs", keys={JOBS_LOST_KEY})
+    draft = JobProblem.JOBS_LOST(service, keys={JOBS_LOST_KEY})
     draft.steps = {Step.ROLLBACK if cell.state is State.ROLLBACK else Step.ROLLOUT for cell in cells}
     draft.add("lost", ", and ".join(f"{counted(cell.failures, 'job')} {cell.state.description}" for cell in cells))
     draft.add("seen", cells[0].what)
@@ -68,7 +73,7 @@ def _of_losses(service: str, cells: Sequence[Cell], jobs: JobsAudit) -> Draft:
     stop = next((stop for stop in jobs.stops if stop.service == service), None)
     if stop is not None and (stop.outcome == "lost" or stop.was_killed):
         draft.code = stop.cause.value
-        draft.title += f": {_TITLES[stop.cause]}"
+        draft.restate(JobProblem.FAULTY_STOP((service, stop.cause), why=_TITLES[stop.cause]))
         held = f"; the test kept a job waiting for its database for {stop.held_seconds:.1f} s of that"
         draft.add("stop", f"{stop}{held if stop.held_seconds and stop.handles_signal else ''}")
         text, settings = _advice(stop)
@@ -77,7 +82,7 @@ def _of_losses(service: str, cells: Sequence[Cell], jobs: JobsAudit) -> Draft:
     elif stop is not None and stop.outcome in _OF_A_PASS:
         draft.add("stop", f"the new version {_OF_A_PASS[stop.outcome]}: {stop}")
         draft.fix = f"If this release fixes the stop, {accept}, once. Otherwise, give longer jobs more time."
-        draft.fix += f" {fixes.STOP_FIRST_LIMIT}."
+        draft.add_to_fix(f"{fixes.STOP_FIRST_LIMIT}.")
     else:
         draft.fix = f"Make the worker finish its jobs within its grace period, or put them back. Until then, {accept}."
     return draft

@@ -28,9 +28,10 @@ from pytest_swarm.measure.result import ChangeOutcome, Result, Undo
 from pytest_swarm.options import Options
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.progress import Progress
-from pytest_swarm.verdict.drafts import Draft, LoggedLine, Rank, merge
+from pytest_swarm.verdict.drafts import LoggedLine, merge
 from pytest_swarm.verdict.model import Conclusion, Problem, Word
 from pytest_swarm.verdict.problems import problems_of
+from pytest_swarm.verdict.stack_problems import StackProblem
 from pytest_swarm.verdict.text import WIDTH, brief
 from tests.support.printed import unwrapped
 from tests.unit.pytest_swarm.books import record
@@ -200,9 +201,11 @@ def test_an_empty_message_is_printed(capsys: pytest.CaptureFixture[str]) -> None
 
 def test_an_exception_of_many_routes_is_kept_once() -> None:
     """Each draft is compared with the exceptions of the earlier ones, so copies would take quadratic time."""
-    drafts = [Draft(Rank.RELEASE, "code", "Title", logged=[LoggedLine("old", "KeyError: 1")]) for _ in range(100)]
+    drafts = [
+        dataclasses.replace(StackProblem.STARVED(), logged=[LoggedLine("KeyError: 1", "old")]) for _ in range(100)
+    ]
 
-    assert [each.logged for each in merge(drafts, ())] == [[LoggedLine("old", "KeyError: 1")]]
+    assert [each.logged for each in merge(drafts, ())] == [[LoggedLine("KeyError: 1", "old")]]
 
 
 def test_losses_on_many_routes_are_one_problem() -> None:

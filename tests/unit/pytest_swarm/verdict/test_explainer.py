@@ -7,14 +7,18 @@ from collections.abc import Iterator
 
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.verdict.conclusion import verdict_of
-from pytest_swarm.verdict.drafts import Draft, Rank
+from pytest_swarm.verdict.drafts import Draft, ProblemKind, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section
 from tests.unit.pytest_swarm.rollouts import books, load_run
 
 
+class CacheProblem(ProblemKind):
+    CACHE_EMPTIED = Rank.DATA, "The update emptied the cache", "Warm it before the switch."
+
+
 class CacheExplainer(Explainer):
     def symptoms(self, run: ExplainedRun) -> Iterator[Draft]:
-        yield Draft(Rank.DATA, "cache-emptied", "The update emptied the cache", "Warm it before the switch.")
+        yield CacheProblem.CACHE_EMPTIED()
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         yield Section.FACT(f"cache: 3 hits in {run.ledger.sent} requests")

@@ -140,7 +140,7 @@ def test_the_grid_shows_a_state_in_which_only_a_job_failed():
 def test_gateway_errors_of_a_sweep_belong_to_the_stale_route_that_the_load_shows(status, code):
     found = problem("old-data", State.NEW, structs.replace(GRANTS, status=status), version="new")
     if status == 502:
-        found = structs.replace(found, message=SkewCause.UNKNOWN.message)
+        found = structs.replace(found, message=SkewCause.UNKNOWN)
     run = swept((Cause.PROXY, range(160, 170)), problems=(found,))
     for entry in run.ledger.losses:
         entry.record.status = status

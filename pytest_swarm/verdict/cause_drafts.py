@@ -1,0 +1,32 @@
+"""Starts the draft of a cause from the catalogues of losses and of version skew. Pure."""
+
+from __future__ import annotations
+
+from pytest_swarm.analysis.audits.release.skew import CODES, SkewProblem
+from pytest_swarm.analysis.audits.release.sweeps import SweepProblem
+from pytest_swarm.analysis.causes.advice import Cause
+from pytest_swarm.analysis.causes.skew_causes import SkewCause
+from pytest_swarm.runtime.messages import Message
+from pytest_swarm.verdict.drafts import Draft, ProblemCause, Rank
+from pytest_swarm.verdict.wording import sentence
+
+
+def draft_of_cause(cause: Cause) -> Draft:
+    """The load, the tests and the sweeps have their own codes for a version skew, but it is one cause."""
+    if cause.skew:
+        return draft_of_skew(cause.skew, cause.code)
+    rank = Rank.STEADY if cause is Cause.FAILS_ANYWAY else Rank.LOSSES
+    advice = cause.advice if isinstance(cause.advice, str) else ""
+    return Draft(ProblemCause(cause), rank, cause.code, Message("{cause.message}", cause=cause), advice)
+
+
+def draft_of_skew(cause: SkewCause, code: str | None = None) -> Draft:
+    title = Message("{cause.message}", cause=cause)
+    return Draft(ProblemCause(cause), Rank.RELEASE, code or CODES[cause], title, sentence(cause.fix), age=cause.version)
+
+
+def draft_of_audited(problem: SkewProblem | SweepProblem) -> Draft:
+    """Of an audit that was read from JSON, only the code of the cause is known."""
+    kind = problem.message if isinstance(problem.message, SkewCause) else problem.cause
+    title = Message("{problem.message}", problem=problem)
+    return Draft(ProblemCause(kind), Rank.RELEASE, problem.cause, title, sentence(problem.fix), age=problem.version)
