@@ -28,7 +28,7 @@ _AFTER_A_DRAIN = (
     "Docker's swarm mode does not notice that a drain has already given a slot the new version. Drain a node before "
     "an update, or after it."
 )
-_AFTER = {
+_FIX_AFTER = {
     **dict.fromkeys((OperationKind.SCALE, OperationKind.UPDATE, OperationKind.ROLLBACK), _AFTER_A_CHANGE),
     OperationKind.DRAIN: _AFTER_A_DRAIN,
 }
@@ -181,9 +181,9 @@ def _fix(violation: PolicyViolation, run: Measured) -> str:
     if not _is_docker(run):
         return _OF_SWARMD
     disturbance = _disturbance(violation, run)
-    of_disturbance = _AFTER.get(disturbance.kind, _AFTER_A_FAULT) if disturbance else ""
+    of_disturbance = _FIX_AFTER.get(disturbance.kind, _AFTER_A_FAULT) if disturbance else ""
     if violation.rule is PolicyRule.FAILURE_ACTION:
-        is_after_fault = disturbance is not None and disturbance.kind not in _AFTER
+        is_after_fault = disturbance is not None and disturbance.kind not in _FIX_AFTER
         return _FOR_FAILURE_ACTION_AFTER_A_FAULT if is_after_fault else _FOR_FAILURE_ACTION
     if violation.rule is PolicyRule.ORDER and not violation.stops_task:
         return f"{_FOR_A_LONG_STOP} {of_disturbance}".rstrip()

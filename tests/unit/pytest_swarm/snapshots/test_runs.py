@@ -6,19 +6,14 @@ After an intended change, run these tests with --snapshot-update, and review the
 import contextlib
 import dataclasses
 import json
-from pathlib import Path
 
 import msgspec
 import pytest
 
 from pytest_swarm import BudgetBroken, InvalidRun
-from pytest_swarm.analysis.audits.release.schema import SchemaAudit
-from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.load_settings.settings import parse_settings
-from pytest_swarm.analysis.phases import Operation, operations_in
-from pytest_swarm.checks.shutdown.check import add_audit
+from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.measure.recording_file import read_recording
 from pytest_swarm.report.summary import summarize_run
 from pytest_swarm.runtime import clock
@@ -26,13 +21,11 @@ from swarm_loadgen.user_file.reports import TASK_ERRORS_FILE, TaskError
 from swarm_loadgen.write_record import TRIAL_FILE, WRITES_FILE, Trial, WriteRecord
 from tests.unit.pytest_swarm.books import record
 from tests.unit.pytest_swarm.checks.downtime import test_acceptance as downtime
-from tests.unit.pytest_swarm.checks.shutdown.test_after_loads import FAULT, STOP
 from tests.unit.pytest_swarm.checks.sweeps.scripted_stack import Site
 from tests.unit.pytest_swarm.measure.stage import Stage
-from tests.unit.pytest_swarm.rollouts import books, load_run
+from tests.unit.pytest_swarm.snapshots.runs import RECORDINGS, RELEASES, diagnosed, with_faulty_shutdown
 from tests.unit.pytest_swarm.verdict import releases
 
-RECORDINGS = sorted((Path(__file__).parents[1] / "analysis/causes/recordings").iterdir())
 OF_EACH_REQUEST = ("losses", "loss_groups", "tasks")
 
 
@@ -46,33 +39,8 @@ def shown(result):
 @pytest.mark.parametrize("file", RECORDINGS, ids=lambda file: file.name.removesuffix(".json.gz"))
 def test_recorded_run(file, snapshot):
     recording, _ = read_recording(file)
-    result = load_run(recording.ledger, operations_in(recording.ledger.phases))
 
-    assert shown(dataclasses.replace(result, causes=recording.causes())) == snapshot
-
-
-def failing(*states, path="/list", status=500):
-    return lambda state, requested, _: status if state in states and requested == path else 200
-
-
-def logging_in(state, service="web"):
-    return lambda now: [(service, f"ERROR {releases.MISSING}")] if now is state else []
-
-
-RELEASES = {
-    "correct": {},
-    "old version fails after the migration": {
-        "respond": failing(State.MIGRATED, State.OLD_WEB),
-        "log": logging_in(State.MIGRATED),
-        "schema": SchemaAudit(compared=("db",), changes=(releases.UNUSED, releases.DROPPED)),
-    },
-    "new version fails": {"respond": failing(State.NEW, State.OLD_WORKERS)},
-    "new error in the log": {"log": logging_in(State.NEW, "worker")},
-    "old worker fails a job": {"jobs": lambda state: ["failed" if state is State.OLD_WORKERS else "finished"] * 5},
-    "stop loses jobs": {"cut_by_update": 2, "stop": {"outcome": "lost", "was_killed": True}},
-    "no jobs": {"jobs": lambda _: []},
-    "old version does not start again": {"old_starts_again": False},
-}
+    assert shown(diagnosed(recording)) == snapshot
 
 
 @pytest.mark.parametrize("name", RELEASES)
@@ -97,11 +65,7 @@ def test_restart(limits, snapshot):
 
 @pytest.mark.parametrize("budget", ["lost=0", "lost=0,abandoned=0"])
 def test_faulty_shutdown(budget, snapshot):
-    ledger, update = books(60, {30: "reset"})
-    result = dataclasses.replace(load_run(ledger, [update], budget=budget), verdicts=())
-    audit = ShutdownAudit(service="web", image="web:2", is_own_request=True, stops=(STOP,), fault=FAULT, abandoned=1)
-
-    assert shown(add_audit(result, audit)) == snapshot
+    assert shown(with_faulty_shutdown(budget)) == snapshot
 
 
 def write(number, copies):
