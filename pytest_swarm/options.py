@@ -138,6 +138,9 @@ class Options:
         DEFAULT_DOCKER,
         group="cluster",
     )
+    docker_from: str | None = _option(
+        None, str, "PATH|IMAGE", "folder, archive or local image with your own Docker for the nodes", group="cluster"
+    )
     keep: Keep = _option(
         "never",
         _keep,
@@ -226,6 +229,8 @@ def build_options(values: Mapping[str, Any], origins: Mapping[str, str], prefix:
         raise ValueError(
             f"{origins['keep']} is {options.keep!r}, but {origins['reuse']} keeps the cluster: remove one of them"
         )
+    if options.docker_from and "docker_version" in values:
+        raise ValueError(f"{origins['docker_version']} and {origins['docker_from']} both select Docker: remove one")
     if options.context and options.host:
         raise ValueError(f"{origins['context']} and {origins['host']} name two swarms: remove one of them")
     existing_by = origins.get("context") or origins.get("host") or ""

@@ -87,9 +87,7 @@ def _run(plan: Plan, session: Session, console: Console) -> int:
         if plan.images is not None:
             inspected, images = find_own_images(plan.images, host)
             plan = dataclasses.replace(plan, images=inspected)
-        node_image = usable_node_image(
-            host, console.progress, plan.options.docker_version, plan.options.engines, console.notes
-        )
+        node_image = usable_node_image(host, console.progress, plan.options, console.notes)
         benchmark = Benchmark(plan, session, console, _machine_of(host))
         images |= find_images(ensure_service_images(host, progress=console.progress), host, console.progress)
         _remove_reports(benchmark.folder)

@@ -54,7 +54,7 @@ def add_bench_command(commands: Commands) -> None:
     group.add_argument("--path", help="path of the requests (default: /)")
     group = command.add_argument_group("cluster")
     add_option(group, "engines", ",".join(ENGINE_NAMES.values()))
-    for field in ("nodes", "managers", "docker_version"):
+    for field in ("nodes", "managers", "docker_version", "docker_from"):
         add_option(group, field)
     group = command.add_argument_group("budget and reports")
     add_option(group, "report_dir", "bench-report", "folder for bench.json, report.html and Locust's reports")

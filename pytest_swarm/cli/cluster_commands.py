@@ -11,9 +11,9 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pytest_swarm.cli.arguments import Commands, add_engine_option, add_examples, argument, count
+from pytest_swarm.cli.arguments import Commands, add_engine_option, add_examples, add_option, count, options_from
 from pytest_swarm.cluster.lifecycle import cleanup, persistent
-from pytest_swarm.options import DEFAULT_DOCKER, DOCKER_VERSIONS, ENGINE_NAMES, default_managers, docker_major
+from pytest_swarm.options import ENGINE_NAMES, default_managers
 from pytest_swarm.runtime.host.entry_point import CommandError, with_engine
 from pytest_swarm.runtime.messages import counted
 from pytest_swarm.runtime.progress import Progress
@@ -45,13 +45,8 @@ def add_cluster_commands(parent: Commands) -> None:
         "--managers", type=count, metavar="N", help="number of managers (default: 3, or 1 with under 3 nodes)"
     )
     add_engine_option(create)
-    create.add_argument(
-        "--docker-version",
-        type=argument(docker_major),
-        default=DEFAULT_DOCKER,
-        metavar="MAJOR",
-        help=f"version of Docker in the nodes: {' or '.join(DOCKER_VERSIONS)} (default: %(default)s)",
-    )
+    add_option(create, "docker_version")
+    add_option(create, "docker_from")
     create.add_argument("--bare", action="store_true", help="boot the nodes, but do not run `swarm init`")
     create.set_defaults(run=_create)
 
@@ -101,6 +96,7 @@ def _name(text: str) -> str:
 def _create(host: docker.DockerClient, options: argparse.Namespace, progress: Progress) -> int:
     from pytest_swarm.cluster.images.node import ensure_service_images
     from pytest_swarm.cluster.images.services import as_archives
+    from pytest_swarm.cluster.lifecycle.docker_trial import version_label
     from pytest_swarm.cluster.lifecycle.preflight import usable_node_image
     from pytest_swarm.runtime.host.folders import cache_directory
 
@@ -110,10 +106,12 @@ def _create(host: docker.DockerClient, options: argparse.Namespace, progress: Pr
             f"--managers is {managers}, but there are only {options.nodes} nodes: raise --nodes or lower --managers"
         )
     notes: list[str] = []
-    image = usable_node_image(host, progress, options.docker_version, [options.engine], notes.append)
+    chosen = options_from(options, engines=(options.engine,))
+    image = usable_node_image(host, progress, chosen, notes.append)
     samples = ensure_service_images(host, progress=progress)
     archives = as_archives(samples, host, cache_directory(), progress)
-    spec = persistent.ClusterSpec(options.name, options.engine, options.nodes, managers, image, options.docker_version)
+    version = version_label(host, image, chosen)
+    spec = persistent.ClusterSpec(options.name, options.engine, options.nodes, managers, image, version)
     found = persistent.create(host, spec, archives, progress, is_bare=options.bare)
     progress.clear()
     sys.stderr.writelines(f"note: {note}\n" for note in notes)

@@ -128,7 +128,8 @@ def _local_cluster(chosen: Options) -> list[str]:
     names = ", ".join(ENGINE_NAMES[engine] for engine in chosen.engines)
     engines = f"{'engine' if len(chosen.engines) == 1 else 'engines'} {names}"
     size = f"{counted(chosen.nodes, 'node')}, {counted(chosen.managers, 'manager')}"
-    return [f"swarm: {size}, {engines}, keep {chosen.keep}"]
+    own_docker = f", Docker from {chosen.docker_from}" if chosen.docker_from else ""
+    return [f"swarm: {size}, {engines}, keep {chosen.keep}{own_docker}"]
 
 
 def _existing_swarm(chosen: Options) -> list[str]:

@@ -132,10 +132,7 @@ def swarm_node_image(request: pytest.FixtureRequest, swarm_host: docker.DockerCl
         message = f"images cannot be cached in {cache_path()}: {problem}; set XDG_CACHE_HOME to a writable folder"
         pytest.fail(message, pytrace=False)
     with as_failure(session):
-        options = session.options
-        return usable_node_image(
-            swarm_host, session.progress, options.docker_version, options.engines, session.notes.append
-        )
+        return usable_node_image(swarm_host, session.progress, session.options, session.notes.append)
 
 
 @pytest.fixture(scope="session")

@@ -11,6 +11,7 @@ from pytest_swarm.cluster.existing import ExistingSwarm, connect
 from pytest_swarm.cluster.images.architecture import require_architecture
 from pytest_swarm.cluster.images.services import Found
 from pytest_swarm.cluster.images.unpacked import unpack
+from pytest_swarm.cluster.lifecycle.docker_trial import version_label
 from pytest_swarm.cluster.lifecycle.folder import changed_images, record_images
 from pytest_swarm.cluster.lifecycle.persistent import ClusterSpec
 from pytest_swarm.cluster.lifecycle.reuse import claimed
@@ -60,7 +61,9 @@ def session_cluster(
     # Each worker of pytest-xdist has a cluster of its own.
     worker = os.environ.get("PYTEST_XDIST_WORKER")
     name = f"{reuse}-{worker}" if reuse and worker else reuse or ""
-    spec = ClusterSpec(name, engine, options.nodes, options.managers, node_image, options.docker_version)
+    spec = ClusterSpec(
+        name, engine, options.nodes, options.managers, node_image, version_label(host, node_image, options)
+    )
 
     def is_kept() -> bool:
         return bool(name) or session.wants_to_keep_cluster()

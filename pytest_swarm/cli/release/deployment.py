@@ -86,7 +86,7 @@ def on_new_cluster(config: DeploymentConfig, reporter: Reporter) -> Iterator[Dep
         files, sources = _read(config, preflight, notices, resources)
         reporter.names = files.request.names
         notes(docker_host_warning(host))
-        node_image = usable_node_image(host, progress, options.docker_version, options.engines[:1], notes)
+        node_image = usable_node_image(host, progress, options, notes)
         engine = engine_on(options.engines[0], host, node_image)
         match_baseline(session, engine)
 

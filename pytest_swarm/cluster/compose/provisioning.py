@@ -66,7 +66,7 @@ exit 0  # the task that mounts a path reports if it is missing
 _YAML_ESCAPES = re.compile("[\x7f-\x84\x86-\x9f\ufffe\uffff]")  # must be escaped in YAML, but not in JSON
 # Deploys from a folder and removes it. `env -i` hides the node's variables: the stack's are already substituted.
 _DEPLOY = """
-env -i /usr/bin/docker stack deploy --resolve-image never -c "$1/stack.json" "$2"
+env -i "$(command -v docker)" stack deploy --resolve-image never -c "$1/stack.json" "$2"
 status=$?
 rm -r "$1"
 exit $status

@@ -3,6 +3,7 @@
 Each of its three layers is cached under a hash of its inputs: the Debian packages (half a minute to build), the Python
 dependencies with Locust, and this project's source (a second or two). Only the engine's API is used.
 For a Docker version other than the default, the first layer is the default one with Docker's programs replaced.
+A user's own Docker is part of the last layer, so that trying a patch rebuilds nothing else.
 """
 
 from __future__ import annotations
@@ -45,6 +46,7 @@ from pytest_swarm.cluster.images.docker_packages import (
     unavailable,
 )
 from pytest_swarm.cluster.images.locust import GENERATOR, GENERATOR_MOUNT, LOAD_PACKAGES, LOCUST_MOUNT
+from pytest_swarm.cluster.images.own_docker import DockerPrograms
 from pytest_swarm.cluster.images.packages import LOCKED_VERSIONS, NODE_PYTHON, DownloadError, download
 from pytest_swarm.cluster.images.sample_service import ServiceImageError, build_archives
 from pytest_swarm.cluster.images.services import Progress, has_image, import_error
@@ -103,14 +105,21 @@ class _Tags(NamedTuple):
     node: str
 
 
-def ensure_node_image(client: docker.DockerClient, *, progress: Progress, docker_version: str = DEFAULT_DOCKER) -> str:
+def ensure_node_image(
+    client: docker.DockerClient,
+    *,
+    progress: Progress,
+    docker_version: str = DEFAULT_DOCKER,
+    programs: DockerPrograms | None = None,
+) -> str:
     """Return the tag of the node image for the current source, building only the layers that have changed."""
     with build_lock(progress), as_image_error("cannot build the node image"):
-        tags = layer_tags(client, docker_version)
+        tags = layer_tags(client, docker_version, programs)
         if not has_image(client, tags.node):
             _ensure_dependencies(client, tags, docker_version, progress)
             progress("adding the orchestrator to the node image")
-            _commit(client, tags.node, tags.dependencies, _source_files(), _COMPILE_SOURCE, "compiling")
+            files = _source_files() | (programs.files if programs else {})
+            _commit(client, tags.node, tags.dependencies, files, _COMPILE_SOURCE, "compiling")
             try:
                 _remove_old_images(client)
             except OSError:  # a timeout: to remove an image, the engine waits for every busy container
@@ -154,7 +163,9 @@ def node_run_options(host: docker.DockerClient) -> dict[str, object]:
     }
 
 
-def layer_tags(client: docker.DockerClient, docker_version: str = DEFAULT_DOCKER) -> _Tags:
+def layer_tags(
+    client: docker.DockerClient, docker_version: str = DEFAULT_DOCKER, programs: DockerPrograms | None = None
+) -> _Tags:
     """Return the tags of the three layers for the current source, whether or not they have been built."""
     architecture = client.version()["Arch"]
     source = sorted(_source_files().items())
@@ -163,6 +174,8 @@ def layer_tags(client: docker.DockerClient, docker_version: str = DEFAULT_DOCKER
         base = _digest(base, download_arguments(docker_version), _REPLACE_DOCKER)
     dependencies = _digest(base, node_requirements(), LOAD_PACKAGES, LOCKED_VERSIONS.read_bytes())
     node = _digest(dependencies, *((name, path.read_bytes()) for name, path in source))
+    if programs:
+        node = _digest(node, programs.digest)
     return _Tags(f"{BASE_REPOSITORY}:{base}", f"{DEPENDENCIES_REPOSITORY}:{dependencies}", f"{NODE_REPOSITORY}:{node}")
 
 

@@ -17,7 +17,9 @@ import docker
 from docker.errors import APIError
 
 from pytest_swarm.cluster.images.node import ensure_node_image, ensure_service_images, node_run_options
-from pytest_swarm.options import DEFAULT_DOCKER, docker_major
+from pytest_swarm.cluster.images.own_docker import programs_from
+from pytest_swarm.cluster.lifecycle.docker_trial import try_docker
+from pytest_swarm.options import DEFAULT_DOCKER, Options, docker_major
 from pytest_swarm.runtime.host.engine_client import DockerUnavailable, connect_host
 from pytest_swarm.runtime.host.entry_point import UsageError, run_command
 from pytest_swarm.runtime.host.error_format import advice_for
@@ -39,19 +41,20 @@ python3 -m orchestrator.network.kernel_features "$@"
 
 
 def usable_node_image(
-    client: docker.DockerClient,
-    progress: Progress,
-    docker_version: str = DEFAULT_DOCKER,
-    engines: Sequence[str] = (),
-    note: Callable[[str], None] = lambda _: None,
+    client: docker.DockerClient, progress: Progress, options: Options, note: Callable[[str], None] = lambda _: None
 ) -> str:
-    """Build the node image if necessary, check that it can run the orchestrators `engines`, and return its tag.
+    """Build the node image if necessary, check that it can run the chosen orchestrators, and return its tag.
 
-    `note` gets a line for each kernel feature that they do without. Raises DockerUnavailable and ImageError.
+    `note` gets a line for each kernel feature that they do without, and the versions of the user's own Docker.
+    Raises DockerUnavailable, ImageError and UnusableDocker.
     """
-    image = ensure_node_image(client, progress=progress, docker_version=docker_version)
-    for line in check_capabilities(client, image, engines):
+    source = options.docker_from
+    with programs_from(source, client, note) if source else contextlib.nullcontext() as programs:
+        image = ensure_node_image(client, progress=progress, docker_version=options.docker_version, programs=programs)
+    for line in check_capabilities(client, image, options.engines):
         note(line)
+    if source:
+        note(try_docker(client, image, source, progress))
     return image
 
 
@@ -105,7 +108,7 @@ def main() -> int:
         except ValueError as error:
             raise UsageError(f"SWARM_DOCKER_VERSION (environment) is {version!r}: {error}") from None
         with contextlib.closing(connect_host()) as client:
-            usable_node_image(client, progress, docker_version=version)
+            usable_node_image(client, progress, Options(docker_version=version, engines=()))
             ensure_service_images(client, progress=progress)
         return 0
 

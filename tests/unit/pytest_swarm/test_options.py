@@ -51,6 +51,11 @@ def test_the_docker_version_can_be_chosen() -> None:
     assert settle({}, {"SWARM_DOCKER_VERSION": "28"}).docker_version == "28"
 
 
+def test_the_nodes_can_run_an_own_docker() -> None:
+    assert settle().docker_from is None
+    assert settle({}, {}, {"swarm_docker_from": "docker:29-dind"}).docker_from == "docker:29-dind"
+
+
 def test_a_folder_is_a_path() -> None:
     assert settle({"swarm_report_dir": "out"}).report_dir == Path("out")
 
@@ -74,6 +79,11 @@ def test_a_loss_budget_is_resolved_as_a_whole() -> None:
     ("command_line", "environment", "message"),
     [
         ({"swarm_docker_version": "29"}, {}, "--swarm-docker-version is '29': expected one of 26, 28"),
+        (
+            {"swarm_docker_version": "26"},
+            {"SWARM_DOCKER_FROM": "bin"},
+            "--swarm-docker-version and SWARM_DOCKER_FROM (environment) both select Docker: remove one",
+        ),
         ({"swarm_nodes": "0"}, {}, "--swarm-nodes is '0': expected a whole number of at least 1"),
         ({"swarm_nodes": "many"}, {}, "--swarm-nodes is 'many': expected a whole number of at least 1"),
         (

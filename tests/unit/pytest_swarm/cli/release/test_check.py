@@ -288,6 +288,7 @@ def test_the_verdict_names_the_whole_release(names: list[str], failure: str, tit
         ("check compose.yml --image a:2 --stack shop", "--stack applies to an existing swarm"),
         ("check --context staging --to new.yml", "--to applies to a new cluster"),
         ("check --context staging --image a:2 --docker-version 28", "--docker-version applies to a new cluster"),
+        ("check --context staging --image a:2 --docker-from bin", "--docker-from applies to a new cluster"),
         ("advise compose.yml --update web=a:2 --update worker=a:2", "give --update once"),
     ],
 )
