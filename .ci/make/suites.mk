@@ -18,11 +18,14 @@ MARKED = $(shell grep -rl --include='test_*.py' 'pytest.mark.$(1)' $(2) | sort)
 # The host engine is a temporary one, beside the machine's, with the containerd image store. CI runs it once a week.
 clusters-current: environment
 	@SWARM_DOCKER_VERSION=$(CURRENT_DOCKER) SWARM_ENGINE=swarmd,docker .ci/with-private-engine $(CURRENT_DOCKER) \
-	  make --no-print-directory --keep-going $(GATE_CLUSTERS) clusters-stand-in
+	  make --no-print-directory --keep-going $(GATE_CLUSTERS) clusters-stand-in clusters-own-docker
 
 clusters-stand-in: WITHIN_REPORT := /stand-in
 clusters-stand-in: images
 	$(CLUSTER) tests/cluster/test_stand_in.py
+
+clusters-own-docker: environment
+	$(ON_CLUSTERS) --swarm-nodes=2 tests/cluster/test_own_docker.py
 
 ## Run `pytest --swarm-nodes=4`: updates, scaling, DNS, leader failover and loss budgets.
 article: images
@@ -107,4 +110,5 @@ soak-lasting: images
 	$(CLUSTER) -m soak tests/benchmarks/test_lasting.py
 
 .PHONY: clusters-current article clusters-all clusters-core clusters-orchestrator clusters-release clusters-network \
-  clusters-limited clusters-stand-in search weekly soak soak-parts soak-updates soak-changes soak-faults soak-clusters soak-kernel soak-lasting
+  clusters-limited clusters-stand-in clusters-own-docker search weekly soak soak-parts soak-updates soak-changes \
+  soak-faults soak-clusters soak-kernel soak-lasting
