@@ -14,6 +14,7 @@ class OperationKind(enum.StrEnum):
     RESTORE = "restore"
     UNDO = "undo"
     NETWORK_CHANGE = "network change"
+    CHANGE = "change"
     SCALE = "scale"
     DRAIN = "drain"
     FAULT = "fault"

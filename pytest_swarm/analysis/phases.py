@@ -34,6 +34,7 @@ class _Details(TypedDict, total=False):
     images: tuple[str, ...]
     killed: tuple[str, ...]
     stranded: tuple[str, ...]
+    disrupted: tuple[str, ...]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -45,7 +46,7 @@ class Operation:
     started: float
     """In seconds since the epoch."""
     finished: float
-    """In seconds since the epoch; infinite for a fault that is still active."""
+    """In seconds since the epoch; infinite for a fault that is still active, and `started` with `wait=False`."""
     replacements: tuple[Replacement, ...] = ()
     """The slots whose tasks were replaced, and when."""
     images: tuple[str, ...] = ()
@@ -64,6 +65,8 @@ class Operation:
     kind: OperationKind = OperationKind.OTHER
     subject: str | None = None
     """The node of a drain, the replicas of a scaling (`2 to 3`), or the description of a fault."""
+    disrupted: tuple[str, ...] = ()
+    """The nodes whose traffic a fault may have interrupted. Of a partition, those on its smaller side."""
 
     def __post_init__(self) -> None:
         # Older recordings, and tests that record their own operations, give a name instead of a kind.

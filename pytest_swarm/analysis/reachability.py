@@ -52,7 +52,8 @@ def route_findings(ledger: Ledger, operations: Iterable[Operation], route: Servi
     """Yield the reasons why the losses of a run, or their absence, may not be those of the update."""
     service = route.service
     reached = is_reached(ledger, route)
-    updates = [update for update in of_kind(operations, OperationKind.UPDATE) if not update.has_failed]
+    awaited = [update for update in of_kind(operations, OperationKind.UPDATE) if update.seconds]
+    updates = [update for update in awaited if not update.has_failed]
     if updates and not any(update.replacements or update.images for update in updates):
         yield Code.NO_TASK_REPLACED()
     if reached is False and route.arrivals is not None and not route.arrivals.listens:

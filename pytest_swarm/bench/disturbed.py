@@ -78,7 +78,7 @@ class DisturbedUpdate:
             case DisturbanceKind.LEADER_ISOLATED:
                 cluster.failover_seconds(cluster.isolate(self.victim, limit=_FAULT_SECONDS), _FAILOVER_SECONDS)
             case DisturbanceKind.LEADER_DEMOTED:
-                cluster.faults.demote(cluster.node(self.victim), _FAULT_SECONDS)
+                cluster.demote(self.victim, limit=_FAULT_SECONDS)
             case DisturbanceKind.WORKER_KILLED:
                 cluster.kill(self.victim, limit=_FAULT_SECONDS)
 

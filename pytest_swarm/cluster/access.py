@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Any, Protocol
@@ -13,6 +14,7 @@ from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.engines import Engine
 from pytest_swarm.cluster.faults.killed_nodes import KilledNodes
 from pytest_swarm.cluster.node import Node
+from pytest_swarm.cluster.services.conditions import UPDATED
 from pytest_swarm.cluster.services.service_options import Spec
 from pytest_swarm.runtime.progress import Progress
 
@@ -67,6 +69,20 @@ class SwarmAccess(Protocol):
     def _check_shutdown(self, service: Any, request: Mapping[str, Any]) -> ShutdownAudit: ...
 
 
+@dataclasses.dataclass(frozen=True)
+class Goal:
+    """What a submitted change of a service must reach. `Service.wait_converged` documents the fields."""
+
+    service: ServiceAccess
+    image: str | None
+    superseded: Collection[str] = ()
+    ends: Collection[str] = UPDATED
+
+    @property
+    def replaces_tasks(self) -> bool:
+        return bool(self.image or self.superseded)
+
+
 class ServiceAccess(Protocol):
     """A deployed service. `Service` implements and documents the members."""
 
@@ -75,6 +91,7 @@ class ServiceAccess(Protocol):
     cluster: SwarmAccess
     has_hold_policy: bool
     changes_sent: int
+    unawaited_goal: Goal | None
 
     def inspect(self) -> dict[str, Any]: ...
 

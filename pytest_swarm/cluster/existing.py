@@ -192,23 +192,28 @@ class ExistingSwarm(Swarm):
         return find_stack(self, name)
 
     def drain(
-        self, name: str | SwarmNode, *, reactivate: bool = False, timeout: Duration = CONVERGE_SECONDS
+        self,
+        name: str | SwarmNode,
+        *,
+        reactivate: bool = False,
+        wait: bool = True,
+        timeout: Duration = CONVERGE_SECONDS,
     ) -> Operation:
         """Move the tasks of all services off a node. Its availability is restored after the test."""
         __tracebackhide__ = True
         self._require_faults("drain")
-        return super().drain(name, reactivate=reactivate, timeout=timeout)
+        return super().drain(name, reactivate=reactivate, wait=wait, timeout=timeout)
 
     def activate(self, name: str, *, timeout: Duration = CONVERGE_SECONDS) -> None:
         __tracebackhide__ = True
         self._require_faults("activate")
         super().activate(name, timeout=timeout)
 
-    def kill_task(self, task: Task, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
+    def kill_task(self, task: Task, *, wait: bool = True, timeout: Duration = CONVERGE_SECONDS) -> Operation:
         """Kill a task's container, which must be on the connected node, and wait until the task is replaced."""
         __tracebackhide__ = True
         self._require_faults("kill_task")
-        return super().kill_task(task, timeout=timeout)
+        return super().kill_task(task, wait=wait, timeout=timeout)
 
     def reset(self, *, keep: object = ()) -> None:
         """Restore node availability and any update policy left by a hold. Failures are raised as an ExceptionGroup."""

@@ -21,6 +21,7 @@ from pytest_swarm.cluster.faults.methods import FaultMethods
 from pytest_swarm.cluster.faults.roles import Role, restore_roles, roles_in
 from pytest_swarm.cluster.images.distribution import Distribution
 from pytest_swarm.cluster.images.services import Archive, Source, as_archives, load_into_all
+from pytest_swarm.cluster.inspection_errors import NoSuchNode
 from pytest_swarm.cluster.leader import poll_leader
 from pytest_swarm.cluster.lifecycle.boot import Booted, BootPlan
 from pytest_swarm.cluster.lifecycle.created import CreatedResources
@@ -38,7 +39,7 @@ from pytest_swarm.cluster.services.service_options import (
     read_options,
     with_options,
 )
-from pytest_swarm.cluster.services.service_spec import Deployment, EndpointMode, Replicas, service_spec
+from pytest_swarm.cluster.services.service_spec import Deployment, EndpointMode, Replicas, ServiceMode, service_spec
 from pytest_swarm.cluster.services.submission import api_errors, create_from_spec, submit
 from pytest_swarm.cluster.services.task_ports import DEFAULT_PORT, expected_port, observed_port
 from pytest_swarm.cluster.stack_images import StackImages
@@ -139,6 +140,16 @@ class Cluster(Swarm, FaultMethods):
     def leader(self) -> Node:
         """The current leader. Raises DeadlineExceeded if there is none for 30 s."""
         return self.wait_for_leader()
+
+    @property
+    def follower(self) -> Node:
+        """A running manager that is not the leader. Raises ValueError if there is none."""
+        leader = self.leader
+        self._list_nodes()
+        for node in self.faults.usable_managers():
+            if node is not leader and not node.is_down:
+                return node
+        raise NoSuchNode(f"there is no follower: {leader.name} is the only running manager")
 
     def wait_for_leader(self, timeout: Duration = 30.0) -> Node:
         """Wait until a manager that no fault has cut off reports a leader, and return that leader.
@@ -261,6 +272,7 @@ class Cluster(Swarm, FaultMethods):
         image: str,
         *,
         name: str | None = None,
+        mode: ServiceMode = "replicated",
         replicas: Replicas = 3,
         publish: Ports | None = None,
         endpoint_mode: EndpointMode | None = None,
@@ -272,7 +284,8 @@ class Cluster(Swarm, FaultMethods):
         Args:
             image: An image of `swarm_images` or `load_images`.
             name: The service's name, which is also its DNS name on its `networks` (default: `web` and a number).
-            replicas: The number of tasks (default: 3).
+            mode: `"replicated"` (the default), or `"global"` for one task on each node that the constraints allow.
+            replicas: The number of tasks of a replicated service (default: 3).
             publish: The published TCP ports with their targets, such as `{80: 8080}` or `"80:8080"`; `{}` for none. By
                 default, the service is published on port 8080. The target is then the task's port 8080 if that listens,
                 and otherwise the image's lowest exposed port that speaks HTTP. If the first task shows that the target
@@ -332,16 +345,21 @@ class Cluster(Swarm, FaultMethods):
                 assert web.inspect()["Spec"]["UpdateConfig"]["Order"] == "start-first"
             ```
         """
-        options = read_options("deploy", settings, ("image", "name", "replicas", "publish", "endpoint_mode", "timeout"))
+        own_keywords = ("image", "name", "mode", "replicas", "publish", "endpoint_mode", "timeout")
+        options = read_options("deploy", settings, own_keywords)
         options = {keyword: value for keyword, value in options.items() if value is not None}
         name = _read_name(name or self._free_name())
         exposed = exposed_ports(self, image) if publish is None else []
         ports = {DEFAULT_PORT: expected_port(exposed)} if publish is None else cast(Mapping[int, int], publish)
         fields = {keyword: value for keyword, value in options.items() if keyword in Deployment.__annotations__}
-        mode = self.engine.publish_mode()
-        if mode == "host" and self.engine.needs_ipvs and options.get("networks"):
+        publish_mode = self.engine.publish_mode()
+        if publish_mode == "host" and self.engine.needs_ipvs and options.get("networks"):
             endpoint_mode = endpoint_mode or "dnsrr"  # as for the baseline
-        deployment = Deployment(image, name, replicas, ports, mode, endpoint_mode=endpoint_mode or "vip", **fields)
+        if mode == "global":
+            replicas = len(self.nodes)
+        deployment = Deployment(
+            image, name, replicas, ports, publish_mode, endpoint_mode=endpoint_mode or "vip", mode=mode, **fields
+        )
         with self.progress.durations.of(f"deploying {name}"):
             service = self._create(deployment, options)
             if exposed and DEFAULT_PORT not in exposed and replicas > 0:

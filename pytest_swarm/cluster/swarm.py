@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import abc
 import contextlib
+import functools
 import math
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -20,7 +21,7 @@ from pytest_swarm.cluster.faults.killed_nodes import KilledNodes
 from pytest_swarm.cluster.inspection_errors import NoSuchNode
 from pytest_swarm.cluster.logs.log_archive import LogArchive
 from pytest_swarm.cluster.orchestration_log import OrchestrationLog
-from pytest_swarm.cluster.services.conditions import AT_REST, is_running, node_is_empty, slot_of
+from pytest_swarm.cluster.services.conditions import AT_REST, has_started, is_running, node_is_empty, slot_of
 from pytest_swarm.cluster.services.evacuation import wait_evacuated
 from pytest_swarm.cluster.services.service import CONVERGE_SECONDS, Service
 from pytest_swarm.cluster.services.service_options import COMPOSE_FIELDS, Spec, with_options
@@ -30,6 +31,7 @@ from pytest_swarm.cluster.stack_facts import StackFacts
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import ExpectedError, is_expected
+from pytest_swarm.runtime.nested import lookup
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.values import BadArgument, Duration, invalid, short_repr, wrong_type
 from pytest_swarm.runtime.waiting import wait_until
@@ -70,6 +72,17 @@ def node_named(nodes: Sequence[N], name: str | SwarmNode) -> N:
         if node.name == wanted:
             return node
     raise NoSuchNode(f"there is no node {short_repr(wanted)}; the nodes are {', '.join(node.name for node in nodes)}")
+
+
+def _kill_container(node: SwarmNode, task: Mapping[str, Any]) -> None:
+    """The status of a starting task may lack its container, which has the task's ID in a label."""
+    container = lookup(task, "Status.ContainerStatus.ContainerID")
+    if not container:
+        found = node.client.api.containers(filters={"label": f"com.docker.swarm.task.id={task['ID']}"})
+        if not found:
+            raise BadArgument(f"task {task['ID']} is not running: its container has not started")
+        container = found[0]["Id"]
+    node.client.api.kill(container)
 
 
 def try_all(message: str, steps: Iterable[Callable[[], object]]) -> None:
@@ -194,7 +207,12 @@ class Swarm(abc.ABC):
         raise NoSuchNode(f"task {task['ID']} is on no node of the swarm")
 
     def drain(
-        self, name: str | SwarmNode, *, reactivate: bool = False, timeout: Duration = CONVERGE_SECONDS
+        self,
+        name: str | SwarmNode,
+        *,
+        reactivate: bool = False,
+        wait: bool = True,
+        timeout: Duration = CONVERGE_SECONDS,
     ) -> Operation:
         """Drain a node, and wait until it has no tasks and every service has converged on the other nodes.
 
@@ -203,6 +221,7 @@ class Swarm(abc.ABC):
             reactivate: Activate the node again once its tasks have moved, as after maintenance. A task that no other
                 node can run, such as a database with a local volume, is down until then. Without `reactivate`, such a
                 task is an error.
+            wait: With `False`, return once the swarm has accepted the change. The operation then lasts no time.
             timeout: How long each wait may take (default: 120 s).
 
         Raises:
@@ -219,6 +238,11 @@ class Swarm(abc.ABC):
             ```
         """
         name = self.node(name).name
+        if not wait:
+            if reactivate:
+                raise BadArgument("reactivate= needs a drain that waits: remove wait=False, or call activate() later")
+            send = functools.partial(self._set_availability, name, "drain", timeout)
+            return self._without_waiting(OperationKind.DRAIN, name, send)
         stranded: set[str] = set()
         with self._in_progress(OperationKind.DRAIN, name) as started:
             node_id = self._set_availability(name, "drain", timeout)
@@ -258,15 +282,16 @@ class Swarm(abc.ABC):
         """
         self._set_availability(name, "active", timeout)
 
-    def kill_task(self, task: Task, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
-        """Kill the container of a running task, and wait until the task is replaced.
+    def kill_task(self, task: Task, *, wait: bool = True, timeout: Duration = CONVERGE_SECONDS) -> Operation:
+        """Kill the container of a starting or running task, and wait until the task is replaced.
 
         Args:
             task: An item of `Service.tasks()`.
+            wait: With `False`, return once the container is killed. The operation then lasts no time.
             timeout: How long to wait (default: 120 s).
 
         Raises:
-            BadArgument: The task is not running.
+            BadArgument: The task has no running container.
             DeadlineExceeded: The task is not replaced in time.
 
         Examples:
@@ -276,19 +301,28 @@ class Swarm(abc.ABC):
                 assert swarm.kill_task(web.tasks()[0]).seconds < 30
             ```
         """
-        if not is_running(task):
+        if not has_started(task):
             raise BadArgument(f"task {task['ID']} is not running: its state is {task['Status']['State']}")
         service = self.service(task["ServiceID"])
-        client = self.node_of(task).client
+        kill = functools.partial(_kill_container, self.node_of(task), task)
         fault = f"task of {service.name} killed"
+        if not wait:
+            return self._without_waiting(OperationKind.FAULT, fault, kill)
         with self._in_progress(OperationKind.FAULT, fault) as started:
-            client.api.kill(task["Status"]["ContainerStatus"]["ContainerID"])
+            kill()
             service.wait_converged(superseded=[task["ID"]], timeout=timeout, ends=AT_REST)
         successors = [other["ID"] for other in service.tasks() if is_running(other) and slot_of(other) == slot_of(task)]
         replaced = Replacement(f"slot {task.get('Slot', 0)}", started, clock.now(), successors[0] if successors else "")
         operation = Operation.of(
             OperationKind.FAULT, started, replaced.finished, subject=fault, replacements=(replaced,)
         )
+        self.operations.append(operation)
+        return operation
+
+    def _without_waiting(self, kind: OperationKind, subject: str, action: Callable[[], object]) -> Operation:
+        with self._in_progress(kind, subject) as started:
+            action()
+        operation = Operation.of(kind, started, started, subject=subject)
         self.operations.append(operation)
         return operation
 

@@ -18,7 +18,7 @@ from pytest_swarm.analysis.audits.release.release import (
 )
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.load_settings.settings import MAX_LOAD_SECONDS
-from pytest_swarm.analysis.operation_kinds import OperationKind
+from pytest_swarm.analysis.operation_kinds import OperationKind, OperationOutcome
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_log
 from pytest_swarm.cluster.services.conditions import OperationFailed, has_run_once, is_live
@@ -32,6 +32,7 @@ from pytest_swarm.cluster.services.service_spec import (
     replaces_tasks,
     with_image,
 )
+from pytest_swarm.cluster.services.steps import Steps
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.services.update_limits import with_short_drain
 from pytest_swarm.cluster.services.update_moments import Moment
@@ -164,7 +165,7 @@ class Release:
         self,
         hold: Duration = 0.0,
         *,
-        during: Callable[[], object] | None = None,
+        during: Callable[[], object] | Steps | None = None,
         when: Moment | None = None,
         timeout: Duration | None = None,
     ) -> Operation | None:
@@ -173,7 +174,8 @@ class Release:
         Args:
             hold: How long half of each service's tasks run the new version before the update goes on.
             during: A function without arguments, which is called while the update is in progress. If it returns a
-                fault, that is healed when the update has ended. It may also scale, update or roll back.
+                fault, that is healed when the update has ended. It may also scale, update or roll back. Also several
+                `Steps`, or the fixture `disturbances`.
             when: The moment of that call, as for `Service.update`: `"submitted"` (the default), `"starting"`,
                 `"between-batches"` or `"monitoring"`. The first changed service to reach it counts, after any `hold`.
             timeout: How long to wait (default: as long as the services' update policies may need).
@@ -217,7 +219,7 @@ class Release:
         if operation is None:
             return None
         warn_of_missed_moment(self.swarm, operation)
-        if not operation.is_superseded:
+        if operation.outcome is OperationOutcome.COMPLETED:
             self.under_load.reach(self, State.NEW)
         return operation
 
@@ -345,7 +347,7 @@ class Release:
             remaining = [name for name in added if name in self._created]
             disturbance.is_superseded |= remaining != added
             self._wait_for(remaining, timeout)
-        if not disturbance.is_superseded:
+        if not (disturbance.is_superseded or disturbance.has_failed):
             self._converged.update(names)
         return operations[0]
 
@@ -408,7 +410,7 @@ def take_steps(
     hold: float,
     *,
     rollback: bool = False,
-    during: Callable[[], object] | None = None,
+    during: Callable[[], object] | Steps | None = None,
     when: Moment | None = None,
 ) -> None:
     """Raises OperationFailed and DeadlineExceeded."""

@@ -9,9 +9,9 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import Operation
-from pytest_swarm.cluster.access import SwarmAccess
+from pytest_swarm.cluster.access import Goal, SwarmAccess
 from pytest_swarm.cluster.image_names import version_names
-from pytest_swarm.cluster.services.disturbance import Disturbance, Goal
+from pytest_swarm.cluster.services.disturbance import Disturbance
 from pytest_swarm.cluster.services.drains import reporting_drains
 from pytest_swarm.cluster.services.hold import Hold
 from pytest_swarm.cluster.services.observer import replacements
@@ -52,7 +52,7 @@ def recorded(
         started = clock.now()
         try:
             yield result
-            has_failed = False
+            has_failed = disturbance.has_failed
         finally:
             finished = clock.now()
             replaced = replacements(followed.transitions, started, finished)

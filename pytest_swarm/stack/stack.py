@@ -20,6 +20,7 @@ from pytest_swarm.cluster.services.conditions import OperationFailed, may_exit, 
 from pytest_swarm.cluster.services.disturbance import require_function
 from pytest_swarm.cluster.services.service import Service, removal_steps
 from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
+from pytest_swarm.cluster.services.steps import Steps
 from pytest_swarm.cluster.services.update_moments import Moment
 from pytest_swarm.cluster.services.waits import QUOTED_LINES
 from pytest_swarm.cluster.swarm import Swarm
@@ -187,7 +188,7 @@ class Stack(Mapping[str, Service]):
         migrate: str | Sequence[str] = (),
         service: str = "",
         hold: Duration = 0.0,
-        during: Callable[[], object] | None = None,
+        during: Callable[[], object] | Steps | None = None,
         when: Moment | None = None,
     ) -> Release:
         """Release a new version: run its migrations, then update all changed services at once, and wait for them.
@@ -211,7 +212,7 @@ class Stack(Mapping[str, Service]):
                 two replicas for that.
             during: A function without arguments, such as `swarm.kill_leader`. It is called once, while the update is
                 in progress. If it returns a fault, that is healed when the update has ended. It may also scale, update
-                or roll back.
+                or roll back. Also several `Steps`, or the fixture `disturbances`.
             when: The moment of that call, as for `Service.update`: `"submitted"` (the default), once the swarm has
                 accepted the whole update, `"starting"`, `"between-batches"` or `"monitoring"`. The first changed
                 service to reach it counts, after any `hold`.

@@ -12,7 +12,7 @@ from typing import Protocol
 
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import Operation
-from pytest_swarm.cluster.faults.network_rules import Cut
+from pytest_swarm.cluster.faults.network_rules import Cut, smaller_sides
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.errors import SwarmError
@@ -102,7 +102,13 @@ class Fault:
         """The fault's entry on the cluster's timeline. Its end time is infinite while the fault is active."""
         killed = tuple(node.name for node in self.nodes) if self.kind is Kind.KILLED else ()
         return Operation.of(
-            OperationKind.FAULT, self.started, self.finished, subject=self.name, killed=killed, stranded=self._stranded
+            OperationKind.FAULT,
+            self.started,
+            self.finished,
+            subject=self.name,
+            killed=killed,
+            stranded=self._stranded,
+            disrupted=tuple(node.name for node in self.nodes) if self.takes_down else smaller_sides(self.cuts),
         )
 
     @property

@@ -12,6 +12,7 @@ from pytest_swarm.cluster.faults.fault import Fault, Kind
 from pytest_swarm.cluster.faults.faults import LIMIT_SECONDS, Faults, Group, NodeLike
 from pytest_swarm.cluster.faults.inside_node import DOCKERD, SWARMD, clock_is_prepared, set_clock
 from pytest_swarm.cluster.faults.network_rules import drop_cuts, partition_cuts
+from pytest_swarm.cluster.faults.roles import set_role
 from pytest_swarm.cluster.services.evacuation import wait_evacuated
 from pytest_swarm.cluster.services.service import CONVERGE_SECONDS, Service
 from pytest_swarm.runtime.arguments import reads_arguments
@@ -325,6 +326,55 @@ class FaultMethods:
         right = self.faults.others(left) if b is None else self.faults.names(b)
         name = f"{percent:g} % dropped {','.join(left)} | {','.join(right)}"
         return self.faults.cut(name, drop_cuts(percent, left, right), limit)
+
+    def demote(self, node: NodeLike, *, limit: Duration = LIMIT_SECONDS) -> Fault:
+        """Make a manager a worker, as `docker node demote` does, and wait until it is one. Healing promotes it.
+
+        Args:
+            node: The node or its name.
+            limit: The time after which the fault heals by itself (default: 60 s).
+
+        Raises:
+            BadArgument: The node is a worker, or the only manager.
+            DeadlineExceeded: The swarm does not change the role, as when that would cost it its quorum.
+
+        Examples:
+            ```python
+            def test_a_demoted_leader_is_replaced(swarm):
+                with swarm.demote(swarm.leader) as fault:
+                    assert swarm.leader is not fault.node
+            ```
+        """
+        target = self.faults.require_up(node)
+        managers = self.faults.roles.managers
+        if target.name not in managers or self.faults.find(target, Kind.DEMOTED):
+            raise BadArgument(f"{target.name} is a worker already")
+        if len(managers) == 1:
+            raise BadArgument(f"{target.name} is the only manager: promote another node first")
+        return self.faults.demote(target, limit)
+
+    def promote(self, node: NodeLike) -> None:
+        """Make a worker a manager, as `docker node promote` does, and wait until it is one. A reset undoes that.
+
+        Args:
+            node: The node or its name.
+
+        Raises:
+            DeadlineExceeded: The swarm does not change the role.
+
+        Examples:
+            ```python
+            def test_a_worker_becomes_a_manager(swarm):
+                swarm.promote("n4")
+                assert swarm.node("n4").client.info()["Swarm"]["ControlAvailable"]
+            ```
+        """
+        target = self.faults.require_up(node)
+        if demotion := self.faults.find(target, Kind.DEMOTED):
+            demotion.heal()
+        else:
+            set_role(self.faults.cluster, target, "manager")
+        self.faults.roles.note_nodes(self.faults.cluster.api.nodes())
 
     def heal(self, *, wait: bool = True) -> None:
         """Heal all faults. The plugin does this after every test.

@@ -29,6 +29,15 @@ class Cut:
         return self.percent >= 100.0
 
 
+def smaller_sides(cuts: Iterable[Cut]) -> tuple[str, ...]:
+    """Return the nodes on the smaller side of any cut, or on either if they are equal. Each lost packet has one."""
+    nodes: set[str] = set()
+    for cut in cuts:
+        size = min(len(cut.sources), len(cut.targets))
+        nodes.update(node for side in (cut.sources, cut.targets) if len(side) == size for node in side)
+    return tuple(sorted(nodes))
+
+
 def partition_cuts(a: Sequence[str], b: Sequence[str], *, one_way: bool) -> tuple[Cut, ...]:
     """Drop all packets from `a` to `b`, and back unless `one_way`. Raises BadArgument for invalid sides."""
     _require_sides(a, b)

@@ -147,6 +147,15 @@ def is_running(task: ApiObject) -> bool:
     return bool(task["DesiredState"] == state_of(task) == "running")
 
 
+def has_started(task: ApiObject) -> bool:
+    """Whether the task is wanted, and its container is running, even if it is not healthy yet."""
+    return task["DesiredState"] == "running" and state_of(task) in ("starting", "running")
+
+
+def created_at(task: ApiObject) -> float:
+    return parse_timestamp(task["CreatedAt"])
+
+
 def stopping_tasks(tasks: Sequence[ApiObject]) -> list[ApiObject]:
     return [task for task in tasks if task["DesiredState"] != "running" and is_live(task)]
 

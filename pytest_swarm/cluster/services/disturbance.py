@@ -1,4 +1,4 @@
-"""Waits for the update of one or more services, and calls a test's `during` function at the chosen moment."""
+"""Waits for the update of one or more services, and takes the steps of a test's `during` at the chosen moment."""
 
 from __future__ import annotations
 
@@ -8,14 +8,15 @@ import inspect
 import itertools
 import traceback
 import warnings
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Sequence
 
 from pytest_swarm.analysis.missed_moments import missed_moments
 from pytest_swarm.analysis.phases import Operation
-from pytest_swarm.cluster.access import ServiceAccess, SwarmAccess
+from pytest_swarm.cluster.access import Goal, ServiceAccess, SwarmAccess
 from pytest_swarm.cluster.faults.fault import Fault
-from pytest_swarm.cluster.services.conditions import UPDATED, ApiObject
+from pytest_swarm.cluster.services.conditions import ApiObject, OperationFailed, is_updating, update_state
 from pytest_swarm.cluster.services.convergence import Convergence
+from pytest_swarm.cluster.services.steps import Steps
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.services.update_moments import Moment, is_at, supersedes
 from pytest_swarm.cluster.services.waits import explaining_delays, wait_for_service
@@ -27,24 +28,16 @@ from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 __tracebackhide__ = is_expected
 
 
-@dataclasses.dataclass(frozen=True)
-class Goal:
-    """What a submitted change of a service must reach. `Service.wait_converged` documents the fields."""
-
-    service: ServiceAccess
-    image: str | None
-    superseded: Collection[str] = ()
-    ends: Collection[str] = UPDATED
-
-
 class Disturbance:
     """The `during` and `when` of one update; without them, it only waits. Its `with` block heals a returned fault."""
 
-    def __init__(self, during: Callable[[], object] | None = None, when: Moment | None = None) -> None:
+    def __init__(self, during: Callable[[], object] | Steps | None = None, when: Moment | None = None) -> None:
         require_function(during, when)
         self.is_superseded = False
-        self._uncalled = during
-        self._moment: Moment = when or "submitted"
+        self.has_failed = False
+        """Whether the swarm has paused the update or rolled it back, and the steps allow that."""
+        self._untaken = during if during is None or isinstance(during, Steps) else Steps(during)
+        self._moment = when
         self._faults = contextlib.ExitStack()
 
     def __enter__(self) -> Disturbance:
@@ -54,39 +47,57 @@ class Disturbance:
         self._faults.close()
 
     def wait_for(self, goals: Sequence[Goal], started: float, timeout: float) -> None:
-        """Call the function at its moment, and wait for the goals that it leaves. Each wait may take `timeout` seconds.
+        """Take the steps at their moment, and wait for the goals that they leave. Each wait may take `timeout` seconds.
 
-        Raises OperationFailed, DeadlineExceeded, and whatever the function raises.
+        Raises OperationFailed, DeadlineExceeded, and whatever a step raises.
         """
-        if self._uncalled is not None and _wait_for_moment(self._moment, goals, started, timeout):
-            goals = self._call(self._uncalled, goals, timeout)
+        may_fail = False
+        if self._untaken is not None:
+            steps, self._moment = self._untaken._for_update([goal.service for goal in goals], self._moment)
+            if _wait_for_moment(self._moment, goals, started, timeout):
+                goals = self._take(steps, goals, timeout)
+                may_fail = steps._may_fail
         for goal in goals:
             with explaining_delays(goal.service, started):
-                goal.service.wait_converged(goal.image, goal.superseded, timeout, ends=goal.ends)
+                self._wait_for_goal(goal, timeout, may_fail=may_fail)
 
     def noted_in(self, operation: Operation) -> Operation:
         """Return the update's operation with the outcome of the disturbance."""
-        missed = "" if self._uncalled is None else self._moment
+        missed = "" if self._untaken is None else self._moment or "submitted"
         return dataclasses.replace(operation, is_superseded=self.is_superseded, missed_moment=missed)
 
-    def _call(self, during: Callable[[], object], goals: Sequence[Goal], timeout: float) -> list[Goal]:
-        """Return the goals that the function has not superseded."""
+    def _wait_for_goal(self, goal: Goal, timeout: float, *, may_fail: bool) -> None:
+        try:
+            goal.service.wait_converged(goal.image, goal.superseded, timeout, ends=goal.ends)
+        except OperationFailed:
+            if not may_fail:
+                raise
+            self.has_failed = True
+            _wait_for_end(goal.service, timeout)
+
+    def _take(self, steps: Steps, goals: Sequence[Goal], timeout: float) -> list[Goal]:
+        """Return the goals that the steps have not superseded, and those of the changes that they did not wait for."""
         before = [(goal, goal.service.changes_sent, _inspect(goal.service, timeout)) for goal in goals]
-        self._uncalled = None
-        if isinstance(fault := during(), Fault):
-            self._faults.enter_context(fault)
+        self._untaken = None
+        for result in steps._take():
+            if isinstance(result, Fault):
+                self._faults.enter_context(result)
         remaining = []
         for goal, changes_sent, state in before:
+            service = goal.service
             # A rollback that the swarm began by itself is a failure of the update.
-            is_changed = goal.service.changes_sent > changes_sent
-            if is_changed and supersedes(state, _inspect(goal.service, timeout)):
+            is_changed = service.changes_sent > changes_sent
+            if is_changed and service.unawaited_goal is not None:
+                self.is_superseded = True
+                remaining.append(service.unawaited_goal)
+            elif is_changed and supersedes(state, _inspect(service, timeout)):
                 self.is_superseded = True
             else:
                 remaining.append(goal)
         return remaining
 
 
-def require_function(during: Callable[[], object] | None, when: Moment | None) -> None:
+def require_function(during: Callable[[], object] | Steps | None, when: Moment | None) -> None:
     """Raises BadArgument for a moment without a function."""
     if when is not None and during is None:
         raise BadArgument("when= needs during=: pass the function to call at that moment, such as swarm.kill_leader")
@@ -133,6 +144,14 @@ def _is_now(moment: Moment, goal: Goal) -> bool:
         return is_at(moment, goal.service.inspect(), goal.service.tasks(), goal.image, goal.superseded)
     except api_errors():  # the leader may be changing; the wait reports an error that lasts
         return False
+
+
+def _wait_for_end(service: ServiceAccess, timeout: float) -> None:
+    def poll() -> Done[None] | NotYet:
+        state = _inspect(service, timeout)
+        return NotYet(f"update status is {update_state(state)}") if is_updating(state) else Done(None)
+
+    wait_for_service(service, poll, timeout)
 
 
 def _inspect(service: ServiceAccess, timeout: float) -> ApiObject:

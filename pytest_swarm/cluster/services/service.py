@@ -13,18 +13,19 @@ from pytest_swarm.analysis.load_settings.keywords import RequestOptions
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.analysis.task_lifetimes import Transition
-from pytest_swarm.cluster.access import SwarmAccess
+from pytest_swarm.cluster.access import Goal, SwarmAccess
 from pytest_swarm.cluster.image_names import version_names
 from pytest_swarm.cluster.logs.task_logs import LogReader, last_lines, plain_log
 from pytest_swarm.cluster.services import conditions, service_spec
 from pytest_swarm.cluster.services.conditions import AT_REST, ROLLED_BACK, UPDATED, is_running
 from pytest_swarm.cluster.services.convergence import Convergence
-from pytest_swarm.cluster.services.disturbance import Disturbance, Goal, warn_of_missed_moment
+from pytest_swarm.cluster.services.disturbance import Disturbance, warn_of_missed_moment
 from pytest_swarm.cluster.services.drains import reporting_drains
 from pytest_swarm.cluster.services.hold import Hold
 from pytest_swarm.cluster.services.observer import TaskObserver, replacements
 from pytest_swarm.cluster.services.service_options import ServiceOptions, read_options
 from pytest_swarm.cluster.services.service_spec import Deployment, Replicas, Spec, pinned_image_of, with_image
+from pytest_swarm.cluster.services.steps import Steps
 from pytest_swarm.cluster.services.submission import api_errors, send_spec, submit
 from pytest_swarm.cluster.services.update_limits import keep_alive_hint, longest_drain, longest_start, longest_update
 from pytest_swarm.cluster.services.update_moments import Moment
@@ -54,6 +55,7 @@ class Service:
         self.spec_before_hold: Spec | None = None  # set by an update with a hold, until the next change
         self.has_hold_policy = False  # whether the temporary update policy of a hold may still be in place
         self.changes_sent = 0  # how many of this object's changes the swarm has accepted
+        self.unawaited_goal: Goal | None = None  # of the last change that replaces the tasks, if it did not wait
         self.is_declared_one_shot = False  # by its compose file
         self._is_removed = False
         self.observer = TaskObserver(self.tasks)
@@ -105,6 +107,38 @@ class Service:
         used = {task["NodeID"] for task in self.tasks() if task["Status"]["State"] == "running"}
         return sorted(name for name, node_id in self.cluster.node_ids().items() if node_id in used)
 
+    def newest_task(self, *, timeout: Duration = 30.0) -> dict[str, Any]:
+        """Return the JSON of the newest task that is starting or running, and is not being stopped.
+
+        Args:
+            timeout: How long to wait if there is none (default: 30 s).
+
+        Raises:
+            DeadlineExceeded: There is still no such task.
+
+        Examples:
+            ```python
+            def test_the_newest_task_is_replaced(swarm):
+                web = swarm.deploy("app:1", replicas=1)
+                task = web.newest_task()
+                swarm.kill_task(task)
+                assert web.newest_task()["ID"] != task["ID"]
+            ```
+        """
+        return self._started_tasks(timeout)[-1]
+
+    def oldest_task(self, *, timeout: Duration = 30.0) -> dict[str, Any]:
+        """As `newest_task`, but return the oldest. During an update, that is the last one of the old version."""
+        return self._started_tasks(timeout)[0]
+
+    def _started_tasks(self, timeout: float) -> list[dict[str, Any]]:
+        def poll() -> Done[list[dict[str, Any]]] | NotYet:
+            tasks = self._submit(self.tasks, timeout=timeout)
+            started = sorted(filter(conditions.has_started, tasks), key=conditions.created_at)
+            return Done(started) if started else NotYet(conditions.describe_tasks(tasks))
+
+        return wait_until(poll, what=f"a task of {self.name} to start", timeout=timeout)
+
     def logs(self) -> str:
         """Return the logs of all tasks, each line prefixed with its task's name.
 
@@ -131,8 +165,9 @@ class Service:
         *,
         force: bool = False,
         hold: Duration = 0.0,
-        during: Callable[[], object] | None = None,
+        during: Callable[[], object] | Steps | None = None,
         when: Moment | None = None,
+        wait: bool = True,
         timeout: Duration | None = None,
         **settings: Unpack[ServiceOptions],
     ) -> Operation:
@@ -144,12 +179,15 @@ class Service:
             hold: How long the update pauses halfway, while both versions serve requests. It needs two replicas.
             during: A function without arguments, which is called once, in the test's thread. A fault that it returns
                 is healed when the update has ended. If it scales the service, the update goes on. If it replaces the
-                tasks with another update or a rollback, this one is superseded, and ends when the function returns.
+                tasks with another update or a rollback, this one is superseded, and ends when that change does. Also
+                several `Steps`, or the fixture `disturbances`.
             when: The moment of that call, which is awaited after any `hold`: `"submitted"` (the default), once the
                 swarm has accepted the update; `"starting"`, while a replacement is starting, which may be too short
                 without a healthcheck; `"between-batches"`, which needs a `delay`; or `"monitoring"`, when all tasks are
                 replaced and the swarm still monitors them. If the update ends first, the function is not called, and
                 a load is unproven; without a load, there is a warning.
+            wait: With `False`, return once the swarm has accepted the change, as `docker service update --detach` does.
+                The operation then lasts no time. `wait_converged` waits later.
             timeout: How long to wait (default: 120 s plus what the tasks may need to start, drain and stop).
             **settings: These keywords of `deploy`: `command`, `args`, `env`, `secrets`, `configs`, `volumes`,
                 `networks`, `healthcheck`, `stop_signal`, `stop_grace_period`, `init`, `user`, `cpus`, `mem_limit`,
@@ -160,7 +198,7 @@ class Service:
                 New `constraints` replace all tasks.
 
         Raises:
-            BadArgument: Nothing is to change, a setting is invalid, or `when` has no `during`.
+            BadArgument: Nothing is to change, a setting is invalid, or the arguments contradict each other.
             OperationFailed: The swarm paused the update or rolled it back.
             DeadlineExceeded: The service has not converged in time.
 
@@ -179,10 +217,12 @@ class Service:
                 assert sum(task["DesiredState"] == "running" for task in web.tasks()) == 3
             ```
         """
-        options = read_options("update", settings, ("image", "force", "hold", "during", "when", "timeout"))
+        options = read_options("update", settings, ("image", "force", "hold", "during", "when", "wait", "timeout"))
         disturbance = Disturbance(during, when)
         if not (image or options or force):
             raise BadArgument("update needs an image= or another setting, or force=True to replace the tasks unchanged")
+        if not wait and (hold or during):
+            raise BadArgument("hold= and during= need an update that waits: remove wait=False")
         configure: Callable[[Spec], Spec] = dict
         replaces_all = force
         if options:
@@ -199,8 +239,12 @@ class Service:
         if timeout is None:
             timeout = self._time_limit(change)
         # The image alone does not tell the old tasks from the new ones.
-        superseded = [task["ID"] for task in self.tasks()] if replaces_all else []
+        superseded = [task["ID"] for task in self._submit(self.tasks)] if replaces_all else []
         goal = Goal(self, image or None, superseded)
+        if not wait and goal.replaces_tasks:
+            return self._begin(OperationKind.UPDATE, change, goal, timeout)
+        if not wait:
+            return self._begin(OperationKind.CHANGE, change, goal, timeout, subject=f"of {', '.join(options)}")
         with disturbance:
             if hold and (image or superseded):
                 operation = self._update_with_hold(change, goal, hold, timeout, disturbance)
@@ -209,10 +253,11 @@ class Service:
         warn_of_missed_moment(self.cluster, operation)
         return operation
 
-    def rollback(self, *, timeout: Duration | None = None) -> Operation:
+    def rollback(self, *, wait: bool = True, timeout: Duration | None = None) -> Operation:
         """Roll back the service's last change, and wait until the service has converged.
 
         Args:
+            wait: With `False`, return once the swarm has accepted the rollback.
             timeout: How long to wait (default: as for `update`).
 
         Raises:
@@ -232,17 +277,18 @@ class Service:
         if timeout is None:
             restored = self._submit(self.inspect).get("PreviousSpec") or {}
             timeout = self._time_limit(lambda spec: {**spec, "UpdateConfig": restored.get("RollbackConfig")})
-        current = self.inspect()
+        current = self._submit(self.inspect)
         # An update with a hold sends two specifications, so the swarm's PreviousSpec already has the new settings.
         held = self.spec_before_hold
         previous = held or current.get("PreviousSpec")
         image = pinned_image_of(previous) if previous is not None else None
         superseded = []
         if previous is not None and image == pinned_image_of(current["Spec"]):
-            superseded = conditions.tasks_unlike(previous, current["Spec"], self.tasks())
+            superseded = conditions.tasks_unlike(previous, current["Spec"], self._submit(self.tasks))
+        apply = self._apply if wait else self._begin
         if held is not None:
-            return self._apply(OperationKind.ROLLBACK, lambda _: held, Goal(self, image, superseded), timeout)
-        return self._apply(OperationKind.ROLLBACK, None, Goal(self, image, superseded, ROLLED_BACK), timeout)
+            return apply(OperationKind.ROLLBACK, lambda _: held, Goal(self, image, superseded), timeout)
+        return apply(OperationKind.ROLLBACK, None, Goal(self, image, superseded, ROLLED_BACK), timeout)
 
     def reconfigure(self, change: Callable[[Spec], Spec], *, timeout: Duration = CONVERGE_SECONDS) -> None:
         """Change any field of the service's specification, and do not wait for its tasks, unlike `update`.
@@ -261,6 +307,7 @@ class Service:
         """
         self._submit(lambda: self._send(self.inspect(), change), "change", timeout)
         self.changes_sent += 1
+        self.unawaited_goal = None
 
     def put_back(self, spec: Spec, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
         """Restore an earlier specification in full, and wait until the service has converged."""
@@ -277,14 +324,16 @@ class Service:
             OperationKind.RESTORE, lambda spec: service_spec.reverted(spec, before, changed), goal, timeout
         )
 
-    def scale(self, replicas: Replicas, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
+    def scale(self, replicas: Replicas, *, wait: bool = True, timeout: Duration = CONVERGE_SECONDS) -> Operation:
         """Set the number of replicas, and wait until exactly that many are running.
 
         Args:
             replicas: The new number of tasks, which may be 0.
+            wait: With `False`, return once the swarm has accepted the change.
             timeout: How long to wait (default: 120 s).
 
         Raises:
+            BadArgument: The service is global.
             OperationFailed: The new tasks keep failing.
             DeadlineExceeded: The service has not converged in time.
 
@@ -297,9 +346,13 @@ class Service:
                 assert run.lost == 0, run.explain()
             ```
         """
-        counts = f"{conditions.replicas_of(self.inspect())} to {replicas}"
+        current = self._submit(self.inspect)
+        if "Replicated" not in current["Spec"]["Mode"]:
+            raise BadArgument(f"only a replicated service can be scaled, and {self.name} is none")
+        counts = f"{conditions.replicas_of(current)} to {replicas}"
         change = functools.partial(service_spec.with_replicas, replicas=replicas)
-        return self._apply(OperationKind.SCALE, change, Goal(self, None), timeout, subject=counts)
+        apply = self._apply if wait else self._begin
+        return apply(OperationKind.SCALE, change, Goal(self, None), timeout, subject=counts)
 
     def check_shutdown(self, **request: Unpack[RequestOptions]) -> ShutdownAudit:
         """Stop a task while it has requests in flight, and return how many it abandoned, and why.
@@ -383,14 +436,16 @@ class Service:
         to_complete: bool = False,
     ) -> None:
         """Wait until all replicas run `image`, the `superseded` tasks are replaced, and the update state is in `ends`.
-        With `to_complete`, also wait until the tasks of a one-shot service have exited. The default `timeout` is
-        120 s plus the time that the service's healthcheck allows.
+        By default, wait for the last change that had `wait=False`. With `to_complete`, also wait until the tasks of a
+        one-shot service have exited. The default `timeout` is 120 s plus the time that the healthcheck allows.
 
         Raises DeadlineExceeded, early if the wait cannot succeed, and OperationFailed if the update ends in another
         state or the tasks keep failing.
         """
         if timeout is None:
             timeout = longest_start(self._submit(self.inspect)["Spec"])
+        if (goal := self.unawaited_goal) and image is None and not superseded and ends is UPDATED:
+            image, superseded, ends = goal.image, goal.superseded, goal.ends
         condition = Convergence(self, image, superseded, timeout, ends=ends, to_complete=to_complete)
         wait_for_service(self, condition, timeout)
 
@@ -442,32 +497,20 @@ class Service:
         after_submit: Callable[[], None] = lambda: None,
         subject: str | None = None,
     ) -> Operation:
-        """Submit a change (None: the API's rollback), wait for convergence, and record the operation."""
-        self.spec_before_hold = None
+        """Submit a change, wait for convergence, and record the operation."""
         disturbance = disturbance or Disturbance()
-        old_image = ""
-
-        def attempt() -> None:
-            nonlocal old_image
-            current = self.inspect()
-            # An attempt that failed may still have taken effect.
-            old_image = old_image or pinned_image_of(current["Spec"])
-            if change is None:
-                send_spec(self.cluster.api, self.id, current["Spec"], current["Version"]["Index"], rollback="previous")
-            else:
-                self._send(current, change)
-
         with self.observer.follow():
             started = clock.now()
-            self._submit(attempt, "change", timeout)
-            self.changes_sent += 1
+            old_image = self._request(change, timeout)
+            if goal.replaces_tasks:
+                self.unawaited_goal = None
             has_failed = True
             try:
                 with reporting_drains([self]):
                     with explaining_delays(self, started):
                         after_submit()
                     disturbance.wait_for([goal], started, timeout)
-                has_failed = False
+                has_failed = disturbance.has_failed
             finally:
                 # A failed operation is recorded too: it affected clients.
                 finished = clock.now()
@@ -485,6 +528,43 @@ class Service:
                 operation = disturbance.noted_in(ended)
                 self.cluster.operations.append(operation)
         return operation
+
+    def _begin(
+        self,
+        kind: OperationKind,
+        change: Callable[[Spec], Spec] | None,
+        goal: Goal,
+        timeout: float,
+        *,
+        subject: str | None = None,
+    ) -> Operation:
+        """As `_apply`, without the wait."""
+        started = clock.now()
+        self._request(change, timeout)
+        if goal.replaces_tasks:
+            self.unawaited_goal = goal
+        operation = Operation.of(kind, started, started, subject=subject)
+        self.cluster.operations.append(operation)
+        return operation
+
+    def _request(self, change: Callable[[Spec], Spec] | None, timeout: float) -> str:
+        """Submit a change (None: the API's rollback), and return the image that the service had."""
+        self.spec_before_hold = None
+        old_image = ""
+
+        def attempt() -> None:
+            nonlocal old_image
+            current = self.inspect()
+            # An attempt that failed may still have taken effect.
+            old_image = old_image or pinned_image_of(current["Spec"])
+            if change is None:
+                send_spec(self.cluster.api, self.id, current["Spec"], current["Version"]["Index"], rollback="previous")
+            else:
+                self._send(current, change)
+
+        self._submit(attempt, "change", timeout)
+        self.changes_sent += 1
+        return old_image
 
     def _submit(self, request: Callable[[], T], kind: str = "lookup", timeout: float = CONVERGE_SECONDS) -> T:
         what = f"the {kind} of service {self.name}"

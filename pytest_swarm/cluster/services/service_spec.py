@@ -22,6 +22,7 @@ from pytest_swarm.runtime.values import integer_between
 
 PublishMode = Literal["ingress", "host"]
 EndpointMode = Literal["vip", "dnsrr"]
+ServiceMode = Literal["replicated", "global"]
 Replicas: TypeAlias = Annotated[int, integer_between(0, 10_000)]
 
 _DEFAULT_GRACE_SECONDS = 10.0
@@ -51,6 +52,7 @@ class Deployment:
     healthcheck: Healthcheck | None = None
     networks: Sequence[str] = ()
     endpoint_mode: EndpointMode = "vip"
+    mode: ServiceMode = "replicated"
 
     @property
     def stack(self) -> str:
@@ -103,7 +105,7 @@ def service_spec(deployment: Deployment) -> Spec:
     spec = {
         "Name": deployment.name,
         "TaskTemplate": {"ContainerSpec": {"Image": deployment.image}},
-        "Mode": {"Replicated": {"Replicas": deployment.replicas}},
+        "Mode": {"Global": {}} if deployment.mode == "global" else {"Replicated": {"Replicas": deployment.replicas}},
         "UpdateConfig": {"FailureAction": "pause"},
         "EndpointSpec": {"Mode": deployment.endpoint_mode, "Ports": ports},
     }
@@ -126,6 +128,7 @@ def deployment_of(spec: Mapping[str, Any]) -> Deployment:
         parallelism=policy.parallelism,
         labels=spec.get("Labels") or {},
         endpoint_mode="dnsrr" if endpoint.get("Mode") == "dnsrr" else "vip",
+        mode="global" if "Global" in spec["Mode"] else "replicated",
     )
 
 

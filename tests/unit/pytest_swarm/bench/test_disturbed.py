@@ -62,7 +62,7 @@ def test_the_default_cluster_runs_the_whole_matrix() -> None:
     [
         ("leader-killed", "kill", "n1", "n2 n3 n4"),
         ("leader-isolated", "isolate", "n1", "n2 n3 n4"),
-        ("leader-demoted", "faults.demote", "n1", "n2 n3 n4"),
+        ("leader-demoted", "demote", "n1", "n2 n3 n4"),
         ("worker-killed", "kill", "n1", "n1 n2 n3"),
         ("worker-drained", "drain", "n1", "n1 n2 n3"),
         ("scaled-up", "deploy().scale", "", "n1 n2 n3 n4"),
