@@ -13,6 +13,8 @@ from pytest_swarm.compat.finder import install as _install_compat
 if TYPE_CHECKING:
     from pytest_swarm.analysis.audits.collection import Audits as Audits
     from pytest_swarm.analysis.audits.downtime import DowntimeAudit as DowntimeAudit
+    from pytest_swarm.analysis.audits.faults import ExpectedLossesAudit as ExpectedLossesAudit
+    from pytest_swarm.analysis.audits.faults import RecoveryAudit as RecoveryAudit
     from pytest_swarm.analysis.audits.locustfile import LocustfileAudit as LocustfileAudit
     from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit as OrchestrationAudit
     from pytest_swarm.analysis.audits.policy import PolicyAudit as PolicyAudit
@@ -51,10 +53,12 @@ if TYPE_CHECKING:
     from pytest_swarm.cluster.images.services import BadImage as BadImage
     from pytest_swarm.cluster.local import Cluster as Cluster
     from pytest_swarm.cluster.node import Node as Node
+    from pytest_swarm.cluster.planned_steps import Disturbances as Disturbances
     from pytest_swarm.cluster.services.conditions import OperationFailed as OperationFailed
     from pytest_swarm.cluster.services.service import Service as Service
     from pytest_swarm.cluster.services.service_options import Healthcheck as Healthcheck
     from pytest_swarm.cluster.services.service_options import ServiceOptions as ServiceOptions
+    from pytest_swarm.cluster.services.steps import Steps as Steps
     from pytest_swarm.cluster.swarm import NoSuchService as NoSuchService
     from pytest_swarm.cluster.swarm import ShutdownNotTested as ShutdownNotTested
     from pytest_swarm.load.generator import InvalidRun as InvalidRun
@@ -95,6 +99,7 @@ _EXPORTS = {
     "analysis.audits.release.statements": ("StatementsAudit",),
     "analysis.audits.release.sweeps": ("SweepAudit",),
     "analysis.audits.downtime": ("DowntimeAudit",),
+    "analysis.audits.faults": ("ExpectedLossesAudit", "RecoveryAudit"),
     "analysis.audits.locustfile": ("LocustfileAudit",),
     "analysis.audits.policy": ("PolicyAudit",),
     "analysis.audits.stand_in": ("StandInAudit",),
@@ -117,6 +122,8 @@ _EXPORTS = {
     "cluster.images.services": ("BadImage",),
     "cluster.local": ("Cluster",),
     "cluster.node": ("Node",),
+    "cluster.planned_steps": ("Disturbances",),
+    "cluster.services.steps": ("Steps",),
     "cluster.services.service": ("Service",),
     "cluster.services.service_options": ("Healthcheck", "ServiceOptions"),
     "cluster.swarm": ("NoSuchService", "ShutdownNotTested"),

@@ -30,7 +30,11 @@ _PERCENTILE = re.compile(r"p([1-9][0-9]?)")
 _DOWNTIME = "downtime"
 _SERVICE_DOWNTIME = re.compile(r"downtime\.(\w[\w.-]*)", re.ASCII)
 _DOWNTIME_FORMS = 'downtime={"db": "10s"} in a marker, or downtime.db=10s elsewhere'
-OF_LOSSES = frozenset({"ratio", "seconds_with_loss", *(name.replace("-", "_") for name in LOST_CLASSES)})
+UNEXPECTED_KEY = "unexpected_losses"
+"""The lost requests that no fault, crash or update policy explains."""
+OF_LOSSES = frozenset(
+    {"ratio", "seconds_with_loss", UNEXPECTED_KEY, *(name.replace("-", "_") for name in LOST_CLASSES)}
+)
 """The keys that count lost requests in another way than `lost`."""
 
 
@@ -74,7 +78,11 @@ JOBS_LOST_KEY = "jobs_lost"
 VIOLATIONS_KEY = "policy_violations"
 MIN_REPLICAS_KEY = "min_replicas"
 """The fewest tasks of the measured service that must serve. It is the only lower limit."""
+UNRECOVERED_KEY = "unrecovered"
+"""What is still wrong on the nodes after the faults of a test."""
 AUDIT_KEYS = {
+    UNEXPECTED_KEY: "only a load on a service in a swarm knows its faults",
+    UNRECOVERED_KEY: "only a test on a local cluster checks the recovery",
     VIOLATIONS_KEY: "no update replaced a task during the load, or not every step of it was observed",
     MIN_REPLICAS_KEY: "only a load on a service in a swarm counts its replicas",
     ABANDONED_KEY: "only the fixture `load` and `check` test the shutdown",
@@ -166,6 +174,8 @@ class Budget:
 
     limits: Mapping[str, float] = dataclasses.field(default_factory=dict)
     """The limit for each key: `lost`, `p99`, `downtime.db`, ..."""
+    implied: Mapping[str, float] = dataclasses.field(default_factory=dict, repr=False)
+    """Further limits that apply only if the run exceeds them, so that it need not measure them."""
 
     @property
     def downtimes(self) -> dict[str, float]:
@@ -192,7 +202,7 @@ class Budget:
 
     def over(self, other: Budget) -> Budget:
         """Merge two budgets. If both have a key, this budget's limit wins."""
-        return Budget({**other.limits, **self.limits})
+        return Budget({**other.limits, **self.limits}, {**other.implied, **self.implied})
 
     def judge(
         self, ledger: Ledger, audited: Mapping[str, float] | None = None, covered: Container[str] = ()
@@ -219,7 +229,7 @@ class Budget:
         limits = dict(self.limits)
         if self.downtimes and OF_LOSSES.isdisjoint(limits) and "longest_gap" not in limits:
             limits.setdefault("lost", 0)  # to accept a downtime is not to accept every loss
-        for key, limit in _IMPLIED.items():
+        for key, limit in {**_IMPLIED, **self.implied}.items():
             if key not in covered and audited.get(key, 0) > limit:
                 limits.setdefault(key, limit)
         return limits
@@ -244,6 +254,10 @@ class Budget:
 
     def __str__(self) -> str:
         return ", ".join(f"{key}={format_figure(limit, _metric(key).unit)}" for key, limit in self.limits.items())
+
+
+SEARCH_BUDGET = Budget({UNEXPECTED_KEY: 0}, implied={VIOLATIONS_KEY: 0, UNRECOVERED_KEY: 0})
+"""What a history of a search may not exceed, unless the user's budget names these keys."""
 
 
 def downtime_key(service: str) -> str:

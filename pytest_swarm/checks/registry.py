@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.checks.downtime.check import DowntimeCheck
+from pytest_swarm.checks.faults.check import FaultsCheck
 from pytest_swarm.checks.locustfile.check import LocustfileCheck
 from pytest_swarm.checks.policy.check import PolicyCheck
 from pytest_swarm.checks.safety import ReleaseExplainer
@@ -21,15 +22,18 @@ class SafetyCheck(Check):
     explainers = (ReleaseExplainer(), ChangedFilesExplainer())
 
 
-def checks_for(workload: LoadSettings, shutdown: ShutdownCheck | None = None) -> list[Check]:
+def checks_for(
+    workload: LoadSettings, shutdown: ShutdownCheck | None = None, *, defers_recovery: bool = False
+) -> list[Check]:
     """Return new checks for one measurement. A front end that runs the shutdown check afterwards passes that.
 
-    The order matters in three places. The later checks judge only the requests outside the accepted downtime. The
-    schema check reads the databases before the sweeps start an old Locust file, which may write to them. The sweeps
-    rebuild the ledger, which the Locust file's check then marks.
+    The order matters in four places. The later checks judge only the requests outside the accepted downtime. The
+    expected losses depend on the policy's audit. The schema check reads the databases before the sweeps start an old
+    Locust file, which may write to them. The sweeps rebuild the ledger, which the Locust file's check then marks.
     """
     schema = SchemaCheck()
-    checks = [DowntimeCheck(), PolicyCheck(), SafetyCheck(), SkewCheck(), schema]
+    faults = FaultsCheck(defers_recovery=defers_recovery)
+    checks = [DowntimeCheck(), PolicyCheck(), faults, SafetyCheck(), SkewCheck(), schema]
     if shutdown is not None:
         checks.append(shutdown)
     if workload.locustfile is not None:

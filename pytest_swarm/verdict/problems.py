@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.release.schema import SchemaChange, changes_named_in
-from pytest_swarm.analysis.budget import LOCK_KEY, OF_LOSSES, is_latency_key, unit_of
+from pytest_swarm.analysis.budget import LOCK_KEY, OF_LOSSES, UNEXPECTED_KEY, is_latency_key, unit_of
 from pytest_swarm.analysis.causes.exceptions import error_ending
 from pytest_swarm.analysis.causes.fixes import render
 from pytest_swarm.analysis.causes.slow_requests import cause_of_slow_requests, cpu_shortage
@@ -49,9 +49,11 @@ def problems_of(run: ExplainedRun, dialect: Dialect = KEYWORDS) -> list[Problem]
     return [_as_problem(draft, run, versions, dialect) for draft in _drafts(run, dialect)]
 
 
-def failing_causes(run: ExplainedRun) -> frozenset[ProblemCause]:
-    """Return the causes of the problems that the budget does not allow. Equal sets mean that two runs failed alike."""
-    return frozenset(draft.cause for draft in _drafts(run, KEYWORDS) if not _is_allowed(draft, run))
+def failing_problems(run: ExplainedRun) -> dict[ProblemCause, Problem]:
+    """Return the problems that the budget does not allow, worst first. Runs with the same causes have failed alike."""
+    versions = Versions.of(run)
+    drafts = [draft for draft in _drafts(run, KEYWORDS) if not _is_allowed(draft, run)]
+    return {draft.cause: _as_problem(draft, run, versions, KEYWORDS) for draft in drafts}
 
 
 def titles_beyond_losses(run: ExplainedRun) -> list[str]:
@@ -100,7 +102,7 @@ def _limits(run: Measured, drafts: Sequence[Draft], dialect: Dialect) -> Iterato
     """A limit of zero that a problem breaks says nothing new, and the problem of a lock states its own limit."""
     stated = {key for draft in drafts for key in draft.keys}
     if run.judged.lost:
-        stated.add("lost")
+        stated.update(("lost", UNEXPECTED_KEY))
     broken = [
         verdict for verdict in run.broken if verdict.key not in stated or (verdict.allowed and verdict.key != LOCK_KEY)
     ]

@@ -8,6 +8,7 @@ from msgspec import Struct, structs
 
 from pytest_swarm.analysis.audits.base import Audit
 from pytest_swarm.analysis.audits.downtime import DowntimeAudit
+from pytest_swarm.analysis.audits.faults import ExpectedLossesAudit, RecoveryAudit
 from pytest_swarm.analysis.audits.locustfile import LocustfileAudit, LocustfileFinding
 from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit
 from pytest_swarm.analysis.audits.policy import PolicyAudit
@@ -46,6 +47,8 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
     stand_in: StandInAudit | None = None
     downtime: DowntimeAudit | None = None
     policy: PolicyAudit | None = None
+    expected_losses: ExpectedLossesAudit | None = None
+    recovery: RecoveryAudit | None = None
 
     def present(self) -> dict[str, Audit]:
         """Return the audits that ran, by name."""

@@ -30,6 +30,7 @@ _AFTER_A_DRAIN = (
 )
 _FIX_AFTER = {
     **dict.fromkeys((OperationKind.SCALE, OperationKind.UPDATE, OperationKind.ROLLBACK), _AFTER_A_CHANGE),
+    OperationKind.CHANGE: _AFTER_A_CHANGE,
     OperationKind.DRAIN: _AFTER_A_DRAIN,
 }
 _AFTER_A_FAULT = (
@@ -94,7 +95,7 @@ def _audit_of(run: Measured) -> PolicyAudit:
 
 
 def _is_limited(run: Measured) -> bool:
-    return VIOLATIONS_KEY in run.budget.limits
+    return VIOLATIONS_KEY in run.budget.limits or VIOLATIONS_KEY in run.budget.implied
 
 
 def _is_of(service: ServicePolicy, draft: Draft) -> bool:

@@ -81,8 +81,8 @@ def query_tcp(server: str, query: bytes) -> bytes:
         return stream.read(int.from_bytes(stream.read(2), "big"))
 
 
-def nameserver() -> str:
-    with open("/etc/resolv.conf") as lines:
+def nameserver(root: str = "") -> str:
+    with open(f"{root}/etc/resolv.conf") as lines:
         return next(line.split()[1] for line in lines if line.startswith("nameserver"))
 
 

@@ -12,6 +12,7 @@ _LISTENING = re.compile(r"^\s*\d+: ([0-9A-F]+):([0-9A-F]{4}) \S+ 0A\b(?: \w+:(\w
 _LOOPBACK = re.compile(r"(?:0{16}FFFF0000)?[0-9A-F]{6}7F|0{24}01000000")
 _DOCKER_RESOLVER = "0B00007F"
 _ESTABLISHED = re.compile(r"^\s*\d+: [0-9A-F]+:([0-9A-F]{4}) ([0-9A-F]+):\w+ 01\b", re.MULTILINE)
+_SOCKET = re.compile(r"^\s*\d+: [0-9A-F]+:([0-9A-F]{4}) ([0-9A-F]+):([0-9A-F]{4}) (?!0A)", re.MULTILINE)
 SOCKET_TABLES = "cat /proc/$1/net/tcp && { cat /proc/$1/net/tcp6 || true; }"
 """A script that prints the tables of the process $1."""
 
@@ -28,6 +29,14 @@ def client_addresses(tables: str) -> list[str]:
     return [
         str(ipaddress.ip_address(bytes.fromhex(peer[-8:])[::-1])) for peer in peers if not _LOOPBACK.fullmatch(peer)
     ]
+
+
+def peers_at(tables: str, port: int) -> set[tuple[str, str]]:
+    """Return the address and port of each outside connection to a port, in any state: a server may close it at once."""
+    sockets = _SOCKET.findall(tables)
+    return {
+        (peer, remote) for local, peer, remote in sockets if int(local, 16) == port and not _LOOPBACK.fullmatch(peer)
+    }
 
 
 def source_ports(tables: str) -> set[int]:

@@ -75,15 +75,15 @@ def drain_notice(spec: Mapping[str, Any], clients: Sequence[str]) -> str:
     )
 
 
+def has_http_ingress(spec: Mapping[str, Any], port: Mapping[str, Any]) -> bool:
+    """Whether `swarmd` proxies the requests of a published port. The port's label overrides the service's."""
+    labels = spec.get("Labels") or {}
+    return bool(labels.get(f"swarm.ingress.{port.get('PublishedPort')}", labels.get("swarm.ingress")) == "http")
+
+
 def _has_tcp_ingress(spec: Mapping[str, Any]) -> bool:
     ports = (spec.get("EndpointSpec") or {}).get("Ports") or ()
-    labels = spec.get("Labels") or {}
-    return any(
-        # A port's label overrides the service's.
-        labels.get(f"swarm.ingress.{port.get('PublishedPort')}", labels.get("swarm.ingress")) != "http"
-        for port in ports
-        if port.get("PublishMode", "ingress") == "ingress"
-    )
+    return any(not has_http_ingress(spec, port) for port in ports if port.get("PublishMode", "ingress") == "ingress")
 
 
 def keep_alive_hint(spec: Mapping[str, Any], drain_seconds: float) -> str:

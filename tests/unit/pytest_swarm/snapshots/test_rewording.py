@@ -21,7 +21,7 @@ from pytest_swarm.runtime.messages import KEYWORDS, Message
 from pytest_swarm.verdict.conclusion import verdict_of, without_routine
 from pytest_swarm.verdict.drafts import Draft
 from pytest_swarm.verdict.explainer import Remark
-from pytest_swarm.verdict.problems import failing_causes
+from pytest_swarm.verdict.problems import failing_problems
 from tests.unit.pytest_swarm.checks.sweeps.scripted_stack import Site
 from tests.unit.pytest_swarm.snapshots.runs import RECORDINGS, RELEASES, diagnosed, with_faulty_shutdown
 from tests.unit.pytest_swarm.verdict import releases
@@ -60,7 +60,7 @@ def decisions(run):
         "result": conclusion.result,
         "safety": conclusion.safety,
         "losses": [(cause.code, cause.service, cause.count) for cause in run.causes],
-        "causes": failing_causes(run),
+        "causes": set(failing_problems(run)),
         "problems": [(each.code, each.lost, each.affects, each.is_allowed, each.fixes) for each in problems],
         "untested": without_routine(run, conclusion, problems, KEYWORDS)[1],
     }

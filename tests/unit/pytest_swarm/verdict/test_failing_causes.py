@@ -5,7 +5,7 @@ import dataclasses
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.verdict.drafts import ProblemCause
-from pytest_swarm.verdict.problems import failing_causes
+from pytest_swarm.verdict.problems import failing_problems
 from tests.unit.pytest_swarm.verdict.releases import release
 
 
@@ -15,18 +15,18 @@ def losing(cause, requests=range(160, 170), service="", budget="lost=0"):
 
 
 def test_the_number_and_the_time_of_the_losses_do_not_matter():
-    causes = failing_causes(losing(Cause.PROXY))
+    causes = set(failing_problems(losing(Cause.PROXY)))
 
     assert causes == {ProblemCause(Cause.PROXY)}
-    assert causes == failing_causes(losing(Cause.PROXY, range(150, 153)))
+    assert causes == set(failing_problems(losing(Cause.PROXY, range(150, 153))))
 
 
 def test_the_kind_and_the_service_matter():
-    causes = failing_causes(losing(Cause.PROXY, service="api"))
+    causes = set(failing_problems(losing(Cause.PROXY, service="api")))
 
-    assert causes != failing_causes(losing(Cause.ONE_REPLICA, service="api"))
-    assert causes != failing_causes(losing(Cause.PROXY, service="web"))
+    assert causes != set(failing_problems(losing(Cause.ONE_REPLICA, service="api")))
+    assert causes != set(failing_problems(losing(Cause.PROXY, service="web")))
 
 
 def test_a_problem_that_the_budget_allows_is_no_failing_cause():
-    assert not failing_causes(losing(Cause.PROXY, budget="lost=50"))
+    assert not set(failing_problems(losing(Cause.PROXY, budget="lost=50")))

@@ -1,0 +1,90 @@
+"""Counts a load's expected losses apart, and adds the recovery check to its result."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+from collections import Counter
+from collections.abc import Iterator, Sequence
+
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.faults import ExpectedLossesAudit, RecoveryAudit
+from pytest_swarm.analysis.budget import UNEXPECTED_KEY, UNRECOVERED_KEY, Verdict
+from pytest_swarm.analysis.causes.advice import START_CAUSES, STOP_CAUSES, Cause
+from pytest_swarm.checks.faults.expected_losses import FaultEvidence, Period, PlacedTask, expected_losses
+from pytest_swarm.checks.faults.problems import FaultsExplainer
+from pytest_swarm.checks.policy.serving import outages_in
+from pytest_swarm.cluster.services.submission import api_errors
+from pytest_swarm.measure.check import Check, EndedLoad
+from pytest_swarm.measure.observers.watched_services import WatchedService
+from pytest_swarm.measure.result import MeasureConfig, Observation, Result
+from pytest_swarm.measure.service_load import ServiceLoad
+from pytest_swarm.measure.service_observers import ServiceObservers
+
+_NEVER_ALLOWED = START_CAUSES | STOP_CAUSES | {Cause.POLICY_BROKEN}
+
+
+class FaultsCheck(Check):
+    """With `defers_recovery`, the front end checks the recovery after the load, and calls `add_recovery`."""
+
+    _load: ServiceLoad  # set by `during_load`
+
+    def __init__(self, *, defers_recovery: bool = False) -> None:
+        self._defers_recovery = defers_recovery
+        self._explainer = FaultsExplainer()
+        self.explainers = (self._explainer,)
+        self._watched: Sequence[WatchedService] = ()
+        self._node_names: dict[str, str] = {}
+
+    @contextlib.contextmanager
+    def during_load(self, load: ServiceLoad, observers: ServiceObservers) -> Iterator[None]:
+        self._load = load
+        self._watched = observers.watched
+        with contextlib.suppress(*api_errors()):  # a fault may keep the managers from responding
+            self._node_names = {node_id: name for name, node_id in load.swarm.node_ids().items()}
+        yield
+
+    def after_diagnosis(self, ended: EndedLoad) -> EndedLoad:
+        judged = ended.outside_downtime or ended.ledger
+        has_fault_losses = judged.lost and any(operation.is_fault for operation in ended.operations)
+        if not (has_fault_losses or UNEXPECTED_KEY in self._load.config.budget.limits):
+            return ended
+        on_path = {facts.full_name for _, facts in ended.diagnosed}
+        never_allowed = [cause for cause in ended.causes if cause.cause in _NEVER_ALLOWED]
+        evidence = FaultEvidence(
+            entries=judged.entries,
+            operations=ended.operations,
+            node_names={node.address: node.name for node in self._load.swarm.nodes},
+            tasks=[task for each in self._watched if each.service.name in on_path for task in self._tasks_of(each)],
+            allowed_outages=_allowed_outages(ended.audits, on_path),
+            own_faults={entry.record.request_id for cause in never_allowed for entry in cause.losses},
+        )
+        reasons = expected_losses(evidence)
+        self._explainer.expected = frozenset(reasons)
+        audit = ExpectedLossesAudit(expected=dict(Counter(reasons.values())), unexpected=judged.lost - len(reasons))
+        return ended.with_audits(Audits(expected_losses=audit))
+
+    def before_verdict(self, observed: Observation, config: MeasureConfig) -> Observation:
+        if not self._defers_recovery:
+            return observed
+        return dataclasses.replace(observed, deferred_keys=(*observed.deferred_keys, UNRECOVERED_KEY))
+
+    def _tasks_of(self, watched: WatchedService) -> Iterator[PlacedTask]:
+        node_ids = {transition.task: transition.node for transition in watched.service.transitions if transition.node}
+        for lifetime in watched.lifetimes:
+            yield PlacedTask(watched.service.name, self._node_names.get(node_ids.get(lifetime.task, "")), lifetime)
+
+
+def _allowed_outages(audits: Audits, on_path: set[str]) -> list[Period]:
+    policies = audits.policy.services if audits.policy else ()
+    allowing = [policy for policy in policies if policy.minimum == 0 and policy.full_name in on_path]
+    return [outage for policy in allowing for outage in outages_in(policy.serving)]
+
+
+def add_recovery(result: Result, audit: RecoveryAudit | None) -> Result:
+    """Return the result with the audit, and with the deferred verdict. Without a fault, there is no audit."""
+    budget = result.budget
+    seen = len(audit.discrepancies) if audit else 0
+    limit = budget.limits.get(UNRECOVERED_KEY, budget.implied.get(UNRECOVERED_KEY) if seen else None)
+    verdicts = result.verdicts if limit is None else (*result.verdicts, Verdict(UNRECOVERED_KEY, limit, seen))
+    return dataclasses.replace(result, verdicts=verdicts, audits=result.audits.merged(Audits(recovery=audit)))

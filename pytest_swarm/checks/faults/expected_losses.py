@@ -1,0 +1,149 @@
+"""Decides which lost requests are expected. Pure.
+
+A loss is expected if a fault had disrupted the node that it entered by or the node of its task, if that task crashed,
+or if the update policy allowed the service to have no replica. Where no log and no connection tracking shows the task,
+any task that the balancers still had may be the one.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import math
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Mapping, Sequence
+
+from pytest_swarm.analysis.audits.faults import LossReason
+from pytest_swarm.analysis.entry import Entry
+from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS, TaskLifetime
+from swarm_loadgen.record import ClientRecord
+
+ROUTING_SECONDS = 3.0
+"""How long the balancers may take to follow a change of a task that the managers have reported."""
+LONGEST_AFTERMATH_SECONDS = 60.0
+"""A fault explains nothing for longer than this after its end."""
+_SUCCESSES_IN_A_ROW = 5
+"""A node that has returned may reach its own task before it reaches the others."""
+
+Period = tuple[float, float]
+
+
+@dataclasses.dataclass(frozen=True)
+class PlacedTask:
+    """A task of a service that the requests pass through."""
+
+    service: str
+    node: str | None
+    lifetime: TaskLifetime
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class FaultEvidence:
+    entries: Sequence[Entry]
+    operations: Sequence[Operation]
+    node_names: Mapping[str, str]
+    """By address."""
+    tasks: Sequence[PlacedTask]
+    allowed_outages: Sequence[Period]
+    """When a service had no replica, as its update policy allows."""
+    own_faults: Collection[str]
+    """The IDs of the requests that a task lost by starting or stopping badly, which no policy allows."""
+
+
+@dataclasses.dataclass(frozen=True)
+class _Harm:
+    """A task could not serve, although the balancers may have had it."""
+
+    task: PlacedTask
+    reason: LossReason
+    since: float
+    until: float
+
+
+def expected_losses(evidence: FaultEvidence) -> dict[str, LossReason]:
+    """Return the reason for each expected loss, by its request's ID."""
+    disruptions = _disruptions(evidence)
+    harms = [harm for task in evidence.tasks for harm in _harms(task, disruptions, evidence.operations)]
+    reasons = {}
+    for entry in evidence.entries:
+        if entry.is_lost and (reason := _reason(entry, evidence, disruptions, harms)):
+            reasons[entry.record.request_id] = reason
+    return reasons
+
+
+def _reason(
+    entry: Entry, evidence: FaultEvidence, disruptions: Mapping[str, Sequence[Period]], harms: Sequence[_Harm]
+) -> LossReason | None:
+    record = entry.record
+    if any(_overlaps(record, *period) for period in disruptions.get(_entry_node(record, evidence) or "", ())):
+        return LossReason.ENTRY_NODE
+    # Behind the task that got the request, other services may have failed it.
+    traced = {task.service for task in evidence.tasks if task.lifetime.task in entry.task_ids}
+    for harm in harms:
+        is_possible = harm.task.lifetime.task in entry.task_ids or harm.task.service not in traced
+        if is_possible and (_overlaps(record, harm.since, harm.until) or _left_no_task(record, harm, evidence.tasks)):
+            return harm.reason
+    is_allowed = any(
+        since - NEAR_SECONDS <= record.scheduled <= until + NEAR_SECONDS for since, until in evidence.allowed_outages
+    )
+    return LossReason.NO_REPLICAS if is_allowed and record.request_id not in evidence.own_faults else None
+
+
+def _entry_node(record: ClientRecord, evidence: FaultEvidence) -> str | None:
+    # The target of a user's Locust file is a URL.
+    return evidence.node_names.get(record.target.rpartition(":")[0].rpartition("/")[2])
+
+
+def _overlaps(record: ClientRecord, since: float, until: float) -> bool:
+    return record.scheduled <= until and since <= record.finished
+
+
+def _disruptions(evidence: FaultEvidence) -> dict[str, list[Period]]:
+    """Return the periods of each node from the start of a fault until the node routed requests again."""
+    by_node = defaultdict(list)
+    for entry in sorted(evidence.entries, key=lambda entry: entry.record.scheduled):
+        by_node[_entry_node(entry.record, evidence)].append(entry)
+    periods = defaultdict(list)
+    for fault in evidence.operations:
+        for node in fault.disrupted:
+            later = [entry for entry in by_node[node] if entry.record.scheduled >= fault.finished]
+            routes_again = _first_run_of_successes(later) if later else fault.finished + ROUTING_SECONDS
+            periods[node].append((fault.started, min(routes_again, fault.finished + LONGEST_AFTERMATH_SECONDS)))
+    return periods
+
+
+def _first_run_of_successes(entries: Sequence[Entry]) -> float:
+    count = 0
+    for number, entry in enumerate(entries):
+        count = 0 if entry.is_lost else count + 1
+        if count == _SUCCESSES_IN_A_ROW:
+            return entries[number - count + 1].record.scheduled
+    return math.inf
+
+
+def _harms(
+    task: PlacedTask, disruptions: Mapping[str, Sequence[Period]], operations: Sequence[Operation]
+) -> Iterator[_Harm]:
+    life = task.lifetime
+    dropped = life.left_service + ROUTING_SECONDS
+    for since, until in disruptions.get(task.node or "", ()):
+        if life.since <= until and since <= life.finished:
+            was_killed = any(task.node in fault.killed and fault.started == since for fault in operations)
+            # The managers list a dead task until its node reports it, or is declared down.
+            has_died = life.has_failed or (was_killed and life.since <= since)
+            last = max(until, min(dropped, until + LONGEST_AFTERMATH_SECONDS)) if has_died else until
+            yield _Harm(task, LossReason.TASK_NODE, since, last)
+    if life.has_failed:
+        yield _Harm(task, LossReason.CRASH, life.finished - life.near, dropped)
+
+
+def _left_no_task(record: ClientRecord, harm: _Harm, tasks: Sequence[PlacedTask]) -> bool:
+    """Whether the harmed task's slot was still empty, and its service had no other task."""
+    harmed = harm.task.lifetime
+    if harmed.left_service > harm.until:  # it has survived
+        return False
+    own = [task.lifetime for task in tasks if task.service == harm.task.service]
+    successors = (life.started for life in own if life.slot == harmed.slot and life.started > harm.since)
+    if not _overlaps(record, harm.since, min(successors, default=math.inf) + ROUTING_SECONDS):
+        return False
+    return not any(life.started + ROUTING_SECONDS <= record.scheduled < life.left_service - life.near for life in own)

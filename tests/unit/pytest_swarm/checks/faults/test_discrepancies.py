@@ -1,0 +1,123 @@
+"""The recovery check compares the managers' tasks with what is wanted, and with what each node does."""
+
+import pytest
+
+from pytest_swarm.checks.faults import discrepancies
+from pytest_swarm.checks.faults.discrepancies import WantedService
+from pytest_swarm.cluster.services.listening_ports import peers_at
+from pytest_swarm.cluster.services.service_spec import version_of_tasks
+
+HEALED = 1_000_000_000
+BEFORE = "2001-01-01T00:00:00Z"
+AFTER = "2002-01-01T00:00:00Z"
+
+
+def template(image="app:2"):
+    return {"ContainerSpec": {"Image": image}}
+
+
+def task(slot, state="running", desired="running", image="app:2", created=BEFORE, error=""):
+    return {
+        "ID": f"t{slot}-{state}-{image}",
+        "Slot": slot,
+        "NodeID": f"id{slot}",
+        "CreatedAt": created,
+        "DesiredState": desired,
+        "Status": {"State": state, "Err": error},
+        "Spec": template(image),
+        "NetworksAttachments": [{"Addresses": [f"10.0.0.{slot}/24"]}],
+    }
+
+
+def web(*tasks, state="completed", mode=None):
+    spec = {"Name": "web", "Mode": mode or {"Replicated": {"Replicas": 2}}, "TaskTemplate": template()}
+    return WantedService({"Spec": spec, "UpdateStatus": {"State": state}}, tasks, {"id1": "n1", "id2": "n2"})
+
+
+def messages(found):
+    return [discrepancy.message for discrepancy in found]
+
+
+WELL = web(task(1), task(2), task(2, "failed", "shutdown"))
+
+
+@pytest.mark.parametrize(
+    ("wanted", "expected"),
+    [
+        (WELL, []),
+        (web(task(1), task(2, image="app:1"), state="paused"), []),
+        (web(task(1), task(2, image="app:1")), ["web.2 on n2: not of the service's version"]),
+        (web(task(1), task(2), state="updating"), ["the update status of web is still updating"]),
+        (web(task(1)), ["web has 1 running task in 1 slot, instead of 2"]),
+        (web(task(1), task(1)), ["web has 2 running tasks in 1 slot, instead of 2"]),
+        (web(task(1), task(2, "assigned")), ["web.2 on n2: wanted, but only assigned"]),
+        (web(task(1), task(2), task(2, desired="shutdown")), ["web.2 on n2: withdrawn, but still running"]),
+    ],
+)
+def test_tasks(wanted, expected):
+    assert messages(discrepancies.of_tasks(wanted)) == expected
+
+
+def test_a_global_service_needs_a_task_on_each_active_node():
+    wanted = web(task(1), mode={"Global": {}})
+
+    assert messages(discrepancies.of_global_tasks(wanted, ["n1"])) == []
+    assert messages(discrepancies.of_global_tasks(wanted, ["n1", "n2"])) == ["the global service web has no task on n2"]
+
+
+@pytest.mark.parametrize(
+    ("second", "is_excused"),
+    [
+        (task(2, "assigned"), False),
+        (task(2, "failed", "shutdown"), False),
+        (task(2, "failed", "shutdown", created=AFTER), True),
+        (task(2, "starting", image="app:broken"), True),
+        (task(2, "pending", error="no suitable node (scheduling constraints not satisfied on 2 nodes)"), True),
+    ],
+)
+def test_the_swarm_is_not_blamed_for_tasks_that_cannot_run_anyway(second, is_excused):
+    obstacle = discrepancies.own_obstacle(web(task(1), second), {version_of_tasks(template())}, HEALED)
+
+    assert (obstacle is not None) == is_excused
+
+
+def test_containers():
+    assert messages(discrepancies.of_containers(WELL, "n2", [task(2)["ID"]])) == []
+    assert messages(discrepancies.of_containers(WELL, "n2", [task(2, "failed")["ID"]])) == [
+        "web.2 on n2: listed as running, but without a container",
+        "n2 runs 1 container of web without a task",
+    ]
+
+
+def test_dns():
+    assert messages(discrepancies.of_dns(WELL, "n1", ["10.0.0.1", "10.0.0.2"])) == []
+    assert messages(discrepancies.of_dns(WELL, "n1", ["10.0.0.1", "10.0.0.9"])) == [
+        "on n1, tasks.web lacks web.2 on n2",
+        "on n1, tasks.web has 10.0.0.9, where no task runs",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("arrived", "expected"),
+    [
+        ((4, 4), []),
+        ((8, 0), ["port 80 of n1 sends no connection to web.2 on n2"]),
+        ((3, 3), ["at port 80 of n1, 2 of 8 connections reached no task"]),
+    ],
+)
+def test_ports(arrived, expected):
+    counts = {each["ID"]: count for each, count in zip(WELL.running, arrived, strict=True)}
+
+    assert messages(discrepancies.of_port(WELL, "port 80 of n1", WELL.running, 8, counts)) == expected
+
+
+def test_a_connection_has_arrived_even_if_the_server_has_closed_it():
+    tables = (
+        "   0: 00000000:1F90 00000000:0000 0A 00000000:00000000\n"
+        "   1: 0500000A:1F90 0200000A:C001 01 00000000:00000000\n"
+        "   2: 0500000A:1F90 0200000A:C002 05 00000000:00000000\n"
+        "   3: 0100007F:1F90 0100007F:C003 06 00000000:00000000\n"
+        "   4: 0500000A:C004 0200000A:1538 01 00000000:00000000\n"
+    )
+
+    assert peers_at(tables, 8080) == {("0200000A", "C001"), ("0200000A", "C002")}
