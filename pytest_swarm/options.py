@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
 from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.runtime.values import BadArgument, read_seconds
 
 if TYPE_CHECKING:
     from pytest_swarm.analysis.baseline import Tolerance
@@ -24,6 +25,7 @@ DOCKER_VERSIONS = ("26", "28")
 """The major versions of Docker that the nodes can run."""
 DEFAULT_DOCKER = DOCKER_VERSIONS[0]
 KEEP_CHOICES = ("never", "on-failure", "always")
+MAX_HISTORIES = 10_000
 _ON = ("true", "1", "yes", "on")
 _OFF = ("false", "0", "no", "off")
 T = TypeVar("T")
@@ -38,6 +40,25 @@ def positive(text: str) -> int:
     if number < 1:
         raise ValueError("expected a whole number of at least 1")
     return number
+
+
+def _seed(text: str) -> int:
+    if not (text.isascii() and text.isdecimal()):
+        raise ValueError("expected a whole number of at least 0")
+    return int(text)
+
+
+def _histories(text: str) -> int:
+    if positive(text) > MAX_HISTORIES:
+        raise ValueError(f"expected at most {MAX_HISTORIES}")
+    return int(text)
+
+
+def _seconds(text: str) -> float:
+    try:
+        return read_seconds("", text)
+    except BadArgument:
+        raise ValueError("expected a duration such as 90s or 10m") from None
 
 
 def plain_name(text: str) -> str:
@@ -150,6 +171,11 @@ class Options:
         group="cluster",
     )
     repeat: int = _option(1, positive, "N", "number of times to run each test that uses the cluster", "1")
+    histories: int = _option(3, _histories, "N", "number of histories that each search runs", "3")
+    first_seed: int = _option(0, _seed, "N", "seed of the first history; the others follow it", "0", name="seed")
+    shrink_time: float = _option(
+        600.0, _seconds, "DURATION", "time limit for shrinking each cause that a search finds; 0 turns that off", "10m"
+    )
     report_dir: Path | None = _option(None, Path, "DIR", "folder for report.html and summary.json", group="report")
     loss_budget: Budget = _option(
         Budget(),
@@ -192,6 +218,10 @@ class Options:
     """Whether the user chose `nodes`."""
     existing_by: str = ""
     """The flag, variable or ini key that named the existing swarm."""
+
+    @property
+    def seeds(self) -> range:
+        return range(self.first_seed, self.first_seed + self.histories)
 
     @property
     def is_existing(self) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import hashlib
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import TypeVar
 
 from pytest_swarm.plans.plan import (
@@ -51,12 +51,14 @@ class _Draws:
         return self.one_of(*(choice for choice, weight in weights.items() for _ in range(weight)))
 
 
-def draw_plan(seed: int) -> UpdatePlan:
-    """Return the plan of a seed."""
+def draw_plan(seed: int, kinds: Collection[StepKind] = tuple(StepKind), *, min_steps: int = 0) -> UpdatePlan:
+    """Return the plan of a seed, whose steps are of these kinds."""
     draws = _Draws(seed)
     replicas = draws.one_of(None, *range(1, _MAX_REPLICAS + 1))
-    kinds = _KINDS | {StepKind.SCALE: 0} if replicas is None else _KINDS
-    step_count = draws.one_of(*range(MAX_STEPS + 1))
+    weights = {kind: weight for kind, weight in _KINDS.items() if kind in kinds}
+    if replicas is None and len(weights) > 1:
+        weights.pop(StepKind.SCALE, None)
+    step_count = draws.one_of(*range(min_steps, MAX_STEPS + 1))
     return UpdatePlan(
         version=draws.weighted(_VERSIONS),
         replicas=replicas,
@@ -66,8 +68,14 @@ def draw_plan(seed: int) -> UpdatePlan:
         has_volume=draws.weighted(_RARELY),
         one_per_node=replicas is not None and draws.weighted(_RARELY),
         moment=draws.weighted(_MOMENTS),
-        steps=tuple(_step(draws, draws.weighted(kinds)) for _ in range(step_count)),
+        steps=tuple(_step(draws, draws.weighted(weights)) for _ in range(step_count)),
     )
+
+
+def draw_disturbances(seed: int, kinds: Collection[StepKind]) -> UpdatePlan:
+    """Return only the moment and the steps of a seed, for a service that has its own policy and versions."""
+    plan = draw_plan(seed, kinds, min_steps=1)
+    return UpdatePlan(moment=plan.moment, steps=plan.steps)
 
 
 def _policy(draws: _Draws) -> PlannedPolicy:

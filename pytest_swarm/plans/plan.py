@@ -28,6 +28,11 @@ class VersionKind(enum.StrEnum):
     CRASHES_LATER = "crashes-later"
     """Serves for about twelve seconds."""
 
+    @property
+    def works(self) -> bool:
+        """Whether an update to it must succeed."""
+        return self in (VersionKind.HEALTHY, VersionKind.SLOW)
+
 
 class StepKind(enum.StrEnum):
     """What a step does: a change of the service, a change of a node, or a fault."""

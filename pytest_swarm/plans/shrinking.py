@@ -27,14 +27,16 @@ def shrink(plan: UpdatePlan, still_fails: Callable[[UpdatePlan], bool]) -> Updat
 
 
 def simplifications(plan: UpdatePlan) -> Iterator[UpdatePlan]:
-    """Yield the plans with one step less, and then those with one plainer setting."""
+    """Yield the plans with fewer steps, then those with a plainer step, and then those with a plainer setting."""
     steps = plan.steps
+    if len(steps) > 2:  # one step often suffices, and each attempt on a real cluster takes a minute
+        yield from (dataclasses.replace(plan, steps=(step,)) for step in steps)
     for number in range(len(steps)):
         yield dataclasses.replace(plan, steps=(*steps[:number], *steps[number + 1 :]))
-    yield from _plainer(plan)
     for number, step in enumerate(steps):
         for plainer in _plainer(step):
             yield dataclasses.replace(plan, steps=(*steps[:number], plainer, *steps[number + 1 :]))
+    yield from _plainer(plan)
 
 
 def _plainer(part: _Part) -> Iterator[_Part]:

@@ -147,6 +147,10 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
             metafunc.fixturenames.append("version_combination")
         # With this scope, all tests run in one combination before the release advances to the next.
         metafunc.parametrize("version_combination", markers.COMBINATIONS, indirect=True, scope="session")
+    if markers.HISTORY in metafunc.fixturenames:
+        from pytest_swarm.plugin.search.histories import parametrize
+
+        parametrize(metafunc, chosen)
     repeat = chosen.repeat
     if repeat > 1 and "swarm" in metafunc.fixturenames:
         metafunc.fixturenames.append("swarm_repetition")
@@ -174,6 +178,17 @@ def pytest_collection_finish(session: pytest.Session) -> None:
 
 
 @pytest.hookimpl(tryfirst=True)
+def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> bool | None:
+    is_inspected = item.config.getoption("usepdb", False) or item.config.getoption("setuponly", False)
+    if is_inspected or not (isinstance(item, pytest.Function) and markers.is_search(item)):
+        return None
+    from pytest_swarm.plugin.search.protocol import run_history
+
+    run_history(item, nextitem)
+    return True
+
+
+@pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
     session_of(item.config).another_test_follows = False
     session_of(item.config).progress.durations.test = item.nodeid
@@ -191,6 +206,9 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
         if shutdown is not None:
             shutdown.after_failure(error)
         raise
+    markers.require_disturbed_update(item)
+    if markers.RECOVERY_KEY in item.stash:
+        item.stash[markers.RECOVERY_KEY].after_pass()
     if shutdown is not None:
         shutdown.after_pass()
     item.stash[markers.HAS_PASSED_KEY] = True
@@ -211,6 +229,8 @@ def pytest_runtest_makereport(
     session_of(item.config).progress.clear()
     errors.shorten(item, call)
     report = yield
+    if markers.ATTEMPT_KEY in item.stash:
+        return report
     if report.failed and call.when == "call" and markers.LAST_REQUESTS_KEY in item.stash:
         report.sections.append(("last requests", "\n".join(item.stash[markers.LAST_REQUESTS_KEY]())))
     if report.failed and call.excinfo is not None and markers.ended_runs(item):
@@ -235,3 +255,10 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: p
         terminalreporter.section("swarm")
         for line in lines:
             terminalreporter.write_line(line, red=line.startswith(REGRESSION))
+    reports = [report for outcome in ("failed", "passed") for report in terminalreporter.stats.get(outcome, ())]
+    if histories := [report for report in reports if hasattr(report, "swarm_history")]:
+        from pytest_swarm.plugin.search.summary import summary_lines
+
+        terminalreporter.section("swarm search")
+        for line in summary_lines((report.failed, report.swarm_history) for report in histories):
+            terminalreporter.write_line(line)

@@ -1,11 +1,16 @@
-"""Lets a test start afresh when a plugin such as pytest-rerunfailures runs it again."""
+"""Lets a test start afresh when a search or a plugin such as pytest-rerunfailures runs it again."""
 
 from __future__ import annotations
+
+import contextlib
+import copy
+from collections.abc import Iterator
 
 import pytest
 
 from pytest_swarm.plugin import markers
 from pytest_swarm.plugin.stash import session_of
+from pytest_swarm.session.session import Session
 
 _HAD_FAILURE_KEY = pytest.StashKey[bool]()
 """Whether another test had failed before this test's first attempt."""
@@ -31,3 +36,14 @@ def begin_attempt(item: pytest.Item) -> None:
     item.user_properties[:] = [(name, value) for name, value in item.user_properties if not is_own_property(name)]
     item.stash[markers.LOADS_KEY] = []
     item.stash[markers.HAS_PASSED_KEY] = False
+
+
+@contextlib.contextmanager
+def unrecorded(session: Session) -> Iterator[None]:
+    """Leave the tests of the block out of the session's reports."""
+    names = ("runs", "shutdowns", "without_load", "passed_tests", "notes")
+    saved = {name: copy.copy(getattr(session, name)) for name in names}
+    try:
+        yield
+    finally:
+        vars(session).update(saved)

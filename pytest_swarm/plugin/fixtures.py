@@ -12,7 +12,15 @@ from typing import TYPE_CHECKING, TypeVar, cast
 import pytest
 
 from pytest_swarm.plugin.errors import as_failure
-from pytest_swarm.plugin.markers import CONTROL, HAS_PASSED_KEY, LOADS_KEY, VERSION_SKEW, ended_runs
+from pytest_swarm.plugin.markers import (
+    ATTEMPT_KEY,
+    CONTROL,
+    DISTURBANCES_KEY,
+    HAS_PASSED_KEY,
+    LOADS_KEY,
+    VERSION_SKEW,
+    ended_runs,
+)
 from pytest_swarm.plugin.stash import session_of
 from pytest_swarm.runtime.signals import sigterm_as_interrupt
 
@@ -21,9 +29,11 @@ if TYPE_CHECKING:
 
     from pytest_swarm.cluster.existing import ExistingSwarm
     from pytest_swarm.cluster.local import Cluster
+    from pytest_swarm.cluster.planned_steps import Disturbances
     from pytest_swarm.cluster.swarm import Swarm
     from pytest_swarm.plugin.compose_switch import ComposeSwitch
     from pytest_swarm.plugin.load import Load
+    from pytest_swarm.plugin.search.histories import DrawnHistory
     from pytest_swarm.plugin.version_skew import Record, VersionSwitch
     from pytest_swarm.plugin.watch import Watch
 
@@ -277,11 +287,49 @@ def load(request: pytest.FixtureRequest, swarm: Swarm, tmp_path_factory: pytest.
 
     session = session_of(request.config)
     # A verdict names files in this folder, so it must outlast the cluster.
-    root = session.report_dir or tmp_path_factory.mktemp("swarm")
+    report_dir = None if ATTEMPT_KEY in request.node.stash else session.report_dir
+    root = report_dir or tmp_path_factory.mktemp("swarm")
     with contextlib.closing(load_series(request.node, root, swarm)) as series:
         if is_local(swarm):
             series.prepare()
         yield _recording(request, Load(series, fails_unproven=session.options.fail_unproven))
+
+
+@pytest.fixture
+def disturbances(request: pytest.FixtureRequest, swarm: Cluster, _swarm_history: DrawnHistory) -> Disturbances:
+    """Turn the test into a search: `web.update(image="app:2", during=disturbances)`.
+
+    The test runs once for each seed (see --swarm-histories and --swarm-seed), with up to four changes and faults. It
+    fails on a loss that no fault explains, on a broken update policy, and if the swarm does not recover. A failure is
+    shrunk, and printed as a test. The marker `disturbances` chooses the kinds. On an existing swarm, the test is
+    skipped.
+
+    Examples:
+        ```python
+        import pytest
+
+
+        @pytest.mark.disturbances("changes")
+        def test_update(swarm, load, disturbances):
+            web = swarm.deploy("app:1", replicas=2, order="start-first")
+            with load(web, rate=20):
+                web.update(image="app:2", during=disturbances)
+        ```
+    """
+    from pytest_swarm.cluster.planned_steps import Disturbances
+
+    if session_of(request.config).options.is_existing:
+        pytest.skip("a search needs a disposable cluster, but an existing swarm is being tested")
+    history = _swarm_history
+    plan = request.node.stash.get(ATTEMPT_KEY, history.plan)
+    request.node.stash[DISTURBANCES_KEY] = steps = Disturbances(swarm, plan, history.seed, may_fail=history.may_fail)
+    return steps
+
+
+@pytest.fixture
+def _swarm_history(request: pytest.FixtureRequest) -> DrawnHistory:
+    """The seed and the plan of one item of a search."""
+    return cast("DrawnHistory", request.param)
 
 
 @pytest.fixture

@@ -10,7 +10,8 @@ import pytest
 
 from pytest_swarm.cluster.local import Cluster, during_test
 from pytest_swarm.plugin.errors import as_failure
-from pytest_swarm.plugin.markers import SHUTDOWN_KEY, budget_of, completed_runs
+from pytest_swarm.plugin.markers import RECOVERY_KEY, SHUTDOWN_KEY, budget_of, completed_runs
+from pytest_swarm.plugin.recovery import RecoveryAfterTest
 from pytest_swarm.plugin.shutdown import ShutdownAfterTest
 from pytest_swarm.plugin.stash import session_of
 from pytest_swarm.report.without_load import observed_without_load
@@ -40,6 +41,7 @@ def isolate(request: pytest.FixtureRequest) -> Iterator[None]:
             # Wait for daemons that crashed in an earlier test. Ignore a timeout: this test may not need them.
             with contextlib.suppress(DeadlineExceeded):
                 cluster.wait_answering()
+            request.node.stash[RECOVERY_KEY] = RecoveryAfterTest(request.node, cluster)
         item = request.node
         earlier_records = len(cluster.orchestration.records) if is_local(cluster) else 0
         shutdown = ShutdownAfterTest(item, cluster, before, lambda: completed_runs(item), lambda: budget_of(item))
@@ -47,6 +49,8 @@ def isolate(request: pytest.FixtureRequest) -> Iterator[None]:
         try:
             with during_test(cluster) if is_local(cluster) else contextlib.nullcontext():
                 yield
+                if RECOVERY_KEY in item.stash:
+                    item.stash[RECOVERY_KEY].after_teardown()
                 shutdown.after_teardown()
         finally:
             if is_local(cluster):

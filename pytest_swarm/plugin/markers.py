@@ -9,12 +9,15 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from pytest_swarm.analysis.budget import ABANDONED_KEY, BadBudget, Budget
+from pytest_swarm.analysis.budget import ABANDONED_KEY, SEARCH_BUDGET, UNRECOVERED_KEY, BadBudget, Budget
 from pytest_swarm.plugin.stash import session_of
 from pytest_swarm.runtime.messages import nearest_name
 
 if TYPE_CHECKING:
+    from pytest_swarm.cluster.planned_steps import Disturbances
+    from pytest_swarm.plans.plan import UpdatePlan
     from pytest_swarm.plugin.load import Load
+    from pytest_swarm.plugin.recovery import RecoveryAfterTest
     from pytest_swarm.plugin.run import Run
     from pytest_swarm.plugin.shutdown import ShutdownAfterTest
     from pytest_swarm.plugin.watch import Watch
@@ -22,6 +25,9 @@ if TYPE_CHECKING:
 CLUSTER = "cluster"
 LOSS_BUDGET = "loss_budget"
 VERSION_SKEW = "version_skew"
+DISTURBANCES = "disturbances"
+HISTORY = "_swarm_history"
+"""The fixture behind `disturbances`, a name that a project may use for something else."""
 CONTROL = "control"
 COMBINATIONS = (
     *(CONTROL, "old", "new", "new-web", "new-writes", "old-writes", "alternating-old", "alternating-new"),
@@ -34,8 +40,10 @@ MARKERS = (
     f"{LOSS_BUDGET}(lost=0, duplicates=0, p99='2s', downtime={{'db': '10s'}}, ...): limits that each load of the test "
     "must stay within; overrides the same keys of --swarm-loss-budget",
     f"{VERSION_SKEW}: run the test against each combination of the old and the new version, through base_url",
+    f"{DISTURBANCES}('changes', 'kill', ..., may_fail=False): the kinds of steps that the fixture disturbances draws, "
+    "and whether the update may fail without them",
 )
-_USED_BY = {LOSS_BUDGET: {"load", "watch"}, VERSION_SKEW: {"version_switch", "compose_switch"}}
+_USED_BY = {LOSS_BUDGET: {"load", "watch"}, VERSION_SKEW: {"version_switch", "compose_switch"}, DISTURBANCES: {HISTORY}}
 """The fixtures whose tests pass without checking much if the marker is misspelt."""
 HAS_PASSED_KEY: pytest.StashKey[bool] = pytest.StashKey()
 LAST_REQUESTS_KEY: pytest.StashKey[Callable[[], list[str]]] = pytest.StashKey()
@@ -43,6 +51,10 @@ LAST_REQUESTS_KEY: pytest.StashKey[Callable[[], list[str]]] = pytest.StashKey()
 LOADS_KEY: pytest.StashKey[list[Load | Watch]] = pytest.StashKey()
 """The `load` and `watch` fixtures that a test uses."""
 SHUTDOWN_KEY: pytest.StashKey[ShutdownAfterTest] = pytest.StashKey()
+RECOVERY_KEY: pytest.StashKey[RecoveryAfterTest] = pytest.StashKey()
+DISTURBANCES_KEY: pytest.StashKey[Disturbances] = pytest.StashKey()
+ATTEMPT_KEY: pytest.StashKey[UpdatePlan] = pytest.StashKey()
+"""The plan of an item that only serves to shrink a history."""
 
 
 def register(config: pytest.Config) -> None:
@@ -54,6 +66,15 @@ def uses_cluster(item: pytest.Item) -> bool:
     """Return whether the test uses `swarm` or `fresh_swarm`, directly or through another fixture."""
     # Both need this fixture. An unrelated fixture of the project may also be called `swarm`.
     return "swarm_node_image" in getattr(item, "fixturenames", ())
+
+
+def is_search(item: pytest.Item) -> bool:
+    return HISTORY in getattr(item, "fixturenames", ())
+
+
+def omits_shutdown_check(item: pytest.Item) -> bool:
+    """Every history of a search would test the same version. The budget key `abandoned` overrides this."""
+    return session_of(item.config).options.no_shutdown_check or is_search(item)
 
 
 def restore_release_order(items: list[pytest.Item]) -> None:
@@ -114,6 +135,8 @@ def _require_known_markers(item: pytest.Item) -> None:
 def budget_of(item: pytest.Item) -> Budget:
     """Return a test's budget: that of the session, with the limits of its markers."""
     of_session = session_of(item.config).options.loss_budget
+    if is_search(item):
+        of_session = of_session.over(SEARCH_BUDGET)
     marked = marked_budget(item)
     return of_session if marked is None else marked.over(of_session)
 
@@ -144,6 +167,15 @@ def require_completed_load(item: pytest.Item) -> None:
     if marked is None or completed_runs(item):
         return
     shutdown = item.stash.get(SHUTDOWN_KEY, None)
-    if set(marked.limits) != {ABANDONED_KEY} or shutdown is None or not shutdown.explicit_checks:
+    applied = {UNRECOVERED_KEY} if RECOVERY_KEY in item.stash else set()
+    if shutdown is not None and shutdown.explicit_checks:
+        applied.add(ABANDONED_KEY)
+    if not applied.issuperset(marked.limits):
         message = f"the marker {LOSS_BUDGET} of {item.name} was not applied: no run of `load` or `watch` completed"
         pytest.fail(message, pytrace=False)
+
+
+def require_disturbed_update(item: pytest.Item) -> None:
+    """Fail a search that has disturbed nothing."""
+    if DISTURBANCES_KEY in item.stash and item.stash[DISTURBANCES_KEY]._script is None:
+        pytest.fail(f"{item.name} did not use its {DISTURBANCES}: pass them as during= to an update", pytrace=False)

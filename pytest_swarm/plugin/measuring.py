@@ -14,8 +14,7 @@ from pytest_swarm.checks.shutdown.check import ShutdownCheck
 from pytest_swarm.measure.result import MeasureConfig
 from pytest_swarm.measure.results_folder import results_directory
 from pytest_swarm.measure.series import Series
-from pytest_swarm.plugin.markers import budget_of, location_of, marked_budget
-from pytest_swarm.plugin.stash import session_of
+from pytest_swarm.plugin.markers import RECOVERY_KEY, budget_of, location_of, marked_budget, omits_shutdown_check
 from pytest_swarm.watch.verdict import DeployExplainer
 
 if TYPE_CHECKING:
@@ -37,6 +36,7 @@ def measure_config(item: pytest.Item, root: Path, name: str) -> MeasureConfig:
 
 def load_series(item: pytest.Item, root: Path, swarm: Swarm) -> Series:
     """Return the series of the test's loads."""
-    shutdown = ShutdownCheck(is_turned_off=session_of(item.config).options.no_shutdown_check)
+    shutdown = ShutdownCheck(is_turned_off=omits_shutdown_check(item))
     configure = functools.partial(measure_config, item, root)
-    return Series(swarm, configure, functools.partial(checks_for, shutdown=shutdown))
+    checks = functools.partial(checks_for, shutdown=shutdown, defers_recovery=RECOVERY_KEY in item.stash)
+    return Series(swarm, configure, checks)

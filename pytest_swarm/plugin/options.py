@@ -7,14 +7,15 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.options import DECLARATIONS, Options, boolean, build_options, docker_major, positive
+from pytest_swarm.options import DECLARATIONS, Options, boolean, build_options, docker_major
 
 
 def register(parser: pytest.Parser) -> None:
     """Declare each option and its ini key; the help names its environment variable."""
     group = parser.getgroup("swarm", "swarm clusters and rolling updates")
     # `swarm_nodes = 2` is a number in TOML, and "2" is accepted as well.
-    ini_types: dict[Callable[[str], Any], Any] = {positive: int | str, docker_major: int | str, boolean: "bool"}
+    ini_types: dict[Callable[[str], Any], Any] = {docker_major: int | str, boolean: "bool"}
+    ini_types |= {option.parse: int | str for option in DECLARATIONS if option.metavar in ("N", "DURATION")}
     for option in DECLARATIONS:
         text = option.help + (f" (default: {option.default_text})" if option.default_text else "")
         # argparse formats its help; the ini help is printed as it is.

@@ -18,6 +18,7 @@ from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.measure.result import Location
 from pytest_swarm.plugin.load import LoadRun, warn
+from pytest_swarm.plugin.markers import omits_shutdown_check
 from pytest_swarm.plugin.run import Run
 from pytest_swarm.plugin.stash import session_of
 from pytest_swarm.report.junit import shutdown_properties
@@ -43,7 +44,7 @@ class ShutdownAfterTest:
         self._swarm = swarm
         self._runs = runs
         self._budget = budget
-        self._check = ShutdownAfterLoads(swarm, is_turned_off=self._session.options.no_shutdown_check, lasting=lasting)
+        self._check = ShutdownAfterLoads(swarm, is_turned_off=omits_shutdown_check(item), lasting=lasting)
         self._checked: list[LoadRun] = []
         self._has_passed = False
 

@@ -58,7 +58,7 @@ def run_apart(pytester: pytest.Pytester) -> Callable[..., pytest.RunResult]:
 
         def run_and_save() -> int:
             pytester.syspathinsert()
-            result = pytester.runpytest_inprocess(*arguments)
+            result = pytester.runpytest_inprocess(*arguments, no_reraise_ctrlc=True)
             result_file.write_text(json.dumps([int(result.ret), result.outlines, result.errlines, result.duration]))
             return 0
 
