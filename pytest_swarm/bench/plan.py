@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
-from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.analysis.budget import SEARCH_BUDGET, Budget
 from pytest_swarm.bench.images import OwnImages
 from pytest_swarm.bench.scenarios import Scenario, obstacle
 from pytest_swarm.options import Options
@@ -63,7 +63,8 @@ class Plan:
         return "bench::" if self.images is None else f"bench::{self.images.repository}::"
 
     def budget_for(self, scenario: Scenario) -> Budget:
-        return Budget({key: limit for key, limit in self.options.loss_budget.limits.items() if scenario.measures(key)})
+        own = Budget({key: limit for key, limit in self.options.loss_budget.limits.items() if scenario.measures(key)})
+        return own if scenario.plan is None else own.over(SEARCH_BUDGET)
 
     def obstacles(self) -> Iterator[str]:
         """Yield what must change before the benchmark can run."""

@@ -9,9 +9,11 @@ from collections.abc import Iterator, Mapping
 from enum import StrEnum
 from typing import Literal
 
-from pytest_swarm.analysis.budget import AUDIT_KEYS, MIN_REPLICAS_KEY, VIOLATIONS_KEY
+from pytest_swarm.analysis.budget import AUDIT_KEYS, MIN_REPLICAS_KEY, UNEXPECTED_KEY, UNRECOVERED_KEY, VIOLATIONS_KEY
 from pytest_swarm.bench.images import OwnImages
+from pytest_swarm.bench.random_plans import describe_plan
 from pytest_swarm.cluster.services.service_options import Order
+from pytest_swarm.plans.plan import UpdatePlan
 
 _QUORUM_AFTER_A_LOSS = 3
 _START_SECONDS = 4.0
@@ -98,6 +100,9 @@ class Scenario:
     """Whether the new version of a disturbed update does."""
     images: OwnImages | None = None
     """None for the sample service."""
+    plan: UpdatePlan | None = None
+    """Only a random scenario has a plan, which then replaces the other fields."""
+    seed: int = 0
 
     def with_images(self, images: OwnImages) -> Scenario:
         """Return the scenario for a user's images, which bring their own healthcheck and shutdown."""
@@ -109,6 +114,8 @@ class Scenario:
     @property
     def sample_feature(self) -> str:
         """What the scenario needs of the sample service; empty if it can run on any images."""
+        if self.plan is not None:
+            return "versions that start slowly or crash"
         if self.disturbance is not None:
             return "" if self.gets_healthy else "a version that never gets healthy"
         needs = {
@@ -124,6 +131,8 @@ class Scenario:
     @property
     def description(self) -> str:
         """The event, and what differs from the defaults."""
+        if self.plan is not None:
+            return describe_plan(self.plan)
         return ", ".join([self.event, *(words for words, is_notable in self._notable() if is_notable)])
 
     def _notable(self) -> Iterator[tuple[str, bool]]:
@@ -211,6 +220,8 @@ class Scenario:
 
     def measures(self, key: str) -> bool:
         """Whether a run of this scenario has a value for this budget key."""
+        if key in (UNEXPECTED_KEY, UNRECOVERED_KEY):
+            return key == UNEXPECTED_KEY or self.plan is not None
         if key == "failover":
             return self.event.kills_leader or self.disturbance in _FAILOVERS
         if key == VIOLATIONS_KEY:

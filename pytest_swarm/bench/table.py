@@ -12,6 +12,7 @@ from msgspec import Struct, structs
 from pytest_swarm.analysis.audits.policy import PolicyAudit
 from pytest_swarm.analysis.budget import MIN_REPLICAS_KEY
 from pytest_swarm.analysis.findings import Code, Severity
+from pytest_swarm.measure.failure_causes import failure_causes
 from pytest_swarm.measure.result import Result
 from pytest_swarm.options import ENGINE_TITLES
 from pytest_swarm.runtime.messages import Dialect
@@ -38,6 +39,9 @@ class RunFigures(Struct, frozen=True, kw_only=True, omit_defaults=True):
     fewest_replicas: int | None = None
     is_unfinished: bool = False
     """Whether a disturbed update that should have ended has paused, or got stuck."""
+    unexpected_losses: int | None = None
+    findings: dict[str, str] = {}
+    """Of a random scenario: the title of each finding by its label, the worst first."""
 
 
 class ScenarioRow(Struct, kw_only=True):
@@ -54,6 +58,14 @@ class ScenarioRow(Struct, kw_only=True):
     @property
     def title(self) -> str:
         return f"{self.scenario} on {ENGINE_TITLES[self.engine]}"
+
+    def add_history(self, result: Result, dialect: Dialect) -> None:
+        """Add the run of a random scenario, whose findings replace its broken limits."""
+        if result.messages(Severity.INVALID, Severity.UNPROVEN) and not result.change.failure:
+            self.errors.append(result.verdict(dialect))
+            return
+        findings = {cause.label: cause.title for cause in failure_causes(result)}
+        self.runs.append(structs.replace(figures_of(result), findings=findings))
 
     def add(self, result: Result, dialect: Dialect, *, must_finish: bool = True) -> None:
         """Add a run. The counts of an invalid or unproven run would mislead, so it is an error."""
@@ -88,6 +100,7 @@ def figures_of(result: Result) -> RunFigures:
         dns_wrong=_total(watch.wrong for watch in watches),
         dns_stale=_total(watch.stale for watch in watches),
         failover_seconds=metrics.get("failover"),
+        unexpected_losses=result.audits.expected_losses.unexpected if result.audits.expected_losses else None,
         policy=policy.result if policy and policy.result else None,
         broken_rules=_broken_rules(policy) if policy else (),
         fewest_replicas=int(metrics[MIN_REPLICAS_KEY]) if MIN_REPLICAS_KEY in metrics else None,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import fcntl
+import functools
 import itertools
 import os
 import shutil
@@ -17,10 +18,13 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from pytest_swarm.analysis.load_settings.settings import parse_settings
+from pytest_swarm.bench import random_history
 from pytest_swarm.bench.plan import Plan
 from pytest_swarm.bench.scenarios import Scenario
 from pytest_swarm.bench.stage import prepare_stage
 from pytest_swarm.bench.table import RARE_COLUMNS, ScenarioRow, cells, failures, with_expected_failure
+from pytest_swarm.checks.faults.check import add_recovery
+from pytest_swarm.checks.faults.recovery import check_recovery
 from pytest_swarm.checks.registry import checks_for
 from pytest_swarm.cli.bench_images import find_own_images
 from pytest_swarm.cli.reporting import FAILED, PASSED, add_result
@@ -173,14 +177,20 @@ class Benchmark:
             return MeasureConfig(name, results_directory(self.folder, name, load), plan.budget_for(scenario), load)
 
         try:
-            result = measure(cluster, scenario, plan.labels, configure)
+            if scenario.plan is None:
+                result = measure(cluster, scenario, plan.labels, configure)
+            else:
+                result = measure_history(cluster, scenario, plan.labels, configure, self._console.note)
         except Exception as error:  # noqa: BLE001 - the other scenarios still run
             row.errors.append(self._describe(error))
             self._console.note(f"  failed: {row.errors[-1]}")
             return
         if scenario.is_expected_to_fail or any(operation.has_failed for operation in result.operations):
             result = with_expected_failure(result)
-        row.add(result, self._session.dialect, must_finish=not scenario.is_expected_to_fail)
+        if scenario.plan is None:
+            row.add(result, self._session.dialect, must_finish=not scenario.is_expected_to_fail)
+        else:
+            row.add_history(result, self._session.dialect)
         self._scenario_of[add_result(self._session, result)] = scenario
         self._console.note(f"  {result.verdict(self._session.dialect)}")
 
@@ -192,7 +202,8 @@ class Benchmark:
         session = self._session
         rows = [row for row in self._rows if row.runs or row.errors]
         problems = [*failures(rows), *self._errors]
-        session.has_failed = has_regressed(session, self._measures) or bool(problems) or not is_complete
+        has_findings = any(run.findings for row in rows for run in row.runs)
+        session.has_failed = has_regressed(session, self._measures) or bool(problems) or has_findings or not is_complete
         overview = Overview(self._setup(), self._by_scenario(rows), [*self._plan.notes(), *problems], RARE_COLUMNS)
         self._console.result(["", *overview_lines(overview), ""])
         self._write_json(rows, overview, is_complete)
@@ -210,11 +221,14 @@ class Benchmark:
 
     def _results_of(self, row: ScenarioRow) -> EngineResults:
         numbers = range(1, self._plan.options.repeat + 1)
+        findings = {label: title for run in row.runs for label, title in run.findings.items()}
         faults = [run.lost or run.broken_rules or run.dns_wrong or run.is_unfinished for run in row.runs]
+        is_random = self._plan.scenarios[row.scenario].plan is not None
         return EngineResults(
             title=ENGINE_TITLES[row.engine],
             cells=cells(row),
-            is_good=not (row.errors or row.over_budget or any(faults)),
+            is_good=not (row.errors or row.over_budget or any(findings if is_random else faults)),
+            findings=findings,
             has_broken_policy=any(run.broken_rules for run in row.runs),
             tests=[self._plan.run_name(row.scenario, row.engine, number) for number in numbers],
             lost_percent=[100 * run.lost / run.sent for run in row.runs if run.sent],
@@ -274,3 +288,28 @@ def measure(
             return ChangeOutcome()
 
         return series.add(stage.service, parse_settings(stage.load_options), None).run(change)
+
+
+def measure_history(
+    cluster: Cluster,
+    scenario: Scenario,
+    labels: Mapping[str, str],
+    configure: Callable[[str], MeasureConfig],
+    note: Callable[[str], None],
+) -> Result:
+    """Run a random scenario under load, and then check that the swarm recovers."""
+    plan = scenario.plan
+    assert plan is not None
+    earlier_operations = len(cluster.operations)
+    with contextlib.closing(Series(cluster, configure, functools.partial(checks_for, defers_recovery=True))) as series:
+        series.prepare()
+        service = random_history.deploy(cluster, plan, labels)
+
+        def change(_: object) -> ChangeOutcome:
+            outcome, not_taken = random_history.update(cluster, service, plan, scenario.seed)
+            for step in not_taken:
+                note(f"  not taken: {step}")
+            return outcome
+
+        result = series.add(service, parse_settings(random_history.LOAD), None).run(change)
+        return add_recovery(result, check_recovery(cluster, earlier_operations))

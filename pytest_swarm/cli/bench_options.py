@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 
 from pytest_swarm.bench.images import OwnImages
-from pytest_swarm.bench.selection import GROUPS, listing, names_of, select
+from pytest_swarm.bench.selection import GROUPS, is_known, listing, select
 from pytest_swarm.cli.arguments import (
     Commands,
     add_examples,
@@ -25,7 +25,7 @@ _MAX_PORT = 65535
 _DESCRIPTION = (
     "Run rolling updates, scaling, DNS and a leader failover under load on swarmd and on Docker's swarm mode, and "
     "compare them in one table. The exit status is 1 if a scenario fails to run, exceeds the budget or regresses; "
-    "without a budget, lost requests are only reported."
+    "without a budget, lost requests are only reported, but any finding of a random scenario is a failure."
 )
 
 
@@ -34,7 +34,8 @@ def add_bench_command(commands: Commands) -> None:
         "bench", help="compare swarmd and Docker's swarm mode in the built-in scenarios", description=_DESCRIPTION
     )
     group = command.add_argument_group("scenarios")
-    text = f"scenarios to run: names, patterns such as 'leader-*', or the groups {', '.join(GROUPS)} (default: default)"
+    groups = ", ".join([*GROUPS, "random"])
+    text = f"scenarios to run: names, patterns such as 'leader-*', or the groups {groups} (default: default)"
     group.add_argument(
         "--scenario",
         dest="scenarios",
@@ -45,6 +46,8 @@ def add_bench_command(commands: Commands) -> None:
     )
     group.add_argument("--list", action="store_true", help="describe all scenarios, and run none")
     add_option(group, "repeat", text="number of runs of each scenario")
+    add_option(group, "histories", text="number of scenarios in the group random")
+    add_option(group, "first_seed")
     group.add_argument("--no-drain", action="store_true", help="turn off swarmd's draining, to see what it prevents")
     group = command.add_argument_group("your own images")
     text = "local image to run instead of the sample service; give it twice, the old version first"
@@ -64,6 +67,7 @@ def add_bench_command(commands: Commands) -> None:
         command,
         "swarm-rollout bench",
         "swarm-rollout bench --engine swarmd --scenario article,dns --repeat 5 --loss-budget lost=0",
+        "swarm-rollout bench --scenario random --histories 20 --seed 100",
         "swarm-rollout bench --scenario disturbed --image shop:1 --image shop:2 --port 8000 --path /orders",
     )
     command.set_defaults(run=_run, dialect=FlagDialect(command))
@@ -71,7 +75,7 @@ def add_bench_command(commands: Commands) -> None:
 
 def _scenario_names(text: str) -> list[str]:
     names = [name.strip() for name in text.split(",")]
-    if not all(map(names_of, names)):
+    if not all(map(is_known, names)):
         raise ValueError("expected names that --list shows, separated by commas")
     return names
 
@@ -110,7 +114,8 @@ def _run(args: argparse.Namespace, progress: Progress) -> int:
         console.result(listing())
         return 0
     words = args.scenarios or ["default"]
-    plan = Plan(select(words), options_from(args), drains=not args.no_drain)
+    options = options_from(args)
+    plan = Plan(select(words, options), options, drains=not args.no_drain)
     if images := _own_images(args):
         plan = plan.on_images(images, named=words)
     return bench(plan, console, args.dialect)

@@ -23,12 +23,24 @@ class EngineResults(Struct, kw_only=True):
     lost_percent: list[float]
     duration_seconds: list[float]
     failover_seconds: list[float]
+    findings: dict[str, str] = {}
+    """The title of each finding by its label."""
 
 
 class ScenarioResults(Struct, kw_only=True):
     name: str
     description: str
     engines: list[EngineResults]
+
+
+class FindingGroup(NamedTuple):
+    """The histories of one orchestrator that have the same finding."""
+
+    engine: str
+    label: str
+    title: str
+    scenarios: dict[int, str]
+    """Their names, by their positions in the overview."""
 
 
 class ChartBar(NamedTuple):
@@ -61,6 +73,16 @@ class Overview(Struct):
     @property
     def engines(self) -> list[str]:
         return list(dict.fromkeys(results.title for scenario in self.scenarios for results in scenario.engines))
+
+    def findings(self) -> list[FindingGroup]:
+        """Return the findings of the random scenarios, by orchestrator, and the most frequent first."""
+        groups: dict[tuple[str, str], FindingGroup] = {}
+        for position, scenario in enumerate(self.scenarios):
+            for results in scenario.engines:
+                for label, title in results.findings.items():
+                    group = groups.setdefault((results.title, label), FindingGroup(results.title, label, title, {}))
+                    group.scenarios[position] = scenario.name
+        return sorted(groups.values(), key=lambda group: (self.engines.index(group.engine), -len(group.scenarios)))
 
     def charts(self) -> list[BarChart]:
         """Return a chart for each kind of figure that any run has."""

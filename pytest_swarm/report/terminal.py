@@ -117,7 +117,11 @@ def stand_in_footnote(runs: Iterable[RunSummary]) -> list[str]:
 
 def overview_lines(overview: Overview) -> list[str]:
     tables = [line for rows in _overview_tables(overview) if rows for line in (*aligned(rows), "")]
-    return [_wrap(overview.title), "", *tables, *"\n".join(map(_wrap, overview.notes)).splitlines()]
+    findings = [
+        f"FOUND on {group.engine} in {', '.join(group.scenarios.values())}: {group.title} ({group.label})"
+        for group in overview.findings()
+    ]
+    return [_wrap(overview.title), "", *tables, *"\n".join(map(_wrap, [*overview.notes, *findings])).splitlines()]
 
 
 def _overview_tables(overview: Overview) -> Iterator[list[dict[str, str]]]:

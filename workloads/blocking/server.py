@@ -6,7 +6,7 @@ GRACEFUL=1. It uses one thread per connection, so several hundred requests can b
 Its image holds little more than this file and Python, and every millisecond of startup delays an update. It therefore
 imports few modules, and implements a minimal subset of HTTP/1.1 itself.
 
-Settings (environment): BLOCK_SECONDS, BOOT_SECONDS, GRACEFUL, PORT, VERSION, TASK, NODE.
+Settings (environment): BLOCK_SECONDS, BOOT_SECONDS, CRASH_SECONDS, GRACEFUL, PORT, VERSION, TASK, NODE.
 """
 
 from __future__ import annotations
@@ -335,6 +335,10 @@ def main() -> None:
     threading.stack_size(STACK_BYTES)
     threading.Thread(target=handle_sigterm, daemon=True).start()
     time.sleep(settings.boot_seconds)
+    if crash_seconds := float(os.environ.get("CRASH_SECONDS", "0")):
+        crash = threading.Timer(crash_seconds, os._exit, [1])
+        crash.daemon = True
+        crash.start()
     server = Server(settings)
     server.run()
 
