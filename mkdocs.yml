@@ -36,6 +36,7 @@ nav:
       - reference/compose-files.md
       - reference/services.md
       - reference/update-policy.md
+      - reference/search.md
       - reference/clusters.md
       - reference/locust-files.md
       - reference/load-generator.md
