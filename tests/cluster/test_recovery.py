@@ -38,8 +38,10 @@ def test_what_is_wrong_on_one_node_is_found(swarm: Cluster, web) -> None:
     (container,) = node.client.containers.list(filters={"label": f"com.docker.swarm.service.id={web.id}"})
     in_task = ["nsenter", f"--net=/proc/{container.attrs['State']['Pid']}/ns/net"]
     drop = "table inet broken {{ chain faults {{ type filter hook {} priority -400; {} drop; }}; }}"
-    node.run_command([*in_task, "nft", drop.format("output", "ip daddr 127.0.0.11")])
-    swarm.node("n2").run_command(["nft", drop.format("prerouting", "tcp dport 8080")])
+    node.run_command([*in_task, "nft", drop.format("output", "udp dport 53")])
+    swarm.node("n2").run_command(
+        ["nft", drop.format("prerouting", f"ip daddr {swarm.node('n2').address} tcp dport 8080")]
+    )
     try:
         audit = check_recovery(swarm, earlier, timeout=0)
     finally:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import math
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
@@ -70,9 +71,11 @@ class FaultsCheck(Check):
         return dataclasses.replace(observed, deferred_keys=(*observed.deferred_keys, UNRECOVERED_KEY))
 
     def _tasks_of(self, watched: WatchedService) -> Iterator[PlacedTask]:
-        node_ids = {transition.task: transition.node for transition in watched.service.transitions if transition.node}
-        for lifetime in watched.lifetimes:
-            yield PlacedTask(watched.service.name, self._node_names.get(node_ids.get(lifetime.task, "")), lifetime)
+        transitions = watched.service.transitions
+        nodes = {each.task: self._node_names.get(each.node) for each in transitions if each.node}
+        exits = {each.task: each.reported for each in transitions if each.state in ("failed", "complete")}
+        for life in watched.lifetimes:
+            yield PlacedTask(watched.service.name, nodes.get(life.task), life, exits.get(life.task) or math.inf)
 
 
 def _allowed_outages(audits: Audits, on_path: set[str]) -> list[Period]:

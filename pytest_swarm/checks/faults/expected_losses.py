@@ -35,6 +35,8 @@ class PlacedTask:
     service: str
     node: str | None
     lifetime: TaskLifetime
+    exited: float = math.inf
+    """When it ended by its node's clock. Without a leader, the managers learn of that much later."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -134,7 +136,7 @@ def _harms(
             last = max(until, min(dropped, until + LONGEST_AFTERMATH_SECONDS)) if has_died else until
             yield _Harm(task, LossReason.TASK_NODE, since, last)
     if life.has_failed:
-        yield _Harm(task, LossReason.CRASH, life.finished - life.near, dropped)
+        yield _Harm(task, LossReason.CRASH, min(life.finished - life.near, task.exited - NEAR_SECONDS), dropped)
 
 
 def _left_no_task(record: ClientRecord, harm: _Harm, tasks: Sequence[PlacedTask]) -> bool:

@@ -14,6 +14,7 @@ T = TypeVar("T")
 _TRANSIENT_ERRORS = (
     "out of sequence",  # our version was stale: the swarm also writes during an update
     "does not have a leader",
+    "node lost leader status",
     "context deadline exceeded",  # Docker's managers timed out waiting for a leader
 )
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import inspect
+import itertools
 import textwrap
 from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
@@ -61,9 +62,12 @@ def as_own_test(source: str, name: str, replay: Replay) -> str | None:
     lines = source.splitlines()
     needed = list(_needed(module.body, functions[-1], replay.fixtures))
     imports = [_text(node, lines) for node in needed if isinstance(node, ast.Import | ast.ImportFrom)]
-    others = [_text(node, lines) for node in needed if not isinstance(node, ast.Import | ast.ImportFrom)]
-    header = "\n".join(dict.fromkeys([*imports, *_IMPORTS]))
-    return "\n\n\n".join([header, *others, _rewritten(functions[-1], calls[0], source, replay)])
+    others = [node for node in needed if not isinstance(node, ast.Import | ast.ImportFrom)]
+    blocks = ["\n".join(dict.fromkeys([*imports, *_IMPORTS]))]
+    for is_definition, nodes in itertools.groupby(others, lambda node: isinstance(node, _Definition)):
+        texts = [_text(node, lines) for node in nodes]
+        blocks += texts if is_definition else ["\n".join(texts)]
+    return "\n\n\n".join([*blocks, _rewritten(functions[-1], calls[0], source, replay)])
 
 
 def _is_fixture(node: ast.AST) -> bool:

@@ -108,6 +108,12 @@ def test_a_policy_allows_its_outage_but_no_abandoned_request(at, is_own_fault, e
     assert reason(request(at), outages=[(5, 9)], is_own_fault=is_own_fault) == expected
 
 
+def test_a_crash_that_was_reported_late_explains_the_losses_since_the_exit():
+    crashed = dataclasses.replace(task("ended", "n3", finished=60, has_failed=True), exited=43)
+
+    assert [reason(request(at), tasks=[crashed]) for at in (40, 43)] == [None, "crash"]
+
+
 def test_a_partition_disrupts_its_smaller_side():
     assert smaller_sides(partition_cuts(["n1", "n2", "n3"], ["n4"], one_way=False)) == ("n4",)
     assert smaller_sides(partition_cuts(["n1"], ["n2"], one_way=True)) == ("n1", "n2")
