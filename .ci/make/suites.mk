@@ -65,12 +65,17 @@ search: environment
 	.venv/bin/python -m tests.simulation.search --first $(FIRST_SEED) --count $(SEEDS)
 	.venv/bin/python -m tests.simulation.search --first $(FIRST_SEED) --count $(SEEDS) --bugs
 
-## Run ten times the gate's simulation and fuzz cases, the search, and all tests marked `weekly`.
+## Mutate the code that decides the verdict, and fail if the quick tests kill under 90 %. OPTIONS="--part dns" runs one part.
+mutation: environment
+	@UV_SYSTEM_CERTS=true .venv/bin/uv run --quiet --no-project --python .venv/bin/python \
+	  --with-requirements .ci/mutation_versions.txt python -m tests.mutation $(OPTIONS)
+
+## Run ten times the gate's simulation and fuzz cases, the search, the mutation tests, and all tests marked `weekly`.
 weekly: images
 	SIMULATION_TIMES=10 FUZZ_TIMES=10 $(PYTEST) -p schemathesis tests/simulation tests/fuzz
 	$(PYTEST) -m weekly tests/unit tests/architecture tests/plugin
 	$(CLUSTER) -m weekly $(call MARKED,weekly,tests/cluster tests/article)
-	@$(MAKE) --no-print-directory --keep-going clusters-limited search
+	@$(MAKE) --no-print-directory --keep-going clusters-limited search mutation
 
 ## Run the long and the repeated tests. Takes hours.
 # Each part can also run by itself, for example `make soak-faults`.
@@ -110,5 +115,5 @@ soak-lasting: images
 	$(CLUSTER) -m soak tests/benchmarks/test_lasting.py
 
 .PHONY: clusters-current article clusters-all clusters-core clusters-orchestrator clusters-release clusters-network \
-  clusters-limited clusters-stand-in clusters-own-docker search weekly soak soak-parts soak-updates soak-changes \
-  soak-faults soak-clusters soak-kernel soak-lasting
+  clusters-limited clusters-stand-in clusters-own-docker search mutation weekly soak soak-parts soak-updates \
+  soak-changes soak-faults soak-clusters soak-kernel soak-lasting

@@ -138,7 +138,7 @@ jobs:
   newest-versions:
     if: github.event_name == 'schedule'
     runs-on: ubuntu-latest
-    timeout-minutes: 85
+    timeout-minutes: 110
     steps:
       - uses: actions/checkout@v6
         with:
@@ -153,7 +153,7 @@ jobs:
       # The tests that the gate omits. They run even if the latest versions broke the previous step.
       - if: ${{ !cancelled() }}
         run: make weekly
-        timeout-minutes: 50
+        timeout-minutes: 75
       # Check that the simulations detect deliberately injected bugs.
       - if: ${{ !cancelled() }}
         run: .venv/bin/pytest -m soak tests/simulation
