@@ -390,7 +390,7 @@ def nearest_rank(values: Iterable[float], percent: float) -> float | None:
 
 
 def _at_rank(ascending: Sequence[float], percent: float) -> float | None:
-    return ascending[max(0, math.ceil(percent / 100 * len(ascending)) - 1)] if ascending else None
+    return ascending[max(0, math.ceil(percent * len(ascending) / 100) - 1)] if ascending else None
 
 
 def latency_percentile(records: Iterable[ClientRecord], percent: float) -> float | None:
