@@ -2,12 +2,27 @@
 
 from __future__ import annotations
 
+import dataclasses
+import runpy
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from pytest_swarm.analysis.budget import BadBudget, Budget, breach_report, figures_of, parse_seconds
+from pytest_swarm.analysis import budget
+from pytest_swarm.analysis.budget import (
+    BadBudget,
+    Budget,
+    Verdict,
+    breach_report,
+    figures_of,
+    format_measured,
+    is_broken_by_downtime,
+    is_latency_key,
+    parse_seconds,
+    require_in_baselines,
+)
+from pytest_swarm.analysis.held_connections import Disconnect, WebSockets
 from pytest_swarm.analysis.ledger import LOST_CLASSES, Ledger, balance
 from pytest_swarm.analysis.phases import split_into_phases
 from tests.unit.pytest_swarm.books import finished, record
@@ -62,6 +77,9 @@ def test_a_marker_and_an_option_are_equivalent() -> None:
         ("lost=0.5", "lost is '0.5': expected a whole number"),
         ("p99=fast", 'p99 is \'fast\': expected "500ms", "2s" or 2'),
         ("ratio=5%", "ratio is '5%': expected a fraction such as 0.001"),
+        ("ratio=1.5", "ratio is '1.5': expected a fraction"),
+        ("lost=0=1", "lost is '0=1': expected a whole number"),
+        ("lots.of.requests=1", "did you mean lost"),
         ("ratio=nan", "ratio is 'nan': expected a fraction"),
         ("timed-out=0,timed_out=1", "timed_out is limited twice"),
     ],
@@ -160,3 +178,110 @@ def test_the_report_of_a_breach_is_one_message() -> None:
     assert breach_report(Budget.parse("lost=0,reset=0").judge(ledger), "the details") == (
         "the loss budget is broken: lost: allowed 0, seen 1; reset: allowed 0, seen 1\nthe details"
     )
+
+
+def test_a_ratio_of_zero_allows_no_loss() -> None:
+    assert broken("ratio=0", ledger_of("answered")) == []
+    assert broken("ratio=0", ledger_of("reset")) != []
+
+
+def test_each_key_of_a_class_or_a_connection_reads_its_own_figure() -> None:
+    # The import builds the table of these keys. A mutation test sees only the code that runs during a test.
+    parse = runpy.run_path(budget.__file__, run_name=budget.__name__)["Budget"].parse
+    keys = [
+        "reset",
+        "websockets_cut",
+        "websockets_dropped",
+        "websocket_gap",
+        "streams_cut",
+        "streams_dropped",
+        "stream_gap",
+    ]
+    limits = parse(",".join(f"{key}=0" for key in keys))
+    closed = Disconnect(client=0, moment=1.0, how="closed-1001", seconds=7.0, reconnected=True)
+    dropped = Disconnect(client=1, moment=1.0, how="dropped", seconds=5.0, reconnected=True)
+    without = ledger_of("reset")
+    held = dataclasses.replace(
+        without, websockets=WebSockets(2, (closed, dropped)), streams=WebSockets(3, (dropped,) * 3)
+    )
+
+    assert [verdict.seen for verdict in limits.judge(held)] == [1, 2, 1, 7.0, 3, 3, 5.0]
+    assert [verdict.key for verdict in limits.judge(without) if verdict.seen is None and verdict.missing] == keys[1:]
+
+
+@pytest.mark.parametrize(("serving", "is_kept"), [(1, False), (2, True), (3, True)])
+def test_min_replicas_is_an_inclusive_lower_limit(serving: int, is_kept: bool) -> None:
+    limits = Budget.parse("min_replicas=2")
+
+    (verdict,) = limits.judge(ledger_of("answered"), {"min_replicas": serving})
+
+    assert verdict.is_kept == limits.allows({"min_replicas": serving}, ()) == is_kept
+    assert str(verdict) == f"min_replicas: required 2, seen {serving}"
+
+
+def test_a_lower_limit_cannot_have_a_tolerance() -> None:
+    with pytest.raises(BadBudget, match="min_replicas"):
+        require_in_baselines("min_replicas")
+
+
+IMPLIED = {
+    **dict.fromkeys(("routes_failed", "routes_rejected", "assets_missing", "tests_failed", "statements_failed"), 0),
+    **dict.fromkeys(("errors_logged", "task_errors", "services_failed", "writes_lost"), 0),
+    **dict.fromkeys(("queues_stalled", "jobs_failed", "jobs_lost"), 0),
+    "migration_lock": 10,
+}
+
+
+def exceeded(limits: Budget, audited: dict[str, int], covered: tuple[str, ...] = ()) -> set[str]:
+    keys = {verdict.key for verdict in limits.judge(ledger_of("answered"), audited, covered) if not verdict.is_kept}
+    assert limits.allows(audited, covered) == (not keys)
+    return keys
+
+
+def test_a_budget_implies_the_limits_of_the_checks() -> None:
+    beyond = {key: limit + 1 for key, limit in IMPLIED.items()}
+
+    assert exceeded(Budget.parse("lost=0"), IMPLIED) == set()
+    assert exceeded(Budget.parse("lost=0"), beyond) == set(IMPLIED)
+    assert exceeded(Budget(), beyond) == set()
+
+
+def test_a_named_or_covered_key_has_no_implied_limit() -> None:
+    assert exceeded(Budget.parse("routes_failed=1"), {"routes_failed": 1}) == set()
+    assert exceeded(Budget.parse("lost=0"), {"routes_failed": 1, "jobs_lost": 1}, ("routes_failed",)) == {"jobs_lost"}
+    assert exceeded(Budget.parse("lost=0"), {"routes_failed": 1}, ("routes_failed",)) == set()
+
+
+@pytest.mark.parametrize(
+    ("other", "is_implied"), [("p99=1s", True), ("longest_gap=1s", False), ("ratio=0.1", False), ("reset=1", False)]
+)
+def test_accepted_downtime_implies_no_loss_unless_another_key_limits_losses(other: str, is_implied: bool) -> None:
+    verdicts = Budget.parse(f"downtime.db=10s,{other}").judge(ledger_of("reset"))
+
+    assert any(verdict.key == "lost" for verdict in verdicts) == is_implied
+
+
+def test_a_restart_can_break_the_limits_of_time() -> None:
+    keys = ["lost", "update", "slowest", "p99", "longest_gap", "downtime.db"]
+
+    assert list(filter(is_latency_key, keys)) == ["slowest", "p99"]
+    assert list(filter(is_broken_by_downtime, keys)) == keys[2:]
+
+
+@pytest.mark.parametrize(
+    ("verdict", "text"),
+    [
+        (Verdict("lost", 0, 12345), "12345"),
+        (Verdict("p99", 1.0, 2.0000004), "2 s"),
+        (Verdict("p99", 2.345, 2.341), "2.345 s"),
+        (Verdict("p99", 0.1234567, 0.1234), "0.123457 s"),
+        (Verdict("ratio", 0.0, 0.0000001234), "1.24e-07"),
+    ],
+    ids=["count", "noise of the clock", "within the limit", "microseconds", "small ratio"],
+)
+def test_a_measured_value_is_rounded_for_its_unit(verdict: Verdict, text: str) -> None:
+    assert verdict.seen_text == text
+
+
+def test_a_figure_without_a_limit_has_four_digits_unless_it_is_a_count() -> None:
+    assert (format_measured(12345, "count"), format_measured(1.23456, "seconds")) == ("12345", "1.235 s")
