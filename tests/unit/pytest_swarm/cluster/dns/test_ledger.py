@@ -5,8 +5,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from pytest_swarm.analysis.dns_spans import DnsFault
 from pytest_swarm.cluster.dns import probe as dns_probe
-from pytest_swarm.cluster.dns.ledger import Life, Sample, Serving, Span, check_responses, read_samples
+from pytest_swarm.cluster.dns.ledger import Life, Sample, Serving, Span, Unready, check_responses, read_samples
 
 OLD, NEW = "10.0.1.5", "10.0.1.6"
 LIVES = (Life(OLD, "web.1.old", 0.0, stopped=100.0), Life(NEW, "web.1.new", 90.0))
@@ -165,3 +166,86 @@ def test_a_watcher_whose_first_queries_are_missing_has_a_gap() -> None:
     ledger = check_responses([after_restart], [Life("10.0.1.5", "web.1", 0.0)], span=Span(("n4",), 100.0, 115.0))
 
     assert (ledger.gaps, ledger.longest_gap) == (1, 14.5)
+
+
+def instant(at: float, *addresses: str, code: int = 0) -> Sample:
+    """A query that takes no time, so that a test can hit a limit exactly."""
+    return Sample("n1", at, at, code, 1, addresses)
+
+
+def test_each_fault_has_its_kind_and_its_address_in_the_order_of_time() -> None:
+    samples = [instant(91, OLD, NEW), instant(92, OLD), instant(93, OLD, NEW), instant(94, NEW, "x"), instant(101, OLD)]
+    unready = [Unready(NEW, "web.1.new", "web.1.old", 90.0, 91.5)]
+
+    ledger = check_responses(samples, LIVES, [Serving(NEW, "web.1.new", 90.0)], unready=unready)
+
+    assert [(fault.sample.asked, fault.kind, fault.address) for fault in ledger.faults] == [
+        (91, DnsFault.WRONG, NEW),
+        (92, DnsFault.INCOMPLETE, NEW),
+        (94, DnsFault.WRONG, "x"),
+        (101, DnsFault.STALE, OLD),
+        (101, DnsFault.INCOMPLETE, NEW),
+    ]
+
+
+def test_a_response_that_expires_with_its_container_is_not_stale() -> None:
+    assert check_responses([instant(99, OLD)], LIVES).stale_answers == 0
+
+
+def test_a_container_whose_exit_was_missed_does_not_hide_the_next_one() -> None:
+    lives = [Life(OLD, "web.1.missed", 0.0), Life(OLD, "web.1.next", 50.0, stopped=100.0)]
+
+    assert check_responses([instant(101, OLD)], lives).stale_answers == 1
+
+
+@pytest.mark.parametrize(("at", "wrong"), [(94.9, 0), (95, 1), (97, 1), (97.1, 0)])
+def test_an_unready_period_includes_both_its_ends(at: float, wrong: int) -> None:
+    unready = [Unready(NEW, "web.1.new", "web.1.old", 95.0, 97.0)]
+
+    assert check_responses([instant(at, NEW)], LIVES, unready=unready).wrong_answers == wrong
+
+
+@pytest.mark.parametrize(("first", "last", "incomplete"), [(10, 19, 1), (9, 19, 0), (10, 20, 0)])
+def test_an_omission_counts_only_between_responses_of_one_container(first: int, last: int, incomplete: int) -> None:
+    samples = [instant(first, OLD), instant(15, NEW), instant(last, OLD)]
+
+    assert check_responses(samples, [Life(OLD, "web.1", 10.0, stopped=20.0)]).incomplete_answers == incomplete
+
+
+@pytest.mark.parametrize(("since", "incomplete"), [(90.0, 1), (95.0, 1), (95.5, 0)])
+def test_only_the_last_response_must_name_a_task_a_second_after_it_serves(since: float, incomplete: int) -> None:
+    ledger = check_responses([instant(95, OLD), instant(96, OLD)], LIVES, [Serving(NEW, "web.1.new", since)])
+
+    assert ledger.incomplete_answers == incomplete
+
+
+@pytest.mark.parametrize(("pause", "gaps", "longest"), [(2.0, 0, 0.0), (2.5, 3, 2.5)])
+def test_a_pause_over_two_seconds_is_a_gap_at_the_start_the_middle_and_the_end(
+    pause: float, gaps: int, longest: float
+) -> None:
+    samples = [instant(pause, OLD), instant(2 * pause, OLD)]
+
+    ledger = check_responses(samples, LIVES, span=Span(("n1",), 0.0, 3 * pause))
+
+    assert (ledger.gaps, ledger.longest_gap) == (gaps, longest)
+
+
+def test_a_gap_at_the_end_begins_with_its_first_failure() -> None:
+    assert check_responses([instant(1, OLD), instant(2, code=3), instant(3.5, code=3)], LIVES).longest_gap == 1.5
+
+
+def test_a_watch_without_queries_has_no_figures() -> None:
+    ledger = check_responses([], LIVES)
+
+    assert (ledger.samples, ledger.longest_gap) == (0, 0.0)
+    assert "no container" in ledger.summary
+
+
+@pytest.mark.parametrize(("at", "warning"), [(10, 10), (20, 0), (19.5, 0.5), (30, None)])
+def test_the_warning_time_counts_until_the_address_is_reassigned(at: float, warning: float | None) -> None:
+    lives = [Life(OLD, "web.1", 10.0, stopped=20.0), Life(OLD, "web.2", 30.0)]
+
+    ledger = check_responses([instant(at, OLD)], lives)
+
+    assert ledger.shortest_warning == warning
+    assert (" before " in ledger.summary) == (warning is not None)
