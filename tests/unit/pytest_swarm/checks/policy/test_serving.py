@@ -1,0 +1,92 @@
+"""How many tasks served, and how many the policy should have kept."""
+
+import dataclasses
+import math
+
+import pytest
+
+from pytest_swarm.analysis.audits.policy import ServingCount
+from pytest_swarm.checks.policy.checker import check_history
+from pytest_swarm.checks.policy.serving import outages_in, serving_counts
+from pytest_swarm.checks.policy.tasks import lives_by_slot
+from tests.unit.pytest_swarm.checks.policy.histories import history, in_batches, new, old, revision
+from tests.unit.pytest_swarm.checks.policy.judging import findings
+
+
+@pytest.mark.parametrize("tasks", [[], [old("a1", -30.0)]], ids=["no task", "left before the load"])
+def test_a_service_may_begin_without_a_serving_task(tasks):
+    assert check_history(history(*tasks), ()).serving == ((0.0, 0),)
+
+
+def test_a_task_that_may_have_left_before_it_ran_takes_no_other_task_s_place():
+    (tasks,) = lives_by_slot(history(old("a1"), new("b1", 10.0, 11.0, 20.0)), ())
+
+    assert serving_counts(tasks, 0.0, {"b1": 15.0}) == [(0.0, 1)]
+
+
+@pytest.mark.parametrize(("polled", "left"), [(12.0, 12.0), (12.5, 10.0)])
+def test_after_two_seconds_without_a_poll_a_task_leaves_at_the_earliest_time(polled, left):
+    observed = history(old("a1", 11.0, exit_seconds=9.0, blind=(10.0, polled)), new("b1", 10.0, 21.0))
+
+    assert check_history(observed, ()).serving == ((0.0, 1), (left, 0))
+
+
+def test_the_count_begins_with_the_service_s_first_poll():
+    first, second = (dataclasses.replace(*new(name, 5.0, 5.0, 5.0)[2:], unseen_seconds=0.0) for name in ("a1", "a2"))
+
+    assert check_history(history([first], [second]), ()).serving == ((5.0, 2),)
+    assert check_history(history(old("a1"), [second]), ()).serving == ((0.0, 1), (5.0, 2))
+
+
+def test_an_outage_lasts_until_a_task_serves():
+    counts = [ServingCount(0.0, 0), ServingCount(5.0, 1), ServingCount(8.0, 0)]
+
+    assert list(outages_in(counts)) == [(0.0, 5.0), (8.0, math.inf)]
+    assert list(outages_in(counts[:2])) == [(0.0, 5.0)]
+
+
+@pytest.mark.parametrize(("replicas", "parallelism", "minimum"), [(5, 2, 3), (1, 2, 0)])
+def test_stop_first_keeps_all_but_a_batch(replicas, parallelism, minimum):
+    assert check_history(in_batches(replicas, parallelism), ()).minimum == minimum
+
+
+@pytest.mark.parametrize(("policy", "minimum"), [({"order": "start-first"}, 2), ({"parallelism": 0}, 0)])
+def test_start_first_keeps_all_replicas_and_an_unlimited_batch_none(policy, minimum):
+    observed = history(old("a1", 20.0), new("b1", 10.0, 11.0, 20.0), old("a2"), **policy)
+
+    judged = check_history(observed, ())
+
+    assert (judged.minimum, judged.early_starts) == (minimum, 0)
+
+
+def test_a_service_without_an_update_has_no_minimum():
+    assert check_history(history(old("a1")), ()).minimum is None
+
+
+def test_a_global_service_should_have_the_replicas_that_it_began_with():
+    observed = history(old("a0", 10.0), new("b0", 10.0, 11.0, 20.0), old("a0'", node="n2"), replicas=None)
+
+    policy = check_history(observed, ())
+
+    assert (policy.fewest_serving, policy.replicas) == (1, 2)
+
+
+def test_a_start_first_update_has_no_early_start():
+    observed = history(old("a1", 20.0), new("b1", 10.0, 11.0, 20.0), order="start-first")
+    revisions = [dataclasses.replace(each, allows_early_start=True) for each in observed.revisions]
+
+    assert check_history(dataclasses.replace(observed, revisions=revisions), ()).early_starts == 0
+
+
+def test_a_replacement_by_an_unknown_version_counts():
+    assert check_history(history(old("a1", 10.0), new("x1", 10.0, 11.0)), ()).replacements == 1
+
+
+@pytest.mark.parametrize(
+    ("state", "seconds", "is_tested"),
+    [("updating", 2.0, True), ("completed", 20.0, True), ("rollback_started", 2.5, False)],
+)
+def test_missing_polls_at_the_end_matter_only_during_an_update(state, seconds, is_tested):
+    observed = history(revisions=[revision(20.0, "b", state, "later")])
+
+    assert (findings(observed, unobserved_seconds=seconds) == []) == is_tested
