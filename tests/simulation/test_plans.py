@@ -177,6 +177,28 @@ SHRUNK = {
             steps=(PlannedStep(StepKind.CONSTRAIN),),
         ),
     ),
+    "the checker ignores a withdrawn task that an isolated node starts": (
+        203951,
+        UpdatePlan(
+            replicas=None,
+            update=PlannedPolicy(order="start-first", failure_action="rollback"),
+            steps=(
+                PlannedStep(StepKind.KILL_TASK, after=1),
+                PlannedStep(StepKind.ROLLBACK, after=2),
+                PlannedStep(StepKind.POLICY, policy=PlannedPolicy(order="start-first", delay=2, monitor=8)),
+                PlannedStep(StepKind.ISOLATE, seconds=3, target=StepTarget.FOLLOWER),
+            ),
+        ),
+    ),
+    "the checker knows a new failure action from the rollback that it caused": (
+        204153,
+        UpdatePlan(
+            VersionKind.NEVER_LISTENS,
+            update=PlannedPolicy(order="start-first", failure_action="continue"),
+            moment="starting",
+            steps=(PlannedStep(StepKind.POLICY, after=14, policy=ROLLS_BACK),),
+        ),
+    ),
 }
 """Each with the seed of its timing."""
 

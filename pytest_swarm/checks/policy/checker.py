@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pytest_swarm.analysis.audits.policy import PolicyRule, PolicyViolation, ServicePolicy
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.checks.policy.breaches import Breach
-from pytest_swarm.checks.policy.history import History
+from pytest_swarm.checks.policy.history import History, with_unseen_policies
 from pytest_swarm.checks.policy.moments import BLIND_SECONDS, CERTAINLY, POSSIBLY
 from pytest_swarm.checks.policy.rollouts import Revisions, SlotUpdate, rollouts_of
 from pytest_swarm.checks.policy.rules import breaches_of, overlaps
@@ -19,6 +19,7 @@ _MAX_VIOLATIONS = 20
 
 def check_history(history: History, operations: Sequence[Operation]) -> ServicePolicy:
     """Return the violations, the rules that the history cannot decide, and the serving tasks."""
+    history = with_unseen_policies(history)
     slots = lives_by_slot(history, operations)
     rollouts, unknown = rollouts_of(history, slots)
     updates = [update for rollout in rollouts for update in rollout.updates]

@@ -74,7 +74,7 @@ def _failures(history: History, attempt: UpdateAttempt, slots: Slots, precedence
             deciding = revisions.between(task.created.latest, moment.latest)
             if (is_monitored or task.id in replacements) and _counts(task, moment, deciding, precedence):
                 removals = (each.removed for each in tasks if each.removed >= task.created.earliest)
-                yield _Failure(moment, task, min(removals, default=math.inf))
+                yield _Failure(moment, task, min(removals))
 
 
 def _counts(task: TaskLife, failure: Moment, deciding: Sequence[Revision], precedence: Precedence) -> bool:

@@ -35,6 +35,8 @@ class Revision:
     previous_version: str = ""
     previous_policies: tuple[UpdatePolicy, ...] = ()
     """The version of the specification before it, with the policies of its update and of its rollback."""
+    update_policy: UpdatePolicy | None = None
+    """The update's policy, even during a rollback."""
     read: float = dataclasses.field(default=0.0, compare=False)
     """When the response arrived. That is long after `time` if the managers did not respond at first."""
     allows_early_start: bool = False
@@ -96,6 +98,20 @@ class History:
     is_swarmd: bool = False
 
 
+def with_unseen_policies(history: History) -> History:
+    """Add each new policy that caused a rollback before a poll showed it. `swarmd` keeps it in the restored spec."""
+    revisions: list[Revision] = []
+    by_version: dict[str, UpdatePolicy | None] = {}
+    for revision in history.revisions:
+        if history.is_swarmd and revisions and revision.is_automatic_rollback_after(revisions[-1]):
+            policy = revision.update_policy
+            if policy is not None and policy not in (revisions[-1].policy, by_version.get(revision.version, policy)):
+                revisions.append(dataclasses.replace(revisions[-1], time=revision.time, policy=policy))
+        revisions.append(revision)
+        by_version[revision.version] = revision.update_policy
+    return dataclasses.replace(history, revisions=revisions)
+
+
 def revision_of(service: Mapping[str, Any], time: float, read: float, *, is_swarmd: bool) -> Revision:
     """Read a service's JSON."""
     spec = service["Spec"]
@@ -116,6 +132,7 @@ def revision_of(service: Mapping[str, Any], time: float, read: float, *, is_swar
         previous_spec=fingerprint(previous) if previous else "",
         previous_version=version_of_tasks(previous["TaskTemplate"]) if previous else "",
         previous_policies=tuple(update_policy({"UpdateConfig": each}) for each in previous_configs),
+        update_policy=update_policy(spec),
         surroundings=fingerprint([spec.get("EndpointSpec"), spec["TaskTemplate"].get("Placement")]),
         allows_early_start=is_swarmd and (spec.get("Labels") or {}).get("swarm.early-start") != "off",
     )

@@ -145,7 +145,9 @@ def _slot_update(old: TaskLife, later: Sequence[TaskLife], revision: Revision) -
         began = first_of(started, withdrawn)
     elif old.left.latest <= started.latest:
         return None  # the new task has filled a slot that was empty
-    was_in_time = began.latest < ended.latest or last.running.has_come or last.has_failed
+    # A node that is cut off may start a task long after its withdrawal.
+    ran_while_wanted = last.running.has_come and last.running.latest <= last.withdrawn.latest
+    was_in_time = began.latest < ended.latest or ran_while_wanted or last.has_failed
     if not (began.has_come and was_in_time):
         return None
     return SlotUpdate(old, new, began, ended, last, later, revision)

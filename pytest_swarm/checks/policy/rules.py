@@ -126,7 +126,7 @@ def _order(history: History, rollout: Rollout, precedence: Precedence) -> Iterat
         order = update.revision.policy.order
         created = update.new.created.latest
         decided = update.old.withdrawn if order == "start-first" else update.new.started
-        later = [each.policy for each in revisions.between(created, decided.latest) if each.time > created]
+        later = [each.policy for each in revisions.between(created, decided.latest) if each.time >= created]
         # A later change may have another order, which applies to the slot from then on.
         if all(policy.order == order for policy in (*update.policies, *later)):
             yield from _start_first(update, precedence) if order == "start-first" else _stop_first(update, precedence)
