@@ -65,7 +65,7 @@ class Operation:
     kind: OperationKind = OperationKind.OTHER
     subject: str | None = None
     """The node of a drain, the replicas of a scaling (`2 to 3`), or the description of a fault."""
-    disrupted: tuple[str, ...] = ()
+    disrupted: tuple[str, ...] = dataclasses.field(default=(), compare=False)
     """The nodes whose traffic a fault may have interrupted. Of a partition, those on its smaller side."""
 
     def __post_init__(self) -> None:

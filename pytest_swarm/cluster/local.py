@@ -212,7 +212,18 @@ class Cluster(Swarm, FaultMethods):
         return node_named(self.nodes, name)
 
     def node_of(self, task: Task) -> Node:
-        """Return the node of a task from `service.tasks()`. Raises ValueError if the task has none."""
+        """Return the node of a task. Raises ValueError if the task has none.
+
+        Args:
+            task: An item of `Service.tasks()`.
+
+        Examples:
+            ```python
+            def test_the_task_runs_on_a_worker(swarm):
+                web = swarm.deploy("app:1", replicas=1, constraints="node.role == worker")
+                assert swarm.node_of(web.newest_task()).name == "n4"
+            ```
+        """
         return self.node(super().node_of(task))
 
     def client(self, name: str) -> docker.DockerClient:
@@ -518,7 +529,16 @@ class Cluster(Swarm, FaultMethods):
         return DnsWatch(self, service, name or service.name, network, image, self.orchestration.records.append)
 
     def activate_all(self) -> None:
-        """Activate every drained or paused node. Failures are raised together as an ExceptionGroup."""
+        """Activate every drained or paused node. Failures are raised together as an ExceptionGroup.
+
+        Examples:
+            ```python
+            def test_every_node_takes_tasks_again(swarm):
+                swarm.drain("n4", wait=False)
+                swarm.activate_all()
+                assert len(swarm.deploy("app:1", mode="global").nodes()) == 4
+            ```
+        """
         names = [name for name, node in self._inspect_nodes().items() if node["Spec"]["Availability"] != "active"]
         try_all("nodes could not be activated", [functools.partial(self.activate, name) for name in names])
 

@@ -16,7 +16,7 @@ from pytest_swarm.cluster.services.steps import Steps
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.plans.calls import MethodCall, evaluate, source_code
 from pytest_swarm.plans.plan import Moment, UpdatePlan, VersionKind
-from pytest_swarm.plans.scripts import SERVICE, SWARM, PlanScript, Subject, script_of
+from pytest_swarm.plans.scripts import SERVICE, SWARM, PlanScript, PlanSubject, script_of
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.nested import lookup
 from pytest_swarm.runtime.one_line import one_line
@@ -51,7 +51,7 @@ class Disturbances(Steps):
         self._versions = versions or {}
         self._script: PlanScript | None = None
         self._service: Service | None = None
-        self._subject: Subject | None = None
+        self._subject: PlanSubject | None = None
         self._when: Moment | None = None
 
     def _for_update(self, services: Sequence[ServiceAccess], when: Moment | None) -> tuple[Steps, Moment]:
@@ -82,11 +82,11 @@ class Disturbances(Steps):
             self.not_taken.append(f"{code}: {one_line(error)}")
             return None
 
-    def _subject_of(self, spec: Spec) -> Subject:
+    def _subject_of(self, spec: Spec) -> PlanSubject:
         cluster = self._cluster
         managers = tuple(cluster.faults.roles.managers)
         moments = moments_of(spec, len(cluster.nodes), has_healthcheck=self._has_healthcheck(spec))
-        return Subject(
+        return PlanSubject(
             managers=managers,
             workers=tuple(node.name for node in cluster.nodes if node.name not in managers),
             is_swarmd=cluster.engine.name != "docker",

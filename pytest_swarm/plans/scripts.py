@@ -21,7 +21,7 @@ _UNCHANGED_REPLICAS = UpdatePlan.replicas or 0
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
-class Subject:
+class PlanSubject:
     """The cluster and the service that a plan is to disturb."""
 
     managers: tuple[str, ...]
@@ -65,7 +65,7 @@ class PlanScript:
         return "".join(["Steps(\n", *(f"    {item},\n" for item in items), ")"])
 
 
-def script_of(plan: UpdatePlan, subject: Subject, *, may_fail: bool = False) -> PlanScript:
+def script_of(plan: UpdatePlan, subject: PlanSubject, *, may_fail: bool = False) -> PlanScript:
     """Return the calls of a plan's steps. `may_fail` says that the update may fail even without a disturbance."""
     timeline: list[tuple[float, MethodCall]] = []
     left_out = []
@@ -85,20 +85,20 @@ def script_of(plan: UpdatePlan, subject: Subject, *, may_fail: bool = False) -> 
     return PlanScript(_moment(plan.moment, subject), tuple(timed), may_fail, tuple(left_out))
 
 
-def _moment(wanted: Moment, subject: Subject) -> Moment:
+def _moment(wanted: Moment, subject: PlanSubject) -> Moment:
     if wanted == "submitted" or wanted in subject.moments:
         return wanted
     return "starting" if "starting" in subject.moments else "submitted"
 
 
-def _can_fail_update(step: PlannedStep, subject: Subject) -> bool:
+def _can_fail_update(step: PlannedStep, subject: PlanSubject) -> bool:
     """Docker counts a task that its node has failed against the update, and `swarmd` does not."""
     if step.kind is StepKind.UPDATE:
         return not step.version.works
     return step.kind is StepKind.KILL_TASK or (step.kind in FAULTS and not subject.is_swarmd)
 
 
-def _calls(step: PlannedStep, number: int, subject: Subject) -> Iterator[MethodCall]:
+def _calls(step: PlannedStep, number: int, subject: PlanSubject) -> Iterator[MethodCall]:
     node = _node(step.target, subject)
     limit = {"limit": step.seconds}
     match step.kind:
@@ -143,7 +143,7 @@ def _scaled(replicas: int, step: PlannedStep) -> int:
     return replicas + 1 if wanted == replicas else wanted
 
 
-def _node(target: StepTarget, subject: Subject) -> object:
+def _node(target: StepTarget, subject: PlanSubject) -> object:
     if target is StepTarget.LEADER:
         return _LEADER
     if target is StepTarget.FOLLOWER and len(subject.managers) > 1:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, TypeGuard
 
@@ -10,7 +11,14 @@ import pytest
 
 from pytest_swarm.cluster.local import Cluster, during_test
 from pytest_swarm.plugin.errors import as_failure
-from pytest_swarm.plugin.markers import RECOVERY_KEY, SHUTDOWN_KEY, budget_of, completed_runs
+from pytest_swarm.plugin.markers import (
+    RECOVERY_KEY,
+    SHUTDOWN_KEY,
+    budget_of,
+    completed_runs,
+    location_of,
+    omits_shutdown_check,
+)
 from pytest_swarm.plugin.recovery import RecoveryAfterTest
 from pytest_swarm.plugin.shutdown import ShutdownAfterTest
 from pytest_swarm.plugin.stash import session_of
@@ -36,15 +44,20 @@ def isolate(request: pytest.FixtureRequest) -> Iterator[None]:
     with as_failure(session):
         _reset_after_earlier_attempt(request.node, cluster)
         before = set(cluster.services)
+        item = request.node
+        runs = functools.partial(completed_runs, item)
         if is_local(cluster):
             cluster.accepted_downtime = frozenset(budget_of(request.node).downtimes)
             # Wait for daemons that crashed in an earlier test. Ignore a timeout: this test may not need them.
             with contextlib.suppress(DeadlineExceeded):
                 cluster.wait_answering()
-            request.node.stash[RECOVERY_KEY] = RecoveryAfterTest(request.node, cluster)
-        item = request.node
+            item.stash[RECOVERY_KEY] = RecoveryAfterTest(
+                item, cluster, runs, lambda: budget_of(item), location_of(item)
+            )
         earlier_records = len(cluster.orchestration.records) if is_local(cluster) else 0
-        shutdown = ShutdownAfterTest(item, cluster, before, lambda: completed_runs(item), lambda: budget_of(item))
+        shutdown = ShutdownAfterTest(
+            item, cluster, before, runs, lambda: budget_of(item), is_turned_off=omits_shutdown_check(item)
+        )
         item.stash[SHUTDOWN_KEY] = shutdown
         try:
             with during_test(cluster) if is_local(cluster) else contextlib.nullcontext():

@@ -5,15 +5,18 @@ Like the shutdown check, it runs after the teardown of the test's fixtures, unle
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 import pytest
 
 from pytest_swarm.analysis.audits.faults import RecoveryAudit
-from pytest_swarm.analysis.budget import UNRECOVERED_KEY, Verdict, breach_report
+from pytest_swarm.analysis.budget import UNRECOVERED_KEY, Budget, Verdict, breach_report
 from pytest_swarm.checks.faults.check import add_recovery
 from pytest_swarm.checks.faults.recovery import check_recovery
 from pytest_swarm.cluster.local import Cluster
+from pytest_swarm.measure.result import Location
 from pytest_swarm.plugin.load import LoadRun, warn
-from pytest_swarm.plugin.markers import HAS_PASSED_KEY, budget_of, completed_runs, location_of
+from pytest_swarm.plugin.run import Run
 from pytest_swarm.plugin.stash import session_of
 
 
@@ -22,21 +25,38 @@ class NotRecovered(AssertionError):
 
 
 class RecoveryAfterTest:
-    def __init__(self, item: pytest.Item, cluster: Cluster) -> None:
+    def __init__(
+        self,
+        item: pytest.Item,
+        cluster: Cluster,
+        runs: Callable[[], list[Run]],
+        budget: Callable[[], Budget],
+        location: Location,
+    ) -> None:
         self.has_failed = False
         self._item = item
         self._cluster = cluster
         self._earlier_operations = len(cluster.operations)
-        budget = budget_of(item)
-        self._limit = budget.limits.get(UNRECOVERED_KEY, budget.implied.get(UNRECOVERED_KEY))
+        self._runs = runs
+        self._budget = budget
+        self._location = location
+        self._is_due = False
+
+    @property
+    def _limit(self) -> float | None:
+        """A test may add a marker while it runs."""
+        budget = self._budget()
+        return budget.limits.get(UNRECOVERED_KEY, budget.implied.get(UNRECOVERED_KEY))
 
     def after_pass(self) -> None:
         """Apply the budget key `unrecovered`. Raises BudgetBroken, or NotRecovered without a load."""
         __tracebackhide__ = True
-        if self._limit is None:
+        limit = self._limit
+        if limit is None:
+            self._is_due = True
             return
         audit, run = self._check()
-        verdict = Verdict(UNRECOVERED_KEY, self._limit, len(audit.discrepancies) if audit else 0)
+        verdict = Verdict(UNRECOVERED_KEY, limit, len(audit.discrepancies) if audit else 0)
         if audit is None or verdict.is_kept:
             return
         self.has_failed = True
@@ -46,18 +66,16 @@ class RecoveryAfterTest:
 
     def after_teardown(self) -> None:
         """Warn if the swarm does not recover from a test that has passed."""
-        if self._limit is not None or not self._item.stash.get(HAS_PASSED_KEY, False):
+        if not self._is_due:
             return
         audit, _ = self._check()
         if audit is not None and audit.discrepancies:
-            warn(
-                f"{audit.explain()}\nThe budget key {UNRECOVERED_KEY}=0 makes this a failure.", location_of(self._item)
-            )
+            warn(f"{audit.explain()}\nThe budget key {UNRECOVERED_KEY}=0 makes this a failure.", self._location)
 
     def _check(self) -> tuple[RecoveryAudit | None, LoadRun | None]:
         """Return the audit, and the test's last load, whose verdict shows it."""
         audit = check_recovery(self._cluster, self._earlier_operations)
-        runs = [run for run in completed_runs(self._item) if isinstance(run, LoadRun)]
+        runs = [run for run in self._runs() if isinstance(run, LoadRun)]
         if runs and (audit is not None or self._limit is not None):
             runs[-1].revise(add_recovery(runs[-1].result, audit))
         elif audit is not None and not audit.discrepancies:

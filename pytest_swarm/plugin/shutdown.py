@@ -18,7 +18,6 @@ from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.measure.result import Location
 from pytest_swarm.plugin.load import LoadRun, warn
-from pytest_swarm.plugin.markers import omits_shutdown_check
 from pytest_swarm.plugin.run import Run
 from pytest_swarm.plugin.stash import session_of
 from pytest_swarm.report.junit import shutdown_properties
@@ -38,13 +37,15 @@ class ShutdownAfterTest:
         lasting: Collection[Service],
         runs: Callable[[], list[Run]],
         budget: Callable[[], Budget],
+        *,
+        is_turned_off: bool,
     ) -> None:
         self._item = item
         self._session = session_of(item.config)
         self._swarm = swarm
         self._runs = runs
         self._budget = budget
-        self._check = ShutdownAfterLoads(swarm, is_turned_off=omits_shutdown_check(item), lasting=lasting)
+        self._check = ShutdownAfterLoads(swarm, is_turned_off=is_turned_off, lasting=lasting)
         self._checked: list[LoadRun] = []
         self._has_passed = False
 

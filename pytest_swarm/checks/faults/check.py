@@ -12,7 +12,7 @@ from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.faults import ExpectedLossesAudit, RecoveryAudit
 from pytest_swarm.analysis.budget import UNEXPECTED_KEY, UNRECOVERED_KEY, Verdict
 from pytest_swarm.analysis.causes.advice import START_CAUSES, STOP_CAUSES, Cause
-from pytest_swarm.checks.faults.expected_losses import FaultEvidence, Period, PlacedTask, expected_losses
+from pytest_swarm.checks.faults.expected_losses import LossEvidence, Period, PlacedTask, expected_losses
 from pytest_swarm.checks.faults.problems import FaultsExplainer
 from pytest_swarm.checks.policy.serving import outages_in
 from pytest_swarm.cluster.services.submission import api_errors
@@ -52,7 +52,7 @@ class FaultsCheck(Check):
             return ended
         on_path = {facts.full_name for _, facts in ended.diagnosed}
         never_allowed = [cause for cause in ended.causes if cause.cause in _NEVER_ALLOWED]
-        evidence = FaultEvidence(
+        evidence = LossEvidence(
             entries=judged.entries,
             operations=ended.operations,
             node_names={node.address: node.name for node in self._load.swarm.nodes},

@@ -1,4 +1,4 @@
-"""Compares what the managers want of a service with its tasks, and with what each node does. Pure."""
+"""Compares what the managers want of a service with its tasks, and with what each node does."""
 
 from __future__ import annotations
 

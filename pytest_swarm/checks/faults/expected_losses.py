@@ -40,7 +40,7 @@ class PlacedTask:
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
-class FaultEvidence:
+class LossEvidence:
     entries: Sequence[Entry]
     operations: Sequence[Operation]
     node_names: Mapping[str, str]
@@ -62,7 +62,7 @@ class _Harm:
     until: float
 
 
-def expected_losses(evidence: FaultEvidence) -> dict[str, LossReason]:
+def expected_losses(evidence: LossEvidence) -> dict[str, LossReason]:
     """Return the reason for each expected loss, by its request's ID."""
     disruptions = _disruptions(evidence)
     harms = [harm for task in evidence.tasks for harm in _harms(task, disruptions, evidence.operations)]
@@ -74,7 +74,7 @@ def expected_losses(evidence: FaultEvidence) -> dict[str, LossReason]:
 
 
 def _reason(
-    entry: Entry, evidence: FaultEvidence, disruptions: Mapping[str, Sequence[Period]], harms: Sequence[_Harm]
+    entry: Entry, evidence: LossEvidence, disruptions: Mapping[str, Sequence[Period]], harms: Sequence[_Harm]
 ) -> LossReason | None:
     record = entry.record
     if any(_overlaps(record, *period) for period in disruptions.get(_entry_node(record, evidence) or "", ())):
@@ -91,7 +91,7 @@ def _reason(
     return LossReason.NO_REPLICAS if is_allowed and record.request_id not in evidence.own_faults else None
 
 
-def _entry_node(record: ClientRecord, evidence: FaultEvidence) -> str | None:
+def _entry_node(record: ClientRecord, evidence: LossEvidence) -> str | None:
     # The target of a user's Locust file is a URL.
     return evidence.node_names.get(record.target.rpartition(":")[0].rpartition("/")[2])
 
@@ -100,7 +100,7 @@ def _overlaps(record: ClientRecord, since: float, until: float) -> bool:
     return record.scheduled <= until and since <= record.finished
 
 
-def _disruptions(evidence: FaultEvidence) -> dict[str, list[Period]]:
+def _disruptions(evidence: LossEvidence) -> dict[str, list[Period]]:
     """Return the periods of each node from the start of a fault until the node routed requests again."""
     by_node = defaultdict(list)
     for entry in sorted(evidence.entries, key=lambda entry: entry.record.scheduled):

@@ -128,7 +128,20 @@ class Service:
         return self._started_tasks(timeout)[-1]
 
     def oldest_task(self, *, timeout: Duration = 30.0) -> dict[str, Any]:
-        """As `newest_task`, but return the oldest. During an update, that is the last one of the old version."""
+        """Return the JSON of the oldest task that is starting or running, and is not being stopped.
+
+        Args:
+            timeout: How long to wait if there is none (default: 30 s).
+
+        Examples:
+            ```python
+            def test_scaling_keeps_the_first_task(swarm):
+                web = swarm.deploy("app:1", replicas=1)
+                first = web.oldest_task()
+                web.scale(2)
+                assert web.oldest_task()["ID"] == first["ID"]
+            ```
+        """
         return self._started_tasks(timeout)[0]
 
     def _started_tasks(self, timeout: float) -> list[dict[str, Any]]:

@@ -11,13 +11,13 @@ from pytest_swarm.plans.calls import Attribute, MethodCall, evaluate
 from pytest_swarm.plans.cluster_kinds import CHANGES, FAULTS, kinds_named, kinds_on_cluster
 from pytest_swarm.plans.generator import draw_disturbances
 from pytest_swarm.plans.plan import PlannedStep, StepKind, StepTarget, UpdatePlan, VersionKind
-from pytest_swarm.plans.scripts import SERVICE, SWARM, Subject, script_of
+from pytest_swarm.plans.scripts import SERVICE, SWARM, PlanSubject, script_of
 
 
 def subject(**changes):
     facts = {"managers": ("n1", "n2", "n3"), "workers": ("n4",), "is_swarmd": True, "replicas": 3}
     versions = {version: {"env": {"VERSION": version.value}} for version in VersionKind}
-    return Subject(**facts | {"moments": frozenset({"starting"}), "versions": versions} | changes)
+    return PlanSubject(**facts | {"moments": frozenset({"starting"}), "versions": versions} | changes)
 
 
 def code_of(*steps, **changes):

@@ -10,7 +10,7 @@ from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import Operation, Phase
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
-from pytest_swarm.checks.faults.expected_losses import FaultEvidence, PlacedTask, expected_losses
+from pytest_swarm.checks.faults.expected_losses import LossEvidence, PlacedTask, expected_losses
 from pytest_swarm.cluster.faults.network_rules import partition_cuts, smaller_sides
 from tests.unit.pytest_swarm.books import record
 
@@ -33,7 +33,7 @@ def fault(node, started=10, finished=20, *, kills=False):
 
 
 def reason(lost, *operations, tasks=(), others=(), outages=(), is_own_fault=False):
-    evidence = FaultEvidence(
+    evidence = LossEvidence(
         entries=[lost, *others],
         operations=operations,
         node_names={f"n{number}.address": f"n{number}" for number in range(1, 5)},

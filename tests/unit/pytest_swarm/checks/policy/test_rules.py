@@ -47,7 +47,9 @@ def test_a_new_order_excuses_only_the_steps_after_it(order, later, broken):
 def test_a_new_order_may_come_with_the_poll_that_shows_the_new_task():
     second = revision(20.0, "c", request="second", order="stop-first")
 
-    assert findings(history(old("a1", 25.0), new("b1", 20.0, 26.0, 30.0), revisions=[second], order="start-first")) == []
+    assert (
+        findings(history(old("a1", 25.0), new("b1", 20.0, 26.0, 30.0), revisions=[second], order="start-first")) == []
+    )
 
 
 @pytest.mark.parametrize(("withdrawn", "broken"), [(14.0, []), (14.5, ["order"])])
