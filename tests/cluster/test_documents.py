@@ -80,6 +80,10 @@ def test_an_example_runs(
     function(**{parameter: given[parameter] for parameter in inspect.signature(function).parameters})
 
 
+def test_the_example_of_a_search_runs(swarm, load, disturbances, shop_images):
+    example_named("docs/reference/search.md", "test_update")(swarm, load, disturbances)
+
+
 def test_the_example_with_a_proxy_blames_the_inner_service(
     swarm: Cluster, load: Load, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -109,8 +113,8 @@ def test_every_example_with_a_test_is_covered() -> None:
     # The examples of budgets have no body.
     # test_replay.py has the application that these examples need.
     left_out = [each for each in left_out if each.path.name != "version-skew.md"]
-    # That page has its own test above.
-    left_out = [example for example in left_out if example.path.name != "read-a-failure.md"]
+    # These pages have their own tests above.
+    left_out = [example for example in left_out if example.path.name not in ("read-a-failure.md", "search.md")]
     # test_tutorials.py runs these pages as a whole.
     left_out = [example for example in left_out if example.path not in (*TUTORIALS, RECIPES)]
     left_out = [example for example in left_out if example.source != (SHOP / "test_release.py").read_text()]

@@ -36,7 +36,7 @@ from pathlib import Path
 from typing import Any, Literal
 import docker
 import pytest
-from pytest_swarm import Cluster, ComposeSwitch, Load, Record, Service, VersionSwitch, Watch
+from pytest_swarm import Cluster, ComposeSwitch, Disturbances, Load, Record, Service, VersionSwitch, Watch
 """
 MISTAKES = """\
 from pytest_swarm import Klaster
