@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from pytest_swarm.analysis.audits.downtime import DowntimeAudit as DowntimeAudit
     from pytest_swarm.analysis.audits.faults import ExpectedLossesAudit as ExpectedLossesAudit
     from pytest_swarm.analysis.audits.faults import RecoveryAudit as RecoveryAudit
+    from pytest_swarm.analysis.audits.rehearsal import RehearsalAudit as RehearsalAudit
     from pytest_swarm.analysis.audits.locustfile import LocustfileAudit as LocustfileAudit
     from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit as OrchestrationAudit
     from pytest_swarm.analysis.audits.policy import PolicyAudit as PolicyAudit
@@ -100,6 +101,7 @@ _EXPORTS = {
     "analysis.audits.release.sweeps": ("SweepAudit",),
     "analysis.audits.downtime": ("DowntimeAudit",),
     "analysis.audits.faults": ("ExpectedLossesAudit", "RecoveryAudit"),
+    "analysis.audits.rehearsal": ("RehearsalAudit",),
     "analysis.audits.locustfile": ("LocustfileAudit",),
     "analysis.audits.policy": ("PolicyAudit",),
     "analysis.audits.stand_in": ("StandInAudit",),

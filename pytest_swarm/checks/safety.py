@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
+from pytest_swarm.analysis.audits.rehearsal import RehearsalOutcome
 from pytest_swarm.analysis.audits.release.combinations import Combination
 from pytest_swarm.analysis.audits.release.release import ReleaseCode
 from pytest_swarm.analysis.audits.release.skew import NOT_IN_RELEASE, SkewAudit
 from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.analysis.audits.shutdown import Exemption
 from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import of_kind
@@ -88,7 +90,7 @@ def _safety(step: Step, run: Measured, problems: Sequence[Problem]) -> Safety:
         return Safety.ACCEPTED
     if step is Step.ROLLBACK and blocks_rollback(run):
         return Safety.UNSAFE
-    is_suspect = bool(suspect_cells(run, step)) or _loses_rows(step, run)
+    is_suspect = bool(suspect_cells(run, step)) or _loses_rows(step, run) or _has_failed_rehearsal(step, run, of_step)
     if not _is_tested(step, run):
         return Safety.SUSPECT if is_suspect else Safety.NOT_TESTED
     if _is_in_doubt(run, problems):
@@ -97,7 +99,7 @@ def _safety(step: Step, run: Measured, problems: Sequence[Problem]) -> Safety:
         return Safety.SUSPECT
     if untested_cells(run, step) or (audits.sweeps and audits.sweeps.not_swept) or _is_hidden_by_fault(step, run):
         return Safety.PARTLY_TESTED
-    if step is Step.ROLLOUT and audits.release and audits.release.left_running:
+    if step is Step.ROLLOUT and audits.release and (audits.release.left_running or _has_untested_stop(run)):
         return Safety.PARTLY_TESTED
     if audits.statements:
         return Safety.ACCEPTED if has_accepted(step, audits) else Safety.PARTLY_TESTED
@@ -108,6 +110,21 @@ def _safety(step: Step, run: Measured, problems: Sequence[Problem]) -> Safety:
     if of_step:
         return Safety.WITHIN_BUDGET
     return Safety.DOWNTIME_ACCEPTED if _has_accepted_downtime(step, run) else Safety.SAFE
+
+
+def _has_failed_rehearsal(step: Step, run: Measured, allowed: Sequence[Problem]) -> bool:
+    """Whether the rehearsal has a failure that only warns, because no budget key has judged it."""
+    services = run.audits.rehearsal.services if run.audits.rehearsal and step is Step.ROLLOUT else ()
+    return any(each.outcome is RehearsalOutcome.UNCONFIRMED or (each.has_failed and not allowed) for each in services)
+
+
+def _has_untested_stop(run: Measured) -> bool:
+    """Whether a changed server's stop was due to be tested, and was not. A worker's stop is a cell of the sweeps."""
+    rehearsed = run.audits.rehearsal.services if run.audits.rehearsal else ()
+    checked = run.audits.shutdown.of_each_service() if run.audits.shutdown else []
+    if any(each.outcome is RehearsalOutcome.UNTESTED for each in rehearsed):
+        return True
+    return any(audit.not_tested not in ("", *Exemption) for audit in checked)
 
 
 def _loses_rows(step: Step, run: Measured) -> bool:

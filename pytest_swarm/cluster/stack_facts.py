@@ -20,6 +20,8 @@ class StackFacts:
     """Whether its files have no setting that only a swarm reads."""
     declared_services: frozenset[str] = frozenset()
     """The services of its new version, which may not run yet."""
+    own_services: frozenset[str] = frozenset()
+    """The services that build or mount the project's code."""
     volumes: StackVolumes = dataclasses.field(default_factory=StackVolumes)
     old_tree: Callable[[Path], Path] | None = None
     """While the stack runs a git ref, a function that returns the counterpart of a path in its checkout."""

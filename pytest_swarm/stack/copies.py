@@ -9,11 +9,12 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import itertools
+import math
 import secrets
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
-from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.analysis.load_settings.settings import MAX_STOP_SECONDS, LoadSettings
 from pytest_swarm.analysis.log_errors import SEARCHED_LINES, relevant_line
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.lifecycle.leftovers import STACK_LABELS
@@ -90,8 +91,12 @@ def request_path(
     measured: Service,
     new_specs: Mapping[str, Spec],
     workload: LoadSettings,
+    called: Collection[Service] = (),
 ) -> RequestPath:
-    """`new_specs` are the versions that the stack does not run. No worker or database is copied. Raises CopyFailed."""
+    """Return the HTTP servers, and the `called` services of any protocol. No worker or database is copied.
+
+    `new_specs` are the versions that the stack does not run. Raises CopyFailed.
+    """
     try:
         specs = {service.name: service.inspect()["Spec"] for service in stack}
         services = [entrance]
@@ -99,7 +104,9 @@ def request_path(
             # Behind an unchanged proxy, there may be further stateless ones.
             is_between = entrance.name not in new_specs and not has_writable_volume(specs[service.name])
             task = next(filter(is_running, service.tasks()), None)
-            if task is not None and (service.name in new_specs or is_between):
+            if service in called:
+                services.append(service)
+            elif task is not None and (service.name in new_specs or is_between):
                 container = _TaskContainer.of(cluster, task)
                 is_on_path = container.ports() if service is measured else container.speaks_http()
                 if is_on_path:
@@ -119,12 +126,16 @@ def node_of(service: Service) -> str:
     return str((running or placed)[-1]["NodeID"])
 
 
+def logged_error(cluster: Cluster, service_id: str, spec: Spec, since: float = 0.0) -> str:
+    """Return the masked line of a service's log that best explains a failure since then, or ""."""
+    log = read_lines(cluster.api, f"services/{service_id}", SEARCHED_LINES, _LOG_SECONDS, since)
+    return relevant_line([line.text for line in log if line.time >= since], OutputFilter(spec, cluster.confidential))
+
+
 def exit_error(cluster: Cluster, service_id: str, spec: Spec, task: Mapping[str, Any]) -> CopyFailed:
     """Return the error for the ended task of a copy, with the line of its log that explains the exit."""
     name = spec["Name"]
-    log = read_lines(cluster.api, f"services/{service_id}", SEARCHED_LINES, _LOG_SECONDS)
-    line = relevant_line([line.text for line in log], OutputFilter(spec, cluster.confidential))
-    reason = line or str(task["Status"].get("Err") or f"{name} exited")
+    reason = logged_error(cluster, service_id, spec) or str(task["Status"].get("Err") or f"{name} exited")
     state = task["Status"]["State"]
     # A worker may end with status 0 after some jobs, and rely on its restart.
     return CopyFailed(reason, has_exited=state != "rejected", crashed=name if state == "failed" else "")
@@ -145,6 +156,8 @@ class SwarmCopy:
         """The IDs of the copies, by the name of their service."""
         self._containers: dict[str, _TaskContainer] = {}
         self._redirected: dict[str, dict[str, str]] = {}
+        self._reached: set[str] = set()
+        self._stopped: set[str] = set()
 
     @property
     def address(self) -> str:
@@ -181,25 +194,49 @@ class SwarmCopy:
             tasks = [task for task in service.tasks() if is_live(task)]
             copy_task = self._containers[service.name].task
             self._redirected[service.name] = copy_specs.redirections(service.inspect(), tasks, copy_task)
-        for name, container in self._containers.items():
+        if self._redirected:
+            self._write_rules()
+
+    def _write_rules(self) -> None:
+        for name, container in self._running().items():
             others = {real: copy for to, own in self._redirected.items() if to != name for real, copy in own.items()}
-            if others:
-                container.node.run_command(container.in_network("nft", copy_specs.nft_script(others)))
+            container.node.run_command(container.in_network("nft", copy_specs.nft_script(others)))
 
     def was_reached(self) -> bool:
-        self.is_reached = self.is_reached or self._has_connections()
+        changed = self._path.new_specs
+        self.is_reached = (
+            self.is_reached or self._path.services[0].name in changed or not self.reached_services().isdisjoint(changed)
+        )
         return self.is_reached
 
-    def _has_connections(self) -> bool:
-        entrance = self._path.services[0].name
-        if entrance in self._path.new_specs:
-            return True
-        reached: set[str] = set()
-        for container in self._containers.values():
+    def reached_services(self) -> set[str]:
+        """Return the names of the services to whose copies another copy has connected."""
+        addresses: set[str] = set()
+        for container in self._running().values():
             command = container.in_network("sh", "-c", f"nft list table ip {copy_specs.NFT_TABLE}; echo end")
             with contextlib.suppress(*api_errors(RuntimeError)):
-                reached |= copy_specs.reached_addresses(container.node.read_command(command))
-        return any(not reached.isdisjoint(self._redirected[name].values()) for name in self._path.new_specs)
+                addresses |= copy_specs.reached_addresses(container.node.read_command(command))
+        # New rules begin to count again.
+        self._reached |= {name for name, own in self._redirected.items() if not addresses.isdisjoint(own.values())}
+        return self._reached
+
+    def withdraw(self, name: str) -> None:
+        """Send new connections to the stack's own tasks of a service again. Open ones stay with its copy."""
+        if self._redirected.pop(name, None):
+            self._write_rules()
+
+    def stop(self, name: str, grace: float) -> tuple[str, int]:
+        """Stop the copy of a service as an orchestrator does. Return the signal and the exit code."""
+        container = self._containers[name]
+        api = container.node.client.api
+        key = container.task["Status"]["ContainerStatus"]["ContainerID"]
+        self._stopped.add(name)
+        api.stop(key, timeout=math.ceil(min(grace, MAX_STOP_SECONDS)))
+        details = api.inspect_container(key)
+        return details["Config"].get("StopSignal") or "SIGTERM", details["State"]["ExitCode"]
+
+    def _running(self) -> dict[str, _TaskContainer]:
+        return {name: container for name, container in self._containers.items() if name not in self._stopped}
 
     def close(self) -> None:
         """Remove the services. One that remains has the stack's label, and is removed with the stack."""

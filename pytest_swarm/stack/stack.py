@@ -333,6 +333,7 @@ def start_project(
             error.add_note(str(reason))
         raise
     swarm.stack_facts[plan.name].declared_services = frozenset(project.plans.final.all_services)
+    swarm.stack_facts[plan.name].own_services = project.roles.own
     return find_stack(swarm, plan.name, dataclasses.replace(project, request=request), notices)
 
 

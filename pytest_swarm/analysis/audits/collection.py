@@ -12,6 +12,7 @@ from pytest_swarm.analysis.audits.faults import ExpectedLossesAudit, RecoveryAud
 from pytest_swarm.analysis.audits.locustfile import LocustfileAudit, LocustfileFinding
 from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit
 from pytest_swarm.analysis.audits.policy import PolicyAudit
+from pytest_swarm.analysis.audits.rehearsal import RehearsalAudit
 from pytest_swarm.analysis.audits.release.acceptance import AcceptanceAudit
 from pytest_swarm.analysis.audits.release.observations import Aspect
 from pytest_swarm.analysis.audits.release.proof import hidden_code, missing_evidence, missing_of_release
@@ -49,6 +50,7 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
     policy: PolicyAudit | None = None
     expected_losses: ExpectedLossesAudit | None = None
     recovery: RecoveryAudit | None = None
+    rehearsal: RehearsalAudit | None = None
 
     def present(self) -> dict[str, Audit]:
         """Return the audits that ran, by name."""

@@ -38,6 +38,7 @@ class Exemption(enum.StrEnum):
     DASHBOARD = "it is a dashboard or a tool, and not the load's target"
     UNUSED = "it got none of the load's requests"
     DOWNTIME_ACCEPTED = "its downtime is accepted"
+    REHEARSED = "it speaks no HTTP/1.1, so the rehearsal has tested its stop"
 
 
 class TaskProcess(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -177,7 +178,9 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
         return [structs.replace(audit, image="", others=(), other_services=()) for audit in (self, *self.others)]
 
     def metrics(self) -> Mapping[str, float]:
-        return {} if self.not_tested else {ABANDONED_KEY: sum(audit.abandoned for audit in (self, *self.others))}
+        if self.not_tested and self.not_tested != Exemption.REHEARSED:
+            return {}
+        return {ABANDONED_KEY: sum(audit.abandoned for audit in (self, *self.others))}
 
     @property
     def is_route_too_fast(self) -> bool:
@@ -241,11 +244,11 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
             )
         return caveats
 
-    def limits(self, dialect: Dialect = KEYWORDS) -> list[str]:
-        """Return what a pass did not test."""
+    def limits(self, dialect: Dialect = KEYWORDS, *, are_streams_tested: bool = False) -> list[str]:
+        """Return what a pass did not test. A rehearsal may have tested the streams."""
         if self.not_tested:
             return []
-        limits = [] if self.fault else list(self._limits_of_pass(dialect))
+        limits = [] if self.fault else list(self._limits_of_pass(dialect, are_streams_tested))
         if self.other_services:
             limits.append(f"the shutdown of {', '.join(self.other_services)} was not tested")
         return limits
@@ -273,10 +276,11 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
         lines += [_labelled("note", text) for text in self.limits()]
         return "\n".join(lines)
 
-    def _limits_of_pass(self, dialect: Dialect) -> Iterator[str]:
+    def _limits_of_pass(self, dialect: Dialect, are_streams_tested: bool) -> Iterator[str]:
         stop = self.stops[-1]
         longer = f"Longer requests (name one with {dialect.use('longest_request', repr('30s'))})"
-        yield Detail(f"{stop.times}. {longer}, streams and background work were not tested")
+        streams = "" if are_streams_tested else ", streams"
+        yield Detail(f"{stop.times}. {longer}{streams} and background work were not tested")
         if {request.outcome for request in stop.requests if request.is_suspended} == {"allowed"}:
             yield (
                 f"the server finished its requests of {self.latency_seconds * 1000:.0f} ms, but cut slow clients: it "

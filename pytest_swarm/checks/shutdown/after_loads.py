@@ -85,14 +85,15 @@ class ShutdownAfterLoads:
             measured = successor
             changed = list(dict.fromkeys([successor, *changed]))
         obstacles = {
-            service: _acceptance(service, result) or self._obstacle_for(service, is_required=is_required) or obstacle
+            service: _exemption(service, result) or self._obstacle_for(service, is_required=is_required) or obstacle
             for service in (measured, *changed)
         }
         self._observe_clients([service for service in obstacles if not obstacles[service]], entrance)
         for service in changed:
             if service is not measured and not obstacles[service]:
                 obstacles[service] = self._why_no_server(service, entrance, result)
-        if is_required and measured not in changed and all(isinstance(obstacles[each], Exemption) for each in changed):
+        is_exempt = all(isinstance(obstacles[each], Exemption) for each in changed)
+        if is_required and measured not in changed and is_exempt and Exemption.REHEARSED not in obstacles.values():
             changed.append(measured)  # the budget needs evidence
         audits = []
         stopped: list[Service] = []
@@ -225,19 +226,23 @@ def _as_one(audits: Sequence[ShutdownAudit], measured: Service) -> ShutdownAudit
     """
 
     def rank(audit: ShutdownAudit) -> tuple[bool, ...]:
-        needs_no_check = isinstance(audit.not_tested, Exemption)
-        return audit.fault is None, needs_no_check, audit.service != measured.name, bool(audit.not_tested)
+        is_tested = bool(audit.metrics())
+        needs_no_check = isinstance(audit.not_tested, Exemption) and not is_tested
+        return audit.fault is None, needs_no_check, audit.service != measured.name, not is_tested
 
     first, *others = sorted(audits, key=rank)
-    untested = tuple(audit.service for audit in others if audit.not_tested)
+    untested = tuple(audit.service for audit in others if not audit.metrics())
     # The remedies name settings of the load, which apply to its own service.
     return structs.replace(
         first, others=tuple(structs.replace(audit, remedy="") for audit in others), other_services=untested
     )
 
 
-def _acceptance(service: Service, result: Result) -> str:
-    """Return why accepted downtime makes the check unnecessary, or "". It does not cover an update without a gap."""
+def _exemption(service: Service, result: Result) -> str:
+    """Return why the load's result makes the check unnecessary, or "". Accepted downtime covers only a real gap."""
+    rehearsed = result.audits.rehearsal.of_service(name_in_stack(service)) if result.audits.rehearsal else None
+    if rehearsed and rehearsed.has_tested_stop and not rehearsed.speaks_http:
+        return Exemption.REHEARSED
     if name_in_stack(service) not in result.budget.downtimes or result.audits.downtime is None:
         return ""
     has_restarted = any(restart.full_name == service.name for restart in result.audits.downtime.restarts)

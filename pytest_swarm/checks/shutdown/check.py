@@ -28,8 +28,11 @@ def add_audit(result: Result, audit: ShutdownAudit | None) -> Result:
     """Return the result with the check's audit, and with the deferred verdict on the budget key `abandoned`."""
     if audit is None:
         return result
+    audits = result.audits.merged(Audits(shutdown=audit))
     verdicts = result.verdicts
     limit = result.budget.limits.get(ABANDONED_KEY)
-    if limit is not None and audit.not_tested is not Exemption.DOWNTIME_ACCEPTED:
-        verdicts += (Verdict(ABANDONED_KEY, limit, audit.metrics().get(ABANDONED_KEY), audit.not_tested),)
-    return dataclasses.replace(result, verdicts=verdicts, audits=result.audits.merged(Audits(shutdown=audit)))
+    # A rehearsal adds to the count, but one that has passed does not replace the check of an HTTP server.
+    seen = audits.metrics().get(ABANDONED_KEY) or audit.metrics().get(ABANDONED_KEY)
+    if limit is not None and (seen or audit.not_tested is not Exemption.DOWNTIME_ACCEPTED):
+        verdicts += (Verdict(ABANDONED_KEY, limit, seen, audit.not_tested),)
+    return dataclasses.replace(result, verdicts=verdicts, audits=audits)

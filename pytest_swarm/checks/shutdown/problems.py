@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from msgspec import structs
 
-from pytest_swarm.analysis.audits.shutdown import ShutdownAudit, ShutdownFault
+from pytest_swarm.analysis.audits.shutdown import Exemption, ShutdownAudit, ShutdownFault
 from pytest_swarm.analysis.budget import ABANDONED_KEY
 from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.checks.shutdown.same_stop import FIXED_BY_A_SHUTDOWN, ShutdownProblem, with_one_explanation
@@ -44,7 +44,7 @@ class ShutdownExplainer(Explainer):
             fails_budget = number == 0 and _is_limited(run)
             if not audit.not_tested:
                 yield from _of_tested(run, audit, dialect)
-            elif fails_budget or name in stopped:
+            elif fails_budget or name in stopped or audit.not_tested == Exemption.REHEARSED:
                 continue
             elif audit.remedy:
                 yield Section.NOTE(f"{audit.headline}. {audit.remedy}")
@@ -63,7 +63,8 @@ def _of_tested(run: Measured, audit: ShutdownAudit, dialect: Dialect) -> Iterato
         origin = f"; already in {Versions.of(run).old_name}" if _why_preexisting(run, audit) else ""
         yield Section.WARNING(f"{audit.headline} ({details}){origin}; the budget abandoned=0 fails on this")
         yield from map(Section.WARNING.routine, _advice(audit.fault))  # pytest's own warning includes the advice
-    for limit in audit.limits(dialect):
+    rehearsed = run.audits.rehearsal.of_service(_name_in_stack(run, audit.service)) if run.audits.rehearsal else None
+    for limit in audit.limits(dialect, are_streams_tested=rehearsed is not None and rehearsed.has_tested_stop):
         if isinstance(limit, Detail):
             yield Section.NOTE.routine(prefix + limit, untested="long or background work at a stop")
         else:

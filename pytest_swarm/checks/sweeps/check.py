@@ -10,6 +10,7 @@ from typing import cast
 from msgspec import structs
 
 from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.rehearsal import RehearsalAudit
 from pytest_swarm.analysis.audits.release.observations import Aspect
 from pytest_swarm.analysis.audits.release.schema import SchemaAudit
 from pytest_swarm.analysis.audits.release.services import ServicesAudit
@@ -18,12 +19,14 @@ from pytest_swarm.analysis.audits.release.sweeps import NO_BUDGET, SweepAudit
 from pytest_swarm.checks.schema.check import SchemaCheck
 from pytest_swarm.checks.shutdown.check import TURNED_OFF, ShutdownCheck
 from pytest_swarm.checks.sweeps.early_failures import without_early_failures
+from pytest_swarm.checks.sweeps.errors import sweep_errors
 from pytest_swarm.checks.sweeps.fault_guard import Disturbed
 from pytest_swarm.checks.sweeps.files import LocustFiles
 from pytest_swarm.checks.sweeps.jobs.problems import JobExplainer
 from pytest_swarm.checks.sweeps.old_file import OldFile, old_project
 from pytest_swarm.checks.sweeps.problems import SweepExplainer
-from pytest_swarm.checks.sweeps.sweeps import ReleaseSweeps, sweep_errors
+from pytest_swarm.checks.sweeps.rehearsal.problems import RehearsalExplainer
+from pytest_swarm.checks.sweeps.sweeps import ReleaseSweeps
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.load.user_file import UserFileGenerator
 from pytest_swarm.measure.check import Check, EndedLoad
@@ -38,7 +41,7 @@ from swarm_loadgen.ids import without_ids
 class SweepsCheck(Check):
     """The sweeps of one load with a Locust file. They read the databases through the schema check."""
 
-    explainers = (SweepExplainer(), JobExplainer())
+    explainers = (SweepExplainer(), JobExplainer(), RehearsalExplainer())
 
     _load: ServiceLoad  # set by `during_load`
     _observers: ServiceObservers  # likewise
@@ -46,6 +49,8 @@ class SweepsCheck(Check):
     def __init__(self, schema: SchemaCheck, shutdown: ShutdownCheck | None) -> None:
         self._schema = schema
         self._stop_obstacle = TURNED_OFF if shutdown is not None and shutdown.is_turned_off else None
+        self._may_rehearse = shutdown is not None
+        self._rehearsal: RehearsalAudit | None = None
         self._old_file: OldFile | None = None
         self._limits: list[str] = []
         self._release: Release | None = None
@@ -84,7 +89,10 @@ class SweepsCheck(Check):
         if self._sweeps is not None:
             self._sweeps.sweep_mixes()
             self._sweeps.stop_workers(self._stop_obstacle)
+        # The job ledger ends here, without the rehearsal's jobs.
         self._close()
+        if self._sweeps is not None and self._may_rehearse:
+            self._rehearsal = self._sweeps.rehearse(self._stop_obstacle)
 
     def before_diagnosis(self, ended: EndedLoad) -> EndedLoad:
         audit = self._audit(ended.audits.schema or SchemaAudit())
@@ -94,7 +102,8 @@ class SweepsCheck(Check):
             output = without_early_failures(ended.output, audit.early_failures, ended.operations)
             ended = dataclasses.replace(ended, output=output, ledger=ended.ledger_of(output))
         rows = self._sweeps.rows if self._sweeps else ()
-        return dataclasses.replace(ended.with_audits(Audits(sweeps=audit)), swept=audit.causes(), rows=rows)
+        audits = Audits(sweeps=audit, rehearsal=self._rehearsal)
+        return dataclasses.replace(ended.with_audits(audits), swept=audit.causes(), rows=rows)
 
     def before_verdict(self, observed: Observation, config: MeasureConfig) -> Observation:
         audits = observed.audits

@@ -48,7 +48,7 @@ class ControlSweep:
 
     def __init__(self, steps: Sequence[Step], of_load: Sequence[ClientRecord], *, status_only: bool) -> None:
         steps = [step for step in steps if not (lacks_account(step) or step.may_need_sleeps)]
-        self._steps = steps
+        self.steps = steps
         records = [record for step in steps for record in step.records]
         successes = {} if status_only else baselines_of(records, math.inf)
         self._baselines = {endpoint: ResponseBaseline(own) for endpoint, own in successes.items()}
@@ -72,31 +72,31 @@ class ControlSweep:
 
     def lacks(self, row: Row) -> bool:
         """Whether the old version never had this failure."""
-        return not self._is_normal(row.subject.task, row.example.route, row.symptom)
+        return not self.is_normal(row.subject.task, row.example.route, row.symptom)
 
-    def _is_normal(self, task: str, route: str, what: str) -> bool:
+    def is_normal(self, task: str, route: str, what: str) -> bool:
         return (route, what) in self._of_routes or ((task, what) in self._of_tasks and route not in self._succeeding)
 
     def failures_beyond(self, old: ControlSweep) -> list[EarlyFailure]:
         """Return what fails here, but not with the `old` file, on the same version."""
         found = []
-        for step in self._steps:
+        for step in self.steps:
             for record in step.records:
                 fault = _loss(record)
-                if fault and fault.what != UNSERVED and not old._is_normal(step.task, route_of(record), fault.what):
+                if fault and fault.what != UNSERVED and not old.is_normal(step.task, route_of(record), fault.what):
                     found.append(EarlyFailure(route=route_of(record), status=record.status or 0))
-            if step.error and not old._is_normal(step.task, "", step.error.kind):
+            if step.error and not old.is_normal(step.task, "", step.error.kind):
                 route = route_of(step.records[-1]) if step.records else step.task
                 found.append(EarlyFailure(route=route, location=step.error.location))
         return list(dict.fromkeys(found))
 
     def tasks_with(self, failures: Collection[EarlyFailure]) -> set[str]:
         routes = {early.route for early in failures}
-        return {step.task for step in self._steps if routes.intersection(map(route_of, step.records))}
+        return {step.task for step in self.steps if routes.intersection(map(route_of, step.records))}
 
     def why_not_judged(self, task: str) -> str:
         """Return why a task cannot show a fault, or ""."""
-        own = [step for step in self._steps if step.task == task]
+        own = [step for step in self.steps if step.task == task]
         if task in self.endless:
             return f"a run takes longer than {TASK_SECONDS:g} s"
         if any(is_success(record) for step in own for record in step.records):
@@ -105,7 +105,7 @@ class ControlSweep:
             return f"on the old version, {_first_failure(own)}"
         if own:
             return "no request was sent"
-        starts = [step for step in self._steps if step.is_start and task.startswith(step.task.rpartition(".")[0])]
+        starts = [step for step in self.steps if step.is_start and task.startswith(step.task.rpartition(".")[0])]
         failed = [step for step in starts if step.error or step.is_cut]
         return f"on the old version, {_first_failure(failed)}" if failed else "no user got that far"
 

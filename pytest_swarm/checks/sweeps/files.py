@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import itertools
 from collections.abc import Iterator, Sequence
@@ -26,7 +27,7 @@ from pytest_swarm.load.sweep_channel import SweepChannel
 from pytest_swarm.stack.client.asset_paths import shown
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.record import ANSWERED, ClientRecord
-from swarm_loadgen.sweep.messages import START, Order, Result, Revisit
+from swarm_loadgen.sweep.messages import START, Order, Result, Revisit, Step
 from swarm_loadgen.user_file.accepted import route_of
 
 
@@ -79,6 +80,14 @@ class LocustFiles:
     @property
     def own_loops(self) -> Sequence[str]:
         return self._new.own_loops
+
+    @property
+    def new_tasks(self) -> Sequence[str]:
+        return self._new.tasks
+
+    @property
+    def new_control(self) -> ControlSweep:
+        return self._new.control
 
     def why_not_judged(self, task: str) -> str:
         """Return why a task cannot show a fault, or "". A task that needs the new version is judged on that."""
@@ -153,8 +162,26 @@ class LocustFiles:
 
     def cause_jobs(self) -> None:
         """Run the tasks only for their jobs, as users who need no further account."""
-        self._new.channel.send(Order(cohorts=list(self._returning), skipped=self._skipped(self._new, State.NEW)))
-        self._confidential.update(self._new.channel.receive().secrets)
+        self._run_new(Order(cohorts=list(self._returning), skipped=self._skipped(self._new, State.NEW)))
+
+    def run_once(self, target: str) -> Sequence[Step]:
+        """Run the tasks as new users, outside any state."""
+        fresh = next(self._names)
+        skipped = self._skipped(self._new, State.NEW)
+        return self._run_new(Order(cohorts=[fresh], leaving=fresh, skipped=skipped, target=target))
+
+    @contextlib.contextmanager
+    def repeating(self, tasks: Sequence[str], target: str) -> Iterator[list[Step]]:
+        """Let a user repeat each of these tasks during the block. Afterwards, the yielded list has their steps."""
+        steps: list[Step] = []
+        self._run_new(Order(repeated=tasks, target=target))
+        try:
+            yield steps
+        finally:
+            steps += self._run_new(Order())
+
+    def redirect_repetitions(self, target: str) -> None:
+        self._run_new(Order(redirects=True, target=target))
 
     def revisit(self, state: State, target: str = "") -> Revisited:
         """Request the URLs and the assets again that were stable on the old version, and the new pages' assets."""
@@ -223,6 +250,12 @@ class LocustFiles:
         self._mask = Mask.of(self._confidential)
         self._old.channel.send(Order(revisits=True, skipped=self._skipped(self._old, state), target=target))
         return iter(self._old.channel.receive().revisits)
+
+    def _run_new(self, order: Order) -> Sequence[Step]:
+        self._new.channel.send(order)
+        result = self._new.channel.receive()
+        self._confidential.update(result.secrets)
+        return result.steps
 
     def _run(self, orders: Sequence[Order]) -> list[Result]:
         for file, order in zip(self._files, orders, strict=True):

@@ -8,17 +8,25 @@ from collections.abc import Collection, Iterator, Mapping
 
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.checks.sweeps.call_graph import CallGraph
 from pytest_swarm.checks.sweeps.plan import Mix, Tiers
-from pytest_swarm.checks.sweeps.service_roles import listens
+from pytest_swarm.checks.sweeps.service_roles import listens, observe_calls
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.services.conditions import is_running
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.service_copy import code_of, has_overlap
 from pytest_swarm.cluster.services.service_spec import Spec
 from pytest_swarm.load.node_targets import published_port
+from pytest_swarm.measure.observers.task_spans import name_in_stack
 from pytest_swarm.stack.client.versions import START_SECONDS, CopyFailed, Probe, public_origin
 from pytest_swarm.stack.copies import RequestPath, SwarmCopy, request_path
 from pytest_swarm.stack.release import Release
+
+
+def await_copy(copy: SwarmCopy, entrance: Service, workload: LoadSettings) -> None:
+    """Wait until a started copy serves requests. Raises CopyFailed."""
+    origin = public_origin(workload, published_port(entrance, workload.port))
+    copy.ready(Probe.of_origin(origin), START_SECONDS)
 
 
 class Mixes:
@@ -38,9 +46,11 @@ class Mixes:
         self._servers: dict[Mix, SwarmCopy] = {}
         self._spare: SwarmCopy | None = None
         self.left_out: list[str] = []
-        """The changed services that are neither HTTP servers nor workers."""
+        """The changed services that are no workers, and that no copy can serve."""
 
-    def find_tiers(self, known_workers: Collection[str], *, is_rolled_back: bool, is_held: bool) -> Tiers:
+    def find_tiers(
+        self, known_workers: Collection[str], graph: CallGraph, *, is_rolled_back: bool, is_held: bool
+    ) -> Tiers:
         release = self._release
         self._specs = {}
         for name, change in release.changes.items():
@@ -52,7 +62,7 @@ class Mixes:
         others = [name for name in self._specs if name not in known_workers]
         servers = [name for name in others if listens(self._cluster, release.services[name])]
         workers = [name for name in self._specs if name not in servers and self._is_running(name)]
-        on_path = self._on_path(servers, known_workers)
+        on_path = self._on_path(servers, known_workers, graph)
         self.left_out = [name for name in servers if name not in on_path]
         web = [name for name in on_path if release.services[name] in (self._entrance, self._measured)] or on_path
         # A proxy stores nothing, so its overlap does not matter.
@@ -62,13 +72,13 @@ class Mixes:
             back_ends=tuple(name for name in on_path if name not in web),
             workers=tuple(workers),
             overlapping=[name for name in storing if is_held or has_overlap(release.changes[name].new_spec)],
+            pairs=graph.pairs_among(self._specs),
         )
 
     def start_spare(self, known_workers: Collection[str]) -> None:
         """Start the old servers before an update that may migrate, after which they may refuse to start."""
-        tiers = self.find_tiers(
-            known_workers, is_rolled_back=True, is_held=False
-        )  # the stack still runs the old version
+        # The stack still runs the old version.
+        tiers = self.find_tiers(known_workers, observe_calls(self._release), is_rolled_back=True, is_held=False)
         # Without an overlap, the application may not tolerate a second task.
         if self._path is not None and tiers.overlapping:
             self._spare = SwarmCopy(self._path, f"a copy of {tiers.web[0]}", is_new=False)
@@ -122,18 +132,19 @@ class Mixes:
             self._servers.popitem()[1].close()
 
     def _await(self, copy: SwarmCopy) -> None:
-        origin = public_origin(self._workload, published_port(self._entrance, self._workload.port))
-        copy.ready(Probe.of_origin(origin), START_SECONDS)
+        await_copy(copy, self._entrance, self._workload)
 
     def _is_running(self, name: str) -> bool:
         return any(map(is_running, self._release.services[name].tasks()))
 
-    def _on_path(self, servers: list[str], workers: Collection[str]) -> list[str]:
+    def _on_path(self, servers: list[str], workers: Collection[str], graph: CallGraph) -> list[str]:
         stack = [service for name, service in self._release.services.items() if name not in workers]
         changed = self._by_full_name(tuple(servers))
         if not changed:
             return []
-        self._path = request_path(self._cluster, stack, self._entrance, self._measured, changed, self._workload)
+        entrance = self._entrance
+        called = [self._release.services[name] for name in graph.between(name_in_stack(entrance), servers)]
+        self._path = request_path(self._cluster, stack, entrance, self._measured, changed, self._workload, called)
         return [name for name in servers if self._release.services[name] in self._path.services]
 
     def _by_full_name(self, names: tuple[str, ...]) -> Mapping[str, Spec]:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.locustfile import TASK_ERRORS_KEY
-from pytest_swarm.analysis.audits.release.jobs import JobsAudit
 from pytest_swarm.analysis.audits.release.observations import (
     CANNOT_START,
     Aspect,
@@ -18,6 +17,7 @@ from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import (
     KEY_OF,
     GrowingQueue,
+    MixedServices,
     ServiceError,
     SweepAudit,
     SweepProblem,
@@ -26,7 +26,7 @@ from pytest_swarm.analysis.audits.release.sweeps import (
 from pytest_swarm.analysis.budget import JOBS_FAILED_KEY, QUEUES_KEY
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.log_errors import shows_missing_schema
-from pytest_swarm.runtime.messages import Dialect, counted
+from pytest_swarm.runtime.messages import Dialect, Message, counted
 from pytest_swarm.verdict.cause_drafts import draft_of_audited, draft_of_skew
 from pytest_swarm.verdict.drafts import Draft, LoggedLine, ProblemKind, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
@@ -68,7 +68,7 @@ class SweepExplainer(Explainer):
 
     def symptoms(self, run: ExplainedRun) -> Iterator[Draft]:
         audit = _audit_of(run)
-        yield from (_of_problem(problem, audit.jobs) for problem in audit.problems)
+        yield from (_of_problem(problem, audit) for problem in audit.problems)
         yield from (_of_queue(queue, audit.other_errors) for queue in audit.stalled_queues)
         if audit.missing_assets and _counts_assets(run):
             draft = draft_of_skew(SkewCause.ASSETS)
@@ -155,7 +155,7 @@ def _name(cell: Cell) -> str:
             return "some users or URLs"
         case Aspect.JOB:
             return f"the jobs of {subject.name}"
-        case Aspect.LOG | Aspect.EXIT | Aspect.STOP | Aspect.LATENCY | Aspect.SHAPE:
+        case Aspect.LOG | Aspect.EXIT | Aspect.STOP | Aspect.LATENCY | Aspect.SHAPE | Aspect.MIX:
             return f"the {subject.aspect} of {subject.name or 'the stack'}"
         case Aspect.TABLE | Aspect.QUEUE:
             return f"the {subject.aspect} {subject.name}"
@@ -218,8 +218,11 @@ def _missing_assets(audit: SweepAudit) -> str:
     return f"{first}, and {counted(len(others), 'more asset')}" if others else str(first)
 
 
-def _of_problem(problem: SweepProblem, jobs: JobsAudit | None) -> Draft:
+def _of_problem(problem: SweepProblem, audit: SweepAudit) -> Draft:
     draft = draft_of_audited(problem)
+    mixes = [audit.mixes.get(state) for state in problem.states]
+    if problem.cause == CODES[SkewCause.SERVICES] and all(mix and mix.subjects for mix in mixes):
+        draft.title = _title_of_mixes(list(filter(None, mixes)))
     draft.has_crashed_copy = bool(problem.crashes)
     failures = problem.failures
     draft.add("fails", *_failure_lines(failures))
@@ -241,10 +244,21 @@ def _of_problem(problem: SweepProblem, jobs: JobsAudit | None) -> Draft:
     if problem.errors:
         draft.keys.add("errors_logged")
     draft.is_of_workers = not failures and all(error.is_of_job for error in problem.errors)
+    jobs = audit.jobs
     for cell in problem.jobs:
         draft.add("fails", jobs.failures_of(cell.subject.name, cell.state) if jobs else cell.what)
         draft.keys.add(JOBS_FAILED_KEY)
     return draft
+
+
+def _title_of_mixes(mixes: Sequence[MixedServices]) -> Message:
+    """Say which versions fail together. The problem has no other state, so each version has worked by itself."""
+    clauses = []
+    for mix in mixes:
+        own, other = ("new", "old") if mix.is_subject_new else ("old", "new")
+        verb = "fails" if len(mix.subjects) == 1 else "fail"
+        clauses.append(f"the {own} {listed(mix.subjects)} {verb} with the {other} {listed(mix.others)}")
+    return Message("{clauses}; each version works with its own", clauses=", and ".join(clauses))
 
 
 def _users_of(failures: Sequence[TaskFailure]) -> str:

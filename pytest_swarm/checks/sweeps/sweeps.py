@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import math
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
@@ -10,6 +11,7 @@ from http import HTTPStatus
 
 from msgspec.structs import replace
 
+from pytest_swarm.analysis.audits.rehearsal import RehearsalAudit
 from pytest_swarm.analysis.audits.release.observations import (
     CANNOT_START,
     CRASHED,
@@ -25,21 +27,25 @@ from pytest_swarm.analysis.audits.release.observations import (
 )
 from pytest_swarm.analysis.audits.release.schema import SchemaAudit
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.audits.release.sweeps import NOT_UPDATED, SweepAudit
+from pytest_swarm.analysis.audits.release.sweeps import NOT_UPDATED, MixedServices, SweepAudit
 from pytest_swarm.analysis.cpu_pressure import CpuSample, describe_shortage
 from pytest_swarm.analysis.responses.changes import format_paths
 from pytest_swarm.checks.schema.check import SchemaCheck
 from pytest_swarm.checks.sweeps.accepted_restarts import AcceptedRestarts
 from pytest_swarm.checks.sweeps.background import BackgroundWork
+from pytest_swarm.checks.sweeps.call_graph import CallGraph
 from pytest_swarm.checks.sweeps.container_files import ContainerFiles
 from pytest_swarm.checks.sweeps.control import observe_load
+from pytest_swarm.checks.sweeps.errors import sweep_errors
 from pytest_swarm.checks.sweeps.fault_guard import FaultGuard
 from pytest_swarm.checks.sweeps.files import LocustFiles
 from pytest_swarm.checks.sweeps.jobs.brokers.watch import Brokers
 from pytest_swarm.checks.sweeps.jobs.containers import containers_of
 from pytest_swarm.checks.sweeps.judge import judge
 from pytest_swarm.checks.sweeps.mixes import Mixes
-from pytest_swarm.checks.sweeps.plan import Mix, plan_mixes
+from pytest_swarm.checks.sweeps.plan import Mix, plan_mixes, unmixed_pairs
+from pytest_swarm.checks.sweeps.rehearsal.rehearser import Rehearser
+from pytest_swarm.checks.sweeps.service_roles import observe_calls
 from pytest_swarm.checks.sweeps.stack_logs import StackLogs, SweepAttempt
 from pytest_swarm.checks.sweeps.tables import TableGrowth, row_of
 from pytest_swarm.checks.sweeps.timeline import state_at
@@ -48,13 +54,10 @@ from pytest_swarm.checks.sweeps.views import audit_from, despite_shortage
 from pytest_swarm.checks.sweeps.worker_copies import WorkerCopies
 from pytest_swarm.checks.sweeps.worker_stops import stop_workers
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.services.conditions import OperationFailed
-from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.load.sweep_channel import SweepFailed
 from pytest_swarm.measure.service_load import ServiceLoad
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.one_line import one_line
-from pytest_swarm.runtime.waiting import DeadlineExceeded
 from pytest_swarm.stack.client.versions import CopyFailed
 from pytest_swarm.stack.release import Release
 from swarm_loadgen.masking import Mask
@@ -62,11 +65,6 @@ from swarm_loadgen.record import ClientRecord
 from swarm_loadgen.user_file.accepted import route_of
 
 _GONE = (HTTPStatus.NOT_FOUND, HTTPStatus.GONE)
-
-
-def sweep_errors() -> tuple[type[Exception], ...]:
-    """Return the exceptions that may end a sweep. The release and its load continue after them."""
-    return api_errors(SweepFailed, CopyFailed, DeadlineExceeded, OperationFailed, RuntimeError)
 
 
 class ReleaseSweeps:
@@ -92,10 +90,15 @@ class ReleaseSweeps:
         self.rows = self._trials.rows
         self._reached: list[State] = []
         self._limits: list[str] = []
+        self._mixed: dict[State, MixedServices] = {}
         self._interruption: str | None = None
         self._new_swept = -math.inf
         self._earlier_operations = len(cluster.operations)
         self._mixes_began = math.inf
+
+    @functools.cached_property
+    def _graph(self) -> CallGraph:
+        return observe_calls(self._release)
 
     def control(self) -> None:
         """Sweep the old version. Raises SweepFailed if no task can show a fault."""
@@ -183,6 +186,26 @@ class ReleaseSweeps:
                 background.stops |= {name: one_line(error) for name in names if name not in background.stops}
         background.jobs.refresh()
 
+    def rehearse(self, obstacle: str | None) -> RehearsalAudit | None:
+        """Rehearse the next release, unless there is an `obstacle`. Return None if no service needs that."""
+        if State.NEW not in self._reached:
+            return None
+        try:
+            self._files.wait_for_users()
+            self._mixes_began = min(self._mixes_began, clock.now())
+            rehearser = Rehearser(self._cluster, self._release, self._load, self._files, self._graph)
+            obstacle = obstacle or self._obstacle_to_rehearsal()
+            if rehearser.servers and not obstacle:
+                self._cluster.progress("rehearsing the next release")
+                with self._cluster.progress.durations.of("rehearsing the next release"):
+                    self._guard.await_recovery()
+                    rehearser.run(is_rolled_back=self._reached[-1] is State.ROLLED_BACK)
+        except sweep_errors() as error:
+            reason = f"the next release was not rehearsed: {one_line(error)}"
+            self.rows.append(gap(State.NEW, Subject(Aspect.STOP), reason))
+            return None
+        return RehearsalAudit(services=tuple(rehearser.results(obstacle))) if rehearser.servers else None
+
     def close(self) -> None:
         self._background.close()
         self._mixes.close()
@@ -208,6 +231,7 @@ class ReleaseSweeps:
             audit = despite_shortage(audit, shortage)
         return replace(
             audit,
+            mixes=self._mixed,
             stalled_queues=tuple(self._background.queues.stalled.values()),
             new_queues=tuple(self._background.queues.unconsumed.values()),
             slower_routes=files.responses.slower(),
@@ -219,14 +243,25 @@ class ReleaseSweeps:
             seconds=round(self._trials.seconds, 3),
         )
 
-    def _obstacle_to_stop(self, name: str) -> str | None:
+    def _obstacle_to_copies(self) -> str | None:
         if removed := [added for added in self._release.added if added not in self._release.services]:
             return f"the rollback has removed {format_paths(removed)}"
+        return self._why_untested(State.NEW)
+
+    def _obstacle_to_rehearsal(self) -> str | None:
+        cells = self._trials.cells(State.NEW)
+        if any(cell.judgment is Judgment.FAILED and cell.subject.aspect is Aspect.STATUS for cell in cells):
+            return "requests already fail on the new version"
+        return self._obstacle_to_copies()
+
+    def _obstacle_to_stop(self, name: str) -> str | None:
+        if obstacle := self._obstacle_to_copies():
+            return obstacle
         if name in self._background.roles.both:
             return "it also serves requests, so its tasks cannot be paused"
         if not any(each.service == name and each.version != "old" for each in self._background.jobs.deliveries):
             return "its new version took no job"
-        return self._why_untested(State.NEW)
+        return None
 
     def _sweep_mix(self, mix: Mix) -> None:
         mixes = self._mixes
@@ -335,10 +370,15 @@ class ReleaseSweeps:
         release = self._release
         live = self._reached[-1]
         is_rolled_back = live is State.ROLLED_BACK
-        tiers = mixes.find_tiers(self._workers, is_rolled_back=is_rolled_back, is_held=release.is_held)
+        tiers = mixes.find_tiers(self._workers, self._graph, is_rolled_back=is_rolled_back, is_held=release.is_held)
         if mixes.left_out:
-            self._limits.append(f"only HTTP servers and workers were mixed, not {format_paths(mixes.left_out)}")
+            reason = "a data store is not copied, nor a server that the requests do not reach"
+            self._limits.append(f"the versions of {format_paths(mixes.left_out)} were not mixed: {reason}")
+        for caller, callee in unmixed_pairs(tiers):
+            reason = f"{caller} calls {callee}, but their versions were not mixed in both directions"
+            self.rows.append(gap(State.NEW, Subject(Aspect.MIX, f"{caller} and {callee}"), reason))
         planned = plan_mixes(tiers, is_rolled_back=is_rolled_back, needs_old_web=bool(self._trials.refusals))
+        self._mixed = {mix.state: mix.services for mix in planned}
         if not planned:
             return []
         if is_rolled_back and release.added:

@@ -59,15 +59,23 @@ class RecentConnections:
 
     def callers_of(self, service: Service) -> Iterator[ApiObject]:
         """Yield the running tasks that have connected to the service. Raises the errors of `inspection_errors`."""
-        ports = {port for task in self._tasks_of(service) for port in self._read(task).ports}
+        yield from {task["ID"]: task for task, _, _ in self.calls_to(service)}.values()
+
+    def calls_to(self, service: Service) -> Iterator[tuple[ApiObject, str, int]]:
+        """Yield each caller's task with an address and a port that it has used. Raises as `callers_of` does."""
+        ports = self.ports_of(service)
         if not ports:
             return
         addresses = service_addresses(service.inspect(), service.tasks())
         for task in self._running:
             # A healthcheck may use the task's own address.
             destinations = {(address, port) for address in addresses - task_addresses(task) for port in ports}
-            if not _is_monitor(task) and destinations & self._read(task).outbound:
-                yield task
+            if not _is_monitor(task):
+                yield from ((task, address, port) for address, port in destinations & self._read(task).outbound)
+
+    def ports_of(self, service: Service) -> set[int]:
+        """Return the ports on which the service's tasks listen. Raises as `callers_of` does."""
+        return {port for task in self._tasks_of(service) for port in self._read(task).ports}
 
     @functools.cached_property
     def _running(self) -> list[ApiObject]:

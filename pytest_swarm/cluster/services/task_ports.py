@@ -60,8 +60,8 @@ def observed_port(cluster: Swarm, service: Service, exposed: Sequence[int], time
             if DEFAULT_PORT in listening:
                 return Done(DEFAULT_PORT)
             is_starting = clock.now() < changed_at(task) + _LISTEN_SECONDS
-            speaks_http = functools.partial(_speaks_http, cluster, task)
-            if is_running(task) and (port := serving_port(exposed, listening, speaks_http, is_starting=is_starting)):
+            is_http = functools.partial(speaks_http_on, cluster, task)
+            if is_running(task) and (port := serving_port(exposed, listening, is_http, is_starting=is_starting)):
                 return Done(port)
         return NotYet(f"no running task listens on port {exposed[0]} or {DEFAULT_PORT}")
 
@@ -126,5 +126,5 @@ def connection_tables(cluster: Swarm, task: ApiObject) -> str:
     return run_script(cluster, task, f"{SOCKET_TABLES} && {_CONNTRACK}")
 
 
-def _speaks_http(cluster: Swarm, task: ApiObject, port: int) -> bool:
+def speaks_http_on(cluster: Swarm, task: ApiObject, port: int) -> bool:
     return run_script(cluster, task, _RESPONSE_START, str(port), _HEAD).startswith("HTTP/")

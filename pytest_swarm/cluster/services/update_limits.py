@@ -51,10 +51,14 @@ def with_short_drain(spec: Mapping[str, Any]) -> dict[str, Any]:
 
     A single stop-first replica is withdrawn at once, so the drain of `swarmd` only delays its replacement.
     """
-    labels = spec.get("Labels") or {}
     is_single = ((spec.get("Mode") or {}).get("Replicated") or {}).get("Replicas") == 1
-    has_own_setting = any(label.startswith("swarm.drain") for label in labels)
-    if has_own_setting or not is_single or update_policy(spec).order != "stop-first":
+    return with_drain_limit(spec) if is_single and update_policy(spec).order == "stop-first" else dict(spec)
+
+
+def with_drain_limit(spec: Mapping[str, Any]) -> dict[str, Any]:
+    """Let `swarmd` wait only briefly for the connections of an old task, unless the service has its own setting."""
+    labels = spec.get("Labels") or {}
+    if any(label.startswith("swarm.drain") for label in labels):
         return dict(spec)
     return {**spec, "Labels": {**labels, "swarm.drain-timeout": _SHORT_DRAIN}}
 

@@ -45,6 +45,7 @@ class Aspect(enum.StrEnum):
     QUEUE = "queue"
     JOB = "job"
     STOP = "stop"
+    MIX = "mix"
     STATE = "state"
     SET_UP = "set-up"
 

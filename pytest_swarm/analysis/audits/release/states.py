@@ -28,6 +28,8 @@ class State(enum.StrEnum):
     OLD_WEB = "old-web"
     OLD_BACK_ENDS = "old-back-ends"
     NEW_BACK_ENDS = "new-back-ends"
+    OLD_CALLEES = "old-callees"
+    NEW_CALLEES = "new-callees"
     WORKER_STOP = "worker-stop"
 
     @property
@@ -46,7 +48,12 @@ class State(enum.StrEnum):
 
     @property
     def is_mix(self) -> bool:
-        return self in (State.OLD_WORKERS, State.OLD_WEB, State.OLD_BACK_ENDS, State.NEW_BACK_ENDS)
+        return self.mixes_servers or self in (State.OLD_WORKERS, State.OLD_WEB)
+
+    @property
+    def mixes_servers(self) -> bool:
+        """Whether servers of one version call those of the other. Such a state keeps the stack's own workers."""
+        return self in (State.OLD_BACK_ENDS, State.NEW_BACK_ENDS, State.OLD_CALLEES, State.NEW_CALLEES)
 
     @property
     def has_old_server(self) -> bool:
@@ -70,5 +77,7 @@ _VERSIONS = {
     State.OLD_WEB: _Versions(False, False, True, "on the old web service beside the new version"),
     State.OLD_BACK_ENDS: _Versions(True, False, True, "on the new web service with the old back ends"),
     State.NEW_BACK_ENDS: _Versions(False, True, True, "on the old web service with the new back ends"),
+    State.OLD_CALLEES: _Versions(True, False, True, "with new servers that call old ones"),
+    State.NEW_CALLEES: _Versions(False, True, True, "with old servers that call new ones"),
     State.WORKER_STOP: _Versions(True, True, True, "at the test's stop of a new worker"),
 }

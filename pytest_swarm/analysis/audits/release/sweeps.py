@@ -191,6 +191,14 @@ class SweepProblem(_SweepPart, frozen=True, kw_only=True):
     seen: Annotated[tuple[str, ...], Meta(description="The observations behind the cause, or the rates.")] = ()
 
 
+class MixedServices(Struct, frozen=True, forbid_unknown_fields=True):
+    """The services of different versions that meet in a mix."""
+
+    subjects: Annotated[tuple[str, ...], Meta(description="The callers, or the workers.")]
+    others: Annotated[tuple[str, ...], Meta(description="The services that they call, or that send their jobs.")]
+    is_subject_new: bool
+
+
 class GrowingQueue(_SweepPart, frozen=True, kw_only=True):
     """A queue that receives messages, and has no consumer."""
 
@@ -228,6 +236,7 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
     not_swept: Annotated[str, Meta(description="Why there are no results at all.")] = ""
     states: tuple[State, ...] = ()
     untested: Annotated[dict[State, str], Meta(description="Why a state was not swept.")] = field(default_factory=dict)
+    mixes: dict[State, MixedServices] = field(default_factory=dict)
     tasks: tuple[SweptTask, ...] = ()
     problems: tuple[SweepProblem, ...] = ()
     without_overlap: Annotated[

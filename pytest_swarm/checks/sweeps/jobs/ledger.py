@@ -77,8 +77,7 @@ class Delivery:
 
     def is_intended_in(self, state: State) -> bool:
         """Whether the job avoided the workers of the state's other version, such as paused or stopping ones."""
-        has_either = state in (State.OLD_BACK_ENDS, State.NEW_BACK_ENDS)
-        return has_either or self.version != ("old" if state.versions.are_workers_new else "new")
+        return state.mixes_servers or self.version != ("old" if state.versions.are_workers_new else "new")
 
 
 @dataclasses.dataclass(frozen=True)

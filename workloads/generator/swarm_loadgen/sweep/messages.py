@@ -39,6 +39,11 @@ class Order:
     """HOST:PORT of a copy that receives the entrance's requests."""
     follows_load: bool = False
     """Whether the sweep waits until the load's users have ended."""
+    repeated: Sequence[str] = ()
+    """A new user for each of these tasks repeats it. The result comes when all of them have begun."""
+    redirects: bool = False
+    """Whether those users go on, with their new connections to `target`. Any other order ends them, and gets their
+    steps."""
     is_last: bool = False
     """Whether Locust may end now."""
 
@@ -60,6 +65,8 @@ class Step:
     """Whether its user's `on_start` sent nothing, unlike an earlier user's: the file may have run out of accounts."""
     may_need_sleeps: bool = False
     """Whether it failed only after a shortened sleep. The task then runs again with its own."""
+    began: float = 0.0
+    ended: float = 0.0
 
     @property
     def is_start(self) -> bool:

@@ -26,6 +26,7 @@ from swarm_loadgen.record import ClientRecord
 from swarm_loadgen.record_files import write_atomically
 from swarm_loadgen.sweep.context import SweepContext, current_sweep, spawn_in
 from swarm_loadgen.sweep.messages import ORDER_FILE, RESULT_FILE, SWEEP_SECONDS, Order, Result, Step
+from swarm_loadgen.sweep.repetitions import Repetitions
 from swarm_loadgen.sweep.revisits import Revisits
 from swarm_loadgen.sweep.task_tree import Node, tree_of
 from swarm_loadgen.sweep.think_time import intercept_sleeps
@@ -50,6 +51,7 @@ class Sweeper:
         self._visitors: dict[tuple[str, str], Visitor] = {}
         self._habits = Habits()
         self._revisits = Revisits()
+        self._repetitions: Repetitions | None = None
         self._lessons: list[tuple[Step, ClientRecord, Any]] = []
         """The teacher's responses in this sweep. Only its end shows which sessions last."""
         self._has_load_ended = Event()
@@ -101,6 +103,8 @@ class Sweeper:
         if order.follows_load:
             self._has_load_ended.wait()
         target = parse_target(order.target) if order.target else None
+        if order.repeated or self._repetitions is not None:
+            return Result(order.number, (), steps=self._repeat(order, target), secrets=SENT.values())
         trees = [tree for tree in self._trees if not tree.is_skipped(order.skipped)]
         visitors = self._assign_last_tasks(order, trees)
         _await([visitor.start_sweep(order.skipped, target, last_task) for visitor, last_task in visitors.items()])
@@ -117,6 +121,23 @@ class Sweeper:
             revisits=self._revisits.results if order.revisits else (),
             secrets=SENT.values(),
         )
+
+    def _repeat(self, order: Order, target: Target | None) -> list[Step]:
+        """Begin, redirect or end the repetitions. Only their end has steps."""
+        repetitions = self._repetitions
+        if repetitions is None:
+            users = {}
+            for task in order.repeated:
+                tree = next(tree for tree in self._trees if tree.contains(task))
+                users[self._new_visitor(task, tree)] = set(tree.task_names()) - {task}
+            self._repetitions = Repetitions(users, target)
+            self._repetitions.await_start()
+        elif order.redirects:
+            repetitions.redirect(target)
+        else:
+            self._repetitions = None
+            return repetitions.finish()
+        return []
 
     def _assign_last_tasks(self, order: Order, trees: list[Node]) -> dict[Visitor, str]:
         """Return the sweep's visitors, each with the task that stops its user, or "".

@@ -113,6 +113,9 @@ class Visitor:
         self._context.target = target
         return spawn_in(self._context, self._sweep)
 
+    def redirect(self, target: Target | None) -> None:
+        self._context.target = target
+
     def end_sweep(self) -> None:
         self._step = None
         for holder in filter(None, (self._user, *self._sets.values())):
@@ -211,7 +214,7 @@ class Visitor:
     def _retry_after_each_task(self, node: Node, idle: list[Node], parent: Any) -> list[Node]:
         """Repeat the set's successful tasks, each followed by the `idle` ones. Return those that stay idle."""
         children = {child.name: child for child in node.children or ()}
-        passed = [step.task for step in self.live_steps if step.records and not step.is_cut and not _has_failed(step)]
+        passed = [step.task for step in self.live_steps if step.records and not step.is_cut and not has_failed(step)]
         for name in dict.fromkeys(passed):
             # Another start of the set may take another account.
             if idle and name in children and name not in self._interrupting:
@@ -229,7 +232,7 @@ class Visitor:
 
     def _is_idle(self, node: Node, child: Node, parent: Any) -> bool:
         """Run a task, and return whether it is worth another try. Of its silent tries, only the last is reported."""
-        kept = [step for step in self.live_steps if step.task != child.name or (step.records and _has_failed(step))]
+        kept = [step for step in self.live_steps if step.task != child.name or (step.records and has_failed(step))]
         self.steps[self._first_live_step :] = kept
         began = time.monotonic()
         step = self._run_child(node, child, parent)
@@ -257,7 +260,7 @@ class Visitor:
         if step.records:
             self._habits.senders.add(child.name)
             self._habits.unreachable.discard(child.name)
-        needs_sleeps = self._think_time.shortened and _has_failed(step)
+        needs_sleeps = self._think_time.shortened and has_failed(step)
         # A task that fails with shortened sleeps runs again with its own, and keeps them from then on.
         if needs_sleeps:
             self._habits.sleepers.add(child.name)
@@ -309,6 +312,7 @@ class Visitor:
         self._step_stopped_user = False
         step = self._step = Step(self._cohort, name, is_cut=True, lacks_login=bool(self._silent_logins))
         self.steps.append(step)
+        step.began = time.time()
         with gevent.Timeout(TASK_SECONDS, False):
             try:
                 action()
@@ -324,6 +328,7 @@ class Visitor:
                 self._errors.on_error(error, error.__traceback__)
                 step.error = self._errors.take()[0]
             step.is_cut = False
+        step.ended = time.time()
         if self._user is not None:
             self._step_stopped_user |= self._user._state == LOCUST_STATE_STOPPING
             self._user._state = LOCUST_STATE_RUNNING
@@ -343,7 +348,7 @@ class Visitor:
         return self._think_time.length_of(seconds) if is_task else seconds
 
 
-def _has_failed(step: Step) -> bool:
+def has_failed(step: Step) -> bool:
     """A cut task is not among them: it would only take longer with its own sleeps."""
     return not step.is_cut and (bool(step.error) or any(record.request_class != ANSWERED for record in step.records))
 

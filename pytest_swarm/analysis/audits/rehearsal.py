@@ -1,0 +1,79 @@
+"""The results of stopping and replacing a release's servers once more, under its Locust file. Pure."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Mapping
+from typing import Annotated
+
+from msgspec import Meta, Struct
+
+from pytest_swarm.analysis.audits.base import Audit
+from pytest_swarm.analysis.budget import ABANDONED_KEY
+
+
+class RehearsalOutcome(enum.StrEnum):
+    PASSED = "passed"
+    ABANDONS = "abandons"
+    """Requests fail while a task stops."""
+    NOT_FOLLOWED = "not-followed"
+    """The clients keep failing after a task has been replaced."""
+    UNCONFIRMED = "unconfirmed"
+    """A failure did not recur."""
+    UNTESTED = "untested"
+
+
+class RehearsedStop(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """One stop of a service's task, or one replacement of all of them."""
+
+    signal: Annotated[str, Meta(description="Empty for a replacement by the orchestrator.")] = ""
+    exit_seconds: float = 0.0
+    exit_code: int | None = None
+    in_flight: Annotated[int, Meta(description="The Locust tasks that were running at the signal.")] = 0
+    abandoned: Annotated[int, Meta(description="The Locust tasks that failed because of the stop.")] = 0
+    failing_afterwards: Annotated[int, Meta(description="The Locust tasks that still failed long after it.")] = 0
+    failures: Annotated[tuple[str, ...], Meta(description="One example of each kind.")] = ()
+    logged: Annotated[tuple[tuple[str, str], ...], Meta(description="Each service with its error.")] = ()
+
+    @property
+    def failed(self) -> int:
+        return self.failing_afterwards or self.abandoned
+
+    def __str__(self) -> str:
+        return f"{self.signal}, then exit after {self.exit_seconds:.2f} s (exit code {self.exit_code})"
+
+
+class RehearsedService(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The rehearsal of one service's next update."""
+
+    service: Annotated[str, Meta(description="The name in the Compose file.")]
+    outcome: RehearsalOutcome
+    is_stop_judged: Annotated[bool, Meta(description="False if only its clients' reconnection is tested.")] = False
+    speaks_http: Annotated[bool, Meta(description="Whether the shutdown check can test it too.")] = False
+    clients: Annotated[tuple[str, ...], Meta(description="The changed services that call it.")] = ()
+    not_tested: str = ""
+    stops: tuple[RehearsedStop, ...] = ()
+
+    @property
+    def has_failed(self) -> bool:
+        return self.outcome in (RehearsalOutcome.ABANDONS, RehearsalOutcome.NOT_FOLLOWED)
+
+    @property
+    def has_tested_stop(self) -> bool:
+        return self.is_stop_judged and self.outcome is not RehearsalOutcome.UNTESTED
+
+    @property
+    def last_failure(self) -> RehearsedStop:
+        return next(stop for stop in reversed(self.stops) if stop.failed)
+
+
+class RehearsalAudit(Audit, frozen=True, kw_only=True):
+    """Whether the next release can stop the new version's servers, and replace their back ends."""
+
+    services: tuple[RehearsedService, ...] = ()
+
+    def metrics(self) -> Mapping[str, float]:
+        return {ABANDONED_KEY: sum(each.last_failure.failed for each in self.services if each.has_failed)}
+
+    def of_service(self, name: str) -> RehearsedService | None:
+        return next((each for each in self.services if each.service == name), None)

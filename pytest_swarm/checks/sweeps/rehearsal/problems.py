@@ -1,0 +1,97 @@
+"""What a rehearsal adds to a verdict: a problem under the budget key `abandoned`, otherwise a warning. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from pytest_swarm.analysis.audits.rehearsal import RehearsalOutcome, RehearsedService
+from pytest_swarm.analysis.budget import ABANDONED_KEY
+from pytest_swarm.runtime.messages import Dialect, counted
+from pytest_swarm.verdict.drafts import Draft, LoggedLine, ProblemKind, Rank
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
+from pytest_swarm.verdict.model import Step
+from pytest_swarm.verdict.outcome import Measured
+from pytest_swarm.verdict.wording import listed
+
+
+class RehearsalProblem(ProblemKind):
+    STOP_ABANDONS = (
+        Rank.LOSSES,
+        "requests fail when the new {subject} stops, as it will in the next release",
+        "On {signal}, let {subject} refuse new work, finish or cleanly close what is in flight, and only then exit. If "
+        "it already does, let its clients reconnect and retry.",
+    )
+    NO_RECONNECTION = (
+        Rank.LOSSES,
+        "the new {clients} keeps failing after a task of {subject} has stopped",
+        "Let {clients} open a new connection to {subject} when the old one closes.",
+    )
+    REPLACEMENT_NOT_FOLLOWED = (
+        Rank.LOSSES,
+        "the new {clients} keeps failing after the tasks of {subject} have been replaced",
+        "Let {clients} resolve the name of {subject} again when a connection fails, or connect to its virtual IP.",
+    )
+
+
+class RehearsalExplainer(Explainer):
+    topic = Topic.TASKS
+
+    def applies_to(self, run: Measured) -> bool:
+        return run.audits.rehearsal is not None
+
+    def diagnose(self, run: ExplainedRun, drafts: list[Draft]) -> list[Draft]:
+        failed = [each for each in _services(run) if each.has_failed and _is_limited(run)]
+        return [*drafts, *map(_draft_of, failed)]
+
+    def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
+        for each in _services(run):
+            if each.outcome is RehearsalOutcome.UNTESTED:
+                yield Section.NOTE(f"the next update of {each.service} was not rehearsed: {each.not_tested}")
+            elif each.outcome is RehearsalOutcome.PASSED:
+                yield Section.FACT.routine(_passed(each), brief=f"the next update of {each.service} was rehearsed")
+            elif each.outcome is RehearsalOutcome.UNCONFIRMED:
+                example = each.last_failure.failures[0]
+                yield Section.WARNING(f"at one of {len(each.stops)} stops of {each.service}, {example}")
+            elif not _is_limited(run):
+                example = each.last_failure.failures[0]
+                yield Section.WARNING(f"{_draft_of(each).title}: {example}; the budget abandoned=0 fails on this")
+
+
+def _services(run: Measured) -> tuple[RehearsedService, ...]:
+    return run.audits.rehearsal.services if run.audits.rehearsal else ()
+
+
+def _is_limited(run: Measured) -> bool:
+    return any(verdict.key == ABANDONED_KEY for verdict in run.verdicts)
+
+
+def _passed(rehearsed: RehearsedService) -> str:
+    results = []
+    if rehearsed.is_stop_judged:
+        stop = rehearsed.stops[0]
+        results.append(f"none of {counted(stop.in_flight, 'running Locust task')} failed at its stop ({stop})")
+    if rehearsed.clients:
+        results.append(f"{listed(rehearsed.clients)} moved on to other tasks")
+    return f"the next update of {rehearsed.service} was rehearsed: {', and '.join(results)}"
+
+
+def _draft_of(rehearsed: RehearsedService) -> Draft:
+    stop = rehearsed.last_failure
+    clients = listed(rehearsed.clients)
+    if rehearsed.outcome is RehearsalOutcome.ABANDONS:
+        kind = RehearsalProblem.STOP_ABANDONS
+    else:
+        kind = RehearsalProblem.NO_RECONNECTION if stop.signal else RehearsalProblem.REPLACEMENT_NOT_FOLLOWED
+    draft = kind(rehearsed.service, steps={Step.ROLLOUT}, keys={ABANDONED_KEY}, signal=stop.signal, clients=clients)
+    draft.add("fails", *stop.failures)
+    draft.add("when", "in a rehearsal after the load, whose own counts do not include it")
+    if stop.signal:
+        counts = ", ".join(str(each.failed) for each in rehearsed.stops)
+        draft.add("stop", str(stop))
+        draft.add(
+            "count", f"failed Locust tasks in each of {len(rehearsed.stops)} stops: {counts}; none without a stop"
+        )
+    else:
+        draft.add("seen", f"{clients} had connected to the addresses of the old tasks of {rehearsed.service}")
+    draft.logged = [LoggedLine(line, origin=service) for service, line in stop.logged]
+    return draft
