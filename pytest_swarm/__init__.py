@@ -15,10 +15,10 @@ if TYPE_CHECKING:
     from pytest_swarm.analysis.audits.downtime import DowntimeAudit as DowntimeAudit
     from pytest_swarm.analysis.audits.faults import ExpectedLossesAudit as ExpectedLossesAudit
     from pytest_swarm.analysis.audits.faults import RecoveryAudit as RecoveryAudit
-    from pytest_swarm.analysis.audits.rehearsal import RehearsalAudit as RehearsalAudit
     from pytest_swarm.analysis.audits.locustfile import LocustfileAudit as LocustfileAudit
     from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit as OrchestrationAudit
     from pytest_swarm.analysis.audits.policy import PolicyAudit as PolicyAudit
+    from pytest_swarm.analysis.audits.rehearsal import RehearsalAudit as RehearsalAudit
     from pytest_swarm.analysis.audits.release.acceptance import AcceptanceAudit as AcceptanceAudit
     from pytest_swarm.analysis.audits.release.release import ReleaseAudit as ReleaseAudit
     from pytest_swarm.analysis.audits.release.replay import ReplayAudit as ReplayAudit

@@ -61,6 +61,11 @@ class Code(FindingKind):
         "the stand-in for IPVS applied a decision of Docker {lag:.2f} s late (limit: {limit:g} s), which can hide or "
         "cause losses: repeat the test on a quieter machine, or load the kernel module ip_vs",
     )
+    STAND_IN_LAGGED_HARMLESSLY = (
+        _NOTE,
+        "the stand-in for IPVS was {lag:.2f} s late, so the number of lost requests is inexact; that does not explain "
+        "the application's errors",
+    )
     STAND_IN_UNREAD = _INVALID, "the stand-in for IPVS may have lagged: the engine's log on {nodes} could not be read"
     LOG_INCOMPLETE = _INVALID, "{missing} of {total} successful requests are missing from the service's log{reason}"
     LOG_UNREADABLE = _INVALID, "the service's log could not be read{reason}"

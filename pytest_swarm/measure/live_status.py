@@ -13,6 +13,7 @@ from swarm_loadgen.record import LOST_CLASSES, UNSENT
 
 _PERIOD_SECONDS = 0.5
 _RECENT_SECONDS = 2.0
+ANNOUNCE_SECONDS = 30.0
 
 
 class LiveStatus:
@@ -23,7 +24,10 @@ class LiveStatus:
         counts: Callable[[], Counter[str]],
         transitions: Callable[[], Sequence[Transition]],
         show: Callable[[str], None],
+        announce: Callable[[str], None],
     ) -> None:
+        """`announce` gets the line at longer intervals, while requests are being lost."""
+        self._announce = announce
         self._counts = counts
         self._transitions = transitions
         self._show = show
@@ -44,12 +48,21 @@ class LiveStatus:
         counts = self._counts()
         now = clock.now()
         sent = counts.total() - counts[UNSENT]
-        lost = sum(counts[name] for name in LOST_CLASSES)
         rate = sent / max(time.monotonic() - self._began, 1.0)
         slots = {transition.slot for transition in self._transitions()[-20:] if now - transition.time < _RECENT_SECONDS}
         replaced = f", replacing slot {' and '.join(map(str, sorted(slots)))}" if slots else ""
-        return f"{sent} sent, {lost} lost, {rate:.0f} per second{replaced}"
+        return f"{sent} sent, {_lost(counts)} lost, {rate:.0f} per second{replaced}"
 
     def _run(self) -> None:
+        announced = time.monotonic()
+        lost = 0
         while not self._stopped.wait(_PERIOD_SECONDS):
             self._show(self.line())
+            if time.monotonic() > announced + ANNOUNCE_SECONDS and _lost(self._counts()) > lost:
+                announced = time.monotonic()
+                lost = _lost(self._counts())
+                self._announce(self.line())
+
+
+def _lost(counts: Counter[str]) -> int:
+    return sum(counts[name] for name in LOST_CLASSES)

@@ -9,7 +9,7 @@ from pathlib import Path
 from pytest_swarm.analysis import loss_groups
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.release import VersionNames
-from pytest_swarm.analysis.budget import Budget, Verdict
+from pytest_swarm.analysis.budget import OF_LOSSES, Budget, Verdict
 from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.cluster_lanes import ClusterLanes
 from pytest_swarm.analysis.findings import Code, RunFinding, Severity
@@ -17,6 +17,7 @@ from pytest_swarm.analysis.guards import Control, Expectations, blind_spots, not
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
 from pytest_swarm.analysis.task_spans import TaskSpan
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.verdict.conclusion import first_text, verdict_of
@@ -30,6 +31,7 @@ from pytest_swarm.verdict.outcome import Status as Status
 from pytest_swarm.verdict.outcome import Undo as Undo
 from pytest_swarm.verdict.problems import titles_beyond_losses
 from pytest_swarm.verdict.text import explanation
+from swarm_loadgen.record import HTTP_ERROR
 from swarm_loadgen.user_file.reports import Read
 
 Location = tuple[str, int]
@@ -196,6 +198,8 @@ def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome
     verdicts = tuple(limit for limit in limits if limit.key not in observed.deferred_keys)
     denials = list(not_judged(ledger))
     findings = audits.findings(_findings_of_load(observed, denials))
+    if _has_failed_by_itself(observed, audits, limits):
+        findings = [_as_harmless(finding) if finding.kind is Code.STAND_IN_LAGGED else finding for finding in findings]
     has_accepted_losses = audits.downtime is not None and audits.downtime.accepted_lost > 0
     if has_accepted_losses or (ledger.lost and not all(limit.is_kept for limit in verdicts)):
         # The file's own failure threshold has then met the same losses, which were counted correctly.
@@ -230,6 +234,20 @@ def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome
         outside_downtime=observed.outside_downtime,
         lanes=observed.lanes,
     )
+
+
+def _has_failed_by_itself(observed: Observation, audits: Audits, limits: Sequence[Verdict]) -> bool:
+    """Whether a check or the application's own errors break the budget, without any request that went astray."""
+    losses = (observed.outside_downtime or observed.ledger).losses
+    errors = [entry for entry in losses if entry.request_class == HTTP_ERROR]
+    own_errors = sum(entry.record.status not in GATEWAY_STATUSES for entry in errors)
+    of_checks = audits.metrics().keys() - OF_LOSSES
+    broken = [limit for limit in limits if limit.seen and not limit.is_kept]
+    return any(limit.key in of_checks or (limit.key == "lost" and own_errors > limit.allowed) for limit in broken)
+
+
+def _as_harmless(lag: RunFinding) -> RunFinding:
+    return Code.STAND_IN_LAGGED_HARMLESSLY(lag=lag.params["lag"])
 
 
 def _findings_of_load(observed: Observation, denials: Sequence[RunFinding]) -> list[RunFinding]:

@@ -70,6 +70,7 @@ class ServiceLoad:
             lambda: self.generator.reader.counts(),
             lambda: service.transitions,
             lambda line: swarm.progress.update_figures(f"{config.name}: {line}"),
+            lambda line: swarm.progress.log(f"{config.name}: {line}"),
         )
 
     def prepare(self, *, has_fault: bool) -> None:

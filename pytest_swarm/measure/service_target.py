@@ -318,7 +318,7 @@ class ServiceTarget:
             return write_logs(self.swarm.log_archive, self._started.load.config.results, self.swarm.confidential)
 
     def _discard(self, error: BaseException) -> None:
-        """Stop everything without waiting for the request log. After Ctrl-C, no logs are saved either."""
+        """Stop everything without waiting for the request log. After Ctrl-C, only the logs read so far are saved."""
         load, observers = self._started
         load.status.stop()
         try:
@@ -328,5 +328,5 @@ class ServiceTarget:
             self._during_load.close()
         if not isinstance(error, KeyboardInterrupt):
             observers.archive_logs()
-            for finding in self._save_logs():
-                error.add_note(str(finding))
+        for finding in self._save_logs():
+            error.add_note(str(finding))

@@ -117,6 +117,11 @@ class Progress:
         self._record(message)
         self._print(message)
 
+    def log(self, message: str) -> None:
+        """Print what a terminal already has in its live line."""
+        if not self._is_terminal:
+            self._print(message)
+
     def update(self, message: str) -> None:
         """Replace the live line. Does nothing unless the stream is a terminal."""
         self._step = message

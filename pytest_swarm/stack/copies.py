@@ -194,13 +194,20 @@ class SwarmCopy:
             tasks = [task for task in service.tasks() if is_live(task)]
             copy_task = self._containers[service.name].task
             self._redirected[service.name] = copy_specs.redirections(service.inspect(), tasks, copy_task)
-        if self._redirected:
-            self._write_rules()
+        if not self._redirected:
+            return
+        self._write_rules()
+        # A client may connect as it starts, before the rules exist. Closing such a connection makes it open another.
+        for name, container in self._containers.items():
+            if addresses := " or ".join(f"dst {address}" for address in self._redirections_of(name)):
+                container.node.container.exec_run(container.in_network("ss", "--tcp", "--kill", addresses))
+
+    def _redirections_of(self, name: str) -> dict[str, str]:
+        return {real: copy for to, own in self._redirected.items() if to != name for real, copy in own.items()}
 
     def _write_rules(self) -> None:
         for name, container in self._running().items():
-            others = {real: copy for to, own in self._redirected.items() if to != name for real, copy in own.items()}
-            container.node.run_command(container.in_network("nft", copy_specs.nft_script(others)))
+            container.node.run_command(container.in_network("nft", copy_specs.nft_script(self._redirections_of(name))))
 
     def was_reached(self) -> bool:
         changed = self._path.new_specs

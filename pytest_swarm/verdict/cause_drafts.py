@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from pytest_swarm.analysis.audits.release.skew import CODES, SkewProblem
 from pytest_swarm.analysis.audits.release.sweeps import SweepProblem
-from pytest_swarm.analysis.causes.advice import Cause
+from pytest_swarm.analysis.causes.advice import VAGUE_CAUSES, Cause
+from pytest_swarm.analysis.causes.known_errors import cause_of_error
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
+from pytest_swarm.analysis.log_errors import shows_missing_schema
 from pytest_swarm.runtime.messages import Message
 from pytest_swarm.verdict.drafts import Draft, ProblemCause, Rank
 from pytest_swarm.verdict.wording import sentence
@@ -23,6 +25,19 @@ def draft_of_cause(cause: Cause) -> Draft:
 def draft_of_skew(cause: SkewCause, code: str | None = None) -> Draft:
     title = Message("{cause.message}", cause=cause)
     return Draft(ProblemCause(cause), Rank.RELEASE, code or CODES[cause], title, sentence(cause.fix), age=cause.version)
+
+
+def restate_known_error(draft: Draft) -> None:
+    """Prefer the cause that a quoted error identifies to one that was inferred from states or times."""
+    lines = [logged.line for logged in draft.logged]
+    known = next(filter(None, map(cause_of_error, lines)), None)
+    # A missing column is a further fault, which the known fix would not repair.
+    if known is None or any(map(shows_missing_schema, lines)):
+        return
+    if isinstance(draft.cause.kind, SkewCause) or draft.cause.kind in VAGUE_CAUSES:
+        draft.restate(draft_of_skew(known))
+    elif draft.rank is Rank.RELEASE:
+        draft.fix = sentence(known.fix)
 
 
 def draft_of_audited(problem: SkewProblem | SweepProblem) -> Draft:

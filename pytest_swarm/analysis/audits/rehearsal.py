@@ -51,6 +51,7 @@ class RehearsedService(Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     is_stop_judged: Annotated[bool, Meta(description="False if only its clients' reconnection is tested.")] = False
     speaks_http: Annotated[bool, Meta(description="Whether the shutdown check can test it too.")] = False
     clients: Annotated[tuple[str, ...], Meta(description="The changed services that call it.")] = ()
+    is_called_directly: Annotated[bool, Meta(description="Whether they use the addresses of its tasks.")] = False
     not_tested: str = ""
     stops: tuple[RehearsedStop, ...] = ()
 

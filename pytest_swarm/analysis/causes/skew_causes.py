@@ -95,6 +95,10 @@ class SkewCause(enum.StrEnum):
         "cached data, change the cache key",
         "new",
     )
+    NULL_IN_ROWS = (
+        "a service cannot read rows that have NULL in a column",
+        "let the code accept NULL, or give the column a default: existing rows lack a value, as do the old version's",
+    )
     OLD_PASSWORDS = (
         "the new version rejects a login with the account data that the old version stored",
         "verify the old password hashes too, and write the new kind only when the old version is gone",
@@ -110,8 +114,8 @@ class SkewCause(enum.StrEnum):
         "make each version read what the other writes, or include the version in the keys of stored data",
     )
     ROLLBACK = (
-        "the rollback restored an old version that cannot use the data which the new one changed",
-        "expand and contract: remove what the old version reads one release later, so that a rollback still works",
+        "the old version fails after the rollback, although it worked before the release",
+        "look for data that the release changed, and remove what the old version reads one release later",
         "old",
     )
     NEW_SESSIONS = (

@@ -25,7 +25,7 @@ from pytest_swarm.analysis.audits.release.sweeps import (
 )
 from pytest_swarm.analysis.budget import JOBS_FAILED_KEY, QUEUES_KEY
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
-from pytest_swarm.analysis.log_errors import shows_missing_schema
+from pytest_swarm.analysis.log_errors import shows_missing_schema, shows_wrong_schema
 from pytest_swarm.runtime.messages import Dialect, Message, counted
 from pytest_swarm.verdict.cause_drafts import draft_of_audited, draft_of_skew
 from pytest_swarm.verdict.drafts import Draft, LoggedLine, ProblemKind, Rank
@@ -90,7 +90,7 @@ class SweepExplainer(Explainer):
             # The key is added after merging, because a copy's crash has caused no loss of the load and no failed step.
             if draft.has_crashed_copy:
                 draft.keys.add("services_failed")
-        return _with_missing_schema(run, drafts)
+        return _with_missing_schema(run, _with_lost_data(run, drafts))
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         audit = _audit_of(run)
@@ -188,6 +188,21 @@ def _join_losses(run: Measured, own: Draft, drafts: Sequence[Draft]) -> list[Dra
             agreeing = [CODES[found.cause.skew]] if found.cause.skew in CODES else ["old-data", "new-data"]
             own.code = found.code if own.code in agreeing else own.code
     return kept
+
+
+def _with_lost_data(run: Measured, drafts: list[Draft]) -> list[Draft]:
+    """Deleted rows also explain the old version's other failures, unless their errors are about the schema."""
+    lost = next((draft for draft in drafts if draft.cause.kind is SkewCause.DATA_LOST), None)
+    if lost is None:
+        return drafts
+    effects = []
+    for draft in drafts:
+        is_of_schema = any(shows_wrong_schema(logged.line) for logged in draft.logged)
+        is_of_migration = draft.cause.kind in (SkewCause.MIGRATION, SkewCause.MIGRATION_OF_BOTH)
+        if is_of_migration and not (is_of_schema or draft.schema_changes(run.audits.schema_changes())):
+            lost.absorb(draft)
+            effects.append(draft)
+    return [draft for draft in drafts if draft not in effects]
 
 
 def _with_missing_schema(run: Measured, drafts: list[Draft]) -> list[Draft]:

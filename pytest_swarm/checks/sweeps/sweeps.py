@@ -65,6 +65,7 @@ from swarm_loadgen.record import ClientRecord
 from swarm_loadgen.user_file.accepted import route_of
 
 _GONE = (HTTPStatus.NOT_FOUND, HTTPStatus.GONE)
+_CHANCE_LOSSES = 3
 
 
 class ReleaseSweeps:
@@ -81,7 +82,7 @@ class ReleaseSweeps:
         self._workers = self._background.roles.workers
         self._restarts = AcceptedRestarts(release, load.config.budget.downtimes)
         self._logs = StackLogs(release, self._workers, self._state_at, self._background.last_jobs, self._restarts)
-        self._trials = Trials(files, self._logs, self._background)
+        self._trials = Trials(files, self._logs, self._background, self._has_load_failed)
         self._guard = FaultGuard(release, self._trials)
         self._mixes = Mixes(cluster, release, load.service, load.entrance, load.workload)
         self._written = ContainerFiles(
@@ -327,6 +328,13 @@ class ReleaseSweeps:
             if number in refused:
                 self._trials.confirm_refusal(number)
 
+    def _has_load_failed(self, since: float) -> bool:
+        """Whether the load has lost more requests since then than its budget allows, and than chance explains."""
+        records = self._guard.undisturbed(self._load.generator.reader.records())
+        rows = observe_load(State.NEW, [record for record in records if record.scheduled >= since])
+        lost = sum(row.failures for row in rows if self._files.new_control.lacks(row))
+        return lost > max(self._load.config.budget.limits.get("lost", math.inf), _CHANCE_LOSSES)
+
     def _observe_load(self) -> Iterator[Row]:
         early = {(early.route, early.status) for early in self._files.early_failures}
         by_state = defaultdict(list)
@@ -383,8 +391,8 @@ class ReleaseSweeps:
             return []
         if is_rolled_back and release.added:
             raise CopyFailed(f"the rollback has removed {format_paths(list(release.added))}")
-        if reason := self._why_untested(live):
-            raise CopyFailed(reason)
+        if obstacle := self._why_untested(live):
+            raise CopyFailed(obstacle)
         self._cluster.progress("mixing old and new services")
         self._files.wait_for_users()
         with self._guard.sweeping(State.AFTER_LOAD):

@@ -28,13 +28,14 @@ from pytest_swarm.load.sweep_channel import SweepFailed
 from pytest_swarm.runtime import clock
 from pytest_swarm.stack.client.versions import LOG_DELAY_SECONDS
 from swarm_loadgen.record import ClientRecord
+from swarm_loadgen.sweep.messages import TASK_SECONDS
 
 MAX_SECONDS = 600.0
 """The total time of a release's sweeps after which no further sweep begins."""
 _MAX_REPETITIONS = 20
 _REPEAT_SECONDS = 45.0
 _ASSURED_REPETITIONS = 4
-"""The repetitions that confirm a constant failure, and so run however long they take."""
+"""The repetitions that confirm a constant failure, and so run however long they take, unless another is proven."""
 _PAUSE_SECONDS = 0.3
 """The pause between repetitions, so that one transient error does not fail them all."""
 _ROUTE_SECONDS = 1.0
@@ -52,13 +53,21 @@ class Setting(NamedTuple):
     check_copies: Callable[[], None] = lambda: None
 
 
+class Hanging(RuntimeError):
+    """Requests hang in a state that the load has already shown to fail, so its sweeps would only take minutes."""
+
+
 _LIVE = Setting()
 
 
 class Trials:
     """Sweeps each state until its cells are decided, and collects the rows. The methods raise SweepFailed."""
 
-    def __init__(self, files: LocustFiles, logs: StackLogs, background: BackgroundWork) -> None:
+    def __init__(
+        self, files: LocustFiles, logs: StackLogs, background: BackgroundWork, has_load_failed: Callable[[float], bool]
+    ) -> None:
+        """`has_load_failed` says whether the load's losses since a moment have broken its budget."""
+        self._has_load_failed = has_load_failed
         self.rows: list[Row] = []
         self.seconds = 0.0
         self.refusals: dict[int, Row] = {}
@@ -67,6 +76,7 @@ class Trials:
         self._logs = logs
         self._background = background
         self._began = 0.0
+        self._control_seconds = 0.0
 
     @contextlib.contextmanager
     def timed(self) -> Iterator[None]:
@@ -89,7 +99,9 @@ class Trials:
         """Learn what is normal from two sweeps of the old version, and from the load's `records` so far."""
         of_load = records()
         with self._background.watching(State.OLD):
+            began = clock.now()
             first = self._files.warm_up()
+            self._control_seconds = clock.now() - began
             self._background.follow_tables()
             between()
             self.rows += self._files.learn(first, of_load, status_only=status_only)
@@ -111,10 +123,12 @@ class Trials:
 
     def sweep(self, state: State, since: float, setting: Setting = _LIVE) -> None:
         """Sweep a state that began at `since`. Whole users repeat, because a task may depend on earlier ones."""
+        first_row = len(self.rows)
         with self._background.watching(state):
             for count in range(1, SWEEPS_BESIDE_PAUSED + 1):
                 began = clock.now()
                 self._attempt(state, since, setting, awaits_jobs=True)
+                self._end_if_hanging(state, since, first_row)
                 if not self._background.needs_more_jobs(state, began, count):
                     break
                 since = clock.now()
@@ -155,12 +169,22 @@ class Trials:
         self._files.responses.discard(state)
         self._background.discard(state)
 
+    def _end_if_hanging(self, state: State, since: float, first_row: int) -> None:
+        """One sweep is too little for a cause, so it is discarded, and the load's losses get theirs."""
+        is_slow = clock.now() - since > TASK_SECONDS + self._control_seconds
+        has_failures = any(row.failures and row.subject.task for row in self.rows[first_row:])
+        if is_slow and has_failures and self._has_load_failed(since):
+            self.discard(state, first_row)
+            raise Hanging(f"requests hang {state.description}, and the load has already exceeded its budget there")
+
     def _repetitions(self, state: State, aspects: Collection[Aspect]) -> Iterator[list[Cell]]:
         """Yield the undecided cells before each further attempt."""
         deadline = time.monotonic() + _REPEAT_SECONDS
         for count in range(_MAX_REPETITIONS):
-            open_cells = [cell for cell in self.cells(state) if cell.is_open and cell.subject.aspect in aspects]
-            if not open_cells or (count >= _ASSURED_REPETITIONS and time.monotonic() > deadline):
+            cells = self.cells(state)
+            open_cells = [cell for cell in cells if cell.is_open and cell.subject.aspect in aspects]
+            is_proven = any(cell.judgment is Judgment.FAILED for cell in cells)
+            if not open_cells or ((is_proven or count >= _ASSURED_REPETITIONS) and time.monotonic() > deadline):
                 return
             time.sleep(_ROUTE_SECONDS if any(cell.symptom == UNSERVED for cell in open_cells) else _PAUSE_SECONDS)
             yield open_cells

@@ -43,7 +43,7 @@ CAUSES_BY_CODE: Mapping[CauseCode, Collection[SkewCause]] = {
     "workers": {SkewCause.WORKERS},
     "restart": {SkewCause.RESTART},
     "new-data": {SkewCause.NEW_DATA, SkewCause.NEW_SESSIONS},
-    "old-data": {SkewCause.OLD_DATA, SkewCause.OLD_SESSIONS, SkewCause.OLD_PASSWORDS},
+    "old-data": {SkewCause.OLD_DATA, SkewCause.OLD_SESSIONS, SkewCause.OLD_PASSWORDS, SkewCause.NULL_IN_ROWS},
     "services": {SkewCause.SERVICES},
     "address": {SkewCause.ADDRESS, SkewCause.ASSETS},
     "new-requests": {SkewCause.NEW_REQUEST},

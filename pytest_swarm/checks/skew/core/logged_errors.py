@@ -8,6 +8,8 @@ import re
 from collections.abc import Callable, Iterable, Sequence
 
 from pytest_swarm.analysis.audits.release.combinations import Combination
+from pytest_swarm.analysis.causes.known_errors import cause_of_error
+from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.log_errors import errors_in, may_be_handled, relevant_line, shortened, shows_wrong_schema
 from pytest_swarm.checks.skew.core.evidence import Occurrence, SkewSymptom, SymptomKind, Symptoms, VersionAge
 from pytest_swarm.checks.skew.core.plan import Layout
@@ -17,7 +19,6 @@ from swarm_loadgen.ids import without_ids
 
 _MAX_ERRORS = 200
 _VARYING = re.compile(r"[\w-]*\d[\w-]*|\b(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun)\b|\W+")
-_STALE_STATEMENT = "cached plan must not change"
 
 Redact = Callable[[str], str]
 
@@ -30,7 +31,8 @@ def log_delay(combination: Combination, layout: Layout) -> float:
 
 def with_effects(found: Symptoms, layout: Layout) -> Symptoms:
     """Mark stale-statement errors as certain if a request or a job failed too. They occur once per connection."""
-    stale = {symptom for symptom in found if symptom.is_logged and _STALE_STATEMENT in found[symptom].exception}
+    logged = (symptom for symptom in found if symptom.is_logged)
+    stale = {symptom for symptom in logged if cause_of_error(found[symptom].exception) is SkewCause.CACHED_SCHEMA}
     has_failed = any(
         failure.service in layout.workers if symptom in stale else failure.is_crash
         for symptom, failure in found.items()

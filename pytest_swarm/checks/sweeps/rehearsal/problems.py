@@ -80,8 +80,10 @@ def _draft_of(rehearsed: RehearsedService) -> Draft:
     clients = listed(rehearsed.clients)
     if rehearsed.outcome is RehearsalOutcome.ABANDONS:
         kind = RehearsalProblem.STOP_ABANDONS
+    elif rehearsed.is_called_directly and not stop.signal:
+        kind = RehearsalProblem.REPLACEMENT_NOT_FOLLOWED
     else:
-        kind = RehearsalProblem.NO_RECONNECTION if stop.signal else RehearsalProblem.REPLACEMENT_NOT_FOLLOWED
+        kind = RehearsalProblem.NO_RECONNECTION
     draft = kind(rehearsed.service, steps={Step.ROLLOUT}, keys={ABANDONED_KEY}, signal=stop.signal, clients=clients)
     draft.add("fails", *stop.failures)
     draft.add("when", "in a rehearsal after the load, whose own counts do not include it")
@@ -91,7 +93,7 @@ def _draft_of(rehearsed: RehearsedService) -> Draft:
         draft.add(
             "count", f"failed Locust tasks in each of {len(rehearsed.stops)} stops: {counts}; none without a stop"
         )
-    else:
+    elif rehearsed.is_called_directly:
         draft.add("seen", f"{clients} had connected to the addresses of the old tasks of {rehearsed.service}")
     draft.logged = [LoggedLine(line, origin=service) for service, line in stop.logged]
     return draft

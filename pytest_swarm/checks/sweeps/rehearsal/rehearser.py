@@ -70,15 +70,13 @@ class Rehearser:
             if undecided:
                 self._stop_copies(undecided)
         for server in self.servers:
-            if not server.is_called_directly or self._outcome(server) not in (None, RehearsalOutcome.PASSED):
-                continue
-            if is_rolled_back:
-                self._obstacles[server] = "the new version of its clients no longer runs"
-                continue
-            try:
-                self._stops[server].append(self._replace_tasks(server))
-            except sweep_errors() as error:
-                self._obstacles[server] = one_line(error)
+            outcome = self._outcome(server)
+            # Where copies could not test the clients, the stack's own tasks can.
+            if outcome is RehearsalOutcome.UNTESTED and server.clients and not server.is_stop_judged:
+                del self._obstacles[server]
+                self._replace(server, is_rolled_back=is_rolled_back)
+            elif server.is_called_directly and outcome in (None, RehearsalOutcome.PASSED):
+                self._replace(server, is_rolled_back=is_rolled_back)
 
     def results(self, obstacle: str | None) -> Iterable[RehearsedService]:
         """`obstacle` is why the rehearsal did not run."""
@@ -91,6 +89,7 @@ class Rehearser:
                 is_stop_judged=server.is_stop_judged,
                 speaks_http=server.speaks_http,
                 clients=server.clients,
+                is_called_directly=server.is_called_directly,
                 not_tested=reason if outcome is RehearsalOutcome.UNTESTED else "",
                 stops=tuple(self._stops[server]),
             )
@@ -172,6 +171,15 @@ class Rehearser:
         with self._files.repeating(tasks, copy.address) as steps:
             self._files.redirect_repetitions(copy.address)
         return steps
+
+    def _replace(self, server: Server, *, is_rolled_back: bool) -> None:
+        if is_rolled_back:
+            self._obstacles[server] = "the new version of its clients no longer runs"
+            return
+        try:
+            self._stops[server].append(self._replace_tasks(server))
+        except sweep_errors() as error:
+            self._obstacles[server] = one_line(error)
 
     def _replace_tasks(self, server: Server) -> RehearsedStop:
         """Let the orchestrator replace the stack's own tasks, under the service's policy."""

@@ -23,6 +23,7 @@ from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.phases import Operation, split_into_phases
 from pytest_swarm.checks.registry import checks_for
 from pytest_swarm.checks.sweeps import background, check, mixes, service_roles, stack_logs, sweeps, worker_copies
+from pytest_swarm.checks.sweeps.call_graph import CallGraph
 from pytest_swarm.checks.sweeps.container_files import ContainerFiles
 from pytest_swarm.checks.sweeps.jobs import job_watch
 from pytest_swarm.checks.sweeps.jobs.brokers.probe.job import Fate, Job
@@ -89,6 +90,9 @@ class Locust:
                         cohort, task, [record(path, site.respond(state, path, self.started.setdefault(cohort, state)))]
                     )
                 )
+        if steps and state is State.NEW and site.hangs_on_new:
+            site.records += [record("/list", 500, at=site.advance()) for _ in range(site.hangs_on_new)]
+            site.advance(60)
         if steps:
             site.write_logs(state)
             site.enqueue(state, site.jobs(state))
@@ -125,6 +129,9 @@ class Site:
     queues: object = lambda _: {}
     unread: dict = dataclasses.field(default_factory=dict)
     listening: tuple = ("web",)
+    calls: tuple = ()
+    hangs_on_new: int = 0
+    """The requests that the load loses during each sweep of the new version, which then takes a minute."""
     paused_worker_takes: int = 0
     cut_by_update: int = 0
     busy_seconds: range = range(0)
@@ -158,7 +165,7 @@ class Site:
         limits = Budget.parse(budget) if budget else Budget()
         config = MeasureConfig("test_release", Path(), limits)
         settings = LoadSettings(locustfile=Path("locustfile.py"))
-        records = [record("/", at=self.advance(0.1)) for _ in range(5)]
+        records = self.records = [record("/", at=self.advance(0.1)) for _ in range(5)]
         generator = Fake(
             sweeps=Locust(self, self.tasks), outside_duration=contextlib.nullcontext, reader=Fake(records=records.copy)
         )
@@ -272,6 +279,8 @@ class Site:
         replace(clock, "now", self.advance)
         for module in (service_roles, mixes):
             replace(module, "listens", lambda _, service: service.name in self.listening)
+        for module in (sweeps, mixes):
+            replace(module, "observe_calls", lambda _: CallGraph(self.calls))
         for module in (service_roles, sweeps, worker_copies):
             replace(module, "containers_of", lambda *_: [])
         replace(service_roles, "gets_requests", lambda _, service: service.name == "web")

@@ -1,8 +1,10 @@
 """Which mixes of versions a release gets, and which services each one copies."""
 
+import itertools
+
 import pytest
 
-from pytest_swarm.checks.sweeps.plan import Tiers, plan_mixes
+from pytest_swarm.checks.sweeps.plan import Tiers, plan_mixes, unmixed_pairs
 from pytest_swarm.cluster.services.service_copy import code_of
 
 WEB = ("web",)
@@ -27,6 +29,20 @@ def planned(tiers, **keywords):
 )
 def test_only_the_mixes_that_differ_are_planned(tiers, mixes):
     assert planned(tiers) == mixes
+
+
+@pytest.mark.parametrize("web", [("a",), ("a", "b"), ("a", "b", "c", "d")])
+def test_each_pair_of_any_call_graph_is_mixed_in_both_directions_or_reported(web):
+    possible = list(itertools.combinations("abcd", 2))
+    for count in range(1, len(possible) + 1):
+        for pairs in itertools.combinations(possible, count):
+            tiers = Tiers(web, tuple(name for name in "abcd" if name not in web), pairs=pairs)
+            old = [set(mix.servers) for mix in plan_mixes(tiers, is_rolled_back=False)]
+
+            mixed = {pair for pair in pairs if all(any(own & {*pair} == {name} for own in old) for name in pair)}
+
+            assert set(unmixed_pairs(tiers)) == set(pairs) - mixed
+            assert count > 2 or mixed == set(pairs)
 
 
 def test_after_a_rollback_the_copies_have_the_new_version():

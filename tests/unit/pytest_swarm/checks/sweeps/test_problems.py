@@ -159,3 +159,30 @@ def test_losses_without_a_cause_belong_to_the_problem_with_their_exception(cause
     run = logged(swept((cause, range(160, 170)), problems=(found,)), line, "shop:2")
 
     assert [each.lost for each in verdict_of(run, KEYWORDS)[1]] == lost
+
+
+@pytest.mark.parametrize(
+    ("line", "cause"),
+    [
+        ("pq: cached plan must not change result type", SkewCause.CACHED_SCHEMA),
+        ('sql: Scan error on column "note": converting NULL to string is unsupported', SkewCause.NULL_IN_ROWS),
+    ],
+)
+def test_a_known_error_gets_the_catalogues_fix_from_a_sweep_and_from_the_load(line, cause):
+    found = structs.replace(problem("migration", State.MIGRATED, GRANTS, line=line), message=SkewCause.MIGRATION)
+    of_load = logged(release(Audits(), (Cause.OLD_VERSION_MIGRATED, range(100, 170))), line)
+
+    for run, code in ((swept(problems=(found,)), "migration"), (of_load, "old-version-failed-after-migration")):
+        (only,) = verdict_of(run, KEYWORDS)[1]
+        assert (only.code, only.fix.lower()) == (code, f"{cause.fix.lower()}.")
+
+
+@pytest.mark.parametrize(("line", "count"), [("KeyError: 7", 1), (MISSING, 2)])
+def test_deleted_rows_are_one_problem_unless_the_schema_breaks_the_old_version_too(line, count):
+    export = structs.replace(GRANTS, route="GET /export", status=404)
+    lost = structs.replace(problem("data-lost", State.MIGRATED, export), message=SkewCause.DATA_LOST)
+    broken = problem("migration", State.MIGRATED, GRANTS, version="old", line=line)
+
+    run = swept(problems=(lost, structs.replace(broken, message=SkewCause.MIGRATION)))
+
+    assert [each.code for each in verdict_of(run, KEYWORDS)[1]] == ["data-lost", "migration"][:count]

@@ -5,6 +5,7 @@ import pytest
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.checks.sweeps import trials
+from pytest_swarm.checks.sweeps.call_graph import Call
 from tests.unit.pytest_swarm.checks.sweeps.scripted_stack import TASKS
 
 STATES = (State.MIGRATED, State.NEW, State.OLD_WORKERS, State.OLD_WEB)
@@ -191,3 +192,30 @@ def test_a_worker_that_misses_a_column_is_no_second_problem(stack, of_route, of_
     (only,) = site.release().audit.problems
 
     assert (only.cause, len(only.errors)) == (cause, 1)
+
+
+@pytest.mark.parametrize(
+    ("lost", "budget", "is_cut_short"), [(9, "lost=0", True), (9, "lost=99", False), (1, "lost=0", False)]
+)
+def test_hanging_requests_end_the_sweeps_once_the_load_has_failed(stack, lost, budget, is_cut_short):
+    site = stack(failing(500, lambda state, *_: state is State.NEW), hangs_on_new=lost).release(budget)
+
+    reason = "requests hang on the new version, and the load has already exceeded its budget there"
+    assert site.audit.untested == (dict.fromkeys(STATES[1:], reason) if is_cut_short else {})
+    assert bool(site.messages) != is_cut_short
+    assert site.rollout == "unsafe"
+
+
+def test_a_failed_mix_is_named_by_the_versions_that_met(stack):
+    site = stack(failing(500, lambda state, *_: state is State.OLD_WORKERS)).release()
+
+    assert [problem.title for problem in site.problems] == [
+        "The old worker fails with the new web; each version works with its own"
+    ]
+
+
+def test_a_call_that_no_mix_covers_is_not_safe(stack):
+    site = stack(calls=[Call("worker", "web", 80)]).release()
+
+    assert site.rollout == "partly tested"
+    assert site.audit.limits == ("worker calls web, but their versions were not mixed in both directions",)

@@ -1,9 +1,17 @@
 """The lag of the stand-in for IPVS, as a node's engine log shows it."""
 
+from pathlib import Path
+
 import pytest
 
+from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.stand_in import StandInAudit
+from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.measure.observers.stand_in import lags_in_log
+from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, evaluate
+from tests.unit.pytest_swarm.rollouts import books
+from tests.unit.pytest_swarm.verdict.releases import crash
 
 ADDED = "addServiceBinding from handleEpTableEvent START for web 3f1"
 WITHDRAWN = "rmServiceBinding from deleteServiceInfoFromCluster START for web 3f1"
@@ -48,3 +56,24 @@ def test_every_run_names_the_stand_in_and_a_long_or_unknown_lag_is_invalid(seen,
 
     assert note.code == "ipvs-stand-in"
     assert [(finding.code, finding.severity) for finding in others] == [(code, "invalid") for code in invalid]
+
+
+@pytest.mark.parametrize(
+    ("fate", "status", "crashes", "result"),
+    [
+        ("answered", 200, False, "invalid"),
+        ("refused", None, False, "invalid"),
+        ("http-error", 502, False, "invalid"),
+        ("http-error", 500, False, "over-budget"),
+        ("answered", 200, True, "over-budget"),
+    ],
+)
+def test_a_lag_does_not_excuse_the_applications_own_failure(fate, status, crashes, result):
+    ledger, operation = books(60, {30: fate})
+    for entry in ledger.losses:
+        entry.record.status = status
+    services = crash("worker", "shop:2", "during the update", "KeyError") if crashes else None
+    audits = Audits(stand_in=StandInAudit.of([0.6], []), services=services)
+    observed = Observation(LoadSettings(), ledger, [operation], None, audits=audits)
+
+    assert evaluate(observed, MeasureConfig("test", Path(), Budget.parse("lost=0")), ChangeOutcome()).status == result

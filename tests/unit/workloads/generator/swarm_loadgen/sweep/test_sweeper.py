@@ -505,3 +505,28 @@ def test_an_error_outside_the_tasks_names_its_line(tmp_path: Path) -> None:
 
     with serving() as server, running(tmp_path, source, server, only_sweeps=True) as order, failure:
         order()
+
+
+def test_repeated_tasks_stay_in_flight_and_only_new_connections_are_redirected(tmp_path: Path) -> None:
+    source = """
+class Reader(HttpUser):
+    @task
+    def write(self):
+        self.written = self.client.post("/write")
+    @task
+    def read(self):
+        if hasattr(self, "written"):
+            self.client.get("/read", headers={"Connection": "close"})
+            self.client.close()
+"""
+    with serving() as server, serving() as copy, running(tmp_path, source, server, only_sweeps=True) as order:
+        order(repeated=["Loader.browse", "Reader.read"], target=copy.address)
+        wait_until(lambda: "/read" in copy.paths)
+        assert server.paths == []
+        order(redirects=True)
+        wait_until(lambda: "/read" in server.paths)
+        steps = order().steps
+
+    assert "/browse" not in server.paths
+    assert {step.task for step in steps} >= {"Loader.browse", "Reader.read"}
+    assert all(0 < step.began < step.ended for step in steps)

@@ -1,0 +1,231 @@
+"""The rehearsal of a scripted stack, from its call graph to the verdict: proxy -> api -> stock -> db."""
+
+import contextlib
+import dataclasses
+import itertools
+import time
+from types import SimpleNamespace as Fake
+
+import pytest
+
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.rehearsal import RehearsalAudit
+from pytest_swarm.analysis.audits.shutdown import Exemption, ShutdownAudit
+from pytest_swarm.checks.shutdown.check import add_audit
+from pytest_swarm.checks.sweeps.call_graph import Call, CallGraph
+from pytest_swarm.checks.sweeps.control import ControlSweep
+from pytest_swarm.checks.sweeps.rehearsal import decisions, rehearser
+from pytest_swarm.runtime import clock
+from pytest_swarm.runtime.messages import KEYWORDS
+from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.verdict.conclusion import verdict_of
+from pytest_swarm.verdict.model import Step as ReleaseStep
+from swarm_loadgen.sweep.messages import Step
+from tests.unit.pytest_swarm.checks.sweeps.scripted_stack import nothing, record
+from tests.unit.pytest_swarm.verdict.releases import MIGRATION, UPDATE, release
+
+NAMES = ("proxy", "api", "stock", "db")
+
+
+def step(status=200, began=0.0, ended=1.0, method="GET"):
+    request = dataclasses.replace(record("/buy", status, at=began), method=method)
+    return Step("a", "Fan.buy", [request], began=began, ended=ended)
+
+
+@dataclasses.dataclass
+class Stack:
+    patch: object
+    changed: tuple = ("stock",)
+    has_streams: bool = False
+    is_direct: bool = False
+    stateless: tuple = ("proxy", "api", "stock")
+    cuts: object = ()
+    """Whether each stop cuts a request."""
+    cut_request_is_late: bool = False
+    fails_after: str = ""
+    """The event after which every sweep fails."""
+    is_overloaded_from: int = 99
+    """The number of the first burst of requests that fails without a stop."""
+    is_reached: bool = True
+
+    def rehearse(self, *, is_rolled_back=False):
+        self.events = []
+        self._cuts = iter(self.cuts)
+        self._bursts = itertools.count(1)
+        ticks = itertools.count(100)
+        for module, name in ((clock, "now"), (time, "monotonic")):
+            self.patch.setattr(module, name, lambda: float(next(ticks)))
+        self.patch.setattr(time, "sleep", nothing)
+        self.patch.setattr(rehearser, "SwarmCopy", self._copy)
+        self.patch.setattr(rehearser, "await_copy", nothing)
+        self.patch.setattr(rehearser, "update_timeout", nothing)
+        self.patch.setattr(rehearser, "speaks_http_on", lambda _, task, port: port != 9090)
+        self.patch.setattr(rehearser, "logged_error", lambda _, key, *__: "transport is closing" * (key == "api"))
+        services = {name: self._service(name) for name in NAMES}
+        changes = {name: Fake(new_spec=services[name].inspect()["Spec"]) for name in self.changed}
+        calls = [Call("proxy", "api", 80), Call("api", "stock", 9090, self.is_direct)]
+        graph = CallGraph(calls, ["db"], NAMES[:3], self.stateless)
+        control = ControlSweep([step(method="WS" if self.has_streams else "GET")], (), status_only=True)
+        files = Fake(new_control=control, new_tasks=["Fan.buy"], repeating=self._repeating, run_once=self._run_once)
+        files.redirect_repetitions = nothing
+        load = Fake(entrance=services["proxy"], workload=Fake(scheme="http", port=80))
+        staged = Fake(services=services, changes=changes, added={})
+        own = rehearser.Rehearser(Fake(progress=Progress(None)), staged, load, files, graph)
+        own.run(is_rolled_back=is_rolled_back)
+        self.audit = RehearsalAudit(services=tuple(own.results(None)))
+        self.outcomes = {each.service: each.outcome for each in self.audit.services}
+        return self
+
+    def verdict(self, budget="lost=0,abandoned=0"):
+        result = release(Audits(rehearsal=self.audit), budget=budget, operations=(MIGRATION, UPDATE))
+        verdicts = tuple(each for each in result.verdicts if each.key != "abandoned")
+        result = dataclasses.replace(result, verdicts=verdicts, measures_update=True)
+        self.result = add_audit(result, ShutdownAudit(service="stock", not_tested=Exemption.REHEARSED))
+        conclusion, problems = verdict_of(self.result, KEYWORDS)
+        return conclusion.safety[ReleaseStep.ROLLOUT], [problem.title for problem in problems], conclusion
+
+    def _service(self, name):
+        spec = {"Name": name, "Labels": {"team": "a"}, "TaskTemplate": {"ContainerSpec": {}}}
+        task = {"ID": name, "DesiredState": "running", "Status": {"State": "running"}}
+        service = Fake(name=name, id=name, deployment=Fake(stack="", publish={80: 80}), tasks=lambda: [task])
+        service.inspect = lambda: {"Spec": spec}
+        service.reconfigure = lambda change: spec.update(change(spec))
+        service.wait_converged = lambda **_: self.events.append(f"replace {name}")
+        return service
+
+    def _copy(self, path, *_, **__):
+        def stop(name, grace):
+            self.events.append(f"stop {name}")
+            self._is_cut = next(self._cuts, False)
+            return "SIGTERM", 0
+
+        names = [service.name for service in path.services]
+        self.events.append(f"copy {' '.join(names)}")
+        copy = Fake(start=nothing, close=nothing, withdraw=nothing, stop=stop, address="copy:80")
+        copy.ids = {name: name for name in names}
+        copy.reached_services = lambda: set(names) if self.is_reached else set()
+        return copy
+
+    @contextlib.contextmanager
+    def _repeating(self, tasks, target):
+        self._is_cut = False
+        began = clock.now()
+        steps = [step(500, began, began)] if next(self._bursts) >= self.is_overloaded_from else []
+        yield steps
+        steps.append(step(200, began, clock.now()))
+        if self._is_cut:
+            steps.append(step(500, clock.now() if self.cut_request_is_late else began, clock.now()))
+
+    def _run_once(self, target):
+        return [step(500 if self.events[-1] == self.fails_after else 200)]
+
+
+@pytest.fixture
+def stack(monkeypatch):
+    return lambda **script: Stack(monkeypatch, **script)
+
+
+@pytest.mark.parametrize(
+    ("script", "events"),
+    [
+        ({"changed": ()}, []),
+        ({}, ["copy proxy api stock", "stop stock"]),
+        ({"changed": ("api",)}, ["copy proxy api stock", "stop stock"]),
+        ({"changed": ("api",), "stateless": ("api",)}, []),
+        ({"changed": ("api",), "stateless": ("api",), "has_streams": True}, ["copy proxy api", "stop api"]),
+        ({"changed": ("api",), "has_streams": True}, ["copy proxy api stock", "stop stock", "stop api"]),
+        ({"changed": ("api",), "is_direct": True}, ["replace stock"]),
+        ({"changed": ("api",), "is_direct": True, "stateless": ()}, []),
+        ({"changed": ("api", "stock"), "is_direct": True}, ["copy proxy api stock", "stop stock", "replace stock"]),
+        ({"changed": ("api",), "is_reached": False}, ["copy proxy api stock", "replace stock"]),
+        ({"changed": ("db",), "has_streams": True}, []),
+    ],
+)
+def test_what_is_stopped_and_replaced(stack, script, events):
+    rehearsed = stack(**script).rehearse()
+
+    assert rehearsed.events == events
+    assert set(rehearsed.outcomes.values()) <= {"passed"}
+    assert rehearsed.verdict()[:2] == ("safe", [])
+
+
+@pytest.mark.parametrize(
+    ("cuts", "outcome", "safety"),
+    [
+        ([False], "passed", "safe"),
+        ([True, True], "abandons", "unsafe"),
+        ([True, False, True], "abandons", "unsafe"),
+        ([True, False, False], "unconfirmed", "suspect"),
+    ],
+)
+def test_a_failure_at_a_stop_must_recur(stack, cuts, outcome, safety):
+    rehearsed = stack(cuts=cuts).rehearse()
+
+    assert rehearsed.events.count("stop stock") == len(cuts)
+    assert (rehearsed.outcomes, rehearsed.verdict()[0]) == ({"stock": outcome}, safety)
+
+
+def test_a_faulty_stop_counts_as_abandoned_and_not_as_lost(stack):
+    rehearsed = stack(cuts=[True, True]).rehearse()
+
+    assert rehearsed.verdict()[1] == ["Requests fail when the new stock stops, as it will in the next release"]
+    assert [str(limit) for limit in rehearsed.result.broken] == ["abandoned: allowed 0, seen 1"]
+    assert "api: transport is closing" in rehearsed.result.explain()
+
+
+def test_without_the_budget_key_a_faulty_stop_warns(stack):
+    safety, problems, conclusion = stack(cuts=[True, True]).rehearse().verdict("lost=0")
+
+    assert (safety, problems) == ("suspect", [])
+    assert "GET /buy returns 500; the budget abandoned=0 fails on this" in conclusion.warnings[0]
+
+
+def test_the_stop_of_an_unchanged_back_end_is_no_fault_of_the_release(stack):
+    assert stack(changed=("api",), cuts=[True, True]).rehearse().outcomes == {"stock": "passed"}
+
+
+@pytest.mark.parametrize(("changed", "outcome"), [("api", "passed"), ("stock", "abandons")])
+def test_only_an_http_server_may_lose_the_race_of_a_keep_alive_connection(stack, changed, outcome):
+    script = {"has_streams": True, "stateless": (), "cuts": [True, True], "cut_request_is_late": True}
+
+    assert stack(changed=(changed,), **script).rehearse().outcomes == {changed: outcome}
+
+
+@pytest.mark.parametrize(
+    ("script", "title"),
+    [
+        ({"fails_after": "stop stock"}, "The new api keeps failing after a task of stock has stopped"),
+        (
+            {"fails_after": "replace stock", "is_direct": True},
+            "The new api keeps failing after the tasks of stock have been replaced",
+        ),
+    ],
+)
+def test_a_client_must_follow_its_back_end(stack, script, title):
+    assert stack(changed=("api",), **script).rehearse().verdict()[:2] == ("unsafe", [title])
+
+
+@pytest.mark.parametrize(
+    ("script", "is_rolled_back", "reason"),
+    [
+        ({"is_reached": False}, False, "no request of the Locust file reached its copy"),
+        ({"cuts": [True, True], "is_overloaded_from": 2}, False, "its copy also fails without a stop"),
+        ({"changed": ("api",), "is_direct": True}, True, "the new version of its clients no longer runs"),
+    ],
+)
+def test_without_evidence_the_release_is_only_partly_tested(stack, script, is_rolled_back, reason):
+    safety, problems, conclusion = stack(**script).rehearse(is_rolled_back=is_rolled_back).verdict()
+
+    assert (safety, problems) == ("partly tested", [])
+    assert any(f"the next update of stock was not rehearsed: {reason}" in note for note in conclusion.notes)
+
+
+def test_a_failure_from_before_the_signal_is_not_the_stops(stack):
+    assert stack(cuts=[True, True], is_overloaded_from=1).rehearse().outcomes == {"stock": "passed"}
+
+
+def test_the_slowest_tasks_get_the_users():
+    steps = [dataclasses.replace(step(ended=number), task=str(number)) for number in range(1, 21)]
+
+    assert decisions.tasks_to_repeat(steps[:5], "12345") == list("543215432154")
+    assert decisions.tasks_to_repeat(steps, [each.task for each in steps]) == [str(n) for n in range(20, 8, -1)]
