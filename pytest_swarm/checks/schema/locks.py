@@ -45,13 +45,19 @@ SESSIONS = {
 }
 """The queries to try: for MariaDB, for MySQL 8, and for an account without PROCESS, which sees no row locks."""
 
-_COMMENT = r"(?P<comment>--[^\n]*|/\*.*?(?:\*/|\Z))"
+# PostgreSQL's comments nest, which a pattern cannot follow, so such a comment takes the rest of the statement.
+_COMMENTS = {
+    POSTGRES: r"--[^\n]*|/\*(?:(?!/\*).)*?\*/|/\*.*",
+    MYSQL: r"(?:--(?!\S)|#)[^\n]*|/\*.*?(?:\*/|\Z)",
+}
+# A quoted name may contain what would otherwise begin a string or a comment.
+_NAMES = {POSTGRES: r'"[^"]*"?', MYSQL: r"`[^`]*`?"}
 _NUMBER = r"(?<![\w$])\d[\w.]*"
 # The server cuts a long statement off, so a literal may be unterminated.
 _ESCAPED = r"{0}(?:[^{0}\\]|\\.?|{0}{0})*{0}?"
 _STRINGS = {
     POSTGRES: (r"\b[eE]" + _ESCAPED.format("'"), r"'(?:[^']|'')*'?", r"(?P<tag>\$\w*\$).*?(?:(?P=tag)|\Z)"),
-    MYSQL: (_ESCAPED.format("'"), _ESCAPED.format('"'), r"#[^\n]*"),
+    MYSQL: (_ESCAPED.format("'"), _ESCAPED.format('"')),
 }
 _DDL = re.compile(r"(?:^|;) ?(?:ALTER|CREATE|DROP|LOCK|OPTIMIZE|REINDEX|RENAME|TRUNCATE|VACUUM)\b", re.IGNORECASE)
 _TABLE = re.compile(r"""\b(?:FROM|JOIN|INTO|(?<!FOR )(?<!DO )(?<!KEY )UPDATE) (?:ONLY )?([\w."`]+)""", re.IGNORECASE)
@@ -79,8 +85,9 @@ class BlockedQuery(NamedTuple):
 
 def without_values(statement: str, dialect: str) -> str:
     """Return a statement on one line, without its comments, and with ? for each literal."""
-    pattern = re.compile("|".join([_COMMENT, *_STRINGS[dialect], _NUMBER]), re.DOTALL)
-    return " ".join(pattern.sub(lambda found: " " if found["comment"] else "?", statement).split())
+    tokens = [f"(?P<comment>{_COMMENTS[dialect]})", f"(?P<name>{_NAMES[dialect]})", *_STRINGS[dialect], _NUMBER]
+    pattern = re.compile("|".join(tokens), re.DOTALL)
+    return " ".join(pattern.sub(lambda found: " " if found["comment"] else found["name"] or "?", statement).split())
 
 
 def running_queries(sessions: Sequence[ServerSession]) -> list[ServerSession]:

@@ -32,6 +32,10 @@ def test_slow_queries_brief_waits_and_earlier_locks_do_not_count(other: dict) ->
             'update "t1" set a = ?, b = ? , c = $1',
         ),
         ("postgres", r"select 'a\', E'b\'c', $x$ d $$ e $x$ /* f */, 'cut of", "select ?, ?, ? , ?"),
+        ("postgres", """set "owner's" = 'a', "b""--1" = 'c', "cut of""", 'set "owner\'s" = ?, "b""--1" = ?, "cut of'),
+        ("postgres", "select /* a /* b */ it's */ 'c'", "select"),
+        ("mysql", "set `owner's` = 'a', `#1` = 'b' # it's\n, c = 'd'", "set `owner's` = ?, `#1` = ? , c = ?"),
+        ("mysql", "select a--'b\nc' -- it's\n, 'd'", "select a--? , ?"),
         ("mysql", r"""select `a`, 'b\'c', "d", 0xAB, "cut of""", "select `a`, ?, ?, ?, ?"),
     ],
 )
