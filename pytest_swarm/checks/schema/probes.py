@@ -197,10 +197,10 @@ def sqlite_counts(connection: sqlite3.Connection) -> dict[str, Count]:
 
 def _counts_of(tables: Iterable[SqliteTable]) -> dict[str, Count]:
     counts = {}
-    for name, columns, key, rows, hashes in tables:
+    for name, columns, key, rows, hashes, key_type in tables:
         windows = None
         if rows is not None and hashes is not None:
             keyed = KeyedTable(name, key, columns, rows)
             (windows,) = key_windows.windows_of([keyed], [(0, *row) for row in hashes])
-        counts[name] = Count(columns, rows, key=key, windows=windows)
+        counts[name] = Count(columns, rows, key=key, windows=windows, key_type=key_type)
     return counts

@@ -33,13 +33,16 @@ SELECT json_build_array(current_database(), CASE n.nspname WHEN 'public' THEN ''
    FROM tree JOIN pg_class p ON p.oid = id WHERE p.relkind = 'r'),
   ARRAY(SELECT attname FROM pg_constraint k JOIN pg_attribute ON attrelid = c.oid AND attnum = ANY (conkey)
         WHERE conrelid = c.oid AND contype = 'p' ORDER BY array_position(conkey, attnum)),
-  format('%I.%I', n.nspname, c.relname))
+  format('%I.%I', n.nspname, c.relname),
+  (SELECT coalesce(string_agg(concat_ws(':', atttypid, atttypmod, attcollation), ' ' ORDER BY attname), '')
+   FROM pg_constraint JOIN pg_attribute ON attrelid = c.oid AND attnum = ANY (conkey)
+   WHERE conrelid = c.oid AND contype = 'p'))
 FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 WHERE c.relkind IN ('r', 'p') AND NOT c.relispartition AND n.nspname !~ '^(pg_|information_schema$|_timescaledb)'
 """
 MYSQL_COLUMNS = """
 SELECT JSON_ARRAY(c.table_schema, c.table_name, c.column_name, CONCAT_WS(' ', c.column_type, c.character_set_name),
-  k.ordinal_position)
+  k.ordinal_position, c.collation_name)
 FROM information_schema.columns c LEFT JOIN information_schema.key_column_usage k ON k.constraint_name = 'PRIMARY'
   AND (k.table_schema, k.table_name, k.column_name) = (c.table_schema, c.table_name, c.column_name)
 WHERE c.table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')
@@ -77,6 +80,8 @@ class Count(NamedTuple):
     """The rows at the first end of the key, and in a large table those at the last; None if they are unknown."""
     types: tuple[str, ...] = ()
     """The type of each column, only in MySQL and MariaDB."""
+    key_type: str = ""
+    """The types and collations of the key's columns, in a form that serves only for comparisons."""
 
 
 class _Row(NamedTuple):
@@ -87,6 +92,7 @@ class _Row(NamedTuple):
     storage: tuple[Storage, ...] = ()
     key: tuple[str, ...] = ()
     sql_name: str = ""
+    key_type: str = ""
 
 
 class _MysqlColumn(NamedTuple):
@@ -95,6 +101,7 @@ class _MysqlColumn(NamedTuple):
     name: str
     type: str
     key_position: int | None
+    collation: str | None
 
 
 TableName = tuple[str, str]
@@ -116,6 +123,7 @@ def mysql_tables(rows: Iterable[Sequence[Any]]) -> dict[TableName, Count]:
             key=tuple(name for _, name in key),
             sql_name=f"{quoted(database, '`')}.{quoted(table, '`')}",
             types=tuple(column.type for column in columns),
+            key_type=" ".join(f"{column.type}:{column.collation}" for column in columns if column.key_position),
         )
     return tables
 
@@ -131,7 +139,9 @@ def counts_of(rows: Iterable[Sequence[Any]]) -> dict[TableName, Count]:
     """Parse the rows of `POSTGRES_COUNTS`. Raises ValueError."""
     tables = checked(rows, list[_Row])
     return {
-        (name_of(row.database), name_of(row.table)): Count(row.columns, row.rows, row.storage, row.key, row.sql_name)
+        (name_of(row.database), name_of(row.table)): Count(
+            row.columns, row.rows, row.storage, row.key, row.sql_name, key_type=row.key_type
+        )
         for row in tables
     }
 

@@ -76,13 +76,16 @@ def vanished_rows(service: str, readings: Sequence[Reading]) -> Iterator[Vanishe
 
 def _losses(readings: Sequence[Reading]) -> Iterator[_Loss]:
     step = None
+    original: Counts = {}
     for number, (before, after) in enumerate(itertools.pairwise(readings)):
         earlier = readings[max(number - 1, 0)].counts
+        # One step may copy rows, and a later one delete them.
+        original = before.counts if step is None else original
         step = after.step or step
         # A dropped table is left to the comparison of the schemas.
         for name in sorted(before.counts.keys() & after.counts.keys()):
-            if gone := _count_gone(name, before.counts, after.counts, settled=None):
-                settled = _count_gone(name, before.counts, after.counts, settled=earlier.get(name))
+            if gone := _count_gone(name, original, before.counts, after.counts, settled=None):
+                settled = _count_gone(name, original, before.counts, after.counts, settled=earlier.get(name))
                 had = before.counts[name].rows or 0
                 has = after.counts[name].rows or 0
                 yield _Loss(name, step, after.step is None, had, has, gone, settled)
@@ -107,18 +110,21 @@ def stranded_rows(service: str, readings: Sequence[Reading]) -> Iterator[Strande
         written = _added(name, migrated, updated)
         is_abandoned = _rows_of(updated[name]) == _rows_of(last[name])
         # The migration has copied its rows there.
-        copies = [other for other in successors if _moved(_rows_of(migrated[name]), [migrated.get(other)])]
-        if not (is_abandoned and copies):
+        copies = [other for other in successors if _copies(_rows_of(migrated[name]), [migrated.get(other)])]
+        if not (is_abandoned and copies and _are_comparable(migrated[name], updated[name])):
             continue
         # Later rows may push these out of the copy's window.
         later = [reading.counts.get(copies[0]) for reading in (readings[update], *on_new)]
-        if left := written.keys() - _moved(written, later):
+        if left := written.keys() - _copies(written, later).keys():
             database, table = name
             yield StrandedRows(service=service, database=database, table=table, rows=len(left), successor=copies[0][1])
 
 
-def _count_gone(name: TableName, before: Counts, after: Counts, settled: Count | None) -> int:
-    """Count the rows that are neither in their table nor in another. Only those that `settled` had already count."""
+def _count_gone(name: TableName, original: Counts, before: Counts, after: Counts, settled: Count | None) -> int:
+    """Count the rows that have left their table, and that no other has gained since `original`.
+
+    Only those that `settled` had already count.
+    """
     old = before[name]
     new = after[name]
     if old.rows is None or new.rows is None:
@@ -126,18 +132,28 @@ def _count_gone(name: TableName, before: Counts, after: Counts, settled: Count |
     had = min(old.rows, settled.rows or 0) if settled else old.rows
     archives = [other for other in after if other != name and set(after[other].columns) >= set(old.columns)]
     by_count = max(had - new.rows - _growth(archives, before, after), 0)
-    if old.windows is None or new.windows is None or old.key != new.key:
+    if not _are_comparable(old, new):
         return by_count
     rows = _rows_of(old)
     gone = {key: rows[key] for key in _missing(old, new) | _replaced(rows, _rows_of(new))}
-    if settled is not None and settled.windows is not None and settled.key == old.key:
+    if settled is not None and _are_comparable(settled, old):
         # A row that has only just appeared may be a job.
         earlier = _rows_of(settled)
         gone = {key: values for key, values in gone.items() if key in earlier}
-    moved = _moved(gone, [count for other, count in after.items() if other != name])
+    # Unrelated tables share ids and timestamps, so a similar row proves a move only if it is new.
+    moved = _copies(gone, _others(name, after)) - _copies(gone, _others(name, original))
     unseen = [other for other in archives if not _is_whole(after[other])]
-    by_key = max(len(gone.keys() - moved) - _growth(unseen, before, after), 0)
+    by_key = max(len(gone.keys() - moved.keys()) - _growth(unseen, before, after), 0)
     return by_key if _is_whole(old) or moved else max(by_key, by_count)
+
+
+def _are_comparable(old: Count, new: Count) -> bool:
+    """Whether both have windows on the same key. Another type or collation changes a key's order, or its hash."""
+    return old.windows is not None and new.windows is not None and (old.key, old.key_type) == (new.key, new.key_type)
+
+
+def _others(name: TableName, counts: Counts) -> list[Count]:
+    return [count for other, count in counts.items() if other != name]
 
 
 def _growth(names: Sequence[TableName], before: Counts, after: Counts) -> int:
@@ -192,12 +208,12 @@ def _replaced(old: Window, new: Window) -> set[str]:
     return replaced if len(replaced) >= _REPLACED_SHARE * len(kept) else set()
 
 
-def _moved(rows: Window, tables: Sequence[Count | None]) -> set[str]:
-    """Return the keys of these rows that one of the tables has, with most of their values."""
-    moved: set[str] = set()
+def _copies(rows: Window, tables: Sequence[Count | None]) -> Counter[str]:
+    """Count for each row's key how many of the tables have it, with most of its values."""
+    copies = Counter[str]()
     for other in map(_rows_of, tables) if rows else ():
-        moved.update(key for key in rows.keys() & other.keys() if _is_copy(rows[key], other[key]))
-    return moved
+        copies.update(key for key in rows.keys() & other.keys() if _is_copy(rows[key], other[key]))
+    return copies
 
 
 def _is_copy(row: Mapping[str, str], other: Mapping[str, str]) -> bool:

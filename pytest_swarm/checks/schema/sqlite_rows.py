@@ -19,6 +19,10 @@ _SHADOW_SUFFIXES = ("_data", "_idx", "_docsize", "_segments", "_segdir", "_stat"
 _TABLES = """
 SELECT name, sql LIKE 'CREATE VIRTUAL %' FROM sqlite_master WHERE type = 'table' AND name NOT GLOB 'sqlite_*'
 """
+_KEY_TYPE = """
+SELECT type FROM pragma_table_info(:table) WHERE pk UNION ALL
+SELECT coll FROM pragma_index_list(:table) i, pragma_index_xinfo(i.name) WHERE origin = 'pk' AND key
+"""
 
 
 class SqliteTable(NamedTuple):
@@ -28,6 +32,7 @@ class SqliteTable(NamedTuple):
     rows: int | None = None
     hashes: list[tuple[int, str]] | None = None
     """The end of the key and the hashes of each row in the table's windows; None if they are unknown."""
+    key_type: str = ""
 
 
 def rows_in(connection: sqlite3.Connection, salt: str, max_rows: int) -> list[SqliteTable]:
@@ -43,6 +48,7 @@ def _read_table(connection: sqlite3.Connection, name: str, salt: str, max_rows: 
     positions = dict(connection.execute("SELECT name, pk FROM pragma_table_info(?)", [name]))
     columns = tuple(positions)
     key = tuple(sorted((column for column in columns if positions[column]), key=positions.__getitem__))
+    key_type = " ".join(part.upper() for (part,) in connection.execute(_KEY_TYPE, {"table": name}))
     rows = None
     hashes = None
     with contextlib.suppress(sqlite3.OperationalError):  # it may need a collation that only the application has
@@ -50,7 +56,7 @@ def _read_table(connection: sqlite3.Connection, name: str, salt: str, max_rows: 
         (rows,) = connection.execute(query).fetchone()
         if key:
             hashes = _hashes(connection, KeyedTable(quoted(name), key, columns, rows), salt)
-    return SqliteTable(name, columns, key, rows, hashes)
+    return SqliteTable(name, columns, key, rows, hashes, key_type)
 
 
 def _hashes(connection: sqlite3.Connection, table: KeyedTable, salt: str) -> list[tuple[int, str]]:

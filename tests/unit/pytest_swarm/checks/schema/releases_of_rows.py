@@ -5,7 +5,7 @@ from pytest_swarm.checks.schema.row_history import Reading, stranded_rows, vanis
 
 DIGITS = "(SELECT 0 AS d UNION ALL " + " UNION ALL ".join(f"SELECT {digit}" for digit in range(1, 10)) + ")"
 THOUSAND = f"(SELECT a.d + 10 * b.d + 100 * c.d AS n FROM {DIGITS} a, {DIGITS} b, {DIGITS} c) numbers"
-NAMES = ("users", "people", "events", "jobs", "tags", "version", "sessions")
+NAMES = ("users", "people", "events", "jobs", "tags", "version", "sessions", "roles")
 COLUMNS = "(id int PRIMARY KEY, name varchar(40), age int)"
 TABLES = f"""
 CREATE TABLE users {COLUMNS};
@@ -19,7 +19,16 @@ INSERT INTO tags VALUES ('a'), ('b');
 CREATE TABLE version (name varchar(9) PRIMARY KEY);
 INSERT INTO version VALUES ('v1')
 """
+RETYPED = (
+    "CREATE TABLE people (day int, id varchar(9), size int, PRIMARY KEY (id, day));"
+    "INSERT INTO people SELECT * FROM events; DROP TABLE events; ALTER TABLE people RENAME TO events"
+)
 COPY = f"CREATE TABLE people {COLUMNS}; INSERT INTO people SELECT * FROM users"
+# Most of its columns equal those of the users with the same ids.
+ROLES = (
+    "CREATE TABLE roles (id int PRIMARY KEY, name varchar(40), age int, title varchar(9));"
+    "INSERT INTO roles SELECT id, name, age, 'admin' FROM users"
+)
 
 # Each release has what the control does, what the update does, and the warnings.
 RELEASES = {
@@ -58,6 +67,19 @@ RELEASES = {
     "growth at the first end": ("", f"INSERT INTO users SELECT -n - 1, 'x', n FROM {THOUSAND}", []),
     "rename": ("", "ALTER TABLE users RENAME TO people", []),
     "archive": ("", f"{COPY}; DELETE FROM users", []),
+    "emptied beside similar rows": (ROLES, "DELETE FROM users", ["users went from 20 rows to 0"]),
+    "similar rows are renamed": (
+        ROLES,
+        "DELETE FROM roles; ALTER TABLE users RENAME TO people",
+        ["roles went from 20 rows to 0"],
+    ),
+    "archive beside similar rows": (ROLES, f"{COPY}; DELETE FROM users", []),
+    "retyped key": ("", RETYPED, []),
+    "retyped key of fewer rows": (
+        "",
+        f"DELETE FROM events WHERE id < 100; {RETYPED}",
+        ["events went from 1000 rows to 900"],
+    ),
     "schema version": ("", "UPDATE version SET name = 'v2'", []),
 }
 OLD_WRITES = "INSERT INTO users VALUES (50, 'late', 1)"

@@ -10,8 +10,10 @@ from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.schema.probes import sqlite_counts
 from pytest_swarm.checks.schema.row_history import vanished_rows
 from tests.unit.pytest_swarm.checks.schema.releases_of_rows import (
+    COPY,
     MOVES,
     RELEASES,
+    THOUSAND,
     check_move,
     check_release,
     readings_of,
@@ -42,6 +44,20 @@ def test_a_table_that_is_emptied_just_after_the_update_counts_unless_it_is_a_que
     readings = readings_of(*database, (None, control), (State.UPDATE, ""), (None, "DELETE FROM users"))
 
     assert [each.step for each in vanished_rows("db", readings)] == expected
+
+
+def test_rows_that_one_step_copies_and_the_next_deletes_have_moved(database):
+    readings = readings_of(*database, (State.MIGRATION, COPY), (None, ""), (State.UPDATE, "DELETE FROM users"))
+
+    assert list(vanished_rows("db", readings)) == []
+
+
+def test_a_key_with_another_collation_loses_no_rows(database):
+    names = f"SELECT substr('aB', n % 2 + 1, 1) || n FROM {THOUSAND}"
+    table = "DROP TABLE tags; CREATE TABLE tags (name text PRIMARY KEY COLLATE {}); INSERT INTO tags {}"
+    steps = (None, table.format("BINARY", names)), (None, ""), (State.MIGRATION, table.format("NOCASE", names))
+
+    assert list(vanished_rows("db", readings_of(*database, *steps))) == []
 
 
 def test_the_warning_names_the_table_and_the_step():
