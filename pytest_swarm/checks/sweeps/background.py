@@ -18,7 +18,7 @@ from pytest_swarm.checks.sweeps.jobs.brokers.watch import Brokers
 from pytest_swarm.checks.sweeps.jobs.containers import is_any_busy
 from pytest_swarm.checks.sweeps.jobs.job_watch import JobWatch
 from pytest_swarm.checks.sweeps.jobs.ledger import Delivery, audit_of, with_doubts
-from pytest_swarm.checks.sweeps.queue_search import find_queues
+from pytest_swarm.checks.sweeps.queue_search import find_queues, why_uncounted
 from pytest_swarm.checks.sweeps.service_roles import ServiceRoles
 from pytest_swarm.checks.sweeps.stalled_queues import GrowingQueues
 from pytest_swarm.cluster.local import Cluster
@@ -185,7 +185,7 @@ class BackgroundWork:
         changed = {*self._release.changes, *self._release.added}
         producers = {self.jobs.producer_of(each) for each in self.jobs.deliveries}
         if names := listed(sorted(self.roles.unobserved & changed - producers)):
-            yield names, swept, _why_unobserved(names, self._brokers.tables.names, self.jobs.table_worker)
+            yield names, swept, why_uncounted(names, self._brokers.tables, self.jobs.table_worker)
         if names := listed(sorted(self.jobs.workers.difference(self.active_workers(), self.roles.both))):
             yield names, swept, f"the Locust file caused no job for {names}: add a Locust task that does"
         idle = defaultdict(list)
@@ -246,12 +246,6 @@ class BackgroundWork:
             if began <= moment <= ended:
                 return state
         return self._state_of_stack(moment) or State.AFTER_LOAD
-
-
-def _why_unobserved(services: str, tables: Sequence[str], table_worker: str) -> str:
-    if tables and not table_worker:
-        return f"several services may take the jobs of {listed(tables)}, so those of {services} were not told apart"
-    return f"{services} took no job from Redis, RabbitMQ or a table that behaves as a queue, so none was counted"
 
 
 def _span(delivery: Delivery) -> tuple[float, float]:

@@ -5,11 +5,12 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Iterable
 
-from pytest_swarm.checks.sweeps.jobs.brokers.table_queues import KnownRequests
+from pytest_swarm.checks.sweeps.jobs.brokers.table_queues import KnownRequests, RequestSpan
 from pytest_swarm.checks.sweeps.jobs.brokers.table_watch import TableWatch
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from pytest_swarm.stack.client.versions import JOB_SECONDS
+from pytest_swarm.verdict.wording import listed
 from swarm_loadgen.record import ClientRecord
 
 _FIRST_JOB_SECONDS = 12.0
@@ -26,11 +27,12 @@ def find_queues(tables: TableWatch, records: Callable[[], Iterable[ClientRecord]
 
     def look() -> Done[None] | NotYet:
         now = clock.now()
-        requests = [(record.scheduled, record.finished) for record in records() if record.finished >= began - 1]
+        recent = (record for record in records() if record.finished >= began - 1)
+        requests = [RequestSpan((record.scheduled, record.finished), record.method) for record in recent]
         progress = tables.search(
             KnownRequests((began, now - _RECORD_SECONDS), requests), has_other_queue=has_other_queue
         )
-        if progress.is_undecided:
+        if progress.needs_time:
             return NotYet("rows are changed or deleted, but possibly by requests")
         if progress.has_queue:
             return Done(None)
@@ -39,5 +41,21 @@ def find_queues(tables: TableWatch, records: Callable[[], Iterable[ClientRecord]
             return NotYet("no new row has been changed or deleted")
         return Done(None)
 
-    with contextlib.suppress(DeadlineExceeded):  # the verdict says that the worker's jobs were not counted
+    with contextlib.suppress(DeadlineExceeded):  # `why_uncounted` names the undecided tables
         wait_until(look, what="the tables' workers", timeout=_EVIDENCE_SECONDS, interval=_POLL_SECONDS)
+
+
+def why_uncounted(services: str, tables: TableWatch, table_worker: str) -> str:
+    """Say why no job of these workers was counted. They may have taken some that the search could not see."""
+    if tables.names and not table_worker:
+        queues = listed(tables.names)
+        return f"several services may take the jobs of {queues}, so those of {services} were not told apart"
+    if tables.undecided:
+        return (
+            f"the jobs of {services} were not counted: {listed(tables.undecided)} may hold them, "
+            "but too few rows changed between the load's requests to tell"
+        )
+    reason = f"no job of {services} was seen in Redis, RabbitMQ or a table that behaves as a queue"
+    if tables.unfollowed:
+        return f"{reason}; without an integer primary key, new rows of {listed(tables.unfollowed)} can be missed"
+    return reason

@@ -4,11 +4,14 @@ import contextlib
 
 import pytest
 
+from pytest_swarm.checks.sweeps.jobs.brokers.probe import table_sources
+from pytest_swarm.checks.sweeps.jobs.brokers.probe.table_rows import LastRows
 from pytest_swarm.checks.sweeps.jobs.brokers.probe.table_sources import ServerSource
 from pytest_swarm.checks.sweeps.jobs.brokers.table_watch import lasting_client
 from pytest_swarm.stack.database.logins import POSTGRES
 from tests.cluster.release.local_mariadb import SERVER, local_mariadb
 from tests.cluster.release.local_postgres import PROGRAMS, local_postgres
+from tests.unit.pytest_swarm.checks.sweeps.jobs.brokers.queue_tables import JOBS, failed_jobs
 
 pytestmark = [pytest.mark.cluster, pytest.mark.soak]
 
@@ -34,18 +37,22 @@ def run_sql(server):
 
 
 @pytest.fixture
-def source(server):
+def plan(server):
     command, environment = lasting_client(server, "")
     if server.dialect != POSTGRES:
         command.insert(1, "--no-defaults")
-    plan = {"dialect": server.dialect, "command": command, "environment": environment | server.container.address}
+    return {"dialect": server.dialect, "command": command, "environment": environment | server.container.address}
+
+
+@pytest.fixture
+def source(plan):
     with contextlib.closing(ServerSource(plan)) as opened:
         yield opened
 
 
 def test_a_table_is_read_when_it_has_changed(run_sql, source):
-    run_sql("CREATE TABLE jobs (id int PRIMARY KEY, line text, run_at date); CREATE TABLE keyless (id int)")
-    assert source.read(["jobs", "keyless"]) == {"jobs": ({}, True)}
+    run_sql("CREATE TABLE jobs (id int PRIMARY KEY, line text, run_at date); CREATE VIEW seen AS SELECT 1 AS id")
+    assert source.read(["jobs", "seen"]) == {"jobs": LastRows({}, is_whole=True)}
 
     run_sql("INSERT INTO jobs VALUES (9, 'a,\nb', NULL), (10, 'end', '2027-01-01')")
     assert list(source.read(["jobs"])["jobs"].rows.values()) == [
@@ -55,7 +62,7 @@ def test_a_table_is_read_when_it_has_changed(run_sql, source):
     assert source.read(["jobs"]) == {}
 
     run_sql("DELETE FROM jobs")
-    assert source.read(["jobs"]) == {"jobs": ({}, True)}
+    assert source.read(["jobs"]) == {"jobs": LastRows({}, is_whole=True)}
 
 
 def test_any_name_and_key_can_be_read(run_sql, source):
@@ -72,3 +79,20 @@ def test_a_failed_query_empties_no_table_and_hides_no_other(run_sql, source):
     run_sql("ALTER TABLE altered DROP a; INSERT INTO altered VALUES (1); INSERT INTO other VALUES (1)")
 
     assert list(source.read(["altered", "other"])) == ["other"]
+
+
+@pytest.mark.parametrize(
+    ("table", "whole_rows", "expected"),
+    [
+        ("(id varchar(9) PRIMARY KEY, state text)", 2000, ({"jobs": JOBS}, [])),
+        ("(id varchar(9) PRIMARY KEY, state text)", 500, ({"jobs": 2}, ["jobs"])),
+        ("(id int, state text)", 2000, ({"jobs": JOBS}, [])),
+        ("(id int, state text)", 500, ({}, ["jobs"])),
+        ("(data json, id int, state text)", 2000, ({}, ["jobs"])),
+    ],
+    ids=["random key", "random key, too large", "no key", "no key, too large", "no distinct first column"],
+)
+def test_every_job_is_seen_or_its_table_is_named(run_sql, plan, monkeypatch, table, whole_rows, expected):
+    monkeypatch.setattr(table_sources, "_WHOLE_ROWS", whole_rows)
+
+    assert failed_jobs(run_sql, plan, table) == expected

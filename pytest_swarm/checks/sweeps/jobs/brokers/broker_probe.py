@@ -21,6 +21,8 @@ class Report(msgspec.Struct):
     jobs: list[Job] = []
     consumers: dict[str, float] = {}
     tables: dict[str, Activity] = {}
+    unfollowed: list[str] = []
+    """The tables whose new rows may be missed."""
     is_full: bool = False
     unread: str = ""
     """Why the broker has not been read for a while. Unlike a `problem`, this does not end the probe."""

@@ -38,7 +38,7 @@ class SearchProgress(NamedTuple):
 
     has_new_rows: bool
     has_queue: bool
-    is_undecided: bool
+    needs_time: bool
 
 
 class TableWatch:
@@ -52,6 +52,10 @@ class TableWatch:
         self._period = 0.0
         self.is_searching = False
         self.problems: dict[str, str] = {}
+        self.undecided: list[str] = []
+        """The tables that may be queues, as far as the search has shown."""
+        self.unfollowed: list[str] = []
+        """The tables whose new rows the search may have missed."""
 
     @property
     def names(self) -> list[str]:
@@ -83,15 +87,18 @@ class TableWatch:
         """Decide again which tables are queues."""
         names = []
         tables = []
+        self.unfollowed = []
         for database, probe in self._probes.items():
             report = self._request(database, {})
+            self.unfollowed += map(name_of, report.unfollowed)
             jobs = _by_table(probe)
             for name, activity in report.tables.items():
                 names.append((database, name))
                 tables.append(GrownTable(jobs[name], activity))
         found = table_queues.search(tables, traffic, has_other_queue=has_other_queue)
         self._queues = [names[index] for index in found.queues]
-        return SearchProgress(any(table.jobs for table in tables), bool(found.queues), bool(found.undecided))
+        self.undecided = [name_of(names[index][1]) for index in found.undecided]
+        return SearchProgress(any(table.jobs for table in tables), bool(found.queues), found.needs_time)
 
     def end_search(self) -> None:
         """From now on, follow only the queues that the latest search has found."""
@@ -161,6 +168,8 @@ class TableWatch:
                 raise RuntimeError(report.unread)
             if report.is_full:
                 raise RuntimeError("its tables gain too many rows to follow them all")
+            if report.unfollowed and not self.is_searching:
+                raise RuntimeError(f"{name_of(report.unfollowed[0])} needs an integer primary key to show all its jobs")
             return report
         return Report()
 

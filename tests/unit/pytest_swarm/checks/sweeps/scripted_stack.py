@@ -268,7 +268,7 @@ class Site:
         brokers = Fake(problems=self.unread, pushing={}, begin_period=nothing, withhold_jobs=nothing, close=nothing)
         brokers.queues = lambda **_: self.queues(self.live)
         brokers.jobs = self.enqueued.copy
-        brokers.tables = Fake(start=nothing, is_searching=False, names=[])
+        brokers.tables = Fake(start=nothing, is_searching=False, names=[], undecided=[], unfollowed=[])
         brokers.consumers = lambda: {"old": 0.0}
         tasks = Fake(
             tasks=self.workers, clients=self.workers, mentions={}, copies={}, refresh=nothing, identify=nothing

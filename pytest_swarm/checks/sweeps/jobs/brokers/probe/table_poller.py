@@ -54,6 +54,7 @@ class Poller:
         return {
             "jobs": [job for table in self._tables.values() for job in table.jobs()],
             "tables": {name: table.activity() for name, table in searched.items()},
+            "unfollowed": [name for name, table in self._tables.items() if table.may_miss_rows],
             "is_full": any(table.is_full for table in self._tables.values()),
             "unread": self._error if time.time() - self._read_at > _STALE_SECONDS else "",
         }

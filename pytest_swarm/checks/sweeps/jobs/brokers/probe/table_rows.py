@@ -32,6 +32,8 @@ class LastRows(NamedTuple):
     rows: Mapping[str, Values]
     """The rows by their keys, from the last key downwards."""
     is_whole: bool
+    has_newest: bool = True
+    """Whether a new row would be among them, which is not certain in a part of a table with random keys."""
 
 
 class Activity(NamedTuple):
@@ -40,6 +42,9 @@ class Activity(NamedTuple):
     deleted: int
     changes: list[tuple[float, float]]
     """The latest pairs of readings between which such a row was changed or deleted."""
+    additions: list[tuple[float, float]]
+    """The same for added rows."""
+    changed_columns: int
 
 
 @dataclasses.dataclass
@@ -73,7 +78,9 @@ class TableRows:
         self._control: list[_Row] = []
         self._changing: set[str] = set()
         self._changes: deque[tuple[float, float]] = deque(maxlen=_MAX_CHANGES)
+        self._additions: deque[tuple[float, float]] = deque(maxlen=_MAX_CHANGES)
         self._keeps_some = False
+        self.may_miss_rows = not first.has_newest
         self.is_full = False
 
     def add(self, reading: LastRows, since: float, now: float) -> None:
@@ -86,6 +93,7 @@ class TableRows:
         for key in _within(reading, self._latest):
             if key not in self._latest.rows and key not in self._present:
                 self._begin(key, reading.rows[key], since)
+                self._additions.append((since, now))
         for key, row in list(self._present.items()):
             row.is_hidden = key not in reading.rows
             if not row.is_hidden and row.fate is not Fate.FINISHED:
@@ -94,6 +102,7 @@ class TableRows:
             if not row.ended and (fate := self._outcome_of(row)):
                 _end(row, fate, now)
         self._latest = reading
+        self.may_miss_rows |= not reading.has_newest
         if has_changed:
             self._changes.append((since, now))
 
@@ -109,7 +118,8 @@ class TableRows:
         self._control = [row for row in self._rows if row.taken]
 
     def activity(self) -> Activity:
-        return Activity(sum(row.is_deleted for row in self._rows), list(self._changes))
+        deleted = sum(row.is_deleted for row in self._rows)
+        return Activity(deleted, list(self._changes), list(self._additions), len(self._changing))
 
     def jobs(self) -> Iterator[Job]:
         shows_ends = self._shows_ends()

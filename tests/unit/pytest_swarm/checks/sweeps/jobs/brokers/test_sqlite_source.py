@@ -7,6 +7,7 @@ import pytest
 
 from pytest_swarm.checks.sweeps.jobs.brokers.probe import table_sources
 from pytest_swarm.checks.sweeps.jobs.brokers.probe.table_sources import SqliteSource
+from tests.unit.pytest_swarm.checks.sweeps.jobs.brokers.queue_tables import JOBS, failed_jobs
 
 pytestmark = pytest.mark.skipif(sqlite3.sqlite_version_info < (3, 37), reason="needs the SQLite version of the nodes")
 
@@ -61,3 +62,24 @@ def test_a_writer_without_a_timeout_can_commit_during_a_reading(database, monkey
         rows_in(source)
 
     assert rows_in(source) == {'a"b': {"1": {"id": "1", "data": ""}}}
+
+
+@pytest.mark.parametrize(
+    ("table", "whole_rows", "expected"),
+    [
+        ("(id text PRIMARY KEY, state text)", 500, ({"jobs": JOBS}, [])),
+        ("(id text, state text)", 500, ({"jobs": JOBS}, [])),
+        ("(id text PRIMARY KEY, state text) WITHOUT ROWID", 2000, ({"jobs": JOBS}, [])),
+        ("(id text PRIMARY KEY, state text) WITHOUT ROWID", 500, ({"jobs": 2}, ["jobs"])),
+        ("(id text PRIMARY KEY COLLATE own, state text) WITHOUT ROWID", 2000, ({}, ["jobs"])),
+    ],
+    ids=["random key", "no key", "no rowid", "too large", "unknown collation"],
+)
+def test_every_job_is_seen_or_its_table_is_named(tmp_path, monkeypatch, table, whole_rows, expected):
+    monkeypatch.setattr(table_sources, "_WHOLE_ROWS", whole_rows)
+    path = tmp_path / "shop.db"
+    with contextlib.closing(sqlite3.connect(path)) as writer:
+        writer.execute("PRAGMA synchronous = OFF")
+        writer.create_collation("own", lambda left, right: (left > right) - (left < right))
+
+        assert failed_jobs(writer.executescript, {"path": str(path)}, table) == expected

@@ -72,6 +72,7 @@ def test_a_job_has_the_times_of_the_readings():
     (job,) = table.jobs()
     assert (job.enqueued, job.taken, job.ended) == (0, 2, 3)
     assert table.activity().changes == [(1, 2), (2, 3)]
+    assert table.activity().additions == [(0, 1)]
 
 
 @pytest.mark.parametrize(
@@ -107,6 +108,17 @@ def test_a_job_is_not_running_while_its_table_cannot_be_read():
     table.lose_sight()
 
     assert fates(table) == [Fate.FINISHED, Fate.UNKNOWN]
+
+
+def test_a_reading_that_cannot_tell_the_rows_apart_ends_no_job():
+    table = followed({"1": FREE})
+    assert not table.may_miss_rows
+
+    table.add(LastRows({}, is_whole=False, has_newest=False), 1, 2)
+    assert fates(table) == [Fate.UNKNOWN]
+
+    table.add(reading_of({"1": FREE}), 2, 3)
+    assert (fates(table), table.may_miss_rows) == ([Fate.WAITING], True)
 
 
 def test_a_reused_key_is_another_job():
