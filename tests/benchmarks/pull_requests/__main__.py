@@ -11,6 +11,7 @@ from pathlib import Path
 
 from tests.benchmarks.pull_requests import images
 from tests.benchmarks.pull_requests.cases import STACKS, Case, create_repository, select
+from tests.benchmarks.pull_requests.go_build import compile_if_go
 from tests.benchmarks.pull_requests.outcomes import Outcome, mistake, read_outcome
 from tests.benchmarks.pull_requests.runner import new_folder, parse_run_options, read_json, run_test, write_table
 from tests.benchmarks.releases.programs import exit_status_of, say
@@ -39,7 +40,7 @@ def parse_options() -> argparse.Namespace:
 def run_case(case: Case, options: argparse.Namespace, report: Path, *, is_first_run: bool = False) -> Outcome:
     with tempfile.TemporaryDirectory() as temporary:
         repository = Path(temporary) / f"pr-{case.stack}"
-        create_repository(case, repository, options.replicas, is_unique=is_first_run)
+        create_repository(case, repository, options.replicas, is_unique=is_first_run, build=compile_if_go)
         variables = {"XDG_CACHE_HOME": f"{temporary}/cache"} if is_first_run else {}
         status = run_test(repository, options, report, shlex.split(" ".join(case.header("Options"))), variables)
     return read_outcome(read_json(report / "summary.json"), status)

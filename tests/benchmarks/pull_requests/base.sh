@@ -44,6 +44,10 @@ caddy)
   finish 'ENV XDG_CONFIG_HOME=/config XDG_DATA_HOME=/data' 'EXPOSE 80' \
     'CMD ["caddy", "run", "--config", "/etc/caddy/Caddyfile", "--adapter", "caddyfile"]'
   ;;
+haproxy)
+  begin usr/sbin/haproxy
+  finish 'USER nobody' 'STOPSIGNAL SIGUSR1' 'CMD ["haproxy", "-W", "-db", "-f", "/usr/local/etc/haproxy/haproxy.cfg"]'
+  ;;
 redis)
   begin usr/bin/redis-{server,check-rdb,cli}
   finish 'WORKDIR /data' 'EXPOSE 6379' 'CMD ["redis-server", "--protected-mode", "no"]'

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import secrets
 import shutil
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from tests.benchmarks.releases.programs import run
 
 FOLDER = Path(__file__).parent
-STACKS = ("helpdesk", "bookshop", "invoices", "tickets")
+STACKS = ("helpdesk", "bookshop", "invoices", "tickets", "boxoffice")
 # Your own settings, such as signing or hooks, must not apply to the temporary repository.
 GIT = (
     *("env", "GIT_CONFIG_GLOBAL=/dev/null", "GIT_CONFIG_NOSYSTEM=1"),
@@ -64,11 +64,13 @@ def commit_all(folder: Path, message: str) -> None:
     run(*GIT, "commit", "--message", message, folder=folder)
 
 
-def create_repository(case: Case, folder: Path, replicas: int = 2, *, is_unique: bool = False) -> None:
+def create_repository(
+    case: Case, folder: Path, replicas: int = 2, *, is_unique: bool = False, build: Callable[[Path], None] | None = None
+) -> None:
     """Commit the stack to `main`, and the patch to a branch, which stays checked out.
 
     A patch that is `Merged` goes to `main` too, and the branch gets a harmless change.
-    If the application `is_unique`, no earlier build of it is in the engine's cache.
+    If the application `is_unique`, no earlier build of it is in the engine's cache. `build` runs before each commit.
     """
     shutil.copytree(case.source, folder)
     if is_unique:
@@ -76,6 +78,8 @@ def create_repository(case: Case, folder: Path, replicas: int = 2, *, is_unique:
     compose = folder / "compose.yml"
 
     def commit(message: str) -> None:
+        if build is not None:
+            build(folder)
         # The patch's context has the original number, so only the commit gets the other one.
         original = compose.read_text()
         compose.write_text(original.replace("replicas: 2", f"replicas: {replicas}"))

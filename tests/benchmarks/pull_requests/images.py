@@ -25,6 +25,7 @@ DEBIAN_PACKAGES = {
     "mariadb": ("mariadb-server-core", "mariadb-client"),
     "memcached": ("memcached",),
     "caddy": ("caddy",),
+    "haproxy": ("haproxy",),
 }
 PYTHON_PACKAGES = (
     *("django==5.2.*", "gunicorn==23.*", "celery[redis]==5.5.*"),
