@@ -13,8 +13,10 @@ from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.verdict.clients import asset_count, broken_asset_lines, format_duration, keep_alive_lines
 from pytest_swarm.verdict.drafts import Draft, ProblemKind, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
+from pytest_swarm.verdict.loss_problems import LossProblem
 from pytest_swarm.verdict.outcome import SURVIVED, Measured, Status, Undo
 from pytest_swarm.watch.outage import outage_of
+from pytest_swarm.watch.refusals import are_partial_refusals
 from pytest_swarm.watch.url_findings import is_still_old_version
 
 NAME_THE_VERSION = "let --undo name the version to restore, such as kubectl rollout undo --to-revision=N"
@@ -42,6 +44,12 @@ class DeployProblem(ProblemKind):
     INTERRUPTED = Rank.URGENT, "The deploy command was interrupted, and may be half done", "{advice}"
     COMMAND_FAILED = Rank.URGENT, "The deploy command failed with status {subject}", "Read the command's output above."
     UNDONE = Rank.LIMIT, "The budget broke during the deploy, so the deploy was undone"
+    PARTLY_REFUSED = (
+        Rank.LOSSES,
+        "New connections were refused in short bursts, while others succeeded",
+        "Keep the old server listening until the balancer has dropped it, as a preStop pause of a few seconds does in "
+        "Kubernetes. Also check that the balancer adds a new server only once it listens.",
+    )
 
 
 class DeployExplainer(Explainer):
@@ -58,6 +66,8 @@ class DeployExplainer(Explainer):
         for draft in losing:
             if draft.code == Cause.FILE_UNKNOWN.code:
                 draft.add("assets", *broken_asset_lines(_assets(run)))
+            if draft.cause.kind is LossProblem.UNAVAILABLE and are_partial_refusals(draft.losses, run.ledger.entries):
+                draft.restate(DeployProblem.PARTLY_REFUSED())
         fixes = {finding.code: _fix(finding.kind, run.ledger) for finding in run.findings if finding.kind in _FIXES}
         for draft in drafts:
             draft.fix = fixes.get(draft.code, draft.fix)

@@ -17,7 +17,7 @@ LOADED_ON_DEMAND = ("stack", "watch", "checks.schema", "checks.skew", "checks.sw
 """The parts that only a stack or a watched URL needs. The other checks also run on a single service."""
 EXPLAINERS = (
     *("checks.schema.migration_problems", "checks.skew.explainers", "stack.changed_files"),
-    *("watch.verdict", "watch.outage", "watch.url_findings", "watch.version_evidence"),
+    *("watch.verdict", "watch.outage", "watch.refusals", "watch.url_findings", "watch.version_evidence"),
 )
 """The explainers of those parts, besides each one's `problems.py`."""
 RESPONSE_MODULES = ("content", "server_text", "shapes", "strict_response")
