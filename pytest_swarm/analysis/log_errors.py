@@ -5,9 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from enum import IntEnum
+from itertools import chain, pairwise
 from typing import NamedTuple
 
-from pytest_swarm.analysis.log_json import JsonEntry, json_entry
+from pytest_swarm.analysis.log_entries import LogEntry, json_entry, text_entry
 from pytest_swarm.analysis.log_levels import Level, level_named, levels_in, relays_error
 
 MAX_LENGTH = 300
@@ -19,12 +20,14 @@ _MAX_NESTING = 3
 _ESCAPES = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]|[\x00-\x08\x0b-\x1f\x7f]")
 _TRACEBACK = "Traceback (most recent call last)"
 _FRAME = re.compile(
-    r"\s+(?:at |from |File \"|\.\.\. \d+ )|#\d+ |goroutine \d+ "
+    r"\s+(?:at |from |File \"|\.\.\. \d+ |--- End of )|#\d+ |goroutine \d+ "
     r"|\s*(?:\[\S+\] )*\S+(?: \(\S+\) \S+)?:\d+:in [`'][^']*'$"  # Ruby, as Rake and Rails print it
     r"|\s+\S+\.go:\d+|created by |(?:[\w.-]+/)*[\w-]+\.(?:\(\*?\w+\)\.)?[\w.\[\]]+\((?:[{0.].*)?\)$"  # Go
     r"|\s*(?:\S+ +)?\d+▕|\s+\+\d+ vendor frames|\s*\d+ +\S+\.php:\d+$|\s*thrown in |Stack trace:$"  # PHP
     r"|\s*[\^~]+$|\s+(?:throw|raise) "  # source code
 )
+_GO_FILE = re.compile(r"\t\S+\.(?:go|s):\d+")
+_LOGGED_AS = ' (logged as "'
 _ACCESS = re.compile(r"\b(GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS) +\"?/\S*( HTTP/[\d.]+)?\"? +(\S+ )?\d{3}\b")
 _NAME = r"[\w.:\\$]"
 _TYPE = rf"(?<!{_NAME})(?:[A-Za-z]{_NAME}{{0,150}})?(?:Error|Exception|Violation|Invalid|NotFound)"
@@ -107,6 +110,8 @@ class _Candidate(NamedTuple):
     """Whether the program logged it below the error level."""
     is_info: bool = False
     """Whether it did so even below WARN."""
+    quote: str = ""
+    """The error and the message, if the line is structured."""
 
 
 def relevant_line(lines: Sequence[str], redact: Callable[[str], str] = str) -> str:
@@ -115,14 +120,14 @@ def relevant_line(lines: Sequence[str], redact: Callable[[str], str] = str) -> s
     An exception outranks a line at error level, which outranks a line that only mentions a failure. Of several
     failures, the last one is quoted. Of a chain, it is the exception that the language prints last: Python's
     outermost, which is the one that was not handled, and Java's root cause. A warning is quoted only if it has an
-    exception, and the log has no error.
+    exception, and the log has no error. Of a structured line, it is the error, followed by the message.
     """
     return shortened(_cause(lines), redact)
 
 
 def excerpt(lines: Sequence[str], count: int, redact: Callable[[str], str] = str) -> list[str]:
     """Return the last `count` lines of a log without its stack frames, masked. They include the `relevant_line`."""
-    last = [shortened(line, redact) for line in list(_messages(lines))[-count:]]
+    last = [shortened(readable(line), redact) for line in list(_messages(lines))[-count:]]
     cause = relevant_line(lines, redact)
     if not cause or any(cause in line for line in last):
         return last
@@ -131,7 +136,7 @@ def excerpt(lines: Sequence[str], count: int, redact: Callable[[str], str] = str
 
 def last_message(lines: Sequence[str], redact: Callable[[str], str] = str) -> str:
     """Return the last line that is neither a stack frame nor a warning, or ""."""
-    messages = [line for line in _messages(lines) if not _is_warning(line, len(line))]
+    messages = [line for line in map(readable, _messages(lines)) if not _is_warning(line, len(line))]
     return shortened(messages[-1], redact) if messages else ""
 
 
@@ -139,6 +144,8 @@ class LoggedFailure(NamedTuple):
     text: str
     is_exception: bool
     """Whether it has an exception or an SQL error, and not only an error level."""
+    quote: str
+    """What a report shows: of a structured line, the error and the message."""
 
 
 def failures_in(lines: Sequence[str]) -> Iterator[LoggedFailure]:
@@ -149,20 +156,33 @@ def failures_in(lines: Sequence[str]) -> Iterator[LoggedFailure]:
 def numbered_failures(lines: Sequence[str]) -> Iterator[tuple[int, LoggedFailure]]:
     """Yield each of `failures_in` with the index of its line."""
     parts = ((number, part) for number, line in enumerate(lines) for part in line.splitlines())
-    for number, (rank, text, is_warning, is_info) in _numbered_candidates(parts, 0):
+    for number, (rank, text, is_warning, is_info, quote) in _numbered_candidates(parts, 0):
         if found := _POSTGRES_ERROR.search(text):
-            yield number, LoggedFailure(text[found.start() :], is_exception=True)
+            yield number, LoggedFailure(text[found.start() :], is_exception=True, quote=text[found.start() :])
         elif is_info or _POSTGRES_DETAIL.search(text):
             continue
         elif rank is _Relevance.EXCEPTION or (rank is _Relevance.DATABASE_ERROR and not _ADVICE.search(text)):
-            yield number, LoggedFailure(text, is_exception=True)
+            yield number, LoggedFailure(text, is_exception=True, quote=quote or text)
         elif rank >= _Relevance.ERROR_LEVEL and not is_warning:
-            yield number, LoggedFailure(text, is_exception=False)
+            yield number, LoggedFailure(text, is_exception=False, quote=quote or text)
 
 
 def errors_in(lines: Sequence[str]) -> Iterator[str]:
     """Yield the exceptions and SQL errors of a log, unmasked."""
     return (failure.text for failure in failures_in(lines) if failure.is_exception)
+
+
+def without_message(quote: str) -> str:
+    """Return only the error of a quote. Each caller logs the same error with a message of its own."""
+    return quote.partition(_LOGGED_AS)[0]
+
+
+def readable(line: str) -> str:
+    """Return the level, the error and the message of a structured line, and any other line as it is."""
+    entry = json_entry(line) or text_entry(_ESCAPES.sub("", line).rstrip())
+    if entry is None or not (quote := _quote_of(entry)):
+        return line
+    return f"{entry.level.name} {quote}" if entry.level else quote
 
 
 def may_be_handled(line: str) -> bool:
@@ -188,23 +208,30 @@ def shortened(text: str, redact: Callable[[str], str] = str) -> str:
 def _cause(lines: Sequence[str]) -> str:
     best = 0
     quoted = ""
-    for rank, text, is_warning, _ in _candidates([part for line in lines for part in line.splitlines()]):
+    for rank, text, is_warning, _, quote in _candidates([part for line in lines for part in line.splitlines()]):
         if is_warning and rank is not _Relevance.EXCEPTION:
             continue
         if (own := _Relevance.FAILURE_WORD if is_warning else rank) >= best:
             best = own
-            quoted = text
+            quoted = quote or text
     return quoted
 
 
 def _messages(lines: Sequence[str]) -> Iterator[str]:
     """Yield the lines that are not blank, stack frames, or the source code below a Python frame."""
     is_source = False
-    for whole in lines:
+    for _, whole in _without_go_functions(enumerate(lines)):
         line = _ESCAPES.sub("", whole[:_MAX_SCANNED]).rstrip()
         is_source = line.startswith('  File "') or (is_source and line.startswith("    "))
         if line and not is_source and not _FRAME.match(line):
             yield whole
+
+
+def _without_go_functions(lines: Iterable[tuple[int, str]]) -> Iterator[tuple[int, str]]:
+    """Go's loggers print a frame as a bare name, which may end in `Error`. Only the file below it shows what it is."""
+    for (number, line), (_, following) in pairwise(chain(lines, [(0, "")])):
+        if " " in line or not _GO_FILE.match(following):
+            yield number, line
 
 
 def _own_level(line: str, before: int) -> Level | None:
@@ -239,9 +266,9 @@ def _numbered_candidates(lines: Iterable[tuple[int, str]], depth: int) -> Iterat
     # The column at which the open Python traceback starts; a logger may put a prefix before each line.
     margin: int | None = None
     entry_level: Level | None = None
-    for number, whole in lines:
+    for number, whole in _without_go_functions(lines):
         if (entry := json_entry(whole)) is not None:
-            yield from ((number, inner) for inner in _json_candidates(entry, depth))
+            yield from ((number, inner) for inner in _entry_candidates(entry, depth))
             continue
         line = _ESCAPES.sub("", whole[:_MAX_SCANNED]).rstrip()
         if not line.startswith(_ENTRY_INDENT):
@@ -258,7 +285,8 @@ def _numbered_candidates(lines: Iterable[tuple[int, str]], depth: int) -> Iterat
         elif margin is not None and (line.startswith("  ") or line[margin:].startswith("  ")):
             continue  # Source code, which may itself name an exception.
         elif (candidate := _ranked(line)) is not None:
-            yield number, _within(entry_level, candidate)
+            fields = text_entry(_ESCAPES.sub("", whole).rstrip()) if depth == 0 else None
+            yield number, _within(entry_level, candidate._replace(quote=_quote_of(fields) if fields else ""))
 
 
 def _python_exception(line: str, margin: int) -> str:
@@ -335,20 +363,44 @@ def _failure_column(line: str) -> int | None:
     return found.start() if found else None
 
 
-def _json_candidates(entry: JsonEntry, depth: int) -> Iterator[_Candidate]:
+def _entry_candidates(entry: LogEntry, depth: int) -> Iterator[_Candidate]:
     if depth >= _MAX_NESTING:
         return
     level = entry.level
     found = [_Candidate(_Relevance.ERROR_LEVEL, _first_line(entry.message))] if level is Level.ERROR else []
     found += _candidates(entry.message.splitlines(), depth + 1)
-    for text in entry.errors:
-        found.append(_Candidate(_Relevance.DATABASE_ERROR, _first_line(text)))
-        found += _candidates(text.splitlines(), depth + 1)
+    found += _errors_of(entry, depth)
     if level is Level.INFO and entry.context == _FAILED_JOB_CONTEXT:
         yield _Candidate(_Relevance.EXCEPTION, _first_line(entry.message), is_warning=True)
     if level is Level.INFO and _failed_job(entry.message[:_MAX_SCANNED]):
         level = Level.WARN
     yield from (_within(level, candidate) for candidate in found)
+
+
+def _errors_of(entry: LogEntry, depth: int) -> Iterator[_Candidate]:
+    """Yield the errors of an entry. Beside an error field, a stack trace adds only the exceptions that it names."""
+    found = []
+    for text in entry.errors or entry.stacks:
+        lines = text.splitlines()
+        head = _first_line(text)
+        if "(most recent call last)" not in head and lines[0] in _messages(lines[:2]):
+            found.append(_Candidate(_Relevance.DATABASE_ERROR, head))
+        found += _candidates(lines, depth + 1)
+    for text in entry.stacks if entry.errors else ():
+        found += (inner for inner in _candidates(text.splitlines(), depth + 1) if inner.rank is _Relevance.EXCEPTION)
+    return (error._replace(quote=_with_message(error.text, _first_line(entry.message))) for error in found)
+
+
+def _quote_of(entry: LogEntry) -> str:
+    errors = sorted(_errors_of(entry, 0), key=lambda error: error.rank)
+    return errors[-1].quote if errors else _first_line(entry.message)
+
+
+def _with_message(error: str, message: str) -> str:
+    """The error comes first, because a long quote is cut. A message of which nothing would be left is omitted."""
+    if message in error or len(error + _LOGGED_AS + "...") >= MAX_LENGTH:
+        return error
+    return f'{error}{_LOGGED_AS}{message}")'
 
 
 def _first_line(text: str) -> str:

@@ -72,7 +72,7 @@ class LossInspection:
         self, replayed: Replayed, swept: Replayed, *, has_stale_upstreams: bool, has_new_schema: bool = False
     ) -> RunRecording:
         facts = self._facts(self._measured)
-        errors = [entry for entry in self._ledger.losses if facts.is_own_server_error(entry.record)]
+        errors = [entry for entry in self._ledger.losses if facts.may_log_exception(entry.record)]
         facts = dataclasses.replace(
             facts,
             exceptions=match_exceptions(errors, self._measured.task_logs(), self._ledger.untouched_until),

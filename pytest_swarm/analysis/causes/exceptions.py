@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from pytest_swarm.analysis.entry import Entry
-from pytest_swarm.analysis.log_errors import numbered_failures
+from pytest_swarm.analysis.log_errors import numbered_failures, without_message
 from swarm_loadgen.ids import without_ids
 
 _LAG_SECONDS = 0.25  # how long after its response an exception may be logged
@@ -37,7 +37,7 @@ class _Line(NamedTuple):
 
 def exception_kind(line: str) -> str:
     """Return what the repetitions of an exception have in common."""
-    return without_ids(_OBJECT.sub("", line))
+    return without_ids(_OBJECT.sub("", without_message(line)))
 
 
 def error_ending(line: str) -> str:
@@ -68,7 +68,7 @@ def _exceptions_in(logs: TaskLogs) -> Iterator[_Line]:
     for task, lines in logs.items():
         for index, logged in numbered_failures([text for _, text in lines]):
             if logged.is_exception:
-                yield _Line(lines[index][0], task, exception_kind(logged.text))
+                yield _Line(lines[index][0], task, exception_kind(logged.quote))
 
 
 def _closest(errors: Sequence[Entry], line: _Line) -> Entry | None:

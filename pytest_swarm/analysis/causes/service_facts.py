@@ -15,7 +15,7 @@ from pytest_swarm.analysis.causes.proxy_config import Routing
 from pytest_swarm.analysis.causes.upstream_errors import UpstreamError
 from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
 from pytest_swarm.analysis.volumes import EmptyVolume
-from swarm_loadgen.record import ClientRecord
+from swarm_loadgen.record import HTTP_ERROR, ClientRecord
 
 SHELLS = ("sh", "ash", "dash", "bash", "ksh", "zsh")
 """A shell does not forward signals to the command that it waits for."""
@@ -212,6 +212,11 @@ class ServiceFacts:
 
     def is_own_server_error(self, record: ClientRecord) -> bool:
         return (record.status or 0) >= HTTPStatus.INTERNAL_SERVER_ERROR and not self.is_from_proxy(record)
+
+    def may_log_exception(self, record: ClientRecord) -> bool:
+        """A handler that fails after it has sent its status, as that of a stream does, still responds with 200."""
+        is_bad_success = record.request_class == HTTP_ERROR and record.status == HTTPStatus.OK
+        return is_bad_success or self.is_own_server_error(record)
 
     @property
     def is_replaced_at_once(self) -> bool:

@@ -7,6 +7,8 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
+from pytest_swarm.analysis.log_errors import readable
+
 _MAX_SCANNED = 4000
 
 
@@ -71,7 +73,7 @@ def upstream_errors(log: Iterable[tuple[float, str]]) -> Iterator[UpstreamError]
             upstream = None if failure is Failure.NO_UPSTREAM else _UPSTREAM.search(message)
             group = "".join(next(iter(_GROUP.findall(message)), ()))
             host, port = upstream.groups("0") if upstream else ("", "0")
-            yield UpstreamError(time, failure, host, line, group, int(port))
+            yield UpstreamError(time, failure, host, readable(line), group, int(port))
 
 
 def without_request(line: str) -> str:

@@ -180,7 +180,7 @@ class StackLogs:
         for number, (logged, weight, moment) in kinds.items():
             if logged.is_exception or weight not in of_exceptions:
                 self._release.swarm.log_archive.keep_around(log.source.path, whole, moment, moment)
-                example = Example(shortened(logged.text, redact), version=version)
+                example = Example(shortened(logged.quote, redact), version=version)
                 yield failure(state, self._subject(name), f"new {number}", example, weight)
 
     def _subject(self, name: str) -> Subject:

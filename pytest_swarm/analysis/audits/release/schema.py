@@ -14,6 +14,7 @@ from pytest_swarm.analysis.budget import LOCK_KEY
 from pytest_swarm.analysis.causes.stalls import delays_between
 from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
 from pytest_swarm.analysis.ledger import Ledger
+from pytest_swarm.analysis.log_errors import without_message
 from pytest_swarm.runtime.messages import counted
 
 Kind = Literal[
@@ -284,7 +285,7 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
 
 def changes_named_in(changes: Iterable[SchemaChange], line: str) -> tuple[SchemaChange, ...]:
     """Return the changes whose table, column or constraint an exception names. Only the closest matches count."""
-    scored = [(_closeness(change, line), change) for change in changes]
+    scored = [(_closeness(change, without_message(line)), change) for change in changes]
     best = max((score for score, _ in scored), default=0)
     return tuple(change for score, change in scored if score == best > 0)
 

@@ -25,6 +25,7 @@ from pytest_swarm.analysis.audits.release.combinations import Combination, Outco
 from pytest_swarm.analysis.audits.release.replay import ReplayAudit, RouteFailure
 from pytest_swarm.analysis.audits.release.skew import WHOLE_COMMAND, LoggedError, SkewAudit, SkewProblem, TestFailure
 from pytest_swarm.analysis.audits.release.statements import StatementsAudit
+from pytest_swarm.analysis.log_errors import without_message
 from swarm_loadgen.ids import is_id, path_without_ids
 
 _FAILED_REQUEST = re.compile(
@@ -188,7 +189,7 @@ def _stable(line: str) -> str:
         is_number = re.search(r"^\d|\d.*\d|-\d", word[0])
         return "*" if is_number or is_id(word[0]) or _WEEKDAY_OR_MONTH.fullmatch(word[0]) else word[0]
 
-    text = " ".join(re.sub(r"[\w-]+", replace, line).split())
+    text = " ".join(re.sub(r"[\w-]+", replace, without_message(line)).split())
     return text[:_STABLE_LENGTH].rpartition(" ")[0] if text.endswith("...") else text
 
 

@@ -49,7 +49,7 @@ CASES = {
     ),
     "go log": (
         'level=error msg="query" err="pq: column body does not exist"\nlevel=error msg="request failed"',
-        'level=error msg="query" err="pq: column body does not exist"',
+        'pq: column body does not exist (logged as "query")',
     ),
     "java": (
         "ERROR 1 --- Servlet threw exception\norg.hibernate.JDBCException: could not execute\n\tat a.B.c(B.java:1)\n"
@@ -72,18 +72,17 @@ CASES = {
     ),
     "json traceback": (
         json.dumps({"level": "error", "event": "failed", "exception": TRACEBACK}),
-        "shop.DoesNotExist: no order",
+        'shop.DoesNotExist: no order (logged as "failed")',
     ),
     "pino": (
         json.dumps({"level": 50, "msg": "request errored", "err": {"type": "DatabaseError", "message": "no body"}}),
-        "DatabaseError: no body",
+        'DatabaseError: no body (logged as "request errored")',
     ),
-    "zap": (json.dumps({"level": "error", "msg": "query", "error": "pq: no body"}), "pq: no body"),
     "json message": (json.dumps({"level": "ERROR", "message": "queue is gone"}), "queue is gone"),
     "nested error, and a level on another scale": (
         '{"message": "failed", "context": {"exception": {"class": "DbFault", "message": "no body"}}, "level": 400}\n'
         '{"message": "done", "context": {}, "level": 200, "level_name": "INFO"}',
-        "DbFault: no body",
+        'DbFault: no body (logged as "failed")',
     ),
     "capitalised keys": (json.dumps({"LogLevel": "Critical", "Message": "queue is gone"}), "queue is gone"),
     "traceback in the text": (

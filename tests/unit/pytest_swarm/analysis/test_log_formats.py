@@ -110,7 +110,7 @@ HEALTHY |= {
 
 
 def errors_of(log):
-    return list(failures_in(log.split("\n")))
+    return [(failure.text, failure.is_exception) for failure in failures_in(log.split("\n"))]
 
 
 @pytest.mark.parametrize("name", FAILED)

@@ -9,6 +9,7 @@ from pytest_swarm.analysis.causes.exceptions import exception_kind, match_except
 from pytest_swarm.analysis.causes.recording import RunRecording, to_json
 from tests.unit.pytest_swarm.analysis.causes.scenes import NEW, OTHER, WITHDRAWN, loss_in
 from tests.unit.pytest_swarm.analysis.causes.test_recording import stored
+from tests.unit.pytest_swarm.analysis.logger_output import OUTPUT
 
 RUBY = 'ActionView::Template::Error (undefined method `signature\' for #<User id: 7, name: "{}">):'
 LINES = [RUBY, "KeyError: 'total'", "TypeError: Cannot read properties of undefined (reading 'id')"]
@@ -28,7 +29,8 @@ def run_of(failures, earlier=(), **settings):
     logs = {}
     for at, task, line in sorted([*earlier, *failures]):
         logs.setdefault(task, []).append((at + 0.09, line))
-    exceptions = match_exceptions(run.ledger.losses, logs, 20.0)
+    errors = [entry for entry in run.ledger.losses if run.facts.may_log_exception(entry.record)]
+    exceptions = match_exceptions(errors, logs, 20.0)
     return RunRecording(run.ledger, [(run.tasks, replace(run.facts, exceptions=exceptions))])
 
 
@@ -116,3 +118,15 @@ def test_a_recording_has_no_text_of_an_exception():
 )
 def test_only_ids_and_objects_vary_in_one_exception(first, second, is_same):
     assert (exception_kind(first) == exception_kind(second)) is is_same
+
+
+@pytest.mark.parametrize("library", ["zap", "zap-console", "slog-text"])
+def test_one_error_has_one_cause_whichever_handler_logs_it(library):
+    """The stream fails after its status, and only just after the start of the new task."""
+    request = OUTPUT[library][0]
+    stream = request.replace("request failed", "event stream failed").replace("logError", "orderEvents")
+    stream = stream.replace("/orders/7", "/orders/8/events")
+
+    found = causes((26.1, "new", stream), (38.0, "new", request), (60.0, "new", request), outcome=200)
+
+    assert found == {"service-failure": 3}

@@ -1,4 +1,4 @@
-"""Reads the level, the message and the errors of a line of a JSON log. Pure."""
+"""Reads the level, the message and the errors of a structured log line: JSON, or a text with fields. Pure."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from pytest_swarm.analysis.log_levels import Level, level_named
+from pytest_swarm.analysis.log_levels import Level, level_named, levels_in
 
 _MAX_DEPTH = 3
+_MAX_CAUSES = 10
 # Keys match in any case and at any depth. The short ones with @ are those of Serilog's compact format, CLEF.
-_ERROR_KEY = re.compile(
-    r"(?:^|[._@])(?:exception|exc_info|err|error|stack|stack_?trace|traceback)(?:[._]?message)?$|^@x$"
-)
+_ERROR_KEY = re.compile(r"(?:^|[._@])(?:exception|exc_info|err|error|throwable)(?:[._]?message)?$|^@x$")
+_STACK_KEY = re.compile(r"(?:^|[._@])(?:stack|stack_?trace|traceback)$")
 _MESSAGE_KEYS = (
     re.compile(r"^@mt?$"),
     re.compile(r"^(?:@?(?:message|msg|event|log|text)|renderedmessage)$"),
@@ -26,18 +26,23 @@ _LEVEL_KEYS = (
 _ERROR_PARTS = (re.compile(r"(?:type|name|class|kind)$"), re.compile(r"(?:message|msg|value)$"))
 _PINO_LEVELS = {10: Level.INFO, 20: Level.INFO, 30: Level.INFO, 40: Level.WARN, 50: Level.ERROR, 60: Level.ERROR}
 """Loggers with other scales also write the level's name."""
+_FIELD = re.compile(r'(?:^| )([\w.@-]+)=("(?:[^"\\]|\\.)*"|\S*)')
+_BEFORE_MESSAGE = re.compile(r"^(?:.*\t|[\s\]:|-]*(?:\S+:\d+ > )?)")
+"""What console formats put between the level and the message, such as the caller."""
 
 _Member = tuple[str, object]
 
 
-class JsonEntry(NamedTuple):
+class LogEntry(NamedTuple):
     level: Level | None
     message: str
     errors: list[str]
+    stacks: list[str]
+    """Stack traces. Some loggers start them with the exception, and others write only frames."""
     context: str
 
 
-def json_entry(line: str) -> JsonEntry | None:
+def json_entry(line: str) -> LogEntry | None:
     """Return the entry, or None if the line is not a JSON object."""
     if not line.lstrip().startswith("{"):
         return None
@@ -45,13 +50,42 @@ def json_entry(line: str) -> JsonEntry | None:
         entry = json.loads(line)
     except (ValueError, RecursionError):
         return None
+    return _entry_of(entry)
+
+
+def text_entry(line: str) -> LogEntry | None:
+    """Return the entry of a line that ends with fields: as JSON in a column, or as `key=value` with an error."""
+    header, brace, rest = line.partition("\t{")
+    entry = json_entry(brace + rest)
+    if entry is None and (first := _FIELD.search(line)) and not _FIELD.sub("", line[first.start() :]):
+        header = line[: first.start()]
+        fields = _entry_of({key: _unquoted(value) for key, value in _FIELD.findall(line)})
+        # Otherwise, any of the fields may be the one that explains the line.
+        entry = fields if fields.errors or fields.stacks else None
+    if entry is None or not (levels := levels_in(header)):
+        return entry if entry and entry.message else None
+    level, column, name = levels[0]
+    message = _BEFORE_MESSAGE.sub("", header[column + len(name) :]) if name else header
+    return entry._replace(level=level, message=message.strip() or entry.message)
+
+
+def _unquoted(value: str) -> str:
+    try:
+        return str(json.loads(value)) if value.startswith('"') else value
+    except ValueError:  # Go has escapes that JSON lacks
+        return value.strip('"').partition("\\n")[0]
+
+
+def _entry_of(entry: dict[str, object]) -> LogEntry:
     members = list(_members(entry, _MAX_DEPTH))
     messages = (_first_text(members, key) for key in _MESSAGE_KEYS)
     errors = (_error_text(value) for key, value in members if _ERROR_KEY.search(key))
-    return JsonEntry(
+    stacks = (_stack_text(value) for key, value in members if _STACK_KEY.search(key))
+    return LogEntry(
         level=_level(entry, members),
         message=next(filter(None, messages), ""),
-        errors=list(filter(None, errors)),
+        errors=[text for text in errors if text.strip()],
+        stacks=list(filter(None, stacks)),
         context=next((value for key, value in members if key == "context" and isinstance(value, str)), ""),
     )
 
@@ -94,10 +128,18 @@ def _first_text(members: Iterable[_Member], key: re.Pattern[str]) -> str:
     return next((value for name, value in members if isinstance(value, str) and key.search(name)), "")
 
 
-def _error_text(error: object) -> str:
+def _error_text(error: object, depth: int = _MAX_CAUSES) -> str:
     """Return an error field as text. Loggers write a string, an object, or a list of lines or of objects."""
     if isinstance(error, list):
-        return "\n".join(_error_text(item) for item in error if not isinstance(item, list))
+        return "\n".join(_error_text(item, depth) for item in error if not isinstance(item, list))
     if isinstance(error, dict):
-        return ": ".join(filter(None, (_first_text(_members(error, 0), key) for key in _ERROR_PARTS)))
+        own = ": ".join(filter(None, (_first_text(_members(error, 0), key) for key in _ERROR_PARTS)))
+        cause = _error_text(error.get("cause"), depth - 1) if depth else ""
+        return "\n".join(filter(None, (own, cause)))
     return error if isinstance(error, str) else ""
+
+
+def _stack_text(stack: object) -> str:
+    """Return a stack field as text. An object in it is a frame."""
+    lines = stack if isinstance(stack, list) else [stack]
+    return "\n".join(line for line in lines if isinstance(line, str))
