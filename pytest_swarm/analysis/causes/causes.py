@@ -24,6 +24,7 @@ from pytest_swarm.analysis.causes.paths import path_to
 from pytest_swarm.analysis.causes.preexisting import FAILED_BEFORE, why_preexisting
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts as ServiceFacts
 from pytest_swarm.analysis.causes.stops import Stop, stop_behind
+from pytest_swarm.analysis.causes.symptoms import Symptom, symptoms_of
 from pytest_swarm.analysis.causes.traffic import Traffic
 from pytest_swarm.analysis.causes.version_skew import describe_first_failure, skew_causes, version_changes
 from pytest_swarm.analysis.entry import Entry
@@ -47,6 +48,7 @@ _MORE_PRECISE = {
 }
 """For the cause that a sweep shows, those of a load that agree with it, and also say when or how a request failed."""
 _EXAMPLES = 3
+_AT_A_START = "requests got errors just after a new task had started"
 _ONLY_IN_A_SWARM = "`docker compose up` ignores this fix: deploy on a swarm of one node (docs/guide/recipes.md)"
 
 
@@ -82,6 +84,8 @@ class LossCause:
     """The causes that explain these losses equally well."""
     preexisting: str = ""
     """The evidence that the old version has this fault too; empty if there is none."""
+    rests_on_timing: bool = False
+    """Whether only their times tie these error responses to a task's start."""
 
     def with_losses(self, losses: Sequence[Entry]) -> LossCause:
         """Return this cause for other lost requests, with their count and a few of their ids."""
@@ -95,7 +99,7 @@ class LossCause:
 
     @property
     def message(self) -> str:
-        return self.cause.message
+        return _AT_A_START if self.rests_on_timing else self.cause.message
 
     @property
     def statement(self) -> str:
@@ -260,7 +264,13 @@ def _finding(blame: Blame, facts: ServiceFacts, services: Sequence[Circumstances
         full_name=facts.full_name,
         evidence=_evidence(blame, facts, settings, services),
         preexisting=why_preexisting(blame, services),
+        rests_on_timing=cause in START_CAUSES and all(map(_is_an_error_of_any_task, blame.losses)),
     )
+
+
+def _is_an_error_of_any_task(loss: Loss) -> bool:
+    """Another task, or a service behind it, may have caused this error."""
+    return symptoms_of(loss) == Symptom.ERROR and not (loss.known_tasks or loss.logging_tasks)
 
 
 def _evidence(

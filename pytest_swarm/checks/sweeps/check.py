@@ -16,6 +16,7 @@ from pytest_swarm.analysis.audits.release.schema import SchemaAudit
 from pytest_swarm.analysis.audits.release.services import ServicesAudit
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import NO_BUDGET, SweepAudit
+from pytest_swarm.analysis.causes.exceptions import exception_kind
 from pytest_swarm.checks.schema.check import SchemaCheck
 from pytest_swarm.checks.shutdown.check import TURNED_OFF, ShutdownCheck
 from pytest_swarm.checks.sweeps.early_failures import without_early_failures
@@ -35,7 +36,6 @@ from pytest_swarm.measure.service_load import ServiceLoad
 from pytest_swarm.measure.service_observers import ServiceObservers
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.stack.release import Release
-from swarm_loadgen.ids import without_ids
 
 
 class SweepsCheck(Check):
@@ -175,10 +175,10 @@ class SweepsCheck(Check):
 
 def _without_quoted_errors(sweeps: SweepAudit, services: ServicesAudit) -> SweepAudit:
     """Drop the warnings of logged errors that the problem of a lost request or of a crash already quotes."""
-    quoted = set(map(without_ids, services.quoted_lines()))
+    quoted = set(map(exception_kind, services.quoted_lines()))
     others = []
     for cell in sweeps.suspects:
-        is_quoted = cell.subject.aspect is Aspect.LOG and without_ids(cell.example.text) in quoted
+        is_quoted = cell.subject.aspect is Aspect.LOG and exception_kind(cell.example.text) in quoted
         if not is_quoted:
             others.append(cell)
     return structs.replace(sweeps, suspects=tuple(others))

@@ -41,7 +41,7 @@ def early_traffic(run: Circumstances) -> Iterator[Candidate]:
                 early,
                 cause=Cause.HEALTHY_TOO_EARLY,
                 doubted_by=[*early.doubted_by, _may_be_at_another_task],
-                unproven_by=[_is_never_served, _may_be_of_a_stop, _is_an_error_of_any_task],
+                unproven_by=[_is_never_served, _may_be_of_a_stop, partial(_is_a_stray_error, task)],
             )
         else:
             yield dataclasses.replace(early, cause=Cause.NOT_LISTENING, refuted_by=[_was_accepted, *early.refuted_by])
@@ -118,9 +118,11 @@ def _is_never_served(loss: Loss) -> bool:
     return loss.next_success(loss.outage.until) == math.inf
 
 
-def _is_an_error_of_any_task(loss: Loss) -> bool:
-    """Only its time ties this error to a start. Another task or service may have caused it, as at a stop."""
-    return symptoms_of(loss) == Symptom.ERROR and not (loss.known_tasks or loss.logging_tasks)
+def _is_a_stray_error(task: TaskLifetime, loss: Loss) -> bool:
+    """A task that is unready for this long fails more than one request."""
+    is_alone = loss.outage.since == loss.outage.until
+    is_late = loss.began > task.started + _TAKEOVER_SECONDS
+    return is_alone and is_late and _was_accepted(loss) and not loss.known_tasks
 
 
 def _may_be_of_a_stop(loss: Loss) -> bool:

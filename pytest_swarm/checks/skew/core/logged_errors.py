@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Sequence
 from pytest_swarm.analysis.audits.release.combinations import Combination
 from pytest_swarm.analysis.causes.known_errors import cause_of_error
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
-from pytest_swarm.analysis.log_errors import failures_in, may_be_handled, relevant_line, shortened, shows_wrong_schema
+from pytest_swarm.analysis.log_errors import errors_in, may_be_handled, relevant_line, shortened, shows_wrong_schema
 from pytest_swarm.checks.skew.core.evidence import Occurrence, SkewSymptom, SymptomKind, Symptoms, VersionAge
 from pytest_swarm.checks.skew.core.plan import Layout
 from pytest_swarm.stack.client.messages import Response
@@ -49,16 +49,15 @@ def logged_errors(lines: Iterable[ServiceLine], redact: Redact = str) -> Symptom
         logs.setdefault((line.service, line.is_new), []).append(line)
     for log in logs.values():
         source = log[0]
-        for text, is_exception, quote in failures_in([line.text for line in log]):
-            if not is_exception:
-                continue
+        # The entries that accept a known error name this text, so it must not gain or lose a part.
+        for text in errors_in([line.text for line in log]):
             symptom = SkewSymptom(SymptomKind.LOG, f"{source.service}: {without_ids(_VARYING.sub(' ', text)).split()}")
             # If both versions log the error, keep the old version's: the new version's may be excused.
             is_known = symptom in found and (found[symptom].age is VersionAge.OLD or source.is_new is not False)
             if not is_known and len(found) < _MAX_ERRORS:
                 is_sql = text.startswith("ERROR:")
                 found[symptom] = Occurrence(
-                    exception=shortened(quote, _redacting(log, redact)),
+                    exception=shortened(text, _redacting(log, redact)),
                     age=_age_of(source),
                     service=source.service,
                     is_sql=is_sql,

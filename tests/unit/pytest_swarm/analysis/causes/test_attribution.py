@@ -140,7 +140,8 @@ def test_a_loss_belongs_to_the_service_that_explains_it(scene: dict, expected: s
 def test_a_tie_names_both_faults_and_what_would_decide() -> None:
     (cause,) = causes_of(web=STARTING | HEALTHY, api=STARTING | HEALTHY)
 
-    early = Cause.HEALTHY_TOO_EARLY.message
+    # Nothing shows which task had the request, so the title names no mechanism.
+    early = "requests got errors just after a new task had started"
     assert str(cause).startswith(f"1 lost because either at web, {early}, or at api, {early}.")
     assert "update web and api one at a time" in dict(cause.evidence)["decide"]
 
