@@ -67,6 +67,11 @@ class Code(FindingKind):
         "the application's errors",
     )
     STAND_IN_UNREAD = _INVALID, "the stand-in for IPVS may have lagged: the engine's log on {nodes} could not be read"
+    ENGINE_CRASHED = (
+        _INVALID,
+        "the Docker Engine of {nodes} crashed during the load, which the stand-in for IPVS can provoke: repeat the "
+        "test, or load the kernel module ip_vs",
+    )
     LOG_INCOMPLETE = _INVALID, "{missing} of {total} successful requests are missing from the service's log{reason}"
     LOG_UNREADABLE = _INVALID, "the service's log could not be read{reason}"
     RATE_MISSED_PHASE = _INVALID, "no request in phase {phase!r}: raise the request rate"

@@ -30,14 +30,16 @@ class StandInAudit(Audit, frozen=True, kw_only=True):
     median_lag_seconds: Annotated[float, Meta(description="The time from a decision until nftables applied it.")]
     max_lag_seconds: float
     unread_nodes: Annotated[tuple[str, ...], Meta(description="Running nodes whose lag is unknown.")] = ()
+    crashed_nodes: Annotated[tuple[str, ...], Meta(description="Those whose engine crashed during the load.")] = ()
 
     @classmethod
-    def of(cls, lags: Sequence[float], unread_nodes: Sequence[str]) -> StandInAudit:
+    def of(cls, lags: Sequence[float], unread_nodes: Sequence[str], crashed_nodes: Sequence[str] = ()) -> StandInAudit:
         return cls(
             decisions=len(lags),
             median_lag_seconds=statistics.median(lags) if lags else 0.0,
             max_lag_seconds=max(lags, default=0.0),
             unread_nodes=tuple(unread_nodes),
+            crashed_nodes=tuple(crashed_nodes),
         )
 
     def findings(self) -> Sequence[RunFinding]:
@@ -46,6 +48,8 @@ class StandInAudit(Audit, frozen=True, kw_only=True):
             findings.append(Code.STAND_IN_LAGGED(lag=self.max_lag_seconds, limit=MAX_LAG_SECONDS))
         if self.unread_nodes:
             findings.append(Code.STAND_IN_UNREAD(nodes=", ".join(self.unread_nodes)))
+        if self.crashed_nodes:
+            findings.append(Code.ENGINE_CRASHED(nodes=", ".join(self.crashed_nodes)))
         return findings
 
 
