@@ -138,6 +138,15 @@ SHRUNK = {
             steps=(PlannedStep(StepKind.ROLLBACK), PlannedStep(StepKind.CONSTRAIN, target=StepTarget.FOLLOWER)),
         ),
     ),
+    "an update does not wait for a slot whose new task crashed while it moved": (
+        410366,
+        UpdatePlan(
+            VersionKind.CRASHES_SOON,
+            update=PlannedPolicy(parallelism=2, failure_action="continue"),
+            moment="starting",
+            steps=(PlannedStep(StepKind.CONSTRAIN, after=2),),
+        ),
+    ),
     "the checker lets a global service skip a paused node": (
         0,
         UpdatePlan(replicas=None, steps=(PlannedStep(StepKind.CORDON, seconds=45, target=StepTarget.WORKER),)),

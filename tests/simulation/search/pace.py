@@ -185,7 +185,9 @@ def _completion(truth: Truth, replacements: list[Replacement]) -> Iterator[Viola
         now = change.time
         until = update.end_of(change)
         for each in replacements:
-            is_due = not _leaves_anyway(each.old, min(now, each.old.left))
+            # A task of the new version may crash while it is being moved. Its slot has then failed.
+            has_slot_failed = each.old.version == each.new.version and each.old.container.failed_at <= now
+            is_due = not (has_slot_failed or _leaves_anyway(each.old, min(now, each.old.left)))
             if each.began <= now < each.ended and is_due:
                 yield Violation("completion", f"completed while {each.new} was starting", min(each.ended, until) - now)
         for task in truth.serving_at(now):
