@@ -10,6 +10,7 @@ from collections.abc import Callable, Collection
 
 import pytest
 
+from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.budget import ABANDONED_KEY, Budget, Verdict, breach_report
 from pytest_swarm.checks.shutdown.after_loads import ShutdownAfterLoads, StopTarget
@@ -72,7 +73,9 @@ class ShutdownAfterTest:
         """If stopping tasks broke a load's budget, add to the error whether the new version would do the same."""
         for run in self._pending():
             has_lost_at_stops = any(cause.stopped_images for cause in run.causes)
-            if run.breach is error and (has_lost_at_stops or ABANDONED_KEY in run.budget.limits):
+            if run.breach is not error or _is_new_version_down(run):
+                continue
+            if has_lost_at_stops or ABANDONED_KEY in run.budget.limits:
                 self._add_result(run, target=StopTarget.COPY)
 
     def after_teardown(self) -> None:
@@ -126,6 +129,12 @@ class ShutdownAfterTest:
         self._item.user_properties.extend(shutdown_properties(audits))
         self._session.shutdowns += [ShutdownSummary(test=self._item.nodeid, result=audit) for audit in audits]
         audits.clear()
+
+
+def _is_new_version_down(run: LoadRun) -> bool:
+    """Whether the sweeps gave up on the new version. The check's requests would then fail too, and mislead."""
+    sweeps = run.result.audits.sweeps
+    return sweeps is not None and State.NEW in sweeps.untested and run.result.judged.lost > 0
 
 
 def _require_kept(runs: list[LoadRun]) -> None:

@@ -11,7 +11,7 @@ from msgspec import structs
 
 from pytest_swarm.analysis.audits.release.schema import SchemaChange, changes_named_in
 from pytest_swarm.analysis.audits.release.skew import CauseCode
-from pytest_swarm.analysis.causes.advice import VAGUE_CAUSES
+from pytest_swarm.analysis.causes.advice import VAGUE_CAUSES, Cause
 from pytest_swarm.analysis.causes.exceptions import exception_kind
 from pytest_swarm.analysis.causes.fixes import Fix
 from pytest_swarm.analysis.entry import Entry
@@ -21,7 +21,7 @@ from pytest_swarm.verdict.model import Evidence, Step
 OldOrNew = Literal["old", "new", ""]
 FailedRoute = tuple[str, str, int]
 """The method, the path and the status of a failed request."""
-_WITHOUT_A_CAUSE = {cause.code for cause in VAGUE_CAUSES}
+_WITHOUT_A_CAUSE = {cause.code for cause in (*VAGUE_CAUSES, Cause.HANGS)}
 
 
 class Rank(enum.IntEnum):

@@ -150,7 +150,7 @@ def test_gateway_errors_of_a_sweep_belong_to_the_stale_route_that_the_load_shows
     assert (only.code, only.lost) == (code, 10)
 
 
-@pytest.mark.parametrize("cause", [Cause.OWN_FAILURE, Cause.UNEXPLAINED])
+@pytest.mark.parametrize("cause", [Cause.OWN_FAILURE, Cause.UNEXPLAINED, Cause.HANGS])
 @pytest.mark.parametrize("failures", [(), (structs.replace(GRANTS, route="GET /export"),)])
 @pytest.mark.parametrize(("line", "lost"), [("IndexError: a", [10]), ("KeyError: b", [0, 10])])
 def test_losses_without_a_cause_belong_to_the_problem_with_their_exception(cause, failures, line, lost):
