@@ -369,7 +369,9 @@ def _lacks_resources(context: ReconcileContext, update: Update, item: Progress) 
 
 def _delay_ends_at(update: Update, item: Progress) -> float | None:
     new = item.new or item.slot.latest  # after a change of the placement, the latest task may still be current
-    if item.phase is not Phase.CURRENT or not new.is_live or not update.has_rolled_out(item.slot, new):
+    # A slot that must move again has still just been replaced.
+    is_replaced = item.phase is Phase.CURRENT or (item.phase is Phase.OUTDATED and is_serving(new))
+    if not (is_replaced and new.is_live and update.has_rolled_out(item.slot, new)):
         return None
     return None if is_crash_looping(update, item.slot) else new.running_since + update.config.delay
 

@@ -147,6 +147,26 @@ SHRUNK = {
             steps=(PlannedStep(StepKind.CONSTRAIN, after=2),),
         ),
     ),
+    "a new constraint does not cut the delay short": (
+        410665,
+        UpdatePlan(
+            replicas=5,
+            update=PlannedPolicy(order="start-first", delay=2),
+            steps=(PlannedStep(StepKind.SCALE, after=10, replicas=4), PlannedStep(StepKind.CONSTRAIN)),
+        ),
+    ),
+    "a rollback may begin and pause at once": (
+        410733,
+        UpdatePlan(
+            VersionKind.NEVER_LISTENS,
+            update=PlannedPolicy(failure_action="rollback"),
+            steps=(
+                PlannedStep(StepKind.SCALE, replicas=0),
+                PlannedStep(StepKind.ROLLBACK),
+                PlannedStep(StepKind.FORCE),
+            ),
+        ),
+    ),
     "the checker lets a global service skip a paused node": (
         0,
         UpdatePlan(replicas=None, steps=(PlannedStep(StepKind.CORDON, seconds=45, target=StepTarget.WORKER),)),

@@ -3,7 +3,7 @@
 import math
 from collections.abc import Iterator, Mapping, Sequence
 
-from orchestrator.model.service import FailureAction, UpdateOrder
+from orchestrator.model.service import FailureAction, UpdateOrder, UpdateState
 from tests.simulation.search.pace import COMMIT_SECONDS, replacements_of
 from tests.simulation.search.truth import Change, TrueTask, TrueUpdate, Truth, Violation
 
@@ -20,7 +20,7 @@ def broken_failure_handling(truth: Truth, restarts: Restarts, elections: Electio
         action = _action_of(update, following)
         if action is not None:
             yield from _justified(truth, update, action)
-        if action is not None and not action.is_paused:
+        if action is not None and _is_rollback(update, action):
             yield from _restored(truth, update, action)
         yield from _required(truth, update, action, restarts, elections)
 
@@ -32,6 +32,11 @@ def _action_of(update: TrueUpdate, following: TrueUpdate | None) -> Change | Non
         first = following.changes[0]
         return first if following.is_rollback and not first.is_by_user else None
     return paused
+
+
+def _is_rollback(update: TrueUpdate, action: Change) -> bool:
+    """A rollback whose version already has a failed task begins and pauses in one commit."""
+    return not action.is_paused or (action.state is UpdateState.ROLLBACK_PAUSED and not update.is_rollback)
 
 
 def _reported(task: TrueTask) -> float:
@@ -75,9 +80,9 @@ def _justified(truth: Truth, update: TrueUpdate, action: Change) -> Iterator[Vio
     elif not calls_for_it([task for task in failed if task.unready <= now or not task.died_with_node]):
         yield Violation("node fault", f"{action.state}, because a task died with its node")
     actions = {each.failure_action for each in policies}
-    if action.is_paused and actions == {FailureAction.ROLLBACK} and _version_before(update) != update.version:
+    if not _is_rollback(update, action) and actions == {FailureAction.ROLLBACK} and _version_before(update) != update.version:
         yield Violation("failure_action", "paused instead of rolling back", seconds)
-    if not action.is_paused and FailureAction.ROLLBACK not in actions:
+    if _is_rollback(update, action) and FailureAction.ROLLBACK not in actions:
         yield Violation("failure_action", "rolled back instead of pausing")
 
 
