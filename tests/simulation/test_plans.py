@@ -167,6 +167,13 @@ SHRUNK = {
             ),
         ),
     ),
+    "the checker ends a superseded replacement whose old task must move": (
+        420121,
+        UpdatePlan(
+            update=START_FIRST,
+            steps=(PlannedStep(StepKind.DRAIN, after=4, target=StepTarget.OLDEST_TASK), PlannedStep(StepKind.FORCE)),
+        ),
+    ),
     "the checker lets a global service skip a paused node": (
         0,
         UpdatePlan(replicas=None, steps=(PlannedStep(StepKind.CORDON, seconds=45, target=StepTarget.WORKER),)),

@@ -122,7 +122,10 @@ def _passes_on(old: TaskLife, task: TaskLife, following: TaskLife) -> bool:
     """Whether a later update has superseded a task in the middle of a replacement, which then goes on."""
     has_begun = task.started.has_come or old.withdrawn.latest <= task.withdrawn.latest
     is_superseded = task.was_stopped_by_update and not (task.running.has_come or task.timed_out.has_come)
-    return has_begun and is_superseded and following.created.latest <= task.withdrawn.latest
+    seen = following.created.latest
+    # If the old task must leave anyway, its successor is no longer the update's.
+    is_move = old.withdrawn.latest >= seen and old.was_excused_by(seen)
+    return has_begun and is_superseded and seen <= task.withdrawn.latest and not is_move
 
 
 def _slot_update(old: TaskLife, later: Sequence[TaskLife], revision: Revision) -> SlotUpdate | None:
