@@ -80,7 +80,11 @@ def _justified(truth: Truth, update: TrueUpdate, action: Change) -> Iterator[Vio
     elif not calls_for_it([task for task in failed if task.unready <= now or not task.died_with_node]):
         yield Violation("node fault", f"{action.state}, because a task died with its node")
     actions = {each.failure_action for each in policies}
-    if not _is_rollback(update, action) and actions == {FailureAction.ROLLBACK} and _version_before(update) != update.version:
+    if (
+        not _is_rollback(update, action)
+        and actions == {FailureAction.ROLLBACK}
+        and _version_before(update) != update.version
+    ):
         yield Violation("failure_action", "paused instead of rolling back", seconds)
     if _is_rollback(update, action) and FailureAction.ROLLBACK not in actions:
         yield Violation("failure_action", "rolled back instead of pausing")
