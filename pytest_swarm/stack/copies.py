@@ -9,10 +9,9 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import itertools
-import math
 import secrets
-from collections.abc import Collection, Mapping, Sequence
-from typing import Any
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from typing import Any, NamedTuple
 
 from pytest_swarm.analysis.load_settings.settings import MAX_STOP_SECONDS, LoadSettings
 from pytest_swarm.analysis.log_errors import SEARCHED_LINES, relevant_line
@@ -28,6 +27,7 @@ from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.service_copy import copy_spec, has_writable_volume
 from pytest_swarm.cluster.services.service_spec import Spec
 from pytest_swarm.cluster.services.submission import api_errors
+from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from pytest_swarm.stack import copy_specs
@@ -38,6 +38,17 @@ _PORTS = 9000
 _POLL_SECONDS = 0.1
 _LOG_SECONDS = 10.0
 _MAX_PROBED_PORTS = 4
+_KILLED = 137
+
+
+class StoppedCopy(NamedTuple):
+    signal: str
+    withdrawn: float
+    signalled: float
+    exited: float
+    exit_code: int
+    connections: int
+    """Those of its clients that were open at the signal."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -196,7 +207,8 @@ class SwarmCopy:
             self._redirected[service.name] = copy_specs.redirections(service.inspect(), tasks, copy_task)
         if not self._redirected:
             return
-        self._write_rules()
+        for container, command in self._rule_commands():
+            container.node.run_command(command)
         # A client may connect as it starts, before the rules exist. Closing such a connection makes it open another.
         for name, container in self._containers.items():
             if addresses := " or ".join(f"dst {address}" for address in self._redirections_of(name)):
@@ -205,9 +217,9 @@ class SwarmCopy:
     def _redirections_of(self, name: str) -> dict[str, str]:
         return {real: copy for to, own in self._redirected.items() if to != name for real, copy in own.items()}
 
-    def _write_rules(self) -> None:
+    def _rule_commands(self) -> Iterator[tuple[_TaskContainer, list[str]]]:
         for name, container in self._running().items():
-            container.node.run_command(container.in_network("nft", copy_specs.nft_script(self._redirections_of(name))))
+            yield container, container.in_network("nft", copy_specs.nft_script(self._redirections_of(name)))
 
     def was_reached(self) -> bool:
         changed = self._path.new_specs
@@ -227,20 +239,37 @@ class SwarmCopy:
         self._reached |= {name for name, own in self._redirected.items() if not addresses.isdisjoint(own.values())}
         return self._reached
 
-    def withdraw(self, name: str) -> None:
-        """Send new connections to the stack's own tasks of a service again. Open ones stay with its copy."""
-        if self._redirected.pop(name, None):
-            self._write_rules()
-
-    def stop(self, name: str, grace: float) -> tuple[str, int]:
-        """Stop the copy of a service as an orchestrator does. Return the signal and the exit code."""
+    def stop(self, name: str, grace: float) -> StoppedCopy:
+        """Send new connections to the stack's own tasks of a service again, and stop its copy at once."""
         container = self._containers[name]
         api = container.node.client.api
         key = container.task["Status"]["ContainerStatus"]["ContainerID"]
+        signal = api.inspect_container(key)["Config"].get("StopSignal") or "SIGTERM"
+        ports = container.ports()
         self._stopped.add(name)
-        api.stop(key, timeout=math.ceil(min(grace, MAX_STOP_SECONDS)))
-        details = api.inspect_container(key)
-        return details["Config"].get("StopSignal") or "SIGTERM", details["State"]["ExitCode"]
+        local = []
+        for other, command in self._rule_commands() if self._redirected.pop(name, None) else ():
+            if other.node is container.node:
+                local.append(command)
+            else:
+                other.node.run_command(command)
+        # One script, because short requests would end between two calls to the node.
+        script = copy_specs.stop_script(local, container.pid, ports, signal)
+        output = container.node.run_command(["bash", "-c", script])
+        if not output:  # see `Node.read_command`
+            raise CopyFailed(f"the node did not report the stop of {name}")
+        withdrawn, connections, signalled = map(float, output.split())
+
+        def exit_code() -> Done[int] | NotYet:
+            state = api.inspect_container(key)["State"]
+            return NotYet("it is running") if state["Running"] else Done(state["ExitCode"])
+
+        try:
+            code = wait_until(exit_code, what=f"the exit of {name}", timeout=min(grace, MAX_STOP_SECONDS))
+        except DeadlineExceeded:
+            api.stop(key, timeout=0)
+            code = _KILLED
+        return StoppedCopy(signal, withdrawn, signalled, clock.now(), code, int(connections))
 
     def _running(self) -> dict[str, _TaskContainer]:
         return {name: container for name, container in self._containers.items() if name not in self._stopped}

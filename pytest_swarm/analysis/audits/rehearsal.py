@@ -29,7 +29,7 @@ class RehearsedStop(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     signal: Annotated[str, Meta(description="Empty for a replacement by the orchestrator.")] = ""
     exit_seconds: float = 0.0
     exit_code: int | None = None
-    in_flight: Annotated[int, Meta(description="The Locust tasks that were running at the signal.")] = 0
+    connections: Annotated[int, Meta(description="Those of its clients that were open at the signal.")] = 0
     abandoned: Annotated[int, Meta(description="The Locust tasks that failed because of the stop.")] = 0
     failing_afterwards: Annotated[int, Meta(description="The Locust tasks that still failed long after it.")] = 0
     failures: Annotated[tuple[str, ...], Meta(description="One example of each kind.")] = ()

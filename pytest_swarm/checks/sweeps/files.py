@@ -172,7 +172,7 @@ class LocustFiles:
 
     @contextlib.contextmanager
     def repeating(self, tasks: Sequence[str], target: str) -> Iterator[list[Step]]:
-        """Let a user repeat each of these tasks during the block. Afterwards, the yielded list has their steps."""
+        """Let a user repeat each of these tasks during the block. Afterwards, the yielded list has the failures."""
         steps: list[Step] = []
         self._run_new(Order(repeated=tasks, target=target))
         try:

@@ -81,7 +81,7 @@ def compose_file(version: str, stop_signal: str | None = None) -> str:
             "environment": {"VERSION": version},
             "stop_signal": stop_signal or graceful_signal,
             "volumes": ["./app:/app:ro"],
-            "deploy": {"update_config": {"order": "start-first"}},
+            "deploy": {"update_config": {"order": "start-first"}, "labels": {"swarm.drain-timeout": "3s"}},
         }
         for name, (command, graceful_signal) in SERVERS.items()
     }

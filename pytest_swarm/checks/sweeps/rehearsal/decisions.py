@@ -123,7 +123,7 @@ def caused_by_stop(
     return caused
 
 
-def outcome_of(stops: Sequence[RehearsedStop]) -> RehearsalOutcome | None:
+def outcome_of(stops: Sequence[RehearsedStop], *, needs_connections: bool) -> RehearsalOutcome | None:
     """Return what the stops of a service show, or None while that is not clear."""
     failed = [stop for stop in stops if stop.failed]
     # A replacement is not repeated: its failures have lasted for several sweeps.
@@ -131,7 +131,9 @@ def outcome_of(stops: Sequence[RehearsedStop]) -> RehearsalOutcome | None:
         return RehearsalOutcome.NOT_FOLLOWED if failed[-1].failing_afterwards else RehearsalOutcome.ABANDONS
     if failed:
         return RehearsalOutcome.UNCONFIRMED if len(stops) >= MAX_STOPS else None
-    return RehearsalOutcome.PASSED if stops else None
+    if any(stop.connections or not needs_connections for stop in stops):
+        return RehearsalOutcome.PASSED
+    return RehearsalOutcome.UNTESTED if len(stops) >= MAX_STOPS else None
 
 
 def _is_http(record: ClientRecord) -> bool:

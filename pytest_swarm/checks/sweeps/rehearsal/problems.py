@@ -68,8 +68,8 @@ def _is_limited(run: Measured) -> bool:
 def _passed(rehearsed: RehearsedService) -> str:
     results = []
     if rehearsed.is_stop_judged:
-        stop = rehearsed.stops[0]
-        results.append(f"none of {counted(stop.in_flight, 'running Locust task')} failed at its stop ({stop})")
+        stop = max(rehearsed.stops, key=lambda stop: stop.connections)
+        results.append(f"nothing failed at its stop, with {counted(stop.connections, 'open connection')} ({stop})")
     if rehearsed.clients:
         results.append(f"{listed(rehearsed.clients)} moved on to other tasks")
     return f"the next update of {rehearsed.service} was rehearsed: {', and '.join(results)}"

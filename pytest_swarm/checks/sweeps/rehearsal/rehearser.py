@@ -35,8 +35,7 @@ from pytest_swarm.stack.copies import RequestPath, SwarmCopy, logged_error
 from pytest_swarm.stack.release import Release, new_spec_of, update_timeout
 from swarm_loadgen.sweep.messages import Step
 
-_WITHDRAWAL_SECONDS = 0.2
-"""From the withdrawal until the signal, so that the server has accepted the last new connections."""
+_PAUSE_SECONDS = 0.2
 _RECONNECT_SECONDS = 10.0
 """How long the clients may still fail after a task has been replaced."""
 _MIN_SWEEPS = 2
@@ -72,7 +71,7 @@ class Rehearser:
         for server in self.servers:
             outcome = self._outcome(server)
             # Where copies could not test the clients, the stack's own tasks can.
-            if outcome is RehearsalOutcome.UNTESTED and server.clients and not server.is_stop_judged:
+            if server in self._obstacles and server.clients and not server.is_stop_judged:
                 del self._obstacles[server]
                 self._replace(server, is_rolled_back=is_rolled_back)
             elif server.is_called_directly and outcome in (None, RehearsalOutcome.PASSED):
@@ -82,7 +81,7 @@ class Rehearser:
         """`obstacle` is why the rehearsal did not run."""
         for server in reversed(self.servers):
             outcome = self._outcome(server) or RehearsalOutcome.UNTESTED
-            reason = self._obstacles.get(server) or obstacle or "the stops of other services left no time for it"
+            reason = self._obstacles.get(server) or obstacle or "none of its stops met an open connection"
             yield RehearsedService(
                 service=server.name,
                 outcome=outcome,
@@ -95,7 +94,9 @@ class Rehearser:
             )
 
     def _outcome(self, server: Server) -> RehearsalOutcome | None:
-        return RehearsalOutcome.UNTESTED if server in self._obstacles else decisions.outcome_of(self._stops[server])
+        if server in self._obstacles:
+            return RehearsalOutcome.UNTESTED
+        return decisions.outcome_of(self._stops[server], needs_connections=server.is_stop_judged)
 
     def _speaks_http(self, name: str) -> bool:
         service = self._release.services[name]
@@ -148,24 +149,20 @@ class Rehearser:
         with files.repeating(tasks, copy.address) as steps:
             if server.name != self._entrance and full_name not in copy.reached_services():
                 raise CopyFailed("no request of the Locust file reached its copy")
-            withdrawn = clock.now()
             files.redirect_repetitions("" if server.name == self._entrance else copy.address)
-            copy.withdraw(full_name)
-            time.sleep(_WITHDRAWAL_SECONDS)
-            signalled = clock.now()
-            signal, exit_code = copy.stop(full_name, stop_grace_seconds(self._spec_of(server.name)))
-            exit_seconds = clock.now() - signalled
-        in_flight = sum(step.began < signalled < step.ended and not step.is_start for step in steps)
-        if server.is_stop_judged and not in_flight:
-            raise CopyFailed("no Locust task was running at its stop")
-        caused = decisions.caused_by_stop(self._failures(steps), server, withdrawn=withdrawn, signalled=signalled)
+            stopped = copy.stop(full_name, stop_grace_seconds(self._spec_of(server.name)))
+        failures = self._failures(steps)
+        caused = decisions.caused_by_stop(failures, server, withdrawn=stopped.withdrawn, signalled=stopped.signalled)
         abandoned = caused if server.is_stop_judged else []
         lasting = self._lasting_failures(copy.address) if server.clients else []
         stop = RehearsedStop(
-            signal=signal, exit_seconds=round(exit_seconds, 3), exit_code=exit_code, in_flight=in_flight
+            signal=stopped.signal,
+            exit_seconds=round(stopped.exited - stopped.signalled, 3),
+            exit_code=stopped.exit_code,
+            connections=stopped.connections,
         )
         copies = {name: copy.ids.get(service.name) for name, service in self._release.services.items()}
-        return self._with_failures(stop, abandoned, lasting, copies, signalled)
+        return self._with_failures(stop, abandoned, lasting, copies, stopped.signalled)
 
     def _without_stop(self, copy: SwarmCopy, tasks: Sequence[str]) -> list[Step]:
         with self._files.repeating(tasks, copy.address) as steps:
@@ -204,7 +201,7 @@ class Rehearser:
         lasting = self._failures(self._files.run_once(target))
         sweeps = 1
         while lasting and (sweeps < _MIN_SWEEPS or time.monotonic() < deadline):
-            time.sleep(_WITHDRAWAL_SECONDS)
+            time.sleep(_PAUSE_SECONDS)
             kinds = {failure.kind for failure in lasting}
             lasting = [failure for failure in self._failures(self._files.run_once(target)) if failure.kind in kinds]
             sweeps += 1

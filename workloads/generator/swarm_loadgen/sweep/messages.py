@@ -43,7 +43,7 @@ class Order:
     """A new user for each of these tasks repeats it. The result comes when all of them have begun."""
     redirects: bool = False
     """Whether those users go on, with their new connections to `target`. Any other order ends them, and gets their
-    steps."""
+    failed steps."""
     is_last: bool = False
     """Whether Locust may end now."""
 

@@ -42,14 +42,14 @@ class Repetitions:
         gevent.sleep(_SETTLE_SECONDS)
 
     def redirect(self, target: Target | None) -> None:
-        """Send new connections to this target. The steps from now on are the evidence."""
+        """Send new connections to this target."""
         self._redirected = time.time()
         self._target = target
         for visitor in self._users:
             visitor.redirect(target)
 
     def finish(self) -> list[Step]:
-        """Let the running tasks end. Return the failed steps, and the others around the redirection."""
+        """Let the running tasks end, and return the steps that have failed."""
         self._deadline = 0.0
         gevent.joinall(self._greenlets, timeout=TASK_SECONDS + 1)
         gevent.killall(self._greenlets, timeout=TASK_SECONDS)
@@ -77,7 +77,4 @@ class Repetitions:
             gevent.sleep(_POLL_SECONDS if is_busy else _SLOW_PAUSE_SECONDS)
 
     def _keep(self, steps: list[Step]) -> None:
-        for step in steps:
-            is_near = self._redirected < step.ended and step.began < self._redirected + _BUSY_SECONDS
-            if (is_near or has_failed(step) or step.is_cut) and len(self._steps) < _MAX_STEPS:
-                self._steps.append(step)
+        self._steps += [step for step in steps if has_failed(step) or step.is_cut][: _MAX_STEPS - len(self._steps)]

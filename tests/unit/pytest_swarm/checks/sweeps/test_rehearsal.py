@@ -18,6 +18,7 @@ from pytest_swarm.checks.sweeps.rehearsal import decisions, rehearser
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.messages import KEYWORDS
 from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.stack.copies import StoppedCopy
 from pytest_swarm.verdict.conclusion import verdict_of
 from pytest_swarm.verdict.model import Step as ReleaseStep
 from swarm_loadgen.sweep.messages import Step
@@ -47,6 +48,7 @@ class Stack:
     is_overloaded_from: int = 99
     """The number of the first burst of requests that fails without a stop."""
     is_reached: bool = True
+    connections: int = 1
 
     def rehearse(self, *, is_rolled_back=False):
         self.events = []
@@ -97,11 +99,11 @@ class Stack:
         def stop(name, grace):
             self.events.append(f"stop {name}")
             self._is_cut = next(self._cuts, False)
-            return "SIGTERM", 0
+            return StoppedCopy("SIGTERM", clock.now(), clock.now(), clock.now(), 0, self.connections)
 
         names = [service.name for service in path.services]
         self.events.append(f"copy {' '.join(names)}")
-        copy = Fake(start=nothing, close=nothing, withdraw=nothing, stop=stop, address="copy:80")
+        copy = Fake(start=nothing, close=nothing, stop=stop, address="copy:80")
         copy.ids = {name: name for name in names}
         copy.reached_services = lambda: set(names) if self.is_reached else set()
         return copy
@@ -209,6 +211,7 @@ def test_a_client_must_follow_its_back_end(stack, script, title):
     ("script", "is_rolled_back", "reason"),
     [
         ({"is_reached": False}, False, "no request of the Locust file reached its copy"),
+        ({"connections": 0}, False, "none of its stops met an open connection"),
         ({"cuts": [True, True], "is_overloaded_from": 2}, False, "its copy also fails without a stop"),
         ({"changed": ("api",), "is_direct": True}, True, "the new version of its clients no longer runs"),
     ],

@@ -523,10 +523,12 @@ class Reader(HttpUser):
         order(repeated=["Loader.browse", "Reader.read"], target=copy.address)
         wait_until(lambda: "/read" in copy.paths)
         assert server.paths == []
+        server.missing.add("/read")
         order(redirects=True)
         wait_until(lambda: "/read" in server.paths)
         steps = order().steps
 
+    assert "/browse" in copy.paths
     assert "/browse" not in server.paths
-    assert {step.task for step in steps} >= {"Loader.browse", "Reader.read"}
+    assert {(step.task, step.records[-1].status) for step in steps} == {("Reader.read", 404)}
     assert all(0 < step.began < step.ended for step in steps)
