@@ -185,7 +185,8 @@ def classify(state: ClusterState, update: Update, slot: Slot) -> Progress:
         is_up_to_date = not old and is_current(state, update.service, slot.latest)
         if is_up_to_date and slot.latest.is_desired and slot.latest.status.is_node_fault:
             return Progress(slot, Phase.STARTING, slot.latest, old)  # `restart` replaces it next
-        if is_up_to_date and _is_still_replacing(slot) and _is_starting(update, slot, slot.latest):
+        is_replacement = is_up_to_date and (_is_still_replacing(slot) or update.has_created(slot.latest))
+        if is_replacement and slot.latest.is_live and _is_starting(update, slot, slot.latest):
             return Progress(slot, Phase.STARTING, slot.latest, old)
         return Progress(slot, Phase.CURRENT if is_up_to_date else Phase.OUTDATED, None, old)
     if not old:

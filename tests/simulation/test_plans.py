@@ -174,6 +174,10 @@ SHRUNK = {
             steps=(PlannedStep(StepKind.DRAIN, after=4, target=StepTarget.OLDEST_TASK), PlannedStep(StepKind.FORCE)),
         ),
     ),
+    "the rollback of a constraint waits for the task that it has moved": (
+        430650,
+        UpdatePlan(moment="between-batches", steps=(PlannedStep(StepKind.CONSTRAIN), PlannedStep(StepKind.ROLLBACK))),
+    ),
     "the checker lets a global service skip a paused node": (
         0,
         UpdatePlan(replicas=None, steps=(PlannedStep(StepKind.CORDON, seconds=45, target=StepTarget.WORKER),)),
