@@ -3,7 +3,6 @@
 import contextlib
 import dataclasses
 import itertools
-import time
 from types import SimpleNamespace as Fake
 
 import pytest
@@ -55,9 +54,8 @@ class Stack:
         self._cuts = iter(self.cuts)
         self._bursts = itertools.count(1)
         ticks = itertools.count(100)
-        for module, name in ((clock, "now"), (time, "monotonic")):
-            self.patch.setattr(module, name, lambda: float(next(ticks)))
-        self.patch.setattr(time, "sleep", nothing)
+        self.patch.setattr(clock, "now", lambda: float(next(ticks)))
+        self.patch.setattr(rehearser, "time", Fake(monotonic=clock.now, sleep=nothing))
         self.patch.setattr(rehearser, "SwarmCopy", self._copy)
         self.patch.setattr(rehearser, "await_copy", nothing)
         self.patch.setattr(rehearser, "update_timeout", nothing)

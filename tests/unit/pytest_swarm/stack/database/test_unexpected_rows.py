@@ -53,7 +53,7 @@ READERS = {
     ),
     "tables of MySQL": (
         lambda rows: probe(MYSQL, rows, [[2]], [[0, 0, "0123456789ab"]]).counts(),
-        [["shop", "orders", "id", "int", 1]],
+        [["shop", "orders", "id", "int", 1, None]],
     ),
     "keys": (
         lambda rows: probe(POSTGRES, [["shop", "orders", ["id", "item"], 1, [], ["id"], "orders"]], rows).counts(),
