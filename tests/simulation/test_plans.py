@@ -178,6 +178,15 @@ SHRUNK = {
         430650,
         UpdatePlan(moment="between-batches", steps=(PlannedStep(StepKind.CONSTRAIN), PlannedStep(StepKind.ROLLBACK))),
     ),
+    "a slot that a constraint has just removed is not in the total": (
+        440859,
+        UpdatePlan(
+            VersionKind.NEVER_LISTENS,
+            replicas=None,
+            update=PlannedPolicy(order="start-first", parallelism=3, failure_action="rollback", max_failure_ratio=0.5),
+            steps=(PlannedStep(StepKind.LABEL, after=10), PlannedStep(StepKind.CONSTRAIN, target=StepTarget.WORKER)),
+        ),
+    ),
     "the checker lets a global service skip a paused node": (
         0,
         UpdatePlan(replicas=None, steps=(PlannedStep(StepKind.CORDON, seconds=45, target=StepTarget.WORKER),)),

@@ -63,7 +63,8 @@ def _justified(truth: Truth, update: TrueUpdate, action: Change) -> Iterator[Vio
         and (task.left if task.has_failed else math.inf) >= update.began - COMMIT_SECONDS
         and min(_lifetime(task), task.ended - task.running) <= max(each.monitor for each in policies) + COMMIT_SECONDS
     ]
-    slots = min(truth.slots_at(decided), truth.slots_at(now), key=len)
+    # The rollback's own commit may restore a slot that a constraint has just removed.
+    slots = min(map(truth.slots_at, (decided, math.nextafter(now, 0), now)), key=len)
     untouched = {task.slot for task in truth.serving_at(update.began) if task.version == update.version}
 
     def calls_for_it(tasks: list[TrueTask]) -> bool:
