@@ -128,7 +128,7 @@ class Trials:
             for count in range(1, SWEEPS_BESIDE_PAUSED + 1):
                 began = clock.now()
                 self._attempt(state, since, setting, awaits_jobs=True)
-                self._end_if_hanging(state, since, first_row)
+                self._end_if_hanging(state, began, first_row)
                 if not self._background.needs_more_jobs(state, began, count):
                     break
                 since = clock.now()
@@ -169,11 +169,11 @@ class Trials:
         self._files.responses.discard(state)
         self._background.discard(state)
 
-    def _end_if_hanging(self, state: State, since: float, first_row: int) -> None:
+    def _end_if_hanging(self, state: State, began: float, first_row: int) -> None:
         """One sweep is too little for a cause, so it is discarded, and the load's losses get theirs."""
-        is_slow = clock.now() - since > TASK_SECONDS + self._control_seconds
+        is_slow = clock.now() - began > TASK_SECONDS + self._control_seconds
         has_failures = any(row.failures and row.subject.task for row in self.rows[first_row:])
-        if is_slow and has_failures and self._has_load_failed(since):
+        if is_slow and has_failures and self._has_load_failed(began):
             self.discard(state, first_row)
             raise Hanging(f"requests hang {state.description}, and the load has already exceeded its budget there")
 
