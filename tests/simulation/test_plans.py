@@ -187,6 +187,33 @@ SHRUNK = {
             steps=(PlannedStep(StepKind.LABEL, after=10), PlannedStep(StepKind.CONSTRAIN, target=StepTarget.WORKER)),
         ),
     ),
+    "the checker allows for a replacement that ends with a crash between two polls": (
+        441206,
+        UpdatePlan(
+            update=PlannedPolicy(order="start-first", delay=1),
+            moment="monitoring",
+            steps=(PlannedStep(StepKind.FAIL_HEALTHCHECK), PlannedStep(StepKind.UPDATE)),
+        ),
+    ),
+    "the checker does not count a task from just before an update was resumed": (
+        441361,
+        UpdatePlan(
+            VersionKind.CRASHES_SOON,
+            update=PlannedPolicy(parallelism=0, max_failure_ratio=0.5),
+            moment="between-batches",
+            steps=(PlannedStep(StepKind.SCALE),),
+        ),
+    ),
+    "the checker allows for an unseen pause one poll after the failure": (
+        441361,
+        UpdatePlan(
+            VersionKind.CRASHES_SOON,
+            replicas=4,
+            update=PlannedPolicy(parallelism=0, max_failure_ratio=0.5),
+            moment="between-batches",
+            steps=(PlannedStep(StepKind.SCALE),),
+        ),
+    ),
     "the checker lets a global service skip a paused node": (
         0,
         UpdatePlan(replicas=None, steps=(PlannedStep(StepKind.CORDON, seconds=45, target=StepTarget.WORKER),)),

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import bisect
 import dataclasses
 import itertools
 import math
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from pytest_swarm.checks.policy.history import Revision
 from pytest_swarm.checks.policy.rollouts import Rollout, SlotUpdate
 from pytest_swarm.checks.policy.tasks import TaskLife
+
+_ROUNDING_SECONDS = 0.001
 
 
 class Action(NamedTuple):
@@ -30,6 +33,8 @@ class UpdateAttempt:
     updates: Sequence[SlotUpdate]
     is_return: bool
     """Whether the service has had this version before, so that there may be nothing to roll back to."""
+    is_resumed: bool
+    """Whether it follows another attempt with its version, whose tasks may still be starting."""
 
     @property
     def version(self) -> str:
@@ -45,7 +50,7 @@ class UpdateAttempt:
 
 
 def attempts_of(rollouts: Sequence[Rollout], slots: Sequence[Sequence[TaskLife]]) -> Iterator[UpdateAttempt]:
-    failure_polls = {task.failure.latest for tasks in slots for task in tasks if task.failure}
+    failure_polls = sorted(task.failure.latest for tasks in slots for task in tasks if task.failure)
     earlier_versions: set[str] = set()
     for rollout, next_rollout in itertools.zip_longest(rollouts, rollouts[1:]):
         groups = _split(rollout.revisions, failure_polls)
@@ -59,15 +64,18 @@ def attempts_of(rollouts: Sequence[Rollout], slots: Sequence[Sequence[TaskLife]]
                     action=_action(revisions, following),
                     updates=[update for update in rollout.updates if id(update.revision) in own],
                     is_return=revisions[0].version in earlier_versions,
+                    is_resumed=revisions is not groups[0],
                 )
         earlier_versions.add(rollout.revisions[0].version)
 
 
-def _split(revisions: Sequence[Revision], failure_polls: Collection[float]) -> list[list[Revision]]:
+def _split(revisions: Sequence[Revision], failure_polls: Sequence[float]) -> list[list[Revision]]:
     groups = [[revisions[0]]]
     for earlier, later in itertools.pairwise(revisions):
-        # A pause may begin and end between two polls.
-        may_have_paused = earlier.is_paused or (later.is_in_progress and later.time in failure_polls)
+        # A pause may begin and end between two polls, after a failure that either of them has shown.
+        since = later.time - later.unseen_seconds - _ROUNDING_SECONDS
+        has_failure = bisect.bisect_left(failure_polls, since) < bisect.bisect_right(failure_polls, later.time)
+        may_have_paused = earlier.is_paused or (later.is_in_progress and has_failure)
         is_requested = later.request != earlier.request and not later.is_automatic_rollback_after(earlier)
         begins = later.is_in_progress and not earlier.is_in_progress
         if begins or (may_have_paused and is_requested):

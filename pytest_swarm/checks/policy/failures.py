@@ -70,7 +70,8 @@ def _failures(history: History, attempt: UpdateAttempt, slots: Slots, precedence
             moment = task.failure
             if moment is None or moment.latest > attempt.until or task.version != attempt.version:
                 continue
-            is_monitored = history.is_swarmd and attempt.began <= task.created.latest < ended
+            may_be_earlier = attempt.is_resumed and task.created.latest == attempt.began and precedence is CERTAINLY
+            is_monitored = history.is_swarmd and attempt.began <= task.created.latest < ended and not may_be_earlier
             deciding = revisions.between(task.created.latest, moment.latest)
             if (is_monitored or task.id in replacements) and _counts(task, moment, deciding, precedence):
                 removals = (each.removed for each in tasks if each.removed >= task.created.earliest)

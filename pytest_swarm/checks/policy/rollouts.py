@@ -102,8 +102,13 @@ def _slot_updates(tasks: Sequence[TaskLife], revisions: Revisions) -> Iterator[S
             if update := _slot_update(old, tasks[number:], revision):
                 latest = update
                 yield update
-        if task.has_served:
+        if task.has_served or (old is not None and _may_have_taken_over(old, task)):
             old = task
+
+
+def _may_have_taken_over(old: TaskLife, task: TaskLife) -> bool:
+    """Whether the task may have run, replaced the old one and crashed, all between two polls."""
+    return task.has_failed and not task.running.has_come and old.withdrawn.latest == task.ended.latest
 
 
 def _was_replaced(old: TaskLife, new: TaskLife) -> bool:
