@@ -97,14 +97,17 @@ def handle_failures(state: ClusterState, update: Update) -> SetUpdateStatus | Ro
         return None
     counted = {*update.status.failed_task_ids, *(task.id for task in failed)}
     # A slot that was scaled away counts neither as failed nor in the total.
-    failed_ids = tuple(task.id for slot in update.slots for task in slot.tasks if task.id in counted)
+    by_slot = ([task.id for task in slot.tasks if task.id in counted] for slot in update.slots)
+    failed_ids = tuple(ids[0] for ids in by_slot if ids)
     affected = max(_affected_slots(state, update), 1)
     failures = len(failed_ids)
     if failures == affected - 1 and _keeps_last_old_task(update):
         failures += 1
-    if failures / affected <= update.config.max_failure_ratio:
-        return _status(update, replace(update.status, failed_task_ids=failed_ids))
-    return _pause_or_roll_back(state, update, failed[-1], failed_ids)
+    if failures / affected > update.config.max_failure_ratio:
+        return _pause_or_roll_back(state, update, failed[-1], failed_ids)
+    if set(failed_ids) == set(update.status.failed_task_ids):
+        return None
+    return _status(update, replace(update.status, failed_task_ids=failed_ids))
 
 
 def monitored_until(update: Update, slot: Slot) -> float:
@@ -124,10 +127,9 @@ def _keeps_last_old_task(update: Update) -> bool:
 
 
 def _uncounted(update: Update, slot: Slot) -> list[Task]:
-    """The slot's first failure, unless `restart` has handled it or a failure of the slot was already counted."""
-    if any(task.id in update.status.failed_task_ids for task in slot.tasks):
-        return []
-    return [task for task in slot.desired if _has_failed(update, slot, task)][:1]
+    """The slot's new failure, unless `restart` has handled it. It may follow another one that was tolerated."""
+    uncounted = (task for task in slot.desired if task.id not in update.status.failed_task_ids)
+    return [task for task in uncounted if _has_failed(update, slot, task)][:1]
 
 
 def _has_failed(update: Update, slot: Slot, task: Task) -> bool:

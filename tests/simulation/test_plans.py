@@ -167,6 +167,17 @@ SHRUNK = {
             ),
         ),
     ),
+    "a slot that fails again meets a ratio that was lowered meanwhile": (
+        450078,
+        UpdatePlan(
+            version=VersionKind.NEVER_HEALTHY,
+            update=PlannedPolicy(failure_action="continue"),
+            steps=(
+                PlannedStep(kind=StepKind.POLICY, policy=PlannedPolicy(max_failure_ratio=1)),
+                PlannedStep(kind=StepKind.POLICY, after=10),
+            ),
+        ),
+    ),
     "the checker ends a superseded replacement whose old task must move": (
         420121,
         UpdatePlan(
