@@ -58,13 +58,14 @@ def deploy(cluster: Cluster, plan: UpdatePlan, labels: Mapping[str, str]) -> Ser
 def update(cluster: Cluster, service: Service, plan: UpdatePlan, seed: int) -> tuple[ChangeOutcome, list[str]]:
     """Return how the update ended, and the steps that could not be taken. A broken version may never converge."""
     versions = [plan.version, *(step.version for step in plan.steps if step.kind is StepKind.UPDATE)]
+    must_converge = all(version.works for version in versions)
+    # Reaching the limit is a finding only if the update must converge, so only that gets spare time.
+    timeout = _time_limit(plan, len(cluster.nodes)) + (_SPARE_SECONDS if must_converge else 0)
     steps = Disturbances(cluster, plan, seed, may_fail=not plan.version.works, versions=_VERSIONS)
     try:
-        service.update(
-            f"{NAME}:2", during=steps, timeout=_time_limit(plan, len(cluster.nodes)), **_VERSIONS[plan.version]
-        )
+        service.update(f"{NAME}:2", during=steps, timeout=timeout, **_VERSIONS[plan.version])
     except (OperationFailed, DeadlineExceeded) as error:
-        if all(version.works for version in versions):
+        if must_converge:
             return ChangeOutcome(str(error)), steps.not_taken
     return ChangeOutcome(), steps.not_taken
 
@@ -76,4 +77,4 @@ def _time_limit(plan: UpdatePlan, nodes: int) -> float:
     slowest = max(
         count * (_START_SECONDS + each.delay) + each.monitor for count, each in zip(batches, policies, strict=True)
     )
-    return slowest + max((step.seconds for step in plan.steps), default=0) + _SPARE_SECONDS
+    return slowest + max((step.seconds for step in plan.steps), default=0)
