@@ -20,6 +20,8 @@ from swarm_loadgen.record import ClientRecord
 
 ROUTING_SECONDS = 3.0
 """How long the balancers may take to follow a change of a task that the managers have reported."""
+_EXIT_REPORT_SECONDS = 3.0
+"""How late a node may date an exit: the engine first waits up to 2 s for the container's streams."""
 LONGEST_AFTERMATH_SECONDS = 60.0
 """A fault explains nothing for longer than this after its end."""
 _SUCCESSES_IN_A_ROW = 5
@@ -65,7 +67,7 @@ class _Harm:
 def expected_losses(evidence: LossEvidence) -> dict[str, LossReason]:
     """Return the reason for each expected loss, by its request's ID."""
     disruptions = _disruptions(evidence)
-    harms = [harm for task in evidence.tasks for harm in _harms(task, disruptions, evidence.operations)]
+    harms = [harm for task in evidence.tasks for harm in _harms(task, disruptions, evidence)]
     reasons = {}
     for entry in evidence.entries:
         if entry.is_lost and (reason := _reason(entry, evidence, disruptions, harms)):
@@ -123,20 +125,27 @@ def _first_run_of_successes(entries: Sequence[Entry]) -> float:
     return math.inf
 
 
-def _harms(
-    task: PlacedTask, disruptions: Mapping[str, Sequence[Period]], operations: Sequence[Operation]
-) -> Iterator[_Harm]:
+def _harms(task: PlacedTask, disruptions: Mapping[str, Sequence[Period]], evidence: LossEvidence) -> Iterator[_Harm]:
     life = task.lifetime
     dropped = life.left_service + ROUTING_SECONDS
     for since, until in disruptions.get(task.node or "", ()):
         if life.since <= until and since <= life.finished:
-            was_killed = any(task.node in fault.killed and fault.started == since for fault in operations)
+            was_killed = any(task.node in fault.killed and fault.started == since for fault in evidence.operations)
             # The managers list a dead task until its node reports it, or is declared down.
             has_died = life.has_failed or (was_killed and life.since <= since)
             last = max(until, min(dropped, until + LONGEST_AFTERMATH_SECONDS)) if has_died else until
             yield _Harm(task, LossReason.TASK_NODE, since, last)
     if life.has_failed:
-        yield _Harm(task, LossReason.CRASH, min(life.finished - life.near, task.exited - NEAR_SECONDS), dropped)
+        yield _Harm(task, LossReason.CRASH, _earliest_crash(task, evidence.entries), dropped)
+
+
+def _earliest_crash(task: PlacedTask, entries: Sequence[Entry]) -> float:
+    """Return the earliest time at which the task may have crashed. It still ran when it last responded."""
+    life = task.lifetime
+    dated = min(life.finished - life.near, task.exited - NEAR_SECONDS)
+    responses = (entry.record.finished for entry in entries if not entry.is_lost and life.task in entry.task_ids)
+    earliest = min(life.finished, task.exited) - _EXIT_REPORT_SECONDS
+    return min(dated, max([earliest, *responses]))
 
 
 def _left_no_task(record: ClientRecord, harm: _Harm, tasks: Sequence[PlacedTask]) -> bool:

@@ -16,7 +16,7 @@ from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.checks.policy.attempts import Action, UpdateAttempt, attempts_of
 from pytest_swarm.checks.policy.breaches import Breach, report_event, setting_of, start_event, task_event
 from pytest_swarm.checks.policy.history import History, Revision
-from pytest_swarm.checks.policy.moments import CERTAINLY, REACTION_SECONDS, Moment, Precedence
+from pytest_swarm.checks.policy.moments import BLIND_SECONDS, CERTAINLY, REACTION_SECONDS, Moment, Precedence
 from pytest_swarm.checks.policy.rollouts import Revisions, Rollout
 from pytest_swarm.checks.policy.tasks import TaskLife
 from pytest_swarm.runtime.messages import counted
@@ -82,9 +82,14 @@ def _counts(task: TaskLife, failure: Moment, deciding: Sequence[Revision], prece
     """Whether the failure counts under each policy that the service had during the task's life."""
     if any(each.policy.failure_action == "continue" for each in deciding):
         return False
-    if task.timed_out.has_come or not task.running.has_come:
+    if task.timed_out.has_come:
         return True
     monitor = min(map(_monitor_seconds, deciding))
+    if not task.running.has_come:
+        # A node that was cut off reports only the last state, so the task may have run for longer than `monitor`.
+        was_cut_off = failure.latest - failure.earliest > BLIND_SECONDS
+        may_have_outlived = was_cut_off and failure.earliest - task.started.earliest > monitor
+        return not (may_have_outlived and precedence is CERTAINLY)
     may_be_reported_late = precedence is not CERTAINLY and task.run_seconds < monitor
     return may_be_reported_late or precedence.is_before(failure, task.running.plus(monitor))
 

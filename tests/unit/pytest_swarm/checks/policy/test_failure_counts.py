@@ -67,6 +67,13 @@ def test_a_late_report_of_a_crash_within_the_monitor_period_is_untested(crashed,
     assert findings(history(old("a1", 10.0), [*earlier, dataclasses.replace(last, reported=crashed)])) == found
 
 
+@pytest.mark.parametrize(("crashed", "found"), [(15.0, BROKEN), (22.0, UNTESTED), (29.0, BROKEN)])
+def test_a_task_may_have_run_unreported_only_if_its_node_was_cut_off(crashed, found):
+    *earlier, last = new("b1", 10.0, 11.0, None, (30.0, "failed/shutdown"))
+
+    assert findings(history(old("a1", 10.0), [*earlier, dataclasses.replace(last, reported=crashed)])) == found
+
+
 @pytest.mark.parametrize(
     ("started", "finished", "found"),
     [(2.0, 9.0, BROKEN), (2.0, 9.8, UNTESTED), (20.0, 30.0, UNTESTED), (21.0, 30.0, BROKEN)],
