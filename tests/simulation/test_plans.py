@@ -178,6 +178,14 @@ SHRUNK = {
             ),
         ),
     ),
+    "an update may withdraw a task just as its node shuts down": (
+        600600,
+        UpdatePlan(
+            version=VersionKind.NEVER_HEALTHY,
+            replicas=5,
+            steps=(PlannedStep(kind=StepKind.REBOOT, target=StepTarget.LEADER),),
+        ),
+    ),
     "the checker ends a superseded replacement whose old task must move": (
         420121,
         UpdatePlan(
@@ -284,6 +292,18 @@ SHRUNK = {
             update=PlannedPolicy(order="start-first", failure_action="continue"),
             moment="starting",
             steps=(PlannedStep(StepKind.POLICY, after=14, policy=ROLLS_BACK),),
+        ),
+    ),
+    "the checker allows for a change of the policy that overtakes the action": (
+        600184,
+        UpdatePlan(
+            version=VersionKind.NEVER_LISTENS,
+            update=PlannedPolicy(order="start-first", parallelism=2),
+            moment="starting",
+            steps=(
+                PlannedStep(kind=StepKind.POLICY, policy=PlannedPolicy(failure_action="rollback")),
+                PlannedStep(kind=StepKind.POLICY, after=10, policy=PlannedPolicy(failure_action="continue")),
+            ),
         ),
     ),
 }

@@ -194,7 +194,7 @@ def _needless_action(history: History, attempt: UpdateAttempt, action: Action, s
     first = next(each for each in attempt.revisions if history.is_swarmd or each.request == before.request)
     failed = sum(any(_may_have_failed(history, task, attempt, action) for task in tasks) for tasks in slots)
     total = sum(_was_outdated(tasks, first, reported.time) for tasks in slots)
-    policies = [each.policy for each in _deciding(action) if each.policy.failure_action != "continue"]
+    policies = [each.policy for each in _deciding(attempt, action) if each.policy.failure_action != "continue"]
     is_stop_first = any(policy.order == "stop-first" for policy in policies)
     keeps_last_task = history.is_swarmd and is_stop_first and 0 < failed == total - 1
     share = (total if keeps_last_task else failed) / max(total, 1)
@@ -207,9 +207,14 @@ def _needless_action(history: History, attempt: UpdateAttempt, action: Action, s
     yield Breach(PolicyRule.FAILURE_ACTION, message, reported.time, [report_event(reported)], first.time, attempt.began)
 
 
-def _deciding(action: Action) -> Sequence[Revision]:
+def _deciding(attempt: UpdateAttempt, action: Action) -> Sequence[Revision]:
     """Return the revisions whose policy may have caused the action. That of a rollback has another policy."""
-    return action if action.reported.is_paused else [action.before]
+    before, reported = action
+    # A client's change may have overtaken the decision.
+    decided = reported.time - reported.unseen_seconds - REACTION_SECONDS
+    recent = Revisions(attempt.revisions).between(min(decided, before.time), before.time)
+    earlier = [each for each in recent if decided < before.time and not each.is_paused]
+    return [*earlier, before, reported] if reported.is_paused else [*earlier, before]
 
 
 def _may_have_failed(history: History, task: TaskLife, attempt: UpdateAttempt, action: Action) -> bool:
@@ -223,7 +228,7 @@ def _may_have_failed(history: History, task: TaskLife, attempt: UpdateAttempt, a
     was_stopped = not task.has_failed and task.killed == math.inf
     if not task.ended.has_come or task.ended.earliest > seen_by or (was_stopped and history.is_swarmd):
         return False
-    deciding = _deciding(action)
+    deciding = _deciding(attempt, action)
     period = max(map(_monitor_seconds, deciding))
     if not history.is_swarmd:
         period = max(period, *(each.policy.delay_seconds + 1 for each in deciding)) + REACTION_SECONDS

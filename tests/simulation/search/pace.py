@@ -208,6 +208,8 @@ def _moves(truth: Truth) -> Iterator[Violation]:
         decided = max((task.created for task in later if task.created <= old.withdrawn), default=0) - COMMIT_SECONDS
         if decided > old.evicted and not truth.is_unavailable(old.task.node_id, decided):
             continue  # its node was active again, so an update has replaced it
+        if old.withdrawn - old.evicted < COMMIT_SECONDS and any(task.created < old.evicted for task in later):
+            continue  # an update had already decided to withdraw it
         has_room = not all(truth.is_unavailable(node, old.withdrawn) for node in truth.cluster.agents)
         if not spec.task.container.mounts and has_room and not any(task.running <= old.withdrawn for task in later):
             yield Violation("move", f"{old} left its node before its replacement ran")
