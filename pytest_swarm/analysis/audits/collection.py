@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from msgspec import Struct, structs
 
@@ -12,7 +12,7 @@ from pytest_swarm.analysis.audits.faults import ExpectedLossesAudit, RecoveryAud
 from pytest_swarm.analysis.audits.locustfile import LocustfileAudit, LocustfileFinding
 from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit
 from pytest_swarm.analysis.audits.policy import PolicyAudit
-from pytest_swarm.analysis.audits.rehearsal import RehearsalAudit
+from pytest_swarm.analysis.audits.rehearsal import RehearsalAudit, RehearsalOutcome, RehearsedStop
 from pytest_swarm.analysis.audits.release.acceptance import AcceptanceAudit
 from pytest_swarm.analysis.audits.release.observations import Aspect
 from pytest_swarm.analysis.audits.release.proof import hidden_code, missing_evidence, missing_of_release
@@ -27,6 +27,7 @@ from pytest_swarm.analysis.audits.release.sweeps import SweepAudit
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.audits.stand_in import StandInAudit
 from pytest_swarm.analysis.audits.writes import WritesAudit
+from pytest_swarm.analysis.budget import ABANDONED_KEY
 from pytest_swarm.analysis.findings import Code, RunFinding
 
 
@@ -108,7 +109,20 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
         for audit in self.present().values():
             for key, value in audit.metrics().items():
                 metrics[key] = metrics.get(key, 0) + value
+        # A fault that two checks have found counts once, with the larger number.
+        for checked, rehearsed in self._same_stops():
+            metrics[ABANDONED_KEY] -= min(checked.abandoned, rehearsed.failed)
         return metrics
+
+    def rehearsed_fault(self, full_name: str) -> RehearsedStop | None:
+        """Return the rehearsal's failed stop of a service in whose stop the shutdown check has found a fault too."""
+        return next((stop for checked, stop in self._same_stops() if checked.service == full_name), None)
+
+    def _same_stops(self) -> Iterator[tuple[ShutdownAudit, RehearsedStop]]:
+        for checked in self.shutdown.of_each_service() if self.shutdown else ():
+            rehearsed = self.rehearsal.of_service(checked.service) if self.rehearsal else None
+            if checked.fault and rehearsed and rehearsed.outcome is RehearsalOutcome.ABANDONS:
+                yield checked, rehearsed.last_failure
 
 
 def _without_migration_waits(sweeps: SweepAudit) -> SweepAudit:

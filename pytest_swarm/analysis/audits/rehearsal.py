@@ -47,6 +47,7 @@ class RehearsedService(Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     """The rehearsal of one service's next update."""
 
     service: Annotated[str, Meta(description="The name in the Compose file.")]
+    full_name: Annotated[str, Meta(description="The name in the swarm.")] = ""
     outcome: RehearsalOutcome
     is_stop_judged: Annotated[bool, Meta(description="False if only its clients' reconnection is tested.")] = False
     speaks_http: Annotated[bool, Meta(description="Whether the shutdown check can test it too.")] = False
@@ -76,5 +77,5 @@ class RehearsalAudit(Audit, frozen=True, kw_only=True):
     def metrics(self) -> Mapping[str, float]:
         return {ABANDONED_KEY: sum(each.last_failure.failed for each in self.services if each.has_failed)}
 
-    def of_service(self, name: str) -> RehearsedService | None:
-        return next((each for each in self.services if each.service == name), None)
+    def of_service(self, full_name: str) -> RehearsedService | None:
+        return next((each for each in self.services if each.full_name == full_name), None)

@@ -240,7 +240,7 @@ def _as_one(audits: Sequence[ShutdownAudit], measured: Service) -> ShutdownAudit
 
 def _exemption(service: Service, result: Result) -> str:
     """Return why the load's result makes the check unnecessary, or "". Accepted downtime covers only a real gap."""
-    rehearsed = result.audits.rehearsal.of_service(name_in_stack(service)) if result.audits.rehearsal else None
+    rehearsed = result.audits.rehearsal.of_service(service.name) if result.audits.rehearsal else None
     if rehearsed and rehearsed.has_tested_stop and not rehearsed.speaks_http:
         return Exemption.REHEARSED
     if name_in_stack(service) not in result.budget.downtimes or result.audits.downtime is None:

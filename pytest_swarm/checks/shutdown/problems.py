@@ -10,7 +10,12 @@ from msgspec import structs
 from pytest_swarm.analysis.audits.shutdown import Exemption, ShutdownAudit, ShutdownFault
 from pytest_swarm.analysis.budget import ABANDONED_KEY
 from pytest_swarm.analysis.causes import fixes
-from pytest_swarm.checks.shutdown.same_stop import FIXED_BY_A_SHUTDOWN, ShutdownProblem, with_one_explanation
+from pytest_swarm.checks.shutdown.same_stop import (
+    FIXED_BY_A_SHUTDOWN,
+    ShutdownProblem,
+    rehearsed_failures,
+    with_one_explanation,
+)
 from pytest_swarm.runtime.messages import Detail, Dialect
 from pytest_swarm.verdict.drafts import Draft
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
@@ -59,11 +64,12 @@ def _of_tested(run: Measured, audit: ShutdownAudit, dialect: Dialect) -> Iterato
         headline = structs.replace(audit, service=_name_in_stack(run, audit.service)).headline
         yield Section.FACT.routine(audit.headline, brief=headline.removesuffix(f": {audit.stops[-1]}"))
     elif not _is_limited(run):
-        details = f"{audit.abandoned} abandoned; {audit.stops[0]}"
+        rehearsed_too = rehearsed_failures(run.audits, audit)[:1]
+        details = "; ".join([f"{audit.abandoned} abandoned", str(audit.stops[0]), *rehearsed_too])
         origin = f"; already in {Versions.of(run).old_name}" if _why_preexisting(run, audit) else ""
         yield Section.WARNING(f"{audit.headline} ({details}){origin}; the budget abandoned=0 fails on this")
         yield from map(Section.WARNING.routine, _advice(audit.fault))  # pytest's own warning includes the advice
-    rehearsed = run.audits.rehearsal.of_service(_name_in_stack(run, audit.service)) if run.audits.rehearsal else None
+    rehearsed = run.audits.rehearsal.of_service(audit.service) if run.audits.rehearsal else None
     for limit in audit.limits(dialect, are_streams_tested=rehearsed is not None and rehearsed.has_tested_stop):
         if isinstance(limit, Detail):
             yield Section.NOTE.routine(prefix + limit, untested="long or background work at a stop")
@@ -117,6 +123,7 @@ def shutdown_drafts(run: Measured) -> Iterator[Draft]:
             continue
         for label, text in audit.evidence():
             draft.add(label, text)
+        draft.add("fails", *rehearsed_failures(run.audits, audit))
         draft.keys = {ABANDONED_KEY}
         draft.steps = {Step.ROLLOUT}
         yield draft

@@ -1,9 +1,10 @@
-"""Merges the explanations and fixes of a faulty stop that both the load and the shutdown check have found. Pure."""
+"""Merges the explanations and fixes of a faulty stop that the load or the rehearsal has found too. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
+from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.fixes import (
@@ -46,6 +47,12 @@ def with_one_explanation(drafts: list[Draft], audit: ShutdownAudit) -> list[Draf
         if draft.code == Cause.PROXY.code and _sets(fault.fixes, _ENTRYPOINT, GRACE_PERIOD):
             _keep_one_pause(draft, checked, fault.in_code)
     return [draft for draft in drafts if draft not in at_stop]
+
+
+def rehearsed_failures(audits: Audits, audit: ShutdownAudit) -> list[str]:
+    """Return what the fault has caused in the rehearsal, which then reports nothing itself."""
+    stop = audits.rehearsed_fault(audit.service)
+    return [f"in the rehearsal, {failure}" for failure in stop.failures] if stop else []
 
 
 def _sets(fixes: Sequence[Fix], *keys: str) -> bool:

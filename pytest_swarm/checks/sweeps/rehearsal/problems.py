@@ -57,8 +57,10 @@ class RehearsalExplainer(Explainer):
                 yield Section.WARNING(f"{_draft_of(each).title}: {example}; the budget abandoned=0 fails on this")
 
 
-def _services(run: Measured) -> tuple[RehearsedService, ...]:
-    return run.audits.rehearsal.services if run.audits.rehearsal else ()
+def _services(run: Measured) -> list[RehearsedService]:
+    """Leave out a faulty stop that the shutdown check reports, because that check knows its cause."""
+    services = run.audits.rehearsal.services if run.audits.rehearsal else ()
+    return [each for each in services if run.audits.rehearsed_fault(each.full_name) is None]
 
 
 def _is_limited(run: Measured) -> bool:

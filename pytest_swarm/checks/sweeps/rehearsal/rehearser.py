@@ -54,6 +54,7 @@ class Rehearser:
         self._files = files
         self._graph = graph
         self._entrance = name_in_stack(load.entrance)
+        self._full_names = {name: service.name for name, service in release.services.items()}
         self._changed = {*release.changes, *release.added}
         self._stops: dict[Server, list[RehearsedStop]] = defaultdict(list)
         self._obstacles: dict[Server, str] = {}
@@ -84,6 +85,7 @@ class Rehearser:
             reason = self._obstacles.get(server) or obstacle or "none of its stops met an open connection"
             yield RehearsedService(
                 service=server.name,
+                full_name=self._full_names[server.name],
                 outcome=outcome,
                 is_stop_judged=server.is_stop_judged,
                 speaks_http=server.speaks_http,
@@ -140,7 +142,7 @@ class Rehearser:
     def _stop(self, copy: SwarmCopy, server: Server) -> RehearsedStop:
         """Stop the copy of a server. Raises CopyFailed if the stop can show nothing."""
         files = self._files
-        full_name = self._release.services[server.name].name
+        full_name = self._full_names[server.name]
         tasks = decisions.tasks_to_repeat(files.new_control.steps, files.new_tasks)
         # A repetition has a control: the copy, or so many users, may fail without any stop.
         has_failed_before = any(stop.failed for stop in self._stops[server])

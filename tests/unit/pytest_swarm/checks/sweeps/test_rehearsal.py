@@ -9,7 +9,7 @@ import pytest
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.rehearsal import RehearsalAudit
-from pytest_swarm.analysis.audits.shutdown import Exemption, ShutdownAudit
+from pytest_swarm.analysis.audits.shutdown import Exemption, ShutdownAudit, ShutdownFault, TaskStop
 from pytest_swarm.checks.shutdown.check import add_audit
 from pytest_swarm.checks.sweeps.call_graph import Call, CallGraph
 from pytest_swarm.checks.sweeps.control import ControlSweep
@@ -25,6 +25,9 @@ from tests.unit.pytest_swarm.checks.sweeps.scripted_stack import nothing, record
 from tests.unit.pytest_swarm.verdict.releases import MIGRATION, UPDATE, release
 
 NAMES = ("proxy", "api", "stock", "db")
+FAULT = ShutdownFault(code="exits-at-once", title="the server exits", seen="", cost="", fix="Wait.")
+STOP = TaskStop(signal="SIGTERM", exit_seconds=0.1, exit_code=0, was_killed=False, abandoned=3, completed=0, rejected=0)
+REHEARSED = ShutdownAudit(service="stock", not_tested=Exemption.REHEARSED)
 
 
 def step(status=200, began=0.0, ended=1.0, method="GET"):
@@ -76,11 +79,11 @@ class Stack:
         self.outcomes = {each.service: each.outcome for each in self.audit.services}
         return self
 
-    def verdict(self, budget="lost=0,abandoned=0"):
+    def verdict(self, budget="lost=0,abandoned=0", checked=REHEARSED):
         result = release(Audits(rehearsal=self.audit), budget=budget, operations=(MIGRATION, UPDATE))
         verdicts = tuple(each for each in result.verdicts if each.key != "abandoned")
         result = dataclasses.replace(result, verdicts=verdicts, measures_update=True)
-        self.result = add_audit(result, ShutdownAudit(service="stock", not_tested=Exemption.REHEARSED))
+        self.result = add_audit(result, checked)
         conclusion, problems = verdict_of(self.result, KEYWORDS)
         return conclusion.safety[ReleaseStep.ROLLOUT], [problem.title for problem in problems], conclusion
 
@@ -178,6 +181,36 @@ def test_without_the_budget_key_a_faulty_stop_warns(stack):
 
     assert (safety, problems) == ("suspect", [])
     assert "GET /buy returns 500; the budget abandoned=0 fails on this" in conclusion.warnings[0]
+
+
+def faulty(service):
+    return ShutdownAudit(service=service, abandoned=3, fault=FAULT, stops=(STOP, STOP))
+
+
+@pytest.mark.parametrize(
+    ("script", "service", "problems", "abandoned"),
+    [
+        ({"cuts": [True, True]}, "stock", 1, 3),
+        ({"cuts": [True, True]}, "old_stock", 2, 4),
+        ({"changed": ("api",), "fails_after": "stop stock"}, "stock", 2, 4),
+    ],
+    ids=["the same stop", "another service", "its client"],
+)
+def test_a_stop_that_the_shutdown_check_fails_too_is_one_problem(stack, script, service, problems, abandoned):
+    rehearsed = stack(**script).rehearse()
+
+    assert len(rehearsed.verdict(checked=faulty(service))[1]) == problems
+    assert [limit.seen for limit in rehearsed.result.broken] == [abandoned]
+    assert ("in the rehearsal, GET /buy returns 500" in rehearsed.result.explain()) is (problems == 1)
+
+
+def test_a_stop_that_the_shutdown_check_fails_too_is_one_warning(stack):
+    safety, _, conclusion = stack(cuts=[True, True]).rehearse().verdict("lost=0", faulty("stock"))
+
+    (warning,) = [warning for warning in conclusion.warnings if "abandoned=0" in warning]
+    assert safety == "suspect"
+    assert FAULT.title in warning
+    assert "in the rehearsal, GET /buy returns 500" in warning
 
 
 def test_the_stop_of_an_unchanged_back_end_is_no_fault_of_the_release(stack):
