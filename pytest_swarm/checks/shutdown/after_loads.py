@@ -75,7 +75,9 @@ class ShutdownAfterLoads:
         """
         is_required = ABANDONED_KEY in result.config.budget.limits
         changed = [service for service in dict.fromkeys([measured, *self.swarm.services]) if _changed(service, result)]
-        if not is_required and (self.is_turned_off or not changed):
+        # The verdict on a release must know of an untested stop, even if the check is turned off.
+        is_due = not self.is_turned_off or result.audits.release is not None
+        if not is_required and not (is_due and changed):
             return None
         if is_required:
             target = StopTarget.TASK_OR_COPY

@@ -19,7 +19,11 @@ from pytest_swarm.checks.shutdown import after_loads as shutdown
 from pytest_swarm.checks.shutdown.check import add_audit
 from pytest_swarm.checks.shutdown.reach import ClientKind
 from pytest_swarm.cluster.services.service_spec import Deployment
+from pytest_swarm.runtime.messages import KEYWORDS
+from pytest_swarm.verdict.conclusion import verdict_of
+from pytest_swarm.verdict.model import Step
 from tests.unit.pytest_swarm.rollouts import STARTED, books, load_run
+from tests.unit.pytest_swarm.verdict.releases import release
 
 FAULT = ShutdownFault(code="exits-at-once", title="the server exits", seen="", cost="", fix="Wait.")
 STOP = TaskStop(signal="SIGTERM", exit_seconds=0.1, exit_code=0, was_killed=False, abandoned=0, completed=9, rejected=0)
@@ -143,6 +147,18 @@ def test_nothing_is_tested_without_a_change_or_after_a_mere_fault(faulty: set[st
 
     assert checked(update(), FakeService("web", ("web:1", BEFORE))).audits.shutdown is None
     assert checked(dataclasses.replace(update(), operations=(killed,)), restarted).audits.shutdown is None
+
+
+def test_without_the_check_a_release_passes_but_is_only_partly_tested() -> None:
+    web = FakeService("web", ("web:1", BEFORE), ("web:2", STARTED + 16))
+    check = shutdown.ShutdownAfterLoads(SimpleNamespace(services=[web]), is_turned_off=True)
+
+    result = add_audit(release(), check.audit_of(release(), web, web))
+
+    conclusion, _ = verdict_of(result, KEYWORDS)
+    assert (result.status, conclusion.safety[Step.ROLLOUT]) == ("passed", "partly tested")
+    assert "the shutdown of web was not tested: the shutdown check is turned off" in conclusion.notes
+    assert check.audit_of(update(), updated("web"), web) is None
 
 
 def updated(name: str) -> FakeService:
