@@ -12,6 +12,8 @@ from pytest_swarm.analysis.audits.release.release import VersionNames
 from pytest_swarm.analysis.budget import OF_LOSSES, Budget, Verdict
 from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.cluster_lanes import ClusterLanes
+from pytest_swarm.analysis.downtime import Period
+from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.findings import Code, RunFinding, Severity
 from pytest_swarm.analysis.guards import Control, Expectations, blind_spots, not_judged, verdict, violations
 from pytest_swarm.analysis.ledger import Ledger
@@ -239,11 +241,18 @@ def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome
 def _has_failed_by_itself(observed: Observation, audits: Audits, limits: Sequence[Verdict]) -> bool:
     """Whether a check or the application's own errors break the budget, without any request that went astray."""
     losses = (observed.outside_downtime or observed.ledger).losses
-    errors = [entry for entry in losses if entry.request_class == HTTP_ERROR]
-    own_errors = sum(entry.record.status not in GATEWAY_STATUSES for entry in errors)
+    lags = audits.stand_in.late_periods if audits.stand_in else ()
+    own_errors = sum(_is_own_error(entry, lags) for entry in losses)
     of_checks = audits.metrics().keys() - OF_LOSSES
     broken = [limit for limit in limits if limit.seen and not limit.is_kept]
     return any(limit.key in of_checks or (limit.key == "lost" and own_errors > limit.allowed) for limit in broken)
+
+
+def _is_own_error(loss: Entry, lags: Sequence[Period]) -> bool:
+    """During a lag, the application may return any error, because its call to a back end went astray."""
+    if loss.request_class != HTTP_ERROR or loss.record.status in GATEWAY_STATUSES:
+        return False
+    return not any(lag.overlaps(loss.record.scheduled, loss.record.finished) for lag in lags)
 
 
 def _as_harmless(lag: RunFinding) -> RunFinding:

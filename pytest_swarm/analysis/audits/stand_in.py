@@ -10,6 +10,7 @@ from typing import Annotated, NamedTuple
 from msgspec import Meta
 
 from pytest_swarm.analysis.audits.base import Audit
+from pytest_swarm.analysis.downtime import Period
 from pytest_swarm.analysis.findings import Code, RunFinding
 
 MAX_LAG_SECONDS = 0.5
@@ -31,15 +32,18 @@ class StandInAudit(Audit, frozen=True, kw_only=True):
     max_lag_seconds: float
     unread_nodes: Annotated[tuple[str, ...], Meta(description="Running nodes whose lag is unknown.")] = ()
     crashed_nodes: Annotated[tuple[str, ...], Meta(description="Those whose engine crashed during the load.")] = ()
+    late_periods: Annotated[tuple[Period, ...], Meta(description="The lags beyond the limit.")] = ()
 
     @classmethod
-    def of(cls, lags: Sequence[float], unread_nodes: Sequence[str], crashed_nodes: Sequence[str] = ()) -> StandInAudit:
+    def of(cls, lags: Sequence[Period], unread_nodes: Sequence[str], crashed_nodes: Sequence[str] = ()) -> StandInAudit:
+        seconds = [lag.until - lag.since for lag in lags]
         return cls(
             decisions=len(lags),
-            median_lag_seconds=statistics.median(lags) if lags else 0.0,
-            max_lag_seconds=max(lags, default=0.0),
+            median_lag_seconds=statistics.median(seconds) if lags else 0.0,
+            max_lag_seconds=max(seconds, default=0.0),
             unread_nodes=tuple(unread_nodes),
             crashed_nodes=tuple(crashed_nodes),
+            late_periods=tuple(lag for lag in lags if lag.until - lag.since > MAX_LAG_SECONDS),
         )
 
     def findings(self) -> Sequence[RunFinding]:
@@ -55,8 +59,8 @@ class StandInAudit(Audit, frozen=True, kw_only=True):
 
 def lags_on_node(
     decisions: Sequence[float], synchronizations: Sequence[Synchronization], interruptions: Sequence[float], now: float
-) -> list[float]:
-    """Return how long each of one node's decisions waited for the next synchronization, or has waited until `now`.
+) -> list[Period]:
+    """Return when each of one node's decisions waited for the next synchronization, or has waited until `now`.
 
     A decision is left out if a fault or an engine's start interrupted that wait: the node was then not balancing.
     """
@@ -65,5 +69,5 @@ def lags_on_node(
         index = bisect.bisect_left(synchronizations, decided, key=lambda each: each.began)
         applied = synchronizations[index].finished if index < len(synchronizations) else now
         if not any(decided <= moment <= applied for moment in interruptions):
-            lags.append(applied - decided)
+            lags.append(Period(decided, applied))
     return lags

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 from pytest_swarm.analysis.audits.stand_in import StandInAudit, Synchronization, lags_on_node
+from pytest_swarm.analysis.downtime import Period
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.balancer.log_lines import APPLIED, DECISION, ENGINE_LOG, ENGINE_START
 from pytest_swarm.cluster.inspection_errors import inspection_errors
@@ -45,7 +46,7 @@ def has_crashed_since(log: str, began: float) -> bool:
     return any(start and datetime.datetime.fromisoformat(start[1]).timestamp() >= began for start in starts)
 
 
-def lags_in_log(log: str, period: tuple[float, float], faults: Sequence[float], now: float) -> list[float]:
+def lags_in_log(log: str, period: tuple[float, float], faults: Sequence[float], now: float) -> list[Period]:
     """Return the lag of each decision that the log has in this period."""
     began, ended = period
     decisions = []

@@ -62,7 +62,7 @@ def test_a_good_run_is_a_row() -> None:
 
 
 def test_the_table_names_a_stand_in_for_ipvs() -> None:
-    with_stand_in = dataclasses.replace(run(), audits=Audits(stand_in=StandInAudit.of([0.01], [])))
+    with_stand_in = dataclasses.replace(run(), audits=Audits(stand_in=StandInAudit.of([], [])))
 
     assert "instead of IPVS" in step_summary(summarized(run(), with_stand_in), None)
     assert "IPVS" not in step_summary(summarized(run(), run()), None)
