@@ -26,7 +26,7 @@ class LiveStatus:
         show: Callable[[str], None],
         announce: Callable[[str], None],
     ) -> None:
-        """`announce` gets the line at longer intervals, while requests are being lost."""
+        """`announce` gets the line at longer intervals, while requests are failing."""
         self._announce = announce
         self._counts = counts
         self._transitions = transitions
@@ -51,18 +51,19 @@ class LiveStatus:
         rate = sent / max(time.monotonic() - self._began, 1.0)
         slots = {transition.slot for transition in self._transitions()[-20:] if now - transition.time < _RECENT_SECONDS}
         replaced = f", replacing slot {' and '.join(map(str, sorted(slots)))}" if slots else ""
-        return f"{sent} sent, {_lost(counts)} lost, {rate:.0f} per second{replaced}"
+        return f"{sent} sent, {_failed(counts)} failed, {rate:.0f} per second{replaced}"
 
     def _run(self) -> None:
         announced = time.monotonic()
-        lost = 0
+        failed = 0
         while not self._stopped.wait(_PERIOD_SECONDS):
             self._show(self.line())
-            if time.monotonic() > announced + ANNOUNCE_SECONDS and _lost(self._counts()) > lost:
+            if time.monotonic() > announced + ANNOUNCE_SECONDS and _failed(self._counts()) > failed:
                 announced = time.monotonic()
-                lost = _lost(self._counts())
+                failed = _failed(self._counts())
                 self._announce(self.line())
 
 
-def _lost(counts: Counter[str]) -> int:
+def _failed(counts: Counter[str]) -> int:
+    """Not all of these are lost: only the verdict knows which of them are excused."""
     return sum(counts[name] for name in LOST_CLASSES)
