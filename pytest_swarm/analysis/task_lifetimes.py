@@ -14,6 +14,8 @@ NEAR_SECONDS = 1.0
 """The usual timing tolerance: tasks are polled five times a second, and a client notices an exit a little later."""
 SIGNAL_SECONDS = 2.0
 """Docker signals a task this long after its withdrawal."""
+DEFAULT_STOP_SIGNAL = "SIGTERM"
+KILLED_EXIT_CODE = 137  # 128 + SIGKILL
 
 
 @dataclasses.dataclass(frozen=True)

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-import itertools
 import secrets
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from pytest_swarm.analysis.load_settings.settings import MAX_STOP_SECONDS, LoadSettings
 from pytest_swarm.analysis.log_errors import SEARCHED_LINES, relevant_line
+from pytest_swarm.analysis.task_lifetimes import DEFAULT_STOP_SIGNAL, KILLED_EXIT_CODE
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.lifecycle.leftovers import STACK_LABELS
 from pytest_swarm.cluster.local import Cluster
@@ -27,6 +27,7 @@ from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.service_copy import copy_spec, has_writable_volume
 from pytest_swarm.cluster.services.service_spec import Spec
 from pytest_swarm.cluster.services.submission import api_errors
+from pytest_swarm.cluster.services.task_ports import speaks_http_on
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
@@ -38,7 +39,6 @@ _PORTS = 9000
 _POLL_SECONDS = 0.1
 _LOG_SECONDS = 10.0
 _MAX_PROBED_PORTS = 4
-_KILLED = 137
 
 
 class StoppedCopy(NamedTuple):
@@ -69,12 +69,6 @@ class _TaskContainer:
 
     def in_network(self, *command: str) -> list[str]:
         return ["nsenter", "--target", str(self.pid), "--net", *command]
-
-    def speaks_http(self) -> bool:
-        # Redis takes a Host header for an attack. Without one, a web server still responds.
-        curl = ("curl", "--silent", "--noproxy", "*", "--max-time", "2", "--header", "Host:", "--output", "/dev/null")
-        probes = (self.in_network(*curl, f"http://127.0.0.1:{port}/") for port in sorted(self.ports()))
-        return any(self.node.container.exec_run(probe)[0] == 0 for probe in itertools.islice(probes, _MAX_PROBED_PORTS))
 
 
 @dataclasses.dataclass(frozen=True)
@@ -118,9 +112,8 @@ def request_path(
             if service in called:
                 services.append(service)
             elif task is not None and (service.name in new_specs or is_between):
-                container = _TaskContainer.of(cluster, task)
-                is_on_path = container.ports() if service is measured else container.speaks_http()
-                if is_on_path:
+                ports = sorted(_TaskContainer.of(cluster, task).ports())[:_MAX_PROBED_PORTS]
+                if any(service is measured or speaks_http_on(cluster, task, port) for port in ports):
                     services.append(service)
     except api_errors(RuntimeError) as error:
         raise CopyFailed(one_line(error)) from None
@@ -244,7 +237,7 @@ class SwarmCopy:
         container = self._containers[name]
         api = container.node.client.api
         key = container.task["Status"]["ContainerStatus"]["ContainerID"]
-        signal = api.inspect_container(key)["Config"].get("StopSignal") or "SIGTERM"
+        signal = api.inspect_container(key)["Config"].get("StopSignal") or DEFAULT_STOP_SIGNAL
         ports = container.ports()
         self._stopped.add(name)
         local = []
@@ -268,7 +261,7 @@ class SwarmCopy:
             code = wait_until(exit_code, what=f"the exit of {name}", timeout=min(grace, MAX_STOP_SECONDS))
         except DeadlineExceeded:
             api.stop(key, timeout=0)
-            code = _KILLED
+            code = KILLED_EXIT_CODE
         return StoppedCopy(signal, withdrawn, signalled, clock.now(), code, int(connections))
 
     def _running(self) -> dict[str, _TaskContainer]:

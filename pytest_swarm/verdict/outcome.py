@@ -123,3 +123,8 @@ class Measured(Protocol):
     def results(self) -> PurePath: ...
     @property
     def measures_update(self) -> bool: ...
+
+
+def is_limited(run: Measured, key: str) -> bool:
+    """Whether the run was judged by this budget key."""
+    return any(verdict.key == key for verdict in run.verdicts)

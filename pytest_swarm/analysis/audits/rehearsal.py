@@ -23,10 +23,18 @@ class RehearsalOutcome(enum.StrEnum):
     UNTESTED = "untested"
 
 
+class StopKind(enum.StrEnum):
+    SIGNAL = "signal"
+    """A private copy of the service got its stop signal."""
+    REPLACEMENT = "replacement"
+    """The orchestrator replaced the service's own tasks."""
+
+
 class RehearsedStop(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """One stop of a service's task, or one replacement of all of them."""
 
-    signal: Annotated[str, Meta(description="Empty for a replacement by the orchestrator.")] = ""
+    kind: StopKind = StopKind.SIGNAL
+    signal: str = ""
     exit_seconds: float = 0.0
     exit_code: int | None = None
     connections: Annotated[int, Meta(description="Those of its clients that were open at the signal.")] = 0

@@ -13,13 +13,13 @@ from msgspec import Meta, Struct, structs
 from pytest_swarm.analysis.audits.base import Audit
 from pytest_swarm.analysis.budget import ABANDONED_KEY
 from pytest_swarm.analysis.causes.fixes import Fix
+from pytest_swarm.analysis.task_lifetimes import KILLED_EXIT_CODE
 from pytest_swarm.runtime.messages import KEYWORDS, Detail, Dialect
 
 StopOutcome = Literal["finished", "abandoned", "rejected", "allowed"]
 SUSPENDED_CLIENTS = {kind: f"held {kind}" for kind in ("head", "body", "response", "pipeline", "dependency")}
 """The `client` of a request that the check suspended, by the kind of the suspension."""
 
-_KILLED = 137
 _PAUSE_SECONDS = 1.0
 _SUSPENDED_SHARE = 0.25
 _COMMANDS_SHOWN = 6
@@ -93,7 +93,7 @@ class TaskStop(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
     def __str__(self) -> str:
         # A server whose own timeout equals the grace period may exit just before SIGKILL arrives.
-        ending = "SIGKILL" if self.was_killed and self.exit_code in (None, _KILLED) else "exit"
+        ending = "SIGKILL" if self.was_killed and self.exit_code in (None, KILLED_EXIT_CODE) else "exit"
         code = "" if self.exit_code is None else f" (exit code {self.exit_code})"
         return f"{self.signal}, then {ending} after {self.exit_seconds:.2f} s{code}"
 

@@ -14,6 +14,7 @@ from pytest_swarm.analysis.causes.proxies import TRAEFIK, Proxy
 from pytest_swarm.analysis.causes.proxy_config import Routing
 from pytest_swarm.analysis.causes.upstream_errors import UpstreamError
 from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
+from pytest_swarm.analysis.task_lifetimes import DEFAULT_STOP_SIGNAL
 from pytest_swarm.analysis.volumes import EmptyVolume
 from swarm_loadgen.record import HTTP_ERROR, ClientRecord
 
@@ -64,7 +65,7 @@ class TaskFacts:
     """How one task was checked and stopped. Its version may differ in all of this from the one that runs at the end."""
 
     image: str = ""
-    signal: str = "SIGTERM"
+    signal: str = DEFAULT_STOP_SIGNAL
     grace_seconds: float = 10.0
     server: KnownServer | None = None
     is_behind_shell: bool = False

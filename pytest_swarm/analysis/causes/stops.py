@@ -10,9 +10,7 @@ from collections.abc import Mapping, Sequence
 
 from pytest_swarm.analysis.causes.service_facts import TaskFacts
 from pytest_swarm.analysis.entry import Entry
-from pytest_swarm.analysis.task_lifetimes import TaskLifetime
-
-_KILLED = 137  # 128 + SIGKILL
+from pytest_swarm.analysis.task_lifetimes import KILLED_EXIT_CODE, TaskLifetime
 
 
 class Ending(enum.Enum):
@@ -59,7 +57,7 @@ def _ending(task: TaskLifetime, facts: TaskFacts, losses: Sequence[Entry]) -> En
         return Ending.UNKNOWN
     # A task that runs out of memory has the same exit code.
     outlasted_grace = task.finished - task.left_service + task.near >= facts.grace_seconds
-    if facts.exit_code != _KILLED or not outlasted_grace:
+    if facts.exit_code != KILLED_EXIT_CODE or not outlasted_grace:
         return Ending.EXITED
     # A request that ran for less than the grace period was accepted after the signal.
     had_earlier_request = any(entry.record.seconds >= facts.grace_seconds for entry in losses)

@@ -20,7 +20,7 @@ from pytest_swarm.runtime.messages import Detail, Dialect
 from pytest_swarm.verdict.drafts import Draft
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.model import Step
-from pytest_swarm.verdict.outcome import Measured
+from pytest_swarm.verdict.outcome import Measured, is_limited
 from pytest_swarm.verdict.wording import Versions
 
 _RELEASE_IS_THE_FIX = (
@@ -46,7 +46,7 @@ class ShutdownExplainer(Explainer):
         stopped = {stop.service for stop in jobs.stops} if jobs else set()
         for number, audit in enumerate(_audits(run)):
             name = _name_in_stack(run, audit.service)
-            fails_budget = number == 0 and _is_limited(run)
+            fails_budget = number == 0 and is_limited(run, ABANDONED_KEY)
             if not audit.not_tested:
                 yield from _of_tested(run, audit, dialect)
             elif fails_budget or name in stopped or audit.not_tested == Exemption.REHEARSED:
@@ -63,7 +63,7 @@ def _of_tested(run: Measured, audit: ShutdownAudit, dialect: Dialect) -> Iterato
     if audit.fault is None:
         headline = structs.replace(audit, service=_name_in_stack(run, audit.service)).headline
         yield Section.FACT.routine(audit.headline, brief=headline.removesuffix(f": {audit.stops[-1]}"))
-    elif not _is_limited(run):
+    elif not is_limited(run, ABANDONED_KEY):
         rehearsed_too = rehearsed_failures(run.audits, audit)[:1]
         details = "; ".join([f"{audit.abandoned} abandoned", str(audit.stops[0]), *rehearsed_too])
         origin = f"; already in {Versions.of(run).old_name}" if _why_preexisting(run, audit) else ""
@@ -111,7 +111,7 @@ def _audits(run: Measured) -> list[ShutdownAudit]:
 
 
 def shutdown_drafts(run: Measured) -> Iterator[Draft]:
-    for audit in _audits(run) if _is_limited(run) else ():
+    for audit in _audits(run) if is_limited(run, ABANDONED_KEY) else ():
         if audit.fault is not None:
             draft = ShutdownProblem.FAULT((audit.service, audit.fault.code), audit=audit)
             draft.code = audit.fault.code
@@ -136,7 +136,3 @@ def credit_new_version(run: Measured, drafts: Sequence[Draft]) -> None:
             draft.add("seen", f"only in the old version, {audit.fault_of_old.title}")
             draft.fix = _RELEASE_IS_THE_FIX
             draft.fixes = ()
-
-
-def _is_limited(run: Measured) -> bool:
-    return any(verdict.key == ABANDONED_KEY for verdict in run.verdicts)

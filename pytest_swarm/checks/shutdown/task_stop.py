@@ -13,6 +13,7 @@ from typing import Any
 import msgspec
 
 from pytest_swarm.analysis.load_settings.settings import MAX_STOP_SECONDS
+from pytest_swarm.analysis.task_lifetimes import DEFAULT_STOP_SIGNAL
 from pytest_swarm.checks.shutdown.confirmation import FIRST_ATTEMPT, StopVariation
 from pytest_swarm.checks.shutdown.observation import SUSPENSION_SECONDS, ObservedStop
 from pytest_swarm.checks.shutdown.traffic import CandidateRequests
@@ -69,7 +70,7 @@ class RunningTask:
 
     @property
     def stop_signal(self) -> str:
-        return str(self.container["Config"].get("StopSignal") or "SIGTERM")
+        return str(self.container["Config"].get("StopSignal") or DEFAULT_STOP_SIGNAL)
 
 
 def stop(task: RunningTask, traffic: CandidateRequests, attempt: StopVariation = FIRST_ATTEMPT) -> ObservedStop:

@@ -70,6 +70,15 @@ class ControlSweep:
         new = difference(record, baseline)
         return StepFault(new.error, str(new), new.error == SIGNED_OUT) if new and new.error else None
 
+    def fault_of_task(self, step: Step) -> StepFault | None:
+        """Return how a task has failed, apart from its requests."""
+        if step.error:
+            exception = f"{step.error.kind}: {step.error.message}".removesuffix(": ")
+            return StepFault(step.error.kind, f"raises {exception}")
+        if step.is_cut and step.task not in self.endless:
+            return StepFault(_NO_END, f"does not end within {TASK_SECONDS:g} s")
+        return None
+
     def lacks(self, row: Row) -> bool:
         """Whether the old version never had this failure."""
         return not self.is_normal(row.subject.task, row.example.route, row.symptom)
@@ -121,7 +130,7 @@ def observe_steps(
             continue
         user = step.cohort, class_of(step.task)
         # After a rate limit, anything may fail.
-        if any(record.status == HTTPStatus.TOO_MANY_REQUESTS for record in step.records):
+        if is_rate_limited(step):
             stopped.add(user)
         if user in stopped or lacks_account(step):
             continue
@@ -148,15 +157,15 @@ def _of_step(state: State, step: Step, task: Subject, control: ControlSweep) -> 
             # A route with a random name is never requested again, so only its task can show that it keeps failing.
             if state is State.OLD or route.name not in control.routes:
                 yield failure(state, task, fault.what, fault.example(record))
+    fault = control.fault_of_task(step)
     # A failed request explains an exception.
-    if has_failed and state is not State.OLD:
+    if fault is None or (has_failed and state is not State.OLD):
         return
     if step.error and step.records:
-        exception = f"{step.error.kind}: {step.error.message}".removesuffix(": ")
-        example = Example(f"raises {exception}, at {step.error.location}", location=step.error.location)
-        yield failure(state, task, step.error.kind, example)
+        example = Example(f"{fault.detail}, at {step.error.location}", location=step.error.location)
+        yield failure(state, task, fault.what, example)
     elif step.is_cut and not control.why_not_judged(step.task):
-        yield failure(state, task, _NO_END, Example(f"does not end within {TASK_SECONDS:g} s"))
+        yield failure(state, task, fault.what, Example(fault.detail))
 
 
 def observe_load(state: State, records: Sequence[ClientRecord]) -> Iterator[Row]:
@@ -179,6 +188,10 @@ def lacks_account(step: Step) -> bool:
     if step.is_start and error and (error.kind == "Empty" or error.message.startswith("pop from")):
         return bool(step.records) and all(map(is_success, step.records))
     return step.lacks_login
+
+
+def is_rate_limited(step: Step) -> bool:
+    return any(record.status == HTTPStatus.TOO_MANY_REQUESTS for record in step.records)
 
 
 def is_success(record: ClientRecord) -> bool:

@@ -244,10 +244,10 @@ class ReleaseSweeps:
             seconds=round(self._trials.seconds, 3),
         )
 
-    def _obstacle_to_copies(self) -> str | None:
+    def _obstacle_to_copies(self, state: State = State.NEW) -> str | None:
         if removed := [added for added in self._release.added if added not in self._release.services]:
             return f"the rollback has removed {format_paths(removed)}"
-        return self._why_untested(State.NEW)
+        return self._why_untested(state)
 
     def _obstacle_to_rehearsal(self) -> str | None:
         cells = self._trials.cells(State.NEW)
@@ -389,9 +389,7 @@ class ReleaseSweeps:
         self._mixed = {mix.state: mix.services for mix in planned}
         if not planned:
             return []
-        if is_rolled_back and release.added:
-            raise CopyFailed(f"the rollback has removed {format_paths(list(release.added))}")
-        if obstacle := self._why_untested(live):
+        if obstacle := self._obstacle_to_copies(live):
             raise CopyFailed(obstacle)
         self._cluster.progress("mixing old and new services")
         self._files.wait_for_users()

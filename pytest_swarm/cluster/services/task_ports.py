@@ -127,4 +127,5 @@ def connection_tables(cluster: Swarm, task: ApiObject) -> str:
 
 
 def speaks_http_on(cluster: Swarm, task: ApiObject, port: int) -> bool:
+    # Redis takes a Host header for an attack. Without one, a web server still responds.
     return run_script(cluster, task, _RESPONSE_START, str(port), _HEAD).startswith("HTTP/")

@@ -20,6 +20,7 @@ from pytest_swarm.analysis.causes.service_facts import (
     TaskFacts,
     server_named,
 )
+from pytest_swarm.analysis.task_lifetimes import DEFAULT_STOP_SIGNAL
 from pytest_swarm.cluster.image_names import tag_or_digest
 from pytest_swarm.cluster.services.conditions import is_running
 from pytest_swarm.cluster.services.listening_ports import listening_ports
@@ -138,7 +139,7 @@ def declared_stop(task: Mapping[str, Any], image: Mapping[str, Any]) -> TaskFact
         entrypoint=(*entrypoint, *arguments),
         version=hash(json.dumps(container, sort_keys=True)),
         image=tag_or_digest(container["Image"]),
-        signal=signal_name(container.get("StopSignal") or image.get("StopSignal") or "SIGTERM"),
+        signal=signal_name(container.get("StopSignal") or image.get("StopSignal") or DEFAULT_STOP_SIGNAL),
         grace_seconds=stop_grace_seconds({"TaskTemplate": task["Spec"]}),
         server=_server_of_command(container, image),
         healthcheck=_healthcheck_of(container, image),

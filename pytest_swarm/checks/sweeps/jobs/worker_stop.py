@@ -11,6 +11,7 @@ from pytest_swarm.analysis.audits.release.jobs import WorkerStop
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.causes.service_facts import INITS
 from pytest_swarm.analysis.single_instances import STORE_PORTS
+from pytest_swarm.analysis.task_lifetimes import DEFAULT_STOP_SIGNAL
 from pytest_swarm.checks.shutdown.observation import SUSPENSION_SECONDS
 from pytest_swarm.checks.sweeps.jobs.brokers.probe.job import Fate
 from pytest_swarm.checks.sweeps.jobs.containers import WorkerContainer
@@ -59,7 +60,7 @@ class StopTrial:
         usual = statistics.median(self._durations)
         plan = {
             "pid": self._details["State"]["Pid"],
-            "signal": self._details["Config"].get("StopSignal") or "SIGTERM",
+            "signal": self._details["Config"].get("StopSignal") or DEFAULT_STOP_SIGNAL,
             "grace": min(self._grace, _MAX_GRACE_SECONDS),
             # A short job is made to last this long after the signal, and a longer one only as long as it does.
             "suspension_seconds": max(min(SUSPENSION_SECONDS, self._grace / 2) - usual, 0.0),

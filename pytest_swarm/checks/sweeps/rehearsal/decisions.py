@@ -7,10 +7,10 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from pytest_swarm.analysis.audits.rehearsal import RehearsalOutcome, RehearsedStop
+from pytest_swarm.analysis.audits.rehearsal import RehearsalOutcome, RehearsedStop, StopKind
 from pytest_swarm.checks.sweeps.call_graph import CallGraph
-from pytest_swarm.checks.sweeps.control import ControlSweep, is_success, lacks_account
-from swarm_loadgen.record import ACCEPTED, ClientRecord
+from pytest_swarm.checks.sweeps.control import ControlSweep, is_rate_limited, is_success, lacks_account
+from swarm_loadgen.record import ClientRecord
 from swarm_loadgen.sweep.messages import Step
 from swarm_loadgen.user_file.accepted import route_of
 
@@ -83,27 +83,14 @@ def tasks_to_repeat(steps: Iterable[Step], tasks: Collection[str]) -> list[str]:
 def failures_in(steps: Iterable[Step], control: ControlSweep) -> Iterator[StepFailure]:
     """Yield the failures that the old version did not have."""
     for step in steps:
-        if lacks_account(step) or any(record.status == http.HTTPStatus.TOO_MANY_REQUESTS for record in step.records):
+        if lacks_account(step) or is_rate_limited(step):
             continue
-        if failure := _first_failure(step, control):
-            yield failure
-
-
-def _first_failure(step: Step, control: ControlSweep) -> StepFailure | None:
-    for record in step.records:
-        fault = None if record.error == ACCEPTED else control.fault_of(record)
-        if fault is None:
-            continue
-        if control.is_normal(step.task, route_of(record), fault.what):
-            return None
-        began = record.scheduled if _is_http(record) else None
-        return StepFailure((step.task, fault.what), f"{route_of(record)} {fault.detail}", step.ended, began)
-    if step.error and not control.is_normal(step.task, "", step.error.kind):
-        exception = f"{step.error.kind}: {step.error.message}".removesuffix(": ")
-        return StepFailure((step.task, step.error.kind), f"{step.task} raises {exception}", step.ended, None)
-    if step.is_cut and step.task not in control.endless:
-        return StepFailure((step.task, "cut"), f"{step.task} does not end", step.ended, None)
-    return None
+        record = next(filter(control.fault_of, step.records), None)
+        fault = control.fault_of(record) if record else control.fault_of_task(step)
+        route = route_of(record) if record else ""
+        if fault and not control.is_normal(step.task, route, fault.what):
+            began = record.scheduled if record and _is_http(record) else None
+            yield StepFailure((step.task, fault.what), f"{route or step.task} {fault.detail}", step.ended, began)
 
 
 def caused_by_stop(
@@ -127,7 +114,7 @@ def outcome_of(stops: Sequence[RehearsedStop], *, needs_connections: bool) -> Re
     """Return what the stops of a service show, or None while that is not clear."""
     failed = [stop for stop in stops if stop.failed]
     # A replacement is not repeated: its failures have lasted for several sweeps.
-    if len(failed) >= _CONFIRMING_STOPS or any(not stop.signal for stop in failed):
+    if len(failed) >= _CONFIRMING_STOPS or any(stop.kind is StopKind.REPLACEMENT for stop in failed):
         return RehearsalOutcome.NOT_FOLLOWED if failed[-1].failing_afterwards else RehearsalOutcome.ABANDONS
     if failed:
         return RehearsalOutcome.UNCONFIRMED if len(stops) >= MAX_STOPS else None

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from pytest_swarm.analysis.audits.rehearsal import RehearsalOutcome, RehearsedService
+from pytest_swarm.analysis.audits.rehearsal import RehearsalOutcome, RehearsedService, StopKind
 from pytest_swarm.analysis.budget import ABANDONED_KEY
 from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict.drafts import Draft, LoggedLine, ProblemKind, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.model import Step
-from pytest_swarm.verdict.outcome import Measured
+from pytest_swarm.verdict.outcome import Measured, is_limited
 from pytest_swarm.verdict.wording import listed
 
 
@@ -40,7 +40,7 @@ class RehearsalExplainer(Explainer):
         return run.audits.rehearsal is not None
 
     def diagnose(self, run: ExplainedRun, drafts: list[Draft]) -> list[Draft]:
-        failed = [each for each in _services(run) if each.has_failed and _is_limited(run)]
+        failed = [each for each in _services(run) if each.has_failed and is_limited(run, ABANDONED_KEY)]
         return [*drafts, *map(_draft_of, failed)]
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
@@ -52,7 +52,7 @@ class RehearsalExplainer(Explainer):
             elif each.outcome is RehearsalOutcome.UNCONFIRMED:
                 example = each.last_failure.failures[0]
                 yield Section.WARNING(f"at one of {len(each.stops)} stops of {each.service}, {example}")
-            elif not _is_limited(run):
+            elif not is_limited(run, ABANDONED_KEY):
                 example = each.last_failure.failures[0]
                 yield Section.WARNING(f"{_draft_of(each).title}: {example}; the budget abandoned=0 fails on this")
 
@@ -61,10 +61,6 @@ def _services(run: Measured) -> list[RehearsedService]:
     """Leave out a faulty stop that the shutdown check reports, because that check knows its cause."""
     services = run.audits.rehearsal.services if run.audits.rehearsal else ()
     return [each for each in services if run.audits.rehearsed_fault(each.full_name) is None]
-
-
-def _is_limited(run: Measured) -> bool:
-    return any(verdict.key == ABANDONED_KEY for verdict in run.verdicts)
 
 
 def _passed(rehearsed: RehearsedService) -> str:
@@ -82,14 +78,14 @@ def _draft_of(rehearsed: RehearsedService) -> Draft:
     clients = listed(rehearsed.clients)
     if rehearsed.outcome is RehearsalOutcome.ABANDONS:
         kind = RehearsalProblem.STOP_ABANDONS
-    elif rehearsed.is_called_directly and not stop.signal:
+    elif rehearsed.is_called_directly and stop.kind is StopKind.REPLACEMENT:
         kind = RehearsalProblem.REPLACEMENT_NOT_FOLLOWED
     else:
         kind = RehearsalProblem.NO_RECONNECTION
     draft = kind(rehearsed.service, steps={Step.ROLLOUT}, keys={ABANDONED_KEY}, signal=stop.signal, clients=clients)
     draft.add("fails", *stop.failures)
     draft.add("when", "in a rehearsal after the load, whose own counts do not include it")
-    if stop.signal:
+    if stop.kind is StopKind.SIGNAL:
         counts = ", ".join(str(each.failed) for each in rehearsed.stops)
         draft.add("stop", str(stop))
         draft.add(

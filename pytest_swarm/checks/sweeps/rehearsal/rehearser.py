@@ -13,7 +13,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from pytest_swarm.analysis.audits.rehearsal import RehearsalOutcome, RehearsedService, RehearsedStop
+from pytest_swarm.analysis.audits.rehearsal import RehearsalOutcome, RehearsedService, RehearsedStop, StopKind
 from pytest_swarm.analysis.responses.changes import format_paths
 from pytest_swarm.checks.sweeps.call_graph import CallGraph
 from pytest_swarm.checks.sweeps.errors import sweep_errors
@@ -69,14 +69,8 @@ class Rehearser:
             undecided = [server for server in self.servers if server.needs_stop and self._outcome(server) is None]
             if undecided:
                 self._stop_copies(undecided)
-        for server in self.servers:
-            outcome = self._outcome(server)
-            # Where copies could not test the clients, the stack's own tasks can.
-            if server in self._obstacles and server.clients and not server.is_stop_judged:
-                del self._obstacles[server]
-                self._replace(server, is_rolled_back=is_rolled_back)
-            elif server.is_called_directly and outcome in (None, RehearsalOutcome.PASSED):
-                self._replace(server, is_rolled_back=is_rolled_back)
+        for server in filter(self._needs_replacement, self.servers):
+            self._replace(server, is_rolled_back=is_rolled_back)
 
     def results(self, obstacle: str | None) -> Iterable[RehearsedService]:
         """`obstacle` is why the rehearsal did not run."""
@@ -99,6 +93,11 @@ class Rehearser:
         if server in self._obstacles:
             return RehearsalOutcome.UNTESTED
         return decisions.outcome_of(self._stops[server], needs_connections=server.is_stop_judged)
+
+    def _needs_replacement(self, server: Server) -> bool:
+        if server in self._obstacles:  # copies could not test its clients, but the stack's own tasks can
+            return not server.is_stop_judged
+        return server.is_called_directly and self._outcome(server) in (None, RehearsalOutcome.PASSED)
 
     def _speaks_http(self, name: str) -> bool:
         service = self._release.services[name]
@@ -177,6 +176,7 @@ class Rehearser:
             return
         try:
             self._stops[server].append(self._replace_tasks(server))
+            self._obstacles.pop(server, None)
         except sweep_errors() as error:
             self._obstacles[server] = one_line(error)
 
@@ -195,7 +195,8 @@ class Rehearser:
             service.reconfigure(lambda spec: {**spec, "Labels": labels})
         replaced = clock.now()
         clients = {name: services[name].id for name in server.clients}
-        return self._with_failures(RehearsedStop(), [], self._lasting_failures(""), clients, replaced)
+        stop = RehearsedStop(kind=StopKind.REPLACEMENT)
+        return self._with_failures(stop, [], self._lasting_failures(""), clients, replaced)
 
     def _lasting_failures(self, target: str) -> list[StepFailure]:
         """Sweep until nothing fails, or the clients have had time to reconnect. Return what has failed each time."""

@@ -148,6 +148,8 @@ def test_what_is_stopped_and_replaced(stack, script, events):
     rehearsed = stack(**script).rehearse()
 
     assert rehearsed.events == events
+    kinds = [stop.kind for each in rehearsed.audit.services for stop in each.stops]
+    assert kinds.count("replacement") == events.count("replace stock")
     assert set(rehearsed.outcomes.values()) <= {"passed"}
     assert rehearsed.verdict()[:2] == ("safe", [])
 
@@ -256,6 +258,23 @@ def test_without_evidence_the_release_is_only_partly_tested(stack, script, is_ro
 
 def test_a_failure_from_before_the_signal_is_not_the_stops(stack):
     assert stack(cuts=[True, True], is_overloaded_from=1).rehearse().outcomes == {"stock": "passed"}
+
+
+@pytest.mark.parametrize(
+    ("fields", "texts"),
+    [
+        ({"error": Fake(kind="EOFError", message="")}, ["Fan.buy raises EOFError"]),
+        ({"is_cut": True}, ["Fan.buy does not end within 20 s"]),
+        ({"is_cut": True, "records": [record("/buy", 500)]}, ["GET /buy returns 500"]),
+        ({"is_cut": True, "records": [record("/buy", 429)]}, []),
+    ],
+)
+def test_a_task_can_fail_without_a_request(fields, texts):
+    steps = [dataclasses.replace(step(), **{"records": [], **fields})]
+
+    failures = decisions.failures_in(steps, ControlSweep([step()], (), status_only=True))
+
+    assert [failure.text for failure in failures] == texts
 
 
 def test_the_slowest_tasks_get_the_users():
