@@ -10,11 +10,10 @@ import contextlib
 import dataclasses
 import secrets
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import Any
 
-from pytest_swarm.analysis.load_settings.settings import MAX_STOP_SECONDS, LoadSettings
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.log_errors import SEARCHED_LINES, relevant_line
-from pytest_swarm.analysis.task_lifetimes import DEFAULT_STOP_SIGNAL, KILLED_EXIT_CODE
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.lifecycle.leftovers import STACK_LABELS
 from pytest_swarm.cluster.local import Cluster
@@ -28,7 +27,6 @@ from pytest_swarm.cluster.services.service_copy import copy_spec, has_writable_v
 from pytest_swarm.cluster.services.service_spec import Spec
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.services.task_ports import speaks_http_on
-from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from pytest_swarm.stack import copy_specs
@@ -41,24 +39,14 @@ _LOG_SECONDS = 10.0
 _MAX_PROBED_PORTS = 4
 
 
-class StoppedCopy(NamedTuple):
-    signal: str
-    withdrawn: float
-    signalled: float
-    exited: float
-    exit_code: int
-    connections: int
-    """Those of its clients that were open at the signal."""
-
-
 @dataclasses.dataclass(frozen=True)
-class _TaskContainer:
+class TaskContainer:
     task: Mapping[str, Any]
     node: Node
     pid: int
 
     @classmethod
-    def of(cls, cluster: Cluster, task: Mapping[str, Any]) -> _TaskContainer:
+    def of(cls, cluster: Cluster, task: Mapping[str, Any]) -> TaskContainer:
         node = cluster.node(cluster.node_of(task).name)
         state = node.client.api.inspect_container(task["Status"]["ContainerStatus"]["ContainerID"])["State"]
         return cls(task, node, state["Pid"])
@@ -112,7 +100,7 @@ def request_path(
             if service in called:
                 services.append(service)
             elif task is not None and (service.name in new_specs or is_between):
-                ports = sorted(_TaskContainer.of(cluster, task).ports())[:_MAX_PROBED_PORTS]
+                ports = sorted(TaskContainer.of(cluster, task).ports())[:_MAX_PROBED_PORTS]
                 if any(service is measured or speaks_http_on(cluster, task, port) for port in ports):
                     services.append(service)
     except api_errors(RuntimeError) as error:
@@ -158,15 +146,15 @@ class SwarmCopy:
         """The last result of `was_reached`, which outlasts the copy."""
         self.ids: dict[str, str] = {}
         """The IDs of the copies, by the name of their service."""
-        self._containers: dict[str, _TaskContainer] = {}
+        self.containers: dict[str, TaskContainer] = {}
         self._redirected: dict[str, dict[str, str]] = {}
         self._reached: set[str] = set()
-        self._stopped: set[str] = set()
+        self._withdrawn: set[str] = set()
 
     @property
     def address(self) -> str:
         """HOST:PORT of the entrance on the cluster's network, once it is ready."""
-        return f"{self._containers[self._path.services[0].name].node.address}:{self._port}"
+        return f"{self.containers[self._path.services[0].name].node.address}:{self._port}"
 
     def start(self) -> None:
         """Create the services, without waiting for them. Raises CopyFailed."""
@@ -184,7 +172,7 @@ class SwarmCopy:
         try:
             wait_until(self._listen, what=f"the start of {self._name}", timeout=timeout, interval=_POLL_SECONDS)
             self._steer()
-            host, port = self._containers[self._path.services[0].name].node.forward(self._port)
+            host, port = self.containers[self._path.services[0].name].node.forward(self._port)
             upstream = upstream_at(host, port, self._path.workload)
             version = Version(self._name, upstream)
             wait_until_serving(version, probe, self._tasks)
@@ -196,21 +184,21 @@ class SwarmCopy:
         """Redirect the copies' connections from the real services to each other."""
         for service in self._path.services[1:]:
             tasks = [task for task in service.tasks() if is_live(task)]
-            copy_task = self._containers[service.name].task
+            copy_task = self.containers[service.name].task
             self._redirected[service.name] = copy_specs.redirections(service.inspect(), tasks, copy_task)
         if not self._redirected:
             return
         for container, command in self._rule_commands():
             container.node.run_command(command)
         # A client may connect as it starts, before the rules exist. Closing such a connection makes it open another.
-        for name, container in self._containers.items():
+        for name, container in self.containers.items():
             if addresses := " or ".join(f"dst {address}" for address in self._redirections_of(name)):
                 container.node.container.exec_run(container.in_network("ss", "--tcp", "--kill", addresses))
 
     def _redirections_of(self, name: str) -> dict[str, str]:
         return {real: copy for to, own in self._redirected.items() if to != name for real, copy in own.items()}
 
-    def _rule_commands(self) -> Iterator[tuple[_TaskContainer, list[str]]]:
+    def _rule_commands(self) -> Iterator[tuple[TaskContainer, list[str]]]:
         for name, container in self._running().items():
             yield container, container.in_network("nft", copy_specs.nft_script(self._redirections_of(name)))
 
@@ -232,40 +220,13 @@ class SwarmCopy:
         self._reached |= {name for name, own in self._redirected.items() if not addresses.isdisjoint(own.values())}
         return self._reached
 
-    def stop(self, name: str, grace: float) -> StoppedCopy:
-        """Send new connections to the stack's own tasks of a service again, and stop its copy at once."""
-        container = self._containers[name]
-        api = container.node.client.api
-        key = container.task["Status"]["ContainerStatus"]["ContainerID"]
-        signal = api.inspect_container(key)["Config"].get("StopSignal") or DEFAULT_STOP_SIGNAL
-        ports = container.ports()
-        self._stopped.add(name)
-        local = []
-        for other, command in self._rule_commands() if self._redirected.pop(name, None) else ():
-            if other.node is container.node:
-                local.append(command)
-            else:
-                other.node.run_command(command)
-        # One script, because short requests would end between two calls to the node.
-        script = copy_specs.stop_script(local, container.pid, ports, signal)
-        output = container.node.run_command(["bash", "-c", script])
-        if not output:  # see `Node.read_command`
-            raise CopyFailed(f"the node did not report the stop of {name}")
-        withdrawn, connections, signalled = map(float, output.split())
+    def withdraw(self, name: str) -> list[tuple[TaskContainer, list[str]]]:
+        """Return the commands that send new connections to the stack's own tasks of a service again."""
+        self._withdrawn.add(name)
+        return list(self._rule_commands()) if self._redirected.pop(name, None) else []
 
-        def exit_code() -> Done[int] | NotYet:
-            state = api.inspect_container(key)["State"]
-            return NotYet("it is running") if state["Running"] else Done(state["ExitCode"])
-
-        try:
-            code = wait_until(exit_code, what=f"the exit of {name}", timeout=min(grace, MAX_STOP_SECONDS))
-        except DeadlineExceeded:
-            api.stop(key, timeout=0)
-            code = KILLED_EXIT_CODE
-        return StoppedCopy(signal, withdrawn, signalled, clock.now(), code, int(connections))
-
-    def _running(self) -> dict[str, _TaskContainer]:
-        return {name: container for name, container in self._containers.items() if name not in self._stopped}
+    def _running(self) -> dict[str, TaskContainer]:
+        return {name: container for name, container in self.containers.items() if name not in self._withdrawn}
 
     def close(self) -> None:
         """Remove the services. One that remains has the stack's label, and is removed with the stack."""
@@ -283,9 +244,9 @@ class SwarmCopy:
         for name, task in self._tasks().items():
             if task is None or not (task["Status"].get("ContainerStatus") or {}).get("ContainerID"):
                 return NotYet(f"{name} has no container")
-            if not (name in self._containers and self._containers[name].pid):
-                self._containers[name] = _TaskContainer.of(self._path.cluster, task)
-            if not (self._containers[name].pid and self._containers[name].ports()):
+            if not (name in self.containers and self.containers[name].pid):
+                self.containers[name] = TaskContainer.of(self._path.cluster, task)
+            if not (self.containers[name].pid and self.containers[name].ports()):
                 return NotYet(f"{name} accepts no connections")
         return Done(None)
 

@@ -1,9 +1,8 @@
-"""The packet rules of a private copy of a stack's request path, and the script that stops one. Pure."""
+"""The packet rules of a private copy of a stack's request path. Pure."""
 
 from __future__ import annotations
 
 import re
-import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
@@ -34,26 +33,6 @@ def nft_script(redirected: Mapping[str, str]) -> str:
     rules = "".join(f"ip daddr {real} meta l4proto tcp counter dnat to {copy}; " for real, copy in redirected.items())
     table = f"table ip {NFT_TABLE}"
     return f"add {table}; delete {table}; {table} {{ chain out {{ type nat hook output priority -110; {rules}}}; }}"
-
-
-def stop_script(withdrawal: Iterable[Sequence[str]], pid: int, ports: Iterable[int], signal: str) -> str:
-    """Return a script that prints the time of the withdrawal, the open connections, and the time of the signal.
-
-    Before the signal, the server gets up to two seconds, as from Docker, to accept the connections in its backlog.
-    """
-    sockets = f"nsenter --target {pid} --net ss --no-header --tcp --numeric"
-    own_ports = shlex.quote(" or ".join(f"sport = :{port}" for port in sorted(ports)))
-    has_no_backlog = f"{sockets} --listening | awk '$2 > 0 {{ exit 1 }}'"
-    steps = [
-        "set -e",
-        "date +%s.%N",
-        *map(shlex.join, withdrawal),
-        f"for _ in {{1..40}}; do sleep 0.05; {has_no_backlog} && break; done",
-        f"{sockets} state established {own_ports} | wc -l",
-        "date +%s.%N",
-        f"kill -{shlex.quote(signal)} {pid}",
-    ]
-    return "\n".join(steps)
 
 
 def reached_addresses(nft_listing: str) -> set[str]:

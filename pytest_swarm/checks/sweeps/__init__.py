@@ -1,7 +1,7 @@
 """The sweeps: run every task of a Locust file in every state of a release, and find the failures that are new.
 
 `check.py` connects them to the measurement. Start at `sweeps.py`, which sweeps each state that the release reaches.
-After the load, it sweeps the mixes of versions from `plan.py`, which `mixes.py` and `worker_copies.py` set up.
+`after_load.py` then sweeps the mixes of versions from `plan.py`, which `mixes.py` and `worker_copies.py` set up.
 Last, `rehearsal/` stops the new version. Both choose their services from `call_graph.py`.
 
 1. `files.py` has the load generator (`swarm_loadgen.sweep`) run the tasks; `old_file.py` runs a changed file's old

@@ -19,6 +19,7 @@ from pytest_swarm.analysis.audits.release.sweeps import NO_BUDGET, SweepAudit
 from pytest_swarm.analysis.causes.exceptions import exception_kind
 from pytest_swarm.checks.schema.check import SchemaCheck
 from pytest_swarm.checks.shutdown.check import TURNED_OFF, ShutdownCheck
+from pytest_swarm.checks.sweeps.after_load import AfterLoad
 from pytest_swarm.checks.sweeps.early_failures import without_early_failures
 from pytest_swarm.checks.sweeps.errors import sweep_errors
 from pytest_swarm.checks.sweeps.fault_guard import Disturbed
@@ -86,13 +87,16 @@ class SweepsCheck(Check):
         return not self._limits and not self._schema.may_break_old_version() and self._sweeps.has_passed(state)
 
     def after_users(self) -> None:
-        if self._sweeps is not None:
-            self._sweeps.sweep_mixes()
-            self._sweeps.stop_workers(self._stop_obstacle)
+        if self._sweeps is None:
+            self._close()
+            return
+        steps = AfterLoad(self._sweeps)
+        steps.sweep_mixes()
+        steps.stop_workers(self._stop_obstacle)
         # The job ledger ends here, without the rehearsal's jobs.
         self._close()
-        if self._sweeps is not None and self._may_rehearse:
-            self._rehearsal = self._sweeps.rehearse(self._stop_obstacle)
+        if self._may_rehearse:
+            self._rehearsal = steps.rehearse(self._stop_obstacle)
 
     def before_diagnosis(self, ended: EndedLoad) -> EndedLoad:
         audit = self._audit(ended.audits.schema or SchemaAudit())

@@ -20,6 +20,7 @@ from pytest_swarm.checks.sweeps.errors import sweep_errors
 from pytest_swarm.checks.sweeps.files import LocustFiles
 from pytest_swarm.checks.sweeps.mixes import await_copy
 from pytest_swarm.checks.sweeps.rehearsal import decisions
+from pytest_swarm.checks.sweeps.rehearsal.copy_stop import stop_copy
 from pytest_swarm.checks.sweeps.rehearsal.decisions import Server, StepFailure
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.services.conditions import is_live, is_running
@@ -151,7 +152,7 @@ class Rehearser:
             if server.name != self._entrance and full_name not in copy.reached_services():
                 raise CopyFailed("no request of the Locust file reached its copy")
             files.redirect_repetitions("" if server.name == self._entrance else copy.address)
-            stopped = copy.stop(full_name, stop_grace_seconds(self._spec_of(server.name)))
+            stopped = stop_copy(copy, full_name, stop_grace_seconds(self._spec_of(server.name)))
         failures = self._failures(steps)
         caused = decisions.caused_by_stop(failures, server, withdrawn=stopped.withdrawn, signalled=stopped.signalled)
         abandoned = caused if server.is_stop_judged else []

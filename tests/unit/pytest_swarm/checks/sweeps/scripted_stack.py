@@ -22,7 +22,16 @@ from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.phases import Operation, split_into_phases
 from pytest_swarm.checks.registry import checks_for
-from pytest_swarm.checks.sweeps import background, check, mixes, service_roles, stack_logs, sweeps, worker_copies
+from pytest_swarm.checks.sweeps import (
+    after_load,
+    background,
+    check,
+    mixes,
+    service_roles,
+    stack_logs,
+    sweeps,
+    worker_copies,
+)
 from pytest_swarm.checks.sweeps.call_graph import CallGraph
 from pytest_swarm.checks.sweeps.container_files import ContainerFiles
 from pytest_swarm.checks.sweeps.jobs import job_watch
@@ -279,13 +288,13 @@ class Site:
         replace(clock, "now", self.advance)
         for module in (service_roles, mixes):
             replace(module, "listens", lambda _, service: service.name in self.listening)
-        for module in (sweeps, mixes):
+        for module in (after_load, mixes):
             replace(module, "observe_calls", lambda _: CallGraph(self.calls))
         for module in (service_roles, sweeps, worker_copies):
             replace(module, "containers_of", lambda *_: [])
         replace(service_roles, "gets_requests", lambda _, service: service.name == "web")
         replace(job_watch, "ReleaseTasks", lambda _: tasks)
-        replace(sweeps, "stop_workers", self._stop_workers)
+        replace(after_load, "stop_workers", self._stop_workers)
         replace(check, "has_local_network", lambda _: True)
         replace(sweeps, "Brokers", lambda *_: brokers)
         replace(mixes, "SwarmCopy", self._copy)

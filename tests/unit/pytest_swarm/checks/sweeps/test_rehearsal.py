@@ -14,10 +14,10 @@ from pytest_swarm.checks.shutdown.check import add_audit
 from pytest_swarm.checks.sweeps.call_graph import Call, CallGraph
 from pytest_swarm.checks.sweeps.control import ControlSweep
 from pytest_swarm.checks.sweeps.rehearsal import decisions, rehearser
+from pytest_swarm.checks.sweeps.rehearsal.copy_stop import StoppedCopy
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.messages import KEYWORDS
 from pytest_swarm.runtime.progress import Progress
-from pytest_swarm.stack.copies import StoppedCopy
 from pytest_swarm.verdict.conclusion import verdict_of
 from pytest_swarm.verdict.model import Step as ReleaseStep
 from swarm_loadgen.sweep.messages import Step
@@ -60,6 +60,7 @@ class Stack:
         self.patch.setattr(clock, "now", lambda: float(next(ticks)))
         self.patch.setattr(rehearser, "time", Fake(monotonic=clock.now, sleep=nothing))
         self.patch.setattr(rehearser, "SwarmCopy", self._copy)
+        self.patch.setattr(rehearser, "stop_copy", self._stop)
         self.patch.setattr(rehearser, "await_copy", nothing)
         self.patch.setattr(rehearser, "update_timeout", nothing)
         self.patch.setattr(rehearser, "speaks_http_on", lambda _, task, port: port != 9090)
@@ -96,15 +97,15 @@ class Stack:
         service.wait_converged = lambda **_: self.events.append(f"replace {name}")
         return service
 
-    def _copy(self, path, *_, **__):
-        def stop(name, grace):
-            self.events.append(f"stop {name}")
-            self._is_cut = next(self._cuts, False)
-            return StoppedCopy("SIGTERM", clock.now(), clock.now(), clock.now(), 0, self.connections)
+    def _stop(self, copy, name, grace):
+        self.events.append(f"stop {name}")
+        self._is_cut = next(self._cuts, False)
+        return StoppedCopy("SIGTERM", clock.now(), clock.now(), clock.now(), 0, self.connections)
 
+    def _copy(self, path, *_, **__):
         names = [service.name for service in path.services]
         self.events.append(f"copy {' '.join(names)}")
-        copy = Fake(start=nothing, close=nothing, stop=stop, address="copy:80")
+        copy = Fake(start=nothing, close=nothing, address="copy:80")
         copy.ids = {name: name for name in names}
         copy.reached_services = lambda: set(names) if self.is_reached else set()
         return copy

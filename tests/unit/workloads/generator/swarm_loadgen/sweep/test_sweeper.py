@@ -4,42 +4,20 @@ from __future__ import annotations
 
 import contextlib
 import csv
-import dataclasses
-import http.server
-import threading
-from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
 
 import pytest
 
-from pytest_swarm.analysis.load_settings.settings import parse_settings
-from pytest_swarm.load.generator_config import STOP_FILE, build_config, user_workload
-from pytest_swarm.load.sweep_channel import SweepChannel, SweepFailed
-from swarm_loadgen.config import PublishedPorts
-from swarm_loadgen.sweep.messages import Order, Result, Step
-from tests.support.reserved_port import reserved_port
-from tests.support.until import TIMEOUT_S, wait_until
-from tests.unit.pytest_swarm.locust_runs import needs_final_statistics, records_in, start_locust
+from pytest_swarm.load.generator_config import STOP_FILE
+from pytest_swarm.load.sweep_channel import SweepFailed
+from swarm_loadgen.sweep.messages import Result, Step
+from tests.support.until import wait_until
+from tests.unit.pytest_swarm.locust_runs import needs_final_statistics, records_in
+from tests.unit.workloads.generator.swarm_loadgen.sweep.swept_site import running, serving
 
 pytestmark = pytest.mark.integration
 
-HEAD = """\
-import itertools, time, gevent, requests
-from time import sleep
-from locust import *
-from locust.exception import StopUser
-from swarm_loadgen.sweep.context import current_sweep
-ACCOUNTS = itertools.count()
-class Loader(HttpUser):
-    wait_time = constant(0.02)
-    def on_start(self):
-        self.client.post(f"/login/{next(ACCOUNTS)}", name="/login")
-    @task
-    def browse(self):
-        self.client.get("/browse")
-"""
 SHOP = """
 Loader.fixed_count = 1
 heard = open("heard", "w", buffering=1)
@@ -194,89 +172,6 @@ def test_fast(fastsession):
     fastsession.get("/fast")
     time.sleep(0.02)
 """
-PAGE = b'<html><script src="/app.js"></script></html>'
-
-
-class Handler(http.server.BaseHTTPRequestHandler):
-    protocol_version = "HTTP/1.1"
-    wbufsize = -1
-
-    def handle(self) -> None:
-        try:
-            super().handle()
-        finally:
-            self.server.open.pop(self, None)
-
-    def do_GET(self) -> None:
-        self.server.open[self] = self.path
-        self.server.seen.append((self.path, self.headers["Cookie"]))
-        body = PAGE if self.path.startswith("/page") else b"{}"
-        self.send_response(404 if self.path in self.server.missing else 200)
-        if self.path.startswith("/login/"):
-            self.send_header("Set-Cookie", f"session=account-{self.path.removeprefix('/login/')}; Path=/")
-        self.send_header("Content-Type", "text/html" if body is PAGE else "application/json")
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
-    def do_POST(self) -> None:
-        self.do_GET()
-
-    def log_message(self, *_: object) -> None:
-        pass
-
-
-class Server(http.server.ThreadingHTTPServer):
-    request_queue_size = 64
-
-    def __init__(self, port: int) -> None:
-        super().__init__(("127.0.0.2", port), Handler)
-        self.address = f"127.0.0.2:{self.server_port}"
-        self.seen: list[tuple[str, str | None]] = []
-        self.open: dict[Handler, str] = {}
-        """The latest path of each open connection."""
-        self.missing = {"/early"}
-
-    @property
-    def paths(self) -> list[str]:
-        return [path for path, _ in self.seen]
-
-
-@contextlib.contextmanager
-def serving() -> Iterator[Server]:
-    # The load generator opens the same port on 127.0.0.1.
-    with reserved_port() as port, Server(port) as server:
-        threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01}).start()
-        try:
-            yield server
-        finally:
-            server.shutdown()
-
-
-@contextlib.contextmanager
-def running(folder: Path, source: str, server: Server, *, only_sweeps: bool = False, head: str = HEAD, **keywords: Any):
-    """Yield a function that carries out an order. Locust must end normally after the block."""
-    file = folder / "locustfile.py"
-    file.write_text(head + source)
-    settings = parse_settings({"locustfile": file, "users": 1, "duration": 60, **keywords})
-    ports = PublishedPorts([server.server_port], is_isolated=True)
-    workload = user_workload(settings, str(file), server.address, ports=ports)
-    workload = dataclasses.replace(workload, only_sweeps=only_sweeps)
-    locust = start_locust(build_config(settings, workload, "load1", "", str(folder), str(folder)), folder)
-    channel = SweepChannel(folder, folder, lambda: "" if locust.poll() is None else (folder / "output").read_text())
-
-    def order(**fields: Any) -> Result:
-        channel.send(Order(**fields))
-        return channel.receive()
-
-    try:
-        yield order
-        (folder / STOP_FILE).touch()
-        channel.end()
-        assert locust.wait(TIMEOUT_S) == 0, (folder / "output").read_text()
-    finally:
-        locust.kill()
-        locust.wait()
 
 
 @pytest.fixture(scope="module")
@@ -505,30 +400,3 @@ def test_an_error_outside_the_tasks_names_its_line(tmp_path: Path) -> None:
 
     with serving() as server, running(tmp_path, source, server, only_sweeps=True) as order, failure:
         order()
-
-
-def test_repeated_tasks_stay_in_flight_and_only_new_connections_are_redirected(tmp_path: Path) -> None:
-    source = """
-class Reader(HttpUser):
-    @task
-    def write(self):
-        self.written = self.client.post("/write")
-    @task
-    def read(self):
-        if hasattr(self, "written"):
-            self.client.get("/read", headers={"Connection": "close"})
-            self.client.close()
-"""
-    with serving() as server, serving() as copy, running(tmp_path, source, server, only_sweeps=True) as order:
-        order(repeated=["Loader.browse", "Reader.read"], target=copy.address)
-        wait_until(lambda: "/read" in copy.paths)
-        assert server.paths == []
-        server.missing.add("/read")
-        order(redirects=True)
-        wait_until(lambda: "/read" in server.paths)
-        steps = order().steps
-
-    assert "/browse" in copy.paths
-    assert "/browse" not in server.paths
-    assert {(step.task, step.records[-1].status) for step in steps} == {("Reader.read", 404)}
-    assert all(0 < step.began < step.ended for step in steps)

@@ -1,0 +1,205 @@
+"""The steps after the load: the mixes of versions, the stop of each worker, and the rehearsal."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+
+from pytest_swarm.analysis.audits.rehearsal import RehearsalAudit
+from pytest_swarm.analysis.audits.release.observations import (
+    CANNOT_START,
+    CRASHED,
+    Aspect,
+    Example,
+    Judgment,
+    Subject,
+    Weight,
+    failure,
+    gap,
+)
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.analysis.audits.release.sweeps import NOT_UPDATED
+from pytest_swarm.analysis.responses.changes import format_paths
+from pytest_swarm.checks.sweeps.call_graph import CallGraph
+from pytest_swarm.checks.sweeps.errors import sweep_errors
+from pytest_swarm.checks.sweeps.plan import Mix, plan_mixes, unmixed_pairs
+from pytest_swarm.checks.sweeps.rehearsal.rehearser import Rehearser
+from pytest_swarm.checks.sweeps.service_roles import observe_calls
+from pytest_swarm.checks.sweeps.sweeps import ReleaseSweeps
+from pytest_swarm.checks.sweeps.trials import Setting
+from pytest_swarm.checks.sweeps.worker_copies import WorkerCopies
+from pytest_swarm.checks.sweeps.worker_stops import stop_workers
+from pytest_swarm.runtime import clock
+from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.stack.client.versions import CopyFailed
+
+
+class AfterLoad:
+    """Runs these steps with private copies of the services, and adds their rows to the sweeps of the release."""
+
+    def __init__(self, sweeps: ReleaseSweeps) -> None:
+        self._sweeps = sweeps
+        self._cluster = sweeps.cluster
+        self._release = sweeps.release
+        self._files = sweeps.files
+        self._background = sweeps.background
+        self._trials = sweeps.trials
+        self._guard = sweeps.guard
+        self._mixes = sweeps.mixes
+
+    @functools.cached_property
+    def _graph(self) -> CallGraph:
+        return observe_calls(self._release)
+
+    def sweep_mixes(self) -> None:
+        """Sweep the mixes of versions. The load's users are ending, so no copy changes what they see."""
+        if State.NEW not in self._sweeps.reached:
+            if self._release.changes or self._release.added:
+                self._sweeps.leave_untested(State.NEW, NOT_UPDATED)
+            return
+        with contextlib.closing(self._mixes), self._sweeps.step("in mixes of old and new services"):
+            planned = []
+            has_workers = not self._background.roles.workers.isdisjoint(self._release.changes)
+            with self._sweeps.attempt(*([State.OLD_WORKERS] if has_workers else []), State.OLD_WEB):
+                planned = self._prepare()
+            for mix in planned:
+                with self._sweeps.attempt(mix.state), self._guard.sweeping(mix.state):
+                    self._sweep_mix(mix)
+
+    def stop_workers(self, obstacle: str | None) -> None:
+        """Stop a copy of each new worker during a job, unless there is an `obstacle`, and complete the ledger."""
+        release = self._release
+        background = self._background
+        names = []
+        for name in background.active_workers():
+            if name in release.services and (name in release.changes or name in release.added):
+                if reason := obstacle or self._obstacle_to_stop(name):
+                    background.stops[name] = reason
+                else:
+                    names.append(name)
+        if names:
+            self._cluster.progress(f"stopping {format_paths(names)} during a job")
+            try:
+                with self._trials.timed(), self._cluster.progress.durations.of("stopping workers during a job"):
+                    self._files.wait_for_users()
+                    self._guard.await_recovery()
+                    self._sweeps.end_states()
+                    stop_workers(self._cluster, release, names, self._files, background)
+            except sweep_errors() as error:
+                background.stops |= {name: one_line(error) for name in names if name not in background.stops}
+        background.jobs.refresh()
+
+    def rehearse(self, obstacle: str | None) -> RehearsalAudit | None:
+        """Rehearse the next release, unless there is an `obstacle`. Return None if no service needs that."""
+        if State.NEW not in self._sweeps.reached:
+            return None
+        try:
+            self._files.wait_for_users()
+            self._sweeps.end_states()
+            rehearser = Rehearser(self._cluster, self._release, self._sweeps.load, self._files, self._graph)
+            obstacle = obstacle or self._obstacle_to_rehearsal()
+            if rehearser.servers and not obstacle:
+                self._cluster.progress("rehearsing the next release")
+                with self._cluster.progress.durations.of("rehearsing the next release"):
+                    self._guard.await_recovery()
+                    rehearser.run(is_rolled_back=self._sweeps.reached[-1] is State.ROLLED_BACK)
+        except sweep_errors() as error:
+            reason = f"the next release was not rehearsed: {one_line(error)}"
+            self._sweeps.rows.append(gap(State.NEW, Subject(Aspect.STOP), reason))
+            return None
+        return RehearsalAudit(services=tuple(rehearser.results(obstacle))) if rehearser.servers else None
+
+    def _obstacle_to_copies(self, state: State = State.NEW) -> str | None:
+        if removed := [added for added in self._release.added if added not in self._release.services]:
+            return f"the rollback has removed {format_paths(removed)}"
+        return self._sweeps.why_untested(state)
+
+    def _obstacle_to_rehearsal(self) -> str | None:
+        cells = self._trials.cells(State.NEW)
+        if any(cell.judgment is Judgment.FAILED and cell.subject.aspect is Aspect.STATUS for cell in cells):
+            return "requests already fail on the new version"
+        return self._obstacle_to_copies()
+
+    def _obstacle_to_stop(self, name: str) -> str | None:
+        if obstacle := self._obstacle_to_copies():
+            return obstacle
+        if name in self._background.roles.both:
+            return "it also serves requests, so its tasks cannot be paused"
+        if not any(each.service == name and each.version != "old" for each in self._background.jobs.deliveries):
+            return "its new version took no job"
+        return None
+
+    def _sweep_mix(self, mix: Mix) -> None:
+        mixes = self._mixes
+        workers = WorkerCopies(self._cluster, self._release, self._background.jobs, mixes.worker_specs(mix))
+
+        def check_copies() -> None:
+            workers.check()
+            mixes.check(mix)
+
+        has_started = False
+        self._sweeps.logs.begin_mix()
+        try:
+            with mixes.running(mix) as target, workers.running():
+                has_started = True
+                setting = Setting(target, mix.has_overlap, workers.release_locks, check_copies)
+                self._trials.sweep(mix.state, clock.now(), setting)
+                if mix.state is State.OLD_WEB:
+                    self._trials.try_refusals_on_old(mix.state, target)
+        except CopyFailed as error:
+            self._on_exit(mix, error, has_started=has_started)
+        for earlier in workers.consumers:
+            if earlier.problem:
+                reason = (
+                    f"some jobs may not have run {mix.state.description}: {earlier.service} could not be kept from "
+                    f"delivering them to the paused workers ({earlier.problem})"
+                )
+                self._sweeps.rows.append(gap(mix.state, Subject(Aspect.QUEUE, earlier.service), reason))
+
+    def _on_exit(self, mix: Mix, error: CopyFailed, *, has_started: bool) -> None:
+        """Record the exit of a copied version as a result. Raises the error if it is a failure of the set-up."""
+        copied = {self._release.services[name].name: name for name in (*mix.servers, *mix.workers)}
+        name = copied.get(error.crashed)
+        is_old = self._sweeps.reached[-1] is not State.ROLLED_BACK
+        if name is None or not (has_started or is_old):
+            raise error
+        is_worker = name in mix.workers
+        subject = Subject(Aspect.EXIT, name, is_worker=is_worker, lacks_overlap=not (mix.has_overlap or is_worker))
+        if has_started:
+            example = Example(f"crashed: {error}", version="old" if is_old else "new")
+            self._sweeps.rows.append(failure(mix.state, subject, CRASHED, example, Weight.PROOF))
+            return
+        example = Example(f"cannot start after the release: {error}", version="old")
+        self._sweeps.rows.append(failure(State.ROLLBACK, subject, CANNOT_START, example, Weight.HINT))
+        if self._mixes.use_spare(mix):
+            self._sweep_mix(mix)
+        else:
+            self._sweeps.leave_untested(mix.state, f"the old version of {name} did not start")
+
+    def _prepare(self) -> list[Mix]:
+        """Start the first copies, and repeat the control meanwhile."""
+        mixes = self._mixes
+        workers = self._background.roles.workers
+        live = self._sweeps.reached[-1]
+        is_rolled_back = live is State.ROLLED_BACK
+        tiers = mixes.find_tiers(workers, self._graph, is_rolled_back=is_rolled_back, is_held=self._release.is_held)
+        if mixes.left_out:
+            reason = "a data store is not copied, nor a server that the requests do not reach"
+            self._sweeps.limits.append(f"the versions of {format_paths(mixes.left_out)} were not mixed: {reason}")
+        for caller, callee in unmixed_pairs(tiers):
+            reason = f"{caller} calls {callee}, but their versions were not mixed in both directions"
+            self._sweeps.rows.append(gap(State.NEW, Subject(Aspect.MIX, f"{caller} and {callee}"), reason))
+        planned = plan_mixes(tiers, is_rolled_back=is_rolled_back, needs_old_web=bool(self._trials.refusals))
+        self._sweeps.mixed = {mix.state: mix.services for mix in planned}
+        if not planned:
+            return []
+        if obstacle := self._obstacle_to_copies(live):
+            raise CopyFailed(obstacle)
+        self._cluster.progress("mixing old and new services")
+        self._files.wait_for_users()
+        with self._guard.sweeping(State.AFTER_LOAD):
+            for mix in planned[:2]:
+                mixes.start_servers(mix)
+            self._trials.control_again(live)
+        self._sweeps.end_states()
+        return planned
