@@ -64,7 +64,7 @@ class Code(FindingKind):
     STAND_IN_LAGGED_HARMLESSLY = (
         _NOTE,
         "the stand-in for IPVS was {lag:.2f} s late, so the number of lost requests is inexact; that does not explain "
-        "the application's errors",
+        "the failure",
     )
     STAND_IN_UNREAD = _INVALID, "the stand-in for IPVS may have lagged: the engine's log on {nodes} could not be read"
     ENGINE_CRASHED = (
