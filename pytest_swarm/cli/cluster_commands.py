@@ -181,6 +181,7 @@ def _address_here(found: persistent.ClusterInfo, node: str) -> str:
 @with_engine
 def _load(host: docker.DockerClient, options: argparse.Namespace, progress: Progress) -> int:
     from pytest_swarm.cluster.images.services import Source, archive_tag, as_archives, load_into_all
+    from pytest_swarm.cluster.lifecycle.folder import forget_name
     from pytest_swarm.cluster.lifecycle.lasting_link import lasting_socket
     from pytest_swarm.runtime.host.engine_client import connect_node
     from pytest_swarm.runtime.host.folders import cache_directory
@@ -199,6 +200,7 @@ def _load(host: docker.DockerClient, options: argparse.Namespace, progress: Prog
         engines = [clients.enter_context(contextlib.closing(connect_node(socket))) for socket in sockets]
         progress(f"loading {tag} into {counted(len(engines), 'node')}")
         load_into_all(engines, archives)
+    forget_name(found.directory, tag)
     progress.clear()
     sys.stdout.write(f"{tag} is in {', '.join(found.nodes)}\n")
     return 0

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import AbstractContextManager
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 
 from pytest_swarm.analysis.audits.release.release import ReleaseAudit
@@ -65,6 +66,10 @@ class SwarmAccess(Protocol):
     def forget(self, service: object) -> None: ...
 
     def _configuring(self, spec: Spec, options: Mapping[str, Any]) -> Callable[[Spec], Spec]: ...
+
+    def _provide_image(self, image: str | Path) -> str: ...
+
+    def _missing_image_advice(self, task_error: str) -> str: ...
 
     def _check_shutdown(self, service: Any, request: Mapping[str, Any]) -> ShutdownAudit: ...
 

@@ -19,12 +19,14 @@ from pytest_swarm.cluster.faults.fault import Fault
 from pytest_swarm.cluster.faults.faults import RECOVER_SECONDS, Faults
 from pytest_swarm.cluster.faults.methods import FaultMethods
 from pytest_swarm.cluster.faults.roles import Role, restore_roles, roles_in
+from pytest_swarm.cluster.first_use import ImagesOnFirstUse
 from pytest_swarm.cluster.images.distribution import Distribution
 from pytest_swarm.cluster.images.services import Archive, Source, as_archives, load_into_all
 from pytest_swarm.cluster.inspection_errors import NoSuchNode
 from pytest_swarm.cluster.leader import poll_leader
 from pytest_swarm.cluster.lifecycle.boot import Booted, BootPlan
 from pytest_swarm.cluster.lifecycle.created import CreatedResources
+from pytest_swarm.cluster.lifecycle.folder import record_names
 from pytest_swarm.cluster.lifecycle.unreachable import guard_addresses
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.orchestration_log import OrchestrationRecord
@@ -106,6 +108,8 @@ class Cluster(Swarm, FaultMethods):
         self.network_names: dict[str, dict[str, str]] = {}
         """For each stack, the names that its file gives to networks, by their keys."""
         self._stack_images = StackImages(plan, booted.nodes, progress)
+        self._first_use = ImagesOnFirstUse(plan, self._stack_images, progress, self.given_images, self.running_loads)
+        self.faults.on_node_return = self._stack_images.catch_up
         self._link = booted.link
         self._until_closed = contextlib.ExitStack()
         self._until_closed.callback(self._stack_images.close)
@@ -242,7 +246,7 @@ class Cluster(Swarm, FaultMethods):
             self.wait_for_leader(timeout)  # a restarted daemon has yet to rejoin the swarm
 
     def load_images(self, images: Mapping[str, Source]) -> None:
-        """Load images into all nodes in parallel. For images that every test needs, override `swarm_images` instead.
+        """Load images into all nodes now, instead of at their first use, and under the names that you choose.
 
         Args:
             images: The source of each `"name:tag"`: the name of an image in the local engine, or the `Path` of a folder
@@ -263,6 +267,13 @@ class Cluster(Swarm, FaultMethods):
         """
         self.load_archives(as_archives(images, self.host, cache_directory(), self.progress))
         self.given_images.update(images)
+        record_names(self.directory, images)
+
+    def _provide_image(self, image: str | Path) -> str:
+        return self._first_use.provide(image)
+
+    def _missing_image_advice(self, task_error: str) -> str:
+        return self._first_use.advice(task_error)
 
     def _load_stack_images(self, images: Mapping[str, Source]) -> None:
         self._stack_images.begin(images)
@@ -280,7 +291,7 @@ class Cluster(Swarm, FaultMethods):
 
     def deploy(
         self,
-        image: str,
+        image: str | Path,
         *,
         name: str | None = None,
         mode: ServiceMode = "replicated",
@@ -293,7 +304,8 @@ class Cluster(Swarm, FaultMethods):
         """Create a service, and wait until all its replicas are running. It is removed after the test.
 
         Args:
-            image: An image of `swarm_images` or `load_images`.
+            image: The name of an image in the local engine, which pulls it if necessary, or of one from `swarm_images`
+                or `load_images`. A `Path` is a folder with a Dockerfile to build, or an archive.
             name: The service's name, which is also its DNS name on its `networks` (default: `web` and a number).
             mode: `"replicated"` (the default), or `"global"` for one task on each node that the constraints allow.
             replicas: The number of tasks of a replicated service (default: 3).
@@ -345,8 +357,9 @@ class Cluster(Swarm, FaultMethods):
 
         Raises:
             BadArgument: A keyword is unknown, or its value is invalid.
+            BadImage: The image cannot be built or loaded.
             EngineRefused: The swarm rejects the service.
-            OperationFailed: The tasks keep failing.
+            OperationFailed: The tasks keep failing, as they do if the image exists nowhere.
             DeadlineExceeded: The replicas are not running in time.
 
         Examples:
@@ -360,6 +373,7 @@ class Cluster(Swarm, FaultMethods):
         options = read_options("deploy", settings, own_keywords)
         options = {keyword: value for keyword, value in options.items() if value is not None}
         name = _read_name(name or self._free_name())
+        image = self._provide_image(image)
         exposed = exposed_ports(self, image) if publish is None else []
         ports = {DEFAULT_PORT: expected_port(exposed)} if publish is None else cast(Mapping[int, int], publish)
         fields = {keyword: value for keyword, value in options.items() if keyword in Deployment.__annotations__}
@@ -496,7 +510,7 @@ class Cluster(Swarm, FaultMethods):
         numbers = itertools.count(len(self._services) + 1)
         return next(name for name in (f"web{number}" for number in numbers) if name not in self.names_of_others)
 
-    def dns(self, service: Service, name: str = "", *, network: str = "", image: str = "") -> DnsWatch:
+    def dns(self, service: Service, name: str = "", *, network: str = "", image: str | Path = "") -> DnsWatch:
         """Prepare a watch that queries a DNS name from a task on every node, 20 times per second.
 
         The watch runs inside its `with` block. Afterwards, its `ledger` compares each response with the containers that
@@ -507,7 +521,7 @@ class Cluster(Swarm, FaultMethods):
             name: The name to query (default: the service's). `"tasks.NAME"` resolves to the service's ready tasks,
                 or on `swarmd` to its started ones while none is ready.
             network: The network to query on, if the service has several. In a stack, give its key in the Compose file.
-            image: The image of the querying tasks, which must contain Python (default: the service's).
+            image: The image of the querying tasks, as for `deploy`. It must contain Python (default: the service's).
 
         Raises:
             BadArgument: The service has no such network, or has several and none is given.
@@ -523,7 +537,7 @@ class Cluster(Swarm, FaultMethods):
                 assert watch.ledger.wrong_answers == 0, watch.ledger.explain()
             ```
         """
-        image = image or service.deployment.image
+        image = self._provide_image(image) if image else service.deployment.image
         stack = service.deployment.stack
         network = self.network_names.get(stack, {}).get(network, network)
         return DnsWatch(self, service, name or service.name, network, image, self.orchestration.records.append)

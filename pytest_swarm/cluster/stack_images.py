@@ -1,9 +1,10 @@
-"""Loads the images of a cluster's stacks, in the background, and unpacks them once for all nodes."""
+"""Loads images into a running cluster, those of a stack in the background, and unpacks them once for all nodes."""
 
 from __future__ import annotations
 
 import contextlib
 import json
+import threading
 from collections.abc import Collection, Mapping, Sequence
 from concurrent import futures
 from pathlib import Path
@@ -23,12 +24,15 @@ from pytest_swarm.cluster.images.services import (
     tag_image,
     tag_in_all,
 )
+from pytest_swarm.cluster.images.unpacked import fingerprint, fingerprint_digest
+from pytest_swarm.cluster.lifecycle.folder import record_names
 from pytest_swarm.cluster.node import FIRST_STORAGE, STORAGE, BootPlan, Node
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.runtime.background import in_background
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.host.folders import cache_directory, cache_path
 from pytest_swarm.runtime.host.ownership import PREFIX
+from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.waiting import cancellable_pool
 
@@ -41,14 +45,20 @@ class StackImages:
 
     def __init__(self, plan: BootPlan, nodes: Sequence[Node], progress: Progress) -> None:
         self._host = plan.host
+        self._directory = plan.directory
         self._shares_layers = plan.shares_layers
         self._nodes = nodes
         self._progress = progress
         self._recent = RecentImages(cache_path(), Path.cwd())
         self._references = dict(plan.unpacked.ids if plan.unpacked else {})
-        """By an image's ID in the host, an ID or a tag that it has in every node."""
+        """By an image's fingerprint, an ID or a tag that it has in the nodes."""
         self._transfer: futures.Future[None] | None = None
         self._pending: Mapping[str, Found] = {}
+        self._missed: dict[str, Found] = {}
+        """The images that were loaded while a node was down."""
+        self._lock = threading.RLock()  # a fault may end in any thread
+        self.stack_tags: set[str] = set()
+        """The tags of all stacks so far."""
 
     def expect(self, names: Collection[str]) -> None:
         """Begin to transfer those of the images that the host already has, while it builds the others."""
@@ -56,21 +66,49 @@ class StackImages:
         self._begin({_reference(str(image.id)): image for image in images})
 
     def begin(self, images: Mapping[str, Source]) -> None:
-        """Begin to load each image under its tag. Raises BadImage."""
+        """Begin to load each image of a stack under its tag. Raises BadImage."""
         found = find_images(images, self._host, self._progress)
-        if host_ids := _host_ids(found):
-            self._recent.add(host_ids.values())  # the next cluster boots with them
+        self.stack_tags.update(found)
+        self._remember(found)
         self._begin(found)
+
+    def load(self, images: Mapping[str, Found], *, one_at_a_time: bool = False) -> bool:
+        """Load each image under its tag, and return whether that took more than a tag. Raises BadImage.
+
+        With `one_at_a_time`, the nodes take turns, which leaves CPUs to a running load.
+        """
+        with self._lock:
+            self._remember(images)
+            self._begin(images, one_at_a_time=one_at_a_time)
+            is_transferring = bool(self._pending)
+            self.wait()
+        return is_transferring
+
+    def catch_up(self) -> None:
+        """Give the nodes that have returned the images that they have missed."""
+        with self._lock:
+            missed = dict(self._missed)
+            try:
+                if missed:
+                    self.load(missed, one_at_a_time=True)
+            except api_errors(BadImage) as error:
+                self._missed = missed
+                self._progress.note(f"a node that was down may lack {', '.join(missed)}: {one_line(error)}")
+
+    def is_in_a_node(self, name: str) -> bool:
+        """Whether any running node has an image of this name."""
+        return any(has_image(node.client, name) for node in self._running_nodes())
 
     def wait(self, tags: Collection[str] | None = None) -> None:
         """Wait until the nodes have these images, or all. Raises BadImage."""
-        if self._transfer is None or (tags is not None and self._pending.keys().isdisjoint(tags)):
-            return
-        self._progress.detail("waiting for the images")
-        futures.wait([self._transfer])
-        transfer = self._transfer
-        self._transfer = None
-        self._pending = {}
+        with self._lock:
+            transfer = self._transfer
+            if transfer is None or (tags is not None and self._pending.keys().isdisjoint(tags)):
+                return
+            self._progress.detail("waiting for the images")
+            futures.wait([transfer])
+            self._transfer = None
+            self._pending = {}
         transfer.result()
 
     def pending_settings(self, tag: str) -> dict[str, Any] | None:
@@ -86,31 +124,58 @@ class StackImages:
         if self._transfer is not None:
             futures.wait([self._transfer], _CLOSE_SECONDS)
 
-    def _begin(self, images: Mapping[str, Found]) -> None:
-        with contextlib.suppress(*api_errors(BadImage)):  # if those images are needed, they are loaded again
-            self.wait()
-        known = {tag: self._references.get(key, key) for tag, key in _host_ids(images).items()}
-        tagged = tag_in_all([node.client for node in self._nodes], known)
-        if missing := {tag: image for tag, image in images.items() if tag not in tagged}:
-            self._progress("loading the images into the nodes")
-            self._pending = missing
-            self._transfer = in_background(lambda: self._load(missing), "images")
+    def _running_nodes(self) -> list[Node]:
+        return [node for node in self._nodes if not node.is_down]
 
-    def _load(self, images: Mapping[str, Found]) -> None:
-        engines = [node.client for node in self._nodes]
+    def _remember(self, images: Mapping[str, Found]) -> None:
+        if images:
+            record_names(self._directory, images)
+            self._recent.add(images.values())  # the next cluster boots with them
+
+    def _begin(self, images: Mapping[str, Found], *, one_at_a_time: bool = False) -> None:
+        with self._lock:
+            with contextlib.suppress(*api_errors(BadImage)):  # if those images are needed, they are loaded again
+                self.wait()
+            nodes = self._running_nodes()
+            self._missed = {tag: image for tag, image in self._missed.items() if tag not in images}
+            if len(nodes) < len(self._nodes):
+                self._missed |= images
+            if nodes and (missing := self._tag_known(images, nodes)):
+                self._progress("loading the images into the nodes")
+                self._pending = missing
+                self._transfer = in_background(lambda: self._load(missing, nodes, one_at_a_time), "images")
+
+    def _tag_known(self, images: Mapping[str, Found], nodes: Sequence[Node]) -> dict[str, Found]:
+        """Tag the images that the nodes have already, and return the others."""
+        engines = [node.client for node in nodes]
+        tagged = tag_in_all(engines, {tag: self._name_in_nodes(image) for tag, image in images.items()})
+        return {tag: image for tag, image in images.items() if tag not in tagged}
+
+    def _name_in_nodes(self, image: Found) -> str:
+        """Return the ID or the tag that the image has if the nodes know it, perhaps from an earlier session."""
+        key = fingerprint(image)
+        return self._references.get(key) or (_reference(key) if isinstance(image, Archive) else key)
+
+    def _load(self, images: Mapping[str, Found], nodes: Sequence[Node], one_at_a_time: bool) -> None:
+        def load_into(receivers: Sequence[Node]) -> None:
+            groups = [[node] for node in receivers] if one_at_a_time else [list(receivers)]
+            for group in groups:
+                load_into_all([node.client for node in group], archives)
+
+        can_link = self._shares_layers and len(nodes) > 1 and nodes[0] is self._nodes[0]
         with self._progress.durations.of("images: loading"):
             archives = save_images(images, self._host, cache_directory(), self._progress.detail)
-            load_into_all(engines[:1] if self._shares_layers else engines, archives)
-            if self._shares_layers and not self._link(list(images)):
-                load_into_all(engines[1:], archives)
-            # A later stack may give the same tag to another image.
-            host_ids = _host_ids(images)
-            tag_in_all(engines, {_reference(key): tag for tag, key in host_ids.items()})
-            self._references |= {key: _reference(key) for key in host_ids.values()}
+            load_into(nodes[:1] if can_link else nodes)
+            if can_link and not self._link(list(images), nodes):
+                load_into(nodes[1:])
+            # A later stack or build may give the same tag to another image.
+            keys = {tag: fingerprint(image) for tag, image in images.items()}
+            tag_in_all([node.client for node in nodes], {_reference(key): tag for tag, key in keys.items()})
+            self._references |= {key: _reference(key) for key in keys.values()}
 
-    def _link(self, tags: Sequence[str]) -> bool:
+    def _link(self, tags: Sequence[str], nodes: Sequence[Node]) -> bool:
         """Give the first node's images to the others. Return whether that has worked."""
-        first, *others = self._nodes
+        first, *others = nodes
         ids = {tag: str(first.client.api.inspect_image(tag)["Id"]) for tag in tags}
         program = ["python3", "-ISc", Path(live_links.__file__).read_text("utf-8")]
         arguments = [STORAGE, FIRST_STORAGE, *sorted(set(ids.values()))]
@@ -135,9 +200,5 @@ class HasStackImages(Protocol):
     _stack_images: StackImages
 
 
-def _host_ids(images: Mapping[str, Found]) -> dict[str, str]:
-    return {tag: str(image.id) for tag, image in images.items() if not isinstance(image, Archive)}
-
-
-def _reference(host_id: str) -> str:
-    return f"{PREFIX}image:{host_id.rpartition(':')[2]}"
+def _reference(key: str) -> str:
+    return f"{PREFIX}image:{fingerprint_digest(key)}"

@@ -351,6 +351,15 @@ class Swarm(abc.ABC):
         resolved = self._with_network_ids(options)
         return lambda current: with_options(current, resolved, {})
 
+    def _provide_image(self, image: str | Path) -> str:
+        """Return the name by which the nodes know an image. Those of an existing swarm pull it themselves."""
+        if isinstance(image, Path):
+            raise BadArgument("image can be a Path only on a local cluster: push the image, and pass its name")
+        return image
+
+    def _missing_image_advice(self, task_error: str) -> str:
+        return "check the image's name, and that the nodes can pull it"
+
     def _with_network_ids(self, options: Mapping[str, Any]) -> Mapping[str, Any]:
         """A stored specification names its networks by ID, so names would look like a change."""
         if not options.get("networks"):

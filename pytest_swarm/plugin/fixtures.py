@@ -42,11 +42,10 @@ Measuring = TypeVar("Measuring", "Load", "Watch")
 
 @pytest.fixture(scope="session")
 def swarm_images() -> Mapping[str, Path | str]:
-    """The images that every node gets, as {"name:tag": source}. Override this session fixture to add your own.
+    """The images that every node gets ahead of time, as {"name:tag": source}. Override this session fixture.
 
-    The cluster cannot pull images, so `swarm.deploy` can run only these. A source is the name of an image in the local
-    engine, or the `Path` of a folder with a Dockerfile, or of an archive from `docker export` or `docker save`.
-    `swarm.deploy_stack` loads the images of a Compose file by itself.
+    Any other image is loaded when a test first uses it. A source is the name of an image in the local engine, or the
+    `Path` of a folder with a Dockerfile, or of an archive from `docker export` or `docker save`.
 
     Examples:
         ```python
@@ -92,23 +91,16 @@ def swarm_host(request: pytest.FixtureRequest) -> Iterator[docker.DockerClient]:
 
 @pytest.fixture(scope="session")
 def swarm_sample_images(request: pytest.FixtureRequest, swarm_host: docker.DockerClient) -> Mapping[str, Path]:
-    """The sample service, as docker-swarm-test:1 and :2, for `swarm_images`. Its scope is the session.
+    """The archives of the sample service, docker-swarm-test:1 and :2, by name. Its scope is the session.
 
     The service listens on port 8080, takes a second for each request, and drops its in-flight requests when it is
-    stopped.
+    stopped. Its names also work without this fixture.
 
     Examples:
         ```python
-        import pytest
-
-
-        @pytest.fixture(scope="session")
-        def swarm_images(swarm_sample_images):
-            return swarm_sample_images
-
-
-        def test_the_sample_starts(swarm):
-            web = swarm.deploy("docker-swarm-test:1", command="/docker-swarm-test", replicas=1)
+        def test_the_sample_starts_under_another_name(swarm, swarm_sample_images):
+            swarm.load_images({"sample:1": swarm_sample_images["docker-swarm-test:1"]})
+            web = swarm.deploy("sample:1", command="/docker-swarm-test", replicas=1)
             assert len(web.nodes()) == 1
         ```
     """

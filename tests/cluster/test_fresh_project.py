@@ -3,8 +3,9 @@
 The user is not root, only in the group `docker`. uv created the environment, so it has no pip. The project has its own
 packages called `orchestrator` and `workloads`, like folders of this repository.
 
-Its images come from all three sources: an archive, a Dockerfile and the local engine. The load is its own Locust file.
-Its test passes with a lossless service and fails with a lossy one, and the report shows what was lost.
+Its images come from all three sources: an archive, a Dockerfile and the local engine, whose image no fixture lists.
+The load is its own Locust file. Its test passes with a lossless service and fails with a lossy one, and the report
+shows what was lost.
 """
 
 from __future__ import annotations

@@ -36,10 +36,10 @@ def majority(swarm: Cluster) -> list[str]:
     return [leader, "n2" if leader == "n1" else "n1"]
 
 
-def test_an_update_to_a_missing_image_names_it_and_the_fixture(swarm: Cluster) -> None:
+def test_an_update_to_a_missing_image_names_it_and_says_why(swarm: Cluster) -> None:
     web = swarm.deploy(FIRST, command=COMMAND, replicas=1)
 
-    with pytest.raises(OperationFailed, match=f"No such image: {IMAGE}:3.*the fixture swarm_images"):
+    with pytest.raises(OperationFailed, match=f"No such image: {IMAGE}:3.*not in the local engine, and cannot"):
         web.update(image=f"{IMAGE}:3")
 
 
@@ -76,7 +76,7 @@ def test_a_hold_does_not_wait_for_a_task_without_a_node(swarm: Cluster) -> None:
 def test_a_dns_watch_does_not_wait_for_watchers_that_cannot_start(swarm: Cluster) -> None:
     web = swarm.deploy(FIRST, command=COMMAND, replicas=1, publish={}, networks=swarm.create_network("backend"))
 
-    with pytest.raises(DeadlineExceeded, match=r"stopped waiting .* pass image="), swarm.dns(web, image="missing:1"):
+    with pytest.raises(DeadlineExceeded, match=r"stopped waiting .* pass image="), swarm.dns(web, image=f"{IMAGE}:3"):
         pass
 
 

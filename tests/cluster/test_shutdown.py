@@ -98,9 +98,7 @@ def test_a_fix_passes_when_it_is_pasted_into_the_dockerfile(
 ) -> None:
     def check(name: str, dockerfile: str) -> ShutdownAudit:
         (tmp_path / "Dockerfile").write_text(dockerfile)
-        image = f"{name}:{instruction}"
-        swarm.load_images({image: tmp_path})
-        web = swarm.deploy(image, name=name, replicas=1, publish={}, env=GRACEFUL, stop_grace_period=2)
+        web = swarm.deploy(tmp_path, name=name, replicas=1, publish={}, env=GRACEFUL, stop_grace_period=2)
         return web.check_shutdown()
 
     shutil.copy(swarm_sample_images[NEXT_IMAGE], tmp_path / "files.tar.gz")

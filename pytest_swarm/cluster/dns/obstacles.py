@@ -19,5 +19,5 @@ def watcher_obstacle(service: ApiObject, tasks: Sequence[ApiObject], nodes: Sequ
             return f"{name} runs no watcher, because its availability is {availability}: begin the watch before that"
     if failure := permanent_failure(service, tasks):
         image = image_of(service["Spec"])
-        return f"the watchers fail in {image}: {failure}; pass image= with one of swarm_images that contains python3"
+        return f"the watchers fail in {image}: {failure}; pass image= with one that contains python3"
     return ""

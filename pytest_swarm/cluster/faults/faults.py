@@ -40,6 +40,8 @@ class Faults:
     def __init__(self, cluster: ClusterAccess) -> None:
         self.cluster = cluster
         self.roles = KnownRoles([node.name for node in cluster.nodes], cluster.managers)
+        self.on_node_return: Callable[[], None] = lambda: None
+        """Called after the end of each fault that has kept a node down."""
         self._active: list[Fault] = []
         self._timeline_index: dict[Fault, int] = {}
         self._is_settled = True
@@ -134,6 +136,8 @@ class Faults:
             self._active.remove(fault)
             self.cluster.operations[self._timeline_index.pop(fault)] = fault.operation
             self._mark_down()
+        if fault.takes_down:
+            self.on_node_return()
 
     def _mark_down(self) -> None:
         down = {node.name for fault in self._active if fault.takes_down for node in fault.nodes}

@@ -1,6 +1,6 @@
-"""Remembers the images of a project's stacks, so that its next cluster boots with them already unpacked.
+"""Remembers the images of a project's tests, so that its next cluster boots with them already unpacked.
 
-A test names its Compose file only after the boot, when each node would have to unpack every image itself.
+A test names its images only after the boot, when each node would have to unpack every image itself.
 """
 
 from __future__ import annotations
@@ -12,7 +12,8 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pytest_swarm.cluster.images.services import Found, has_image
+from pytest_swarm.cluster.images.services import Archive, Found, has_image
+from pytest_swarm.cluster.images.unpacked import fingerprint
 from pytest_swarm.runtime.host.writable import write_atomically
 
 if TYPE_CHECKING:
@@ -22,20 +23,29 @@ MAX_IMAGES = 12
 
 
 class RecentImages:
-    """The host's images that the last session with a stack has used in the `project` folder."""
+    """The images that the last session has loaded after its boot, in the `project` folder."""
 
     def __init__(self, cache: Path, project: Path) -> None:
         self._file = cache / "stack-images" / hashlib.sha256(os.fsencode(project)).hexdigest()[:24]
         self._used: dict[str, None] = {}
 
     def find(self, host: docker.DockerClient) -> dict[str, Found]:
-        """Return those that the engine still has, by ID."""
-        image_ids = []
+        """Return those that still exist, by their fingerprints."""
+        keys = []
         with contextlib.suppress(FileNotFoundError):
-            image_ids = self._file.read_text("ascii", "replace").split()[:MAX_IMAGES]
-        return {image_id: host.images.get(image_id) for image_id in image_ids if has_image(host, image_id)}
+            keys = self._file.read_text("utf-8", "replace").splitlines()[:MAX_IMAGES]
+        return {key: image for key in keys if (image := _find(key, host))}
 
-    def add(self, image_ids: Iterable[str]) -> None:
-        self._used |= dict.fromkeys(image_ids)
+    def add(self, images: Iterable[Found]) -> None:
+        """Remember images of the host, and archives of plain file systems, such as the sample's."""
+        keys = (fingerprint(image) for image in images if not (isinstance(image, Archive) and image.is_saved))
+        self._used |= dict.fromkeys(filter(str.isprintable, keys))
         self._file.parent.mkdir(parents=True, exist_ok=True)
         write_atomically(self._file, "\n".join(list(self._used)[:MAX_IMAGES]))
+
+
+def _find(key: str, host: docker.DockerClient) -> Found | None:
+    if not os.path.isabs(key):
+        return host.images.get(key) if has_image(host, key) else None
+    archive = Archive(Path(key.rsplit(" ", 2)[0]), is_saved=False)
+    return archive if os.path.isfile(archive.path) and fingerprint(archive) == key else None

@@ -52,10 +52,10 @@ _SAVED_MARKERS = ("manifest.json", "oci-layout")
 
 
 class BadImage(ExpectedError):
-    """An image in `swarm_images` cannot be found, built or loaded. `reason` is the message without the image's key."""
+    """An image cannot be found, built or loaded. `reason` is the message without the image's key in `swarm_images`."""
 
     def __init__(self, name: str, reason: str) -> None:
-        super().__init__(f"swarm_images[{name!r}]: {reason}")
+        super().__init__(f"swarm_images[{name!r}]: {reason}" if name else reason)
         self.reason = reason
 
 

@@ -105,7 +105,7 @@ def unpack(
 def _unpack(
     images: Mapping[str, Found], host: docker.DockerClient, node_image: str, cache: Path, progress: Progress
 ) -> Unpacked:
-    fingerprints = {name: _fingerprint(image) for name, image in images.items()}
+    fingerprints = {name: fingerprint(image) for name, image in images.items()}
     index = _read_index(cache, host)
     missing = {fingerprints[name]: image for name, image in images.items() if fingerprints[name] not in index.images}
     if missing and len(index.images) + len(missing) > IMAGES_KEPT:
@@ -125,11 +125,17 @@ def _unpack(
     return Unpacked(index.volume, f"{VOLUME_MOUNT}/{archive}", ids)
 
 
-def _fingerprint(image: Found) -> str:
+def fingerprint(image: Found) -> str:
+    """Identify an image without reading it: by its ID in the host, or by its archive's path, size and time."""
     if not isinstance(image, Archive):
         return str(image.id)
     status = image.path.stat()
     return f"{image.path.absolute()} {status.st_size} {status.st_mtime_ns}"
+
+
+def fingerprint_digest(key: str) -> str:
+    """Return a fingerprint in a form that can be a tag."""
+    return hashlib.sha256(os.fsencode(key)).hexdigest() if os.path.isabs(key) else key.rpartition(":")[2]
 
 
 def _read_index(cache: Path, host: docker.DockerClient) -> _Index:

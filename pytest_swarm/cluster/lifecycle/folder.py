@@ -6,7 +6,7 @@ import contextlib
 import fcntl
 import hashlib
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -90,8 +90,28 @@ def changed_images(directory: Path, images: Mapping[str, Found]) -> dict[str, Fo
 
 def record_images(directory: Path, images: Mapping[str, Found]) -> None:
     """Record that the cluster has these images."""
-    known = read_state(directory / _IMAGES_FILE) | {tag: _fingerprint(image) for tag, image in images.items()}
-    (directory / _IMAGES_FILE).write_text(json.dumps(known), encoding="utf-8")
+    _record(directory, {tag: _fingerprint(image) for tag, image in images.items()})
+
+
+def record_names(directory: Path, tags: Iterable[str]) -> None:
+    """Record that a session has given these tags to images, so that a later session may replace them."""
+    _record(directory, dict.fromkeys(tags, ""))
+
+
+def forget_name(directory: Path, tag: str) -> None:
+    """Record that the user has given this tag to an image."""
+    _record(directory, {tag: None})
+
+
+def recorded_names(directory: Path) -> Collection[str]:
+    """Return the tags that sessions have given to images."""
+    return read_state(directory / _IMAGES_FILE).keys()
+
+
+def _record(directory: Path, fingerprints: Mapping[str, str | None]) -> None:
+    known = read_state(directory / _IMAGES_FILE) | dict(fingerprints)
+    kept = {tag: fingerprint for tag, fingerprint in known.items() if fingerprint is not None}
+    (directory / _IMAGES_FILE).write_text(json.dumps(kept), encoding="utf-8")
 
 
 def read_state(file: Path) -> dict[str, Any]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import contextvars
 import dataclasses
 import inspect
 import itertools
@@ -26,6 +27,7 @@ from pytest_swarm.runtime.values import BadArgument
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
 __tracebackhide__ = is_expected
+_IS_TAKING_STEP = contextvars.ContextVar("is_taking_step", default=False)
 
 
 class Disturbance:
@@ -79,9 +81,13 @@ class Disturbance:
         """Return the goals that the steps have not superseded, and those of the changes that they did not wait for."""
         before = [(goal, goal.service.changes_sent, _inspect(goal.service, timeout)) for goal in goals]
         self._untaken = None
-        for result in steps._take():
-            if isinstance(result, Fault):
-                self._faults.enter_context(result)
+        token = _IS_TAKING_STEP.set(True)
+        try:
+            for result in steps._take():
+                if isinstance(result, Fault):
+                    self._faults.enter_context(result)
+        finally:
+            _IS_TAKING_STEP.reset(token)
         remaining = []
         for goal, changes_sent, state in before:
             service = goal.service
@@ -97,6 +103,11 @@ class Disturbance:
         return remaining
 
 
+def is_taking_step() -> bool:
+    """Whether the caller runs in the `during` of an update."""
+    return _IS_TAKING_STEP.get()
+
+
 def require_function(during: Callable[[], object] | Steps | None, when: Moment | None) -> None:
     """Raises BadArgument for a moment without a function."""
     if when is not None and during is None:
@@ -107,7 +118,11 @@ def warn_of_missed_moment(swarm: SwarmAccess, operation: Operation) -> None:
     """Warn at the test's line, unless a load is running, whose verdict has the finding."""
     for finding in missed_moments([operation]):
         if not swarm.running_loads:
-            warnings.warn(str(finding), stacklevel=_own_frames())
+            warn_at_test_line(str(finding))
+
+
+def warn_at_test_line(message: str) -> None:
+    warnings.warn(message, stacklevel=_own_frames())
 
 
 def _own_frames() -> int:

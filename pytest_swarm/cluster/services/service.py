@@ -6,6 +6,7 @@ import contextlib
 import functools
 import time
 from collections.abc import Callable, Collection, Iterable
+from pathlib import Path
 from typing import Any, TypeVar, Unpack
 
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
@@ -174,7 +175,7 @@ class Service:
 
     def update(
         self,
-        image: str | None = None,
+        image: str | Path | None = None,
         *,
         force: bool = False,
         hold: Duration = 0.0,
@@ -187,7 +188,7 @@ class Service:
         """Roll out a new image or new settings, and wait until the service has converged.
 
         Args:
-            image: The new image (default: the current one).
+            image: The new image, as for `deploy` (default: the current one). It is loaded before the operation starts.
             force: Replace the tasks even if nothing changes.
             hold: How long the update pauses halfway, while both versions serve requests. It needs two replicas.
             during: A function without arguments, which is called once, in the test's thread. A fault that it returns
@@ -212,6 +213,7 @@ class Service:
 
         Raises:
             BadArgument: Nothing is to change, a setting is invalid, or the arguments contradict each other.
+            BadImage: The image cannot be built or loaded.
             OperationFailed: The swarm paused the update or rolled it back.
             DeadlineExceeded: The service has not converged in time.
 
@@ -236,6 +238,7 @@ class Service:
             raise BadArgument("update needs an image= or another setting, or force=True to replace the tasks unchanged")
         if not wait and (hold or during):
             raise BadArgument("hold= and during= need an update that waits: remove wait=False")
+        image = self.cluster._provide_image(image) if image else None
         configure: Callable[[Spec], Spec] = dict
         replaces_all = force
         if options:
@@ -253,7 +256,7 @@ class Service:
             timeout = self._time_limit(change)
         # The image alone does not tell the old tasks from the new ones.
         superseded = [task["ID"] for task in self._submit(self.tasks)] if replaces_all else []
-        goal = Goal(self, image or None, superseded)
+        goal = Goal(self, image, superseded)
         if not wait and goal.replaces_tasks:
             return self._begin(OperationKind.UPDATE, change, goal, timeout)
         if not wait:

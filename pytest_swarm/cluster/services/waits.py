@@ -10,7 +10,6 @@ from pytest_swarm.analysis.log_errors import SEARCHED_LINES, excerpt
 from pytest_swarm.cluster.access import ServiceAccess
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.logs.task_logs import healthcheck_output
-from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services import conditions
 from pytest_swarm.cluster.services.conditions import OperationFailed
 from pytest_swarm.cluster.services.task_failures import lacks_image
@@ -22,8 +21,6 @@ __tracebackhide__ = is_expected
 T = TypeVar("T")
 QUOTED_LINES = 5
 _POLL_SECONDS = 0.2
-_LOAD_IMAGE = "the nodes cannot pull images: add it to the fixture swarm_images, or call swarm.load_images()"
-_PUSH_IMAGE = "check the image's name, and that the nodes can pull it"
 
 
 def wait_for_service(service: ServiceAccess, has_converged: Condition[T], timeout: float) -> T:
@@ -48,7 +45,7 @@ def with_diagnostics(service: ServiceAccess, reason: str) -> str:
         health = healthcheck_output(service.cluster.nodes, service.id, redact)
         log = excerpt(service.last_words(SEARCHED_LINES), QUOTED_LINES, redact)
     if lacks_image(reason):
-        reason += f"; {_LOAD_IMAGE if isinstance(service.cluster.nodes[0], Node) else _PUSH_IMAGE}"
+        reason += f"; {service.cluster._missing_image_advice(reason)}"
     reason = redact.mask_known(reason) + (f"; healthcheck output: {health}" if health else "")
     return "\n    ".join([f"{reason}\nThe log of {service.name} ends:", *log]) if log else reason
 

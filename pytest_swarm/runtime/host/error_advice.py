@@ -33,7 +33,7 @@ _FOR_REFUSAL = {
     r"port .* is already in use": "publish another port, or remove that service first",
     r"name conflicts|already exists": "choose another name, or remove the existing object first",
     r"out of sequence": "another client has changed the object: read it again, and repeat the change",
-    r"no such image": "check the image's name; the nodes of a local cluster have only the images of swarm_images",
+    r"no such image": "check the image's name; a local cluster has only the images of its services and of swarm_images",
 }
 _FOR_STATUS = {
     401: "check the credentials",

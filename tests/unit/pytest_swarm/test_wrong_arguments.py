@@ -95,7 +95,7 @@ class Engine:
 
 class OfflineNode(Node):
     name, address, is_down = "n1", "127.0.0.1", False
-    client = SimpleNamespace(api=Engine())
+    client = SimpleNamespace(api=Engine(), images=SimpleNamespace(get=str))  # it has every image
 
     def __init__(self) -> None:
         pass

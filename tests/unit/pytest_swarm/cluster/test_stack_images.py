@@ -20,6 +20,7 @@ class FakeNode:
 
     def __init__(self) -> None:
         self.client = self.api = self
+        self.is_down = False
         self.tags: dict[str, str] = {}
         self.loaded: list[str] = []
 
@@ -53,6 +54,7 @@ def rig(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> SimpleNamespace:
     monkeypatch.setattr(stack_images, "load_into_all", load)
     images = SimpleNamespace(get=lambda name: SimpleNamespace(id=name, attrs={"Config": {"Cmd": [name]}}))
     plan: Any = SimpleNamespace(host=SimpleNamespace(images=images), shares_layers=True, unpacked=None)
+    plan.directory = tmp_path
     nodes: Any = [FakeNode(), FakeNode()]
     progress = Progress(None)
     return SimpleNamespace(

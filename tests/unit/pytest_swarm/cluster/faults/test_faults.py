@@ -147,6 +147,15 @@ def test_a_fault_lasts_as_long_as_its_block(cluster: FakeCluster) -> None:
     assert cluster.waits == 1
 
 
+def test_the_return_of_a_node_is_reported(cluster: FakeCluster) -> None:
+    seen = []
+    cluster.faults.on_node_return = lambda: seen.append(cluster.nodes[1].is_down)
+
+    cluster.kill("n2").heal()
+
+    assert seen == [False]
+
+
 def test_a_kill_records_the_services_that_no_living_node_runs(cluster: FakeCluster) -> None:
     cluster.nodes[0].services = ("web", "db")
     cluster.nodes[1].services = ("web", "web")

@@ -6,6 +6,7 @@ from unittest import mock
 from docker.errors import ImageNotFound
 
 from pytest_swarm.cluster.images.recent import RecentImages
+from pytest_swarm.cluster.images.services import Archive
 
 
 def test_the_last_session_of_the_same_project_decides(tmp_path):
@@ -15,10 +16,21 @@ def test_the_last_session_of_the_same_project_decides(tmp_path):
         return image_id
 
     host = mock.Mock(**{"images.get": get})
-    RecentImages(tmp_path, Path("/shop")).add(["earlier"])
+    RecentImages(tmp_path, Path("/shop")).add([mock.Mock(id="earlier")])
     session = RecentImages(tmp_path, Path("/shop"))
-    session.add(["db", "pruned"])
-    session.add(["web"])
+    session.add([mock.Mock(id="db"), mock.Mock(id="pruned")])
+    session.add([mock.Mock(id="web")])
 
     assert list(RecentImages(tmp_path, Path("/shop")).find(host)) == ["db", "web"]
     assert RecentImages(tmp_path, Path("/blog")).find(host) == {}
+
+
+def test_an_archive_is_remembered_until_it_changes(tmp_path):
+    kept, changed, removed = archives = [Archive(tmp_path / f"my {name}.tar", is_saved=False) for name in "abc"]
+    for archive in archives:
+        archive.path.write_text("files")
+    RecentImages(tmp_path, Path("/shop")).add(archives)
+    changed.path.write_text("other files")
+    removed.path.unlink()
+
+    assert list(RecentImages(tmp_path, Path("/shop")).find(mock.Mock()).values()) == [kept]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+from pathlib import Path
 from unittest import mock
 
 import pytest
@@ -10,6 +11,8 @@ import pytest
 from pytest_swarm import BadArgument, OperationFailed
 from pytest_swarm.analysis.phases import images_in_service
 from pytest_swarm.cluster.faults.fault import Fault, Kind
+from pytest_swarm.cluster.services.disturbance import is_taking_step
+from pytest_swarm.runtime import clock
 from pytest_swarm.stack import under_load
 from pytest_swarm.stack.stack import Stack
 from tests.unit.pytest_swarm.memory_swarm import MemorySwarm
@@ -61,6 +64,27 @@ def test_the_function_is_called_once_at_its_moment(memory, web, when):
     assert seen == [SLOTS_AT[when]]
     assert memory.api.wanted("web") == [NEW, NEW]
     assert (operation.missed_moment, operation.is_superseded) == ("", False)
+
+
+def test_each_image_is_provided_before_its_update_starts(memory, web, monkeypatch):
+    calls = []
+
+    def provide(image):
+        calls.append((clock.now(), is_taking_step()))
+        return f"shop:{image.name}"
+
+    monkeypatch.setattr(web.cluster, "_provide_image", provide)
+
+    operation = web.update(Path("2"), during=lambda: web.update(Path("3")))
+
+    assert [is_in_step for _, is_in_step in calls] == [False, True]
+    assert calls[0][0] <= operation.started
+    assert memory.api.wanted("web") == [("shop:3", "running")] * 2
+
+
+def test_only_a_local_cluster_builds_a_folder(web):
+    with pytest.raises(BadArgument, match="only on a local cluster: push the image"):
+        web.update(Path("shop"))
 
 
 def test_an_update_of_a_setting_has_moments_too(memory, web):

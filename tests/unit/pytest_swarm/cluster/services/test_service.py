@@ -85,6 +85,7 @@ def service_of(manager: Manager, forgotten: list[Service] | None = None) -> Serv
     cluster: Any = SimpleNamespace(api=manager, operations=[], nodes=(), forget=forget, confidential=set())
     cluster.engine = SimpleNamespace(name="docker")
     cluster._no_quorum = lambda seconds: ""
+    cluster._provide_image = str
     deployment = Deployment(image="web:1", name="web", replicas=1, publish={}, publish_mode="ingress")
     service = Service(cluster, "service", deployment)
     service.stop_watching()
