@@ -99,8 +99,6 @@ def test_a_step_prints_what_its_page_shows(project: Project, shop: Project, step
         request.addfinalizer(lambda: edit(shop.directory / "Dockerfile", release, "RELEASE=1"))
     for name, source in step.files.items():
         (project.directory / name).write_text(source)
-    # A page's conftest.py must not help the steps of another page.
-    request.addfinalizer(lambda: (project.directory / "conftest.py").unlink(missing_ok=True))
 
     result = project.pytest(*step.arguments)
 
