@@ -52,10 +52,16 @@ def own_obstacle(wanted: WantedService, proven: Collection[str], healed: float) 
         return "no node can run one of them"
     if any(version_of_tasks(task["Spec"]) not in proven for task in desired):
         return "its version has never run"
-    ended = [task for task in wanted.tasks if state_of(task) in (*conditions.FAILED_STATES, "complete")]
-    if any(conditions.created_at(task) > healed for task in ended):
+    if have_failing_version(wanted, desired, healed):
         return "they fail without a fault"
     return None
+
+
+def have_failing_version(wanted: WantedService, tasks: Iterable[ApiObject], healed: float) -> bool:
+    """Whether any of these tasks has the version of one that was created after the faults, and has ended by itself."""
+    ended = [task for task in wanted.tasks if state_of(task) in (*conditions.FAILED_STATES, "complete")]
+    failing = {version_of_tasks(task["Spec"]) for task in ended if conditions.created_at(task) > healed}
+    return any(version_of_tasks(task["Spec"]) in failing for task in tasks)
 
 
 def of_tasks(wanted: WantedService) -> Iterator[Discrepancy]:

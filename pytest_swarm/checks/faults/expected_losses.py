@@ -22,6 +22,8 @@ ROUTING_SECONDS = 3.0
 """How long the balancers may take to follow a change of a task that the managers have reported."""
 _EXIT_REPORT_SECONDS = 3.0
 """How late a node may date an exit: the engine first waits up to 2 s for the container's streams."""
+_LONGEST_SILENCE_SECONDS = 10.0
+"""A task's last response dates its crash, unless it had no requests for longer than this."""
 LONGEST_AFTERMATH_SECONDS = 60.0
 """A fault explains nothing for longer than this after its end."""
 _SUCCESSES_IN_A_ROW = 5
@@ -142,10 +144,11 @@ def _harms(task: PlacedTask, disruptions: Mapping[str, Sequence[Period]], eviden
 def _earliest_crash(task: PlacedTask, entries: Sequence[Entry]) -> float:
     """Return the earliest time at which the task may have crashed. It still ran when it last responded."""
     life = task.lifetime
-    dated = min(life.finished - life.near, task.exited - NEAR_SECONDS)
+    reported = min(life.finished, task.exited)
     responses = (entry.record.finished for entry in entries if not entry.is_lost and life.task in entry.task_ids)
-    earliest = min(life.finished, task.exited) - _EXIT_REPORT_SECONDS
-    return min(dated, max([earliest, *responses]))
+    recent = [time for time in responses if time > reported - _LONGEST_SILENCE_SECONDS]
+    last_response = max(recent, default=reported - _EXIT_REPORT_SECONDS)
+    return min(last_response, life.finished - life.near, task.exited - NEAR_SECONDS)
 
 
 def _left_no_task(record: ClientRecord, harm: _Harm, tasks: Sequence[PlacedTask]) -> bool:

@@ -82,6 +82,9 @@ def _compare(cluster: Cluster, healed: float, comparison: _Comparison) -> None:
         if service.id not in listed:  # the test has removed it through the API
             continue
         wanted = WantedService(listed[service.id], service.tasks(), names)
+        if discrepancies.have_failing_version(wanted, wanted.running, healed):
+            comparison.not_checked.append(f"{wanted.name}, because its running tasks may crash at any time")
+            continue
         if obstacle := discrepancies.own_obstacle(wanted, _proven_versions(service, wanted), healed):
             comparison.not_checked.append(f"the tasks of {wanted.name}, because {obstacle}")
         elif wrong := [*discrepancies.of_tasks(wanted), *discrepancies.of_global_tasks(wanted, active)]:

@@ -121,3 +121,12 @@ def test_a_connection_has_arrived_even_if_the_server_has_closed_it():
     )
 
     assert peers_at(tables, 8080) == {("0200000A", "C001"), ("0200000A", "C002")}
+
+
+@pytest.mark.parametrize(
+    ("image", "created", "expected"), [("app:2", AFTER, True), ("app:2", BEFORE, False), ("app:3", AFTER, False)]
+)
+def test_only_a_crash_of_their_own_version_after_the_faults_makes_tasks_unreliable(image, created, expected):
+    wanted = web(task(1), task(2), task(2, "failed", "shutdown", image=image, created=created))
+
+    assert discrepancies.have_failing_version(wanted, wanted.running, HEALED) is expected

@@ -114,11 +114,11 @@ def test_a_crash_that_was_reported_late_explains_the_losses_since_the_exit():
     assert [reason(request(at), tasks=[crashed]) for at in (39, 43)] == [None, "crash"]
 
 
-@pytest.mark.parametrize(("responded", "expected"), [(27.5, "crash"), (28.5, None)])
+@pytest.mark.parametrize(("responded", "expected"), [(25.5, "crash"), (26.5, None), (15, None)])
 def test_a_crash_may_precede_its_report_but_not_the_tasks_last_response(responded, expected):
     tasks = [task("ended", "n3", finished=30, has_failed=True), STEADY]
 
-    assert reason(request(28), tasks=tasks, others=[request(responded, "answered", task="ended")]) == expected
+    assert reason(request(26), tasks=tasks, others=[request(responded, "answered", task="ended")]) == expected
 
 
 def test_a_partition_disrupts_its_smaller_side():
