@@ -202,7 +202,8 @@ class ServiceTarget:
             warmed_up=self._warmed_up,
             audits=change.audits,
         )
-        observed = observe(load, observers, collected, self._checks)
+        with self._timed("diagnosis"):
+            observed = observe(load, observers, collected, self._checks)
         if self._releases:
             release = combined([audit() for audit in self._releases])
             observed = observed.with_audits(Audits(release=release))

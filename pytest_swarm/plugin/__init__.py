@@ -9,7 +9,7 @@ from __future__ import annotations
 import dataclasses
 import os
 from collections.abc import Generator, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
@@ -18,8 +18,11 @@ from pytest_swarm.plugin import attempts, errors, fixtures, locust_plugin, marke
 from pytest_swarm.plugin.stash import SESSION_KEY, session_of
 from pytest_swarm.runtime import engine_variables
 from pytest_swarm.runtime.messages import counted
-from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.runtime.progress import Progress, TimedStep
 from pytest_swarm.session.session import Session
+
+if TYPE_CHECKING:
+    from pytest_swarm.report.model import StepSummary
 
 _SECTION_KEY = pytest.StashKey[list[str]]()
 """The lines of the section `swarm` in pytest's summary."""
@@ -244,11 +247,17 @@ def pytest_runtest_makereport(
     return report
 
 
+def _step_reports(session: Session) -> list[StepReport]:
+    """Name each step after its test. Only a test's further loads keep their number."""
+    of_workers = [step for outcome in session.outcomes_of_workers for step in outcome.summary.steps or ()]
+    steps: list[TimedStep | StepSummary] = [*session.progress.durations.steps, *of_workers]
+    return [StepReport(step.seconds, f"{step.test}: {step.name.removeprefix('load1: ')}") for step in steps]
+
+
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
     if config.getoption("durations") is not None:
         # pytest lists these among its own durations, and does not count reports under "" as test outcomes.
-        steps = [StepReport(step.seconds, step.name) for step in session_of(config).progress.durations.steps]
-        terminalreporter.stats.setdefault("", []).extend(steps)
+        terminalreporter.stats.setdefault("", []).extend(_step_reports(session_of(config)))
     if lines := config.stash.get(_SECTION_KEY, []):
         from pytest_swarm.report.terminal import REGRESSION
 

@@ -63,12 +63,13 @@ class Durations:
             index = len(self._steps)
             self._steps.append(None)
             self.running[index] = name
+        test = self.test
         started = self._clock()
         try:
             yield
         finally:
             del self.running[index]
-            self._steps[index] = TimedStep(name, self._clock() - started, started - self._began, self.test)
+            self._steps[index] = TimedStep(name, self._clock() - started, started - self._began, test)
 
 
 class Progress:

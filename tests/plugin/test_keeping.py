@@ -132,7 +132,13 @@ def test_the_steps_of_a_cluster_are_among_the_durations(project: Project) -> Non
     result = project.run("--durations=0", "--durations-min=0")
 
     result.assert_outcomes(passed=2)
-    result.stdout.fnmatch_lines_random(["*s swarm    boot", "*s swarm    removing the cluster"])
+    result.stdout.fnmatch_lines_random(
+        [
+            "*s swarm    *.py::test_first: boot",
+            "*s swarm    *.py::test_first: cleanup",
+            "*s swarm    *.py::test_second: removing the cluster",
+        ]
+    )
 
 
 def test_the_cluster_is_removed_after_a_failure_by_default(project: Project) -> None:
