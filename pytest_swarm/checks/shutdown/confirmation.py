@@ -99,6 +99,11 @@ def is_confirmed(stops: Sequence[ObservedStop]) -> bool:
     return sum(bool(stop.abandoned) for stop in stops) > 1
 
 
+def will_likely_recur(stop: ObservedStop) -> bool:
+    """Whether the stop abandoned requests that no suspension can explain, so that no later stop overrules it."""
+    return stop.abandoned > len(stop.lost_suspensions) and stop.dependency_suspension is None
+
+
 def why_untested(stops: Sequence[ObservedStop]) -> Untested | None:
     """Return why the stops prove neither a fault nor a correct shutdown, if they do not."""
     first = stops[0]

@@ -56,11 +56,21 @@ class TaskStopper:
         self._subject = subject
         self._uses_own_tasks = subject.may_stop_tasks
         self._node_id = ""
+        self._prepared: Service | None = None
         self.traffic = traffic
         """The candidate requests. After the first stop, they name the port that served the request."""
         self.container_config: dict[str, Any] = {}
         self.stopped_tasks: list[str] = []
         """The IDs of the service's own tasks that were stopped."""
+
+    def prepare_copy(self) -> None:
+        """Let the next copy start in the background. The caller must `close`. Raises the errors of `check_errors`."""
+        self._prepared = self._prepared or self._create_copy()
+
+    def close(self) -> None:
+        """Remove a copy that no stop has used."""
+        if self._prepared is not None:
+            self._prepared.remove()
 
     def stop(self, attempt: StopVariation) -> ObservedStop:
         """Stop one task. Raises the errors of `check_errors`."""
@@ -107,23 +117,27 @@ class TaskStopper:
     def _node_of(self, task: dict[str, Any]) -> Node:
         return cast(Node, self._swarm.node_of(task))
 
-    @contextlib.contextmanager
-    def _copy(self) -> Iterator[RunningTask]:
-        """Start a task of this version that receives no other requests."""
+    def _create_copy(self) -> Service:
         spec = self._subject.spec
         if not self._subject.may_stop_tasks and has_writable_volume(spec):
             reason = "its tasks must keep running, and a copy would write to their volume"
             raise ShutdownNotTested(reason, remedy="Deploy the service in the test itself.")
         self._node_id = self._node_id or self._usable_node()
         private = copy_spec(spec, f"stop-{secrets.token_hex(3)}", self._node_id, {SERVICE_LABEL: "shutdown"}, {})
-        copy = self._swarm.service(self._swarm.create_service(private))
+        return self._swarm.service(self._swarm.create_service(private))
+
+    @contextlib.contextmanager
+    def _copy(self) -> Iterator[RunningTask]:
+        """Start a task of this version that receives no other requests."""
+        copy = self._prepared or self._create_copy()
+        self._prepared = None
         try:
             copy.wait_converged(ends=AT_REST)
             task = next(filter(is_running, copy.tasks()), None)
             if task is None:
                 raise ShutdownNotTested("a new task of this version exits at once")
             running = RunningTask.of(task, self._node_of(task), START_SECONDS)
-            yield dataclasses.replace(running, grace=stop_grace_seconds(spec))
+            yield dataclasses.replace(running, grace=stop_grace_seconds(self._subject.spec))
         finally:
             copy.remove()
 

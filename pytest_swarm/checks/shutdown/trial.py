@@ -16,6 +16,7 @@ from pytest_swarm.checks.shutdown.confirmation import (
     stop_until_confirmed,
     stop_with_signal,
     why_untested,
+    will_likely_recur,
 )
 from pytest_swarm.checks.shutdown.definition import ServiceDefinition
 from pytest_swarm.checks.shutdown.diagnosis import diagnose, signal_to_try
@@ -45,6 +46,11 @@ class ShutdownTrial:
         self._subject = subject
         self._image = image_of(subject.spec)
         self.stopper = TaskStopper(swarm, subject, traffic)
+        self._old_stopper: TaskStopper | None = None
+        if subject.old_spec is not None:
+            # After a rollback, the service's own tasks run the old version, and must keep running.
+            old = CheckedVersion(subject.service, subject.old_spec, may_stop_tasks=False)
+            self._old_stopper = TaskStopper(swarm, old, traffic)
 
     def run(self) -> ShutdownAudit:
         """Return the result, which has the reason if the shutdown could not be tested."""
@@ -59,6 +65,7 @@ class ShutdownTrial:
         except check_errors() as error:
             return self._untested(one_line(error), "")
         finally:
+            self._remove_old_copy()
             progress.clear()
 
     def _untested(self, reason: str, remedy: str) -> ShutdownAudit:
@@ -66,7 +73,7 @@ class ShutdownTrial:
         return ShutdownAudit(service=self._subject.service.name, image=self._image, not_tested=masked, remedy=remedy)
 
     def _audit(self) -> ShutdownAudit:
-        stops = stop_until_confirmed(self.stopper.stop)
+        stops = stop_until_confirmed(self._stop)
         if untested := why_untested(stops):
             return self._untested(untested.reason, untested.remedy)
         first = stops[0]
@@ -86,6 +93,19 @@ class ShutdownTrial:
             stops=tuple(map(summarize, stops)),
             processes=tuple(processes_shown(first, self._output_filter(first, [self.stopper.definition]))),
         )
+
+    def _stop(self, attempt: StopVariation) -> ObservedStop:
+        """Stop a task. After a likely fault, the old version's copy starts while the next stop confirms it."""
+        stop = self.stopper.stop(attempt)
+        if will_likely_recur(stop) and self._old_stopper is not None:
+            with contextlib.suppress(*check_errors()):  # its stop tries again
+                self._old_stopper.prepare_copy()
+        return stop
+
+    def _remove_old_copy(self) -> None:
+        if self._old_stopper is not None:
+            with contextlib.suppress(*check_errors()):  # the result stands, and the copy goes with the other services
+                self._old_stopper.close()
 
     def _fault(self, first: ObservedStop) -> ShutdownFault:
         """Look for the cause with further stops. The finding stands even if those cannot be made."""
@@ -111,11 +131,10 @@ class ShutdownTrial:
 
     def _stop_old_version(self, first: ObservedStop) -> _OldStop | None:
         """Stop a copy of the old version once. Return None if there is no old version, or it cannot be stopped."""
-        if self._subject.old_spec is None:
+        stopper = self._old_stopper
+        if stopper is None:
             return None
-        # After a rollback, the service's own tasks run the old version, and must keep running.
-        subject = CheckedVersion(self._subject.service, self._subject.old_spec, may_stop_tasks=False)
-        stopper = TaskStopper(self._swarm, subject, self.stopper.traffic)
+        stopper.traffic = self.stopper.traffic
         with contextlib.suppress(*check_errors()):
             at_dependency = first.dependency_suspension is not None
             stop = stopper.stop(StopVariation(is_second_opinion=True, at_dependency=at_dependency))

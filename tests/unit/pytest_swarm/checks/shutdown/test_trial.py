@@ -31,7 +31,13 @@ Check = Callable[..., tuple[ShutdownAudit, list[str]]]
 
 
 @pytest.fixture
-def checked(monkeypatch: pytest.MonkeyPatch) -> Iterator[Check]:
+def copies() -> list[int]:
+    """How many copies existed at each stop."""
+    return []
+
+
+@pytest.fixture
+def checked(monkeypatch: pytest.MonkeyPatch, copies: list[int]) -> Iterator[Check]:
     """Run a check whose stops have these outcomes. Return its result, and which kind of task each stop used."""
 
     def run(
@@ -51,6 +57,7 @@ def checked(monkeypatch: pytest.MonkeyPatch) -> Iterator[Check]:
 
         def stop(task: tasks.RunningTask, traffic: object, attempt: StopVariation) -> ObservedStop:
             exited.add(task.container["Task"]["ID"])
+            copies.append(len(swarm.api.by_name) - 1)
             used.append(
                 ("own" if task.container["Task"]["ServiceID"] == "web" else "copy")
                 + ("-server" if attempt.server_signal else "")
@@ -206,6 +213,25 @@ def test_a_fault_is_compared_with_an_old_version_that_is_correct(checked: Check,
     audit, used = checked(cut(), cut(), old, has_old=True)
 
     assert (bool(audit.fault.changed), used) == (is_named, ["own", "own", "copy"])
+
+
+@pytest.mark.parametrize(
+    ("outcomes", "expected"),
+    [
+        ([clean()], [0]),
+        ([cut(), cut(), cut()], [0, 1, 1]),
+        ([cut(), clean(), clean()], [0, 1, 1]),
+        ([cut(), ShutdownNotTested("no")], [0, 1]),
+        ([cutting_suspensions(), cutting_suspensions(), cut()], [0, 0, 1]),
+    ],
+)
+def test_the_old_version_starts_early_only_after_a_likely_fault(
+    checked: Check, copies: list[int], outcomes: list[ObservedStop | Exception], expected: list[int]
+) -> None:
+    """The fixture also asserts that no copy is left."""
+    checked(*outcomes, has_old=True)
+
+    assert copies == expected
 
 
 def test_an_error_that_the_suspension_causes_without_a_signal_is_no_finding(checked: Check) -> None:
