@@ -13,6 +13,7 @@ import pytest
 
 from pytest_swarm.plugin.errors import as_failure
 from pytest_swarm.plugin.markers import (
+    AFTER_CLEANUP_KEY,
     ATTEMPT_KEY,
     CONTROL,
     DISTURBANCES_KEY,
@@ -281,10 +282,15 @@ def load(request: pytest.FixtureRequest, swarm: Swarm, tmp_path_factory: pytest.
     # A verdict names files in this folder, so it must outlast the cluster.
     report_dir = None if ATTEMPT_KEY in request.node.stash else session.report_dir
     root = report_dir or tmp_path_factory.mktemp("swarm")
-    with contextlib.closing(load_series(request.node, root, swarm)) as series:
+    with contextlib.ExitStack() as cleanup:
+        series = cleanup.enter_context(contextlib.closing(load_series(request.node, root, swarm)))
         if is_local(swarm):
             series.prepare()
-        yield _recording(request, Load(series, fails_unproven=session.options.fail_unproven))
+        fixture = Load(series, fails_unproven=session.options.fail_unproven)
+        yield _recording(request, fixture)
+        if fixture.runs and AFTER_CLEANUP_KEY in request.node.stash:
+            # Meanwhile, Locust writes its reports, and its containers are removed.
+            request.node.stash[AFTER_CLEANUP_KEY].push(cleanup.pop_all())
 
 
 @pytest.fixture

@@ -12,6 +12,7 @@ import pytest
 from pytest_swarm.cluster.local import Cluster, during_test
 from pytest_swarm.plugin.errors import as_failure
 from pytest_swarm.plugin.markers import (
+    AFTER_CLEANUP_KEY,
     RECOVERY_KEY,
     SHUTDOWN_KEY,
     budget_of,
@@ -41,7 +42,8 @@ def isolate(request: pytest.FixtureRequest) -> Iterator[None]:
     """
     cluster: Cluster | ExistingSwarm = request.getfixturevalue("swarm")
     session = session_of(request.config)
-    with as_failure(session):
+    with as_failure(session), contextlib.ExitStack() as after_cleanup:
+        request.node.stash[AFTER_CLEANUP_KEY] = after_cleanup
         _reset_after_earlier_attempt(request.node, cluster)
         before = set(cluster.services)
         item = request.node

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
 from collections.abc import Callable
@@ -45,6 +46,8 @@ MARKERS = (
 )
 _USED_BY = {LOSS_BUDGET: {"load", "watch"}, VERSION_SKEW: {"version_switch", "compose_switch"}, DISTURBANCES: {HISTORY}}
 """The fixtures whose tests pass without checking much if the marker is misspelt."""
+AFTER_CLEANUP_KEY: pytest.StashKey[contextlib.ExitStack] = pytest.StashKey()
+"""What a test waits for only after its checks and the cleanup of the cluster."""
 HAS_PASSED_KEY: pytest.StashKey[bool] = pytest.StashKey()
 LAST_REQUESTS_KEY: pytest.StashKey[Callable[[], list[str]]] = pytest.StashKey()
 """Returns the last requests of a test that is marked `version_skew`."""

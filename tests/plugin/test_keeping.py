@@ -141,6 +141,40 @@ def test_the_steps_of_a_cluster_are_among_the_durations(project: Project) -> Non
     )
 
 
+@pytest.mark.parametrize(
+    ("runs", "expected"),
+    [
+        ("[SimpleNamespace(has_ended=False)]", [*FIRST_IS_GONE, "closed loads", "second test"]),
+        ("[]", ["closed loads", *FIRST_IS_GONE, "second test"]),  # closing then saves the logs of the services
+    ],
+)
+def test_locust_ends_during_the_cleanup_and_before_the_next_test(
+    project: Project, pytester: pytest.Pytester, runs: str, expected: list[str]
+) -> None:
+    pytester.makepyfile(f"""
+        from types import SimpleNamespace
+
+        import pytest
+        from conftest import note
+
+        @pytest.fixture(autouse=True)
+        def fake_series(monkeypatch):
+            series = SimpleNamespace(prepare=lambda: None, close=lambda: note("closed loads"))
+            monkeypatch.setattr("pytest_swarm.plugin.measuring.load_series", lambda *arguments: series)
+
+        def test_first(load, deploy):
+            deploy("first")
+            load.runs = {runs}
+
+        def test_second(swarm):
+            note("second test")
+    """)
+
+    pytester.runpytest_inprocess().assert_outcomes(passed=2)
+
+    assert project.actions[:4] == expected
+
+
 def test_the_cluster_is_removed_after_a_failure_by_default(project: Project) -> None:
     project.run(first=False).assert_outcomes(passed=1, failed=1)
 
