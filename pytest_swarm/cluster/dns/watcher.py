@@ -50,6 +50,8 @@ INTERVAL_SECONDS = 0.05
 START_SECONDS = 60.0
 LINGER_SECONDS = 1.5
 """Longer than the orchestrator's TTL. Docker's TTL is 600 s, which is too long to wait for."""
+_WITHOUT_SAFEGUARDS = {"swarm.readiness": "off", "swarm.withdraw": "off", "swarm.drain": "off"}
+"""Otherwise `swarmd` waits for the watchers to listen, and later for their clients to leave."""
 
 
 class DnsWatch:
@@ -93,7 +95,7 @@ class DnsWatch:
         live = live_nodes(nodes, self.cluster.operations)
         if dead := [node.name for node in nodes if node not in live]:
             raise NodeIsDown(f"{dead[0]} is down, but a DNS watch starts on every node: begin it before the fault")
-        with contextlib.ExitStack() as cleanup:
+        with self.cluster.progress.durations.of("starting the DNS watchers"), contextlib.ExitStack() as cleanup:
             cleanup.callback(self._containers.stop)
             self._containers.start()
             self._probe_id = self._create_probe()
@@ -148,13 +150,16 @@ class DnsWatch:
         name = f"dns-watch-{time.monotonic_ns()}"
         # Nothing connects to the watchers, so they need no virtual IP.
         endpoint = {"Mode": "dnsrr"}
-        created = self.cluster.api.create_service(template, name=name, mode={"Global": {}}, endpoint_spec=endpoint)
+        created = self.cluster.api.create_service(
+            template, name=name, labels=_WITHOUT_SAFEGUARDS, mode={"Global": {}}, endpoint_spec=endpoint
+        )
         return str(created["ID"])
 
     def _remove_probe(self) -> None:
         what = "the removal of the DNS watchers"
-        submit(lambda: self.cluster.api.remove_service(self._probe_id), what=what, timeout=START_SECONDS)
-        wait_until(self._probes_gone, what=what, timeout=START_SECONDS)
+        with self.cluster.progress.durations.of("removing the DNS watchers"):
+            submit(lambda: self.cluster.api.remove_service(self._probe_id), what=what, timeout=START_SECONDS)
+            wait_until(self._probes_gone, what=what, timeout=START_SECONDS)
 
     def _probes(self) -> Iterator[tuple[str, Any]]:
         """Yield the node name and the container of each watcher. That of a dead node cannot be read."""
