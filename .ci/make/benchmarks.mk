@@ -34,6 +34,11 @@ bench-latency: images
 	@$(call LATENCY,$(BENCH_REPORT)/latency)
 	@.venv/bin/python -m tests.benchmarks.latency_page $(BENCH_REPORT)/latency
 
+## Time a test of one update, step by step, beside an earlier commit. Takes six minutes.
+# OPTIONS='scenarios' times `pytest --swarm-nodes=4` instead, in half an hour. OPTIONS='--base REF' names the commit.
+bench-session: images
+	@.venv/bin/python -m tests.benchmarks.session_time $(OPTIONS)
+
 # The benchmarks that write no page. Each writes its figures to the report folder.
 bench-parts: images
 	$(CLUSTER) -m benchmark \
@@ -123,5 +128,6 @@ mesh-names:
 mesh-latency:
 	$(call LATENCY,$(BENCH_REPORT),-k "mesh and quiet")
 
-.PHONY: bench-suite bench-publish bench-latency bench-parts bench-proxies bench-deploys bench-releases bench-pull-requests \
-  bench-jobs bench-shutdown bench-mesh bench-stand-in mesh-docker mesh-article mesh-changes mesh-proxies mesh-names mesh-latency
+.PHONY: bench-suite bench-publish bench-latency bench-session bench-parts bench-proxies bench-deploys bench-releases \
+  bench-pull-requests bench-jobs bench-shutdown bench-mesh bench-stand-in mesh-docker mesh-article mesh-changes \
+  mesh-proxies mesh-names mesh-latency
