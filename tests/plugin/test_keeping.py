@@ -128,8 +128,9 @@ def test_the_cluster_of_a_passing_session_is_removed(project: Project, keep: str
     assert project.actions == [*FIRST_IS_GONE, "stopped watching second", "closed n1", "removed cluster"]
 
 
-def test_the_steps_of_a_cluster_are_among_the_durations(project: Project) -> None:
-    result = project.run("--durations=0", "--durations-min=0")
+@pytest.mark.parametrize("workers", ["-n0", pytest.param("-n1", marks=pytest.mark.weekly)])
+def test_the_steps_of_a_cluster_are_among_the_durations(project: Project, workers: str) -> None:
+    result = project.run("--durations=0", "--durations-min=0", workers)
 
     result.assert_outcomes(passed=2)
     result.stdout.fnmatch_lines_random(
