@@ -75,7 +75,9 @@ class FaultsCheck(Check):
         nodes = {each.task: self._node_names.get(each.node) for each in transitions if each.node}
         exits = {each.task: each.reported for each in transitions if each.state in ("failed", "complete")}
         for life in watched.lifetimes:
-            yield PlacedTask(watched.service.name, nodes.get(life.task), life, exits.get(life.task) or math.inf)
+            exited = exits.get(life.task) or math.inf
+            exit_code = watched.stops[life.task].exit_code if life.task in watched.stops else None
+            yield PlacedTask(watched.service.name, nodes.get(life.task), life, exited, exit_code)
 
 
 def _allowed_outages(audits: Audits, on_path: set[str]) -> list[Period]:

@@ -41,6 +41,7 @@ class PlacedTask:
     lifetime: TaskLifetime
     exited: float = math.inf
     """When it ended by its node's clock. Without a leader, the managers learn of that much later."""
+    exit_code: int | None = None
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -137,8 +138,22 @@ def _harms(task: PlacedTask, disruptions: Mapping[str, Sequence[Period]], eviden
             has_died = life.has_failed or (was_killed and life.since <= since)
             last = max(until, min(dropped, until + LONGEST_AFTERMATH_SECONDS)) if has_died else until
             yield _Harm(task, LossReason.TASK_NODE, since, last)
-    if life.has_failed:
+    if life.has_failed or _crashed_before_withdrawal(task, evidence.entries):
         yield _Harm(task, LossReason.CRASH, _earliest_crash(task, evidence.entries), dropped)
+
+
+def _crashed_before_withdrawal(task: PlacedTask, entries: Sequence[Entry]) -> bool:
+    """Whether the task exited with an error, and lost every request from before it could have been told to stop.
+
+    A withdrawal that overtakes the report of a crash hides that crash from the managers.
+    """
+    if not task.exit_code:
+        return False
+    life = task.lifetime
+    own = [entry for entry in entries if life.task in entry.task_ids]
+    last_response = max((entry.record.finished for entry in own if not entry.is_lost), default=-math.inf)
+    untold_until = life.stop_requested - life.near
+    return any(last_response < entry.record.finished < untold_until for entry in own if entry.is_lost)
 
 
 def _earliest_crash(task: PlacedTask, entries: Sequence[Entry]) -> float:

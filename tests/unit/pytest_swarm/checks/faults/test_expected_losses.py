@@ -121,6 +121,17 @@ def test_a_crash_may_precede_its_report_but_not_the_tasks_last_response(responde
     assert reason(request(26), tasks=tasks, others=[request(responded, "answered", task="ended")]) == expected
 
 
+@pytest.mark.parametrize(
+    ("at", "exit_code", "responded", "expected"),
+    [(27.5, 1, 27, "crash"), (27.5, 0, 27, None), (27.5, 1, 28, None), (29.5, 143, 27, None)],
+)
+def test_a_withdrawal_does_not_hide_an_earlier_crash(at, exit_code, responded, expected):
+    ended = dataclasses.replace(task("ended", "n3", finished=30, stop_requested=29), exit_code=exit_code)
+    response = request(responded, "answered", task="ended")
+
+    assert reason(request(at, task="ended"), tasks=[ended, STEADY], others=[response]) == expected
+
+
 def test_a_partition_disrupts_its_smaller_side():
     assert smaller_sides(partition_cuts(["n1", "n2", "n3"], ["n4"], one_way=False)) == ("n4",)
     assert smaller_sides(partition_cuts(["n1"], ["n2"], one_way=True)) == ("n1", "n2")
