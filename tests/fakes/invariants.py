@@ -41,6 +41,7 @@ class Invariants:
         self._lost_nodes: dict[str, None] = {}
         """IDs of the nodes that have ever been down."""
         self._overlapping: dict[str, None] = {}
+        self._started_with_overlap: set[str] = set()
         """IDs of the services that have ever had a start-first update or rollback config."""
         self.early_starts: dict[str, frozenset[str]] = {}
         """ID of each task that an update started early -> IDs of the tasks in its slot that were still draining."""
@@ -237,13 +238,17 @@ class Invariants:
         """A slot never runs two tasks where tasks may not overlap.
 
         Tasks of lost nodes are exempt, because the leader cannot wait for them. So are tasks that an early start
-        overlaps.
+        overlaps, and those that were started before a scaling or another change forbade the overlap.
         """
         for service in self._state.services.values():
             configs = (service.spec.update, service.spec.rollback)
             if any(update_config_or_default(config).order is UpdateOrder.START_FIRST for config in configs):
                 self._overlapping[service.id] = None
-            if service.id in self._overlapping or may_overlap(service):
+            if service.id in self._overlapping:
+                continue
+            if may_overlap(service):
+                tasks = self._state.tasks_of_service(service.id)
+                self._started_with_overlap.update(task.id for task in tasks if task.desired_state >= TaskState.RUNNING)
                 continue
             running = [
                 task
@@ -254,7 +259,8 @@ class Invariants:
             ]
             exempt = frozenset[str]().union(*(self.early_starts.get(task.id, ()) for task in running))
             up = [task.slot or task.node_id for task in running if task.id not in exempt]
-            if len(up) != len(set(up)):
+            later = {task.slot or task.node_id for task in running if task.id not in self._started_with_overlap}
+            if any(up.count(slot) > 1 for slot in later):
                 raise InvariantBroken(f"a slot of {service.name} runs twice: {up}")
 
     def _check_min_ready(self) -> None:

@@ -186,6 +186,16 @@ SHRUNK = {
             steps=(PlannedStep(kind=StepKind.REBOOT, target=StepTarget.LEADER),),
         ),
     ),
+    "a move that has begun goes on when a scaling leaves one replica with a volume": (
+        601184,
+        UpdatePlan(
+            has_volume=True,
+            steps=(
+                PlannedStep(kind=StepKind.DRAIN, target=StepTarget.OLDEST_TASK),
+                PlannedStep(kind=StepKind.SCALE, after=1, replicas=0),
+            ),
+        ),
+    ),
     "the checker ends a superseded replacement whose old task must move": (
         420121,
         UpdatePlan(
