@@ -26,8 +26,7 @@ _HEADLINES = {
     "lost with a healthcheck and a graceful shutdown": ("graceful", "lost"),
     "lost when an update is scaled": ("scaled-up.stop.good", "lost"),
     "lost when an update's leader is killed": ("leader-killed.stop.good", "lost"),
-    "lost while scaling, without a healthcheck": ("scaling", "lost"),
-    "stale DNS responses in an update, for clients that cache": ("dns", "stale DNS"),
+    "stale DNS responses, for clients that cache": ("dns", "stale DNS"),
     "failover after the leader is killed (median)": ("failover", "failover"),
 }
 """The scenario and the column of each row in the README."""

@@ -89,6 +89,7 @@ def test_every_recipe_passes(shop: Project, nodes: int) -> None:
     assert f"{len(files)} passed" in result.stdout
 
 
+@pytest.mark.timeout(1200)  # the README's search shrinks its failure
 @pytest.mark.parametrize("step", STEPS.values(), ids=STEPS)
 def test_a_step_prints_what_its_page_shows(project: Project, shop: Project, step: Step, request) -> None:
     should_pass = not re.search(r"^(FAILED|E |\d+ failed)", step.shown, re.M)
@@ -100,7 +101,7 @@ def test_a_step_prints_what_its_page_shows(project: Project, shop: Project, step
     for name, source in step.files.items():
         (project.directory / name).write_text(source)
 
-    result = project.pytest(*step.arguments)
+    result = project.pytest(*step.arguments, timeout=1000)
 
     expected = pytest.ExitCode.OK if should_pass else pytest.ExitCode.TESTS_FAILED
     assert result.returncode == expected, result.stdout + result.stderr

@@ -7,7 +7,7 @@ the page, `grid` the sweeps, and `locust` the chart in Locust's own report. The 
 
 - `pytest tests/manual/picture_scenarios.py --swarm-nodes=1 --swarm-no-shutdown-check --swarm-report-dir=REPORT`:
   single=single not_ready=not-ready stopped=stopped sessions=sessions missing_file=missing-file cache=cache
-- the README's first test: test_update=disturbed
+- the test that the README's search prints: test_update=disturbed
 - the README's release of examples/shop: test_release=grid test_release=locust test_release=report
 - `swarm-rollout check compose.yml --image shop:2 --run 'pytest tests' --rollback` in that folder: web=old-version
 """

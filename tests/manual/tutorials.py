@@ -11,13 +11,9 @@ from typing import NamedTuple
 from tests.manual.documents import CHECKOUT, tokens
 from tests.support.printed import unwrapped
 
-FIRST_TESTS = {
-    CHECKOUT / "README.md": "\n        web.scale(3)",
-    CHECKOUT / "docs/guide/tutorial.md": 'order="start-first"',
-}
-"""The pages that begin with a failing update, each with its fix."""
+TUTORIAL = CHECKOUT / "docs/guide/tutorial.md"
 CLUSTER_GUIDE = CHECKOUT / "docs/guide/scaling-dns-failover.md"
-TUTORIALS = (*FIRST_TESTS, CLUSTER_GUIDE, CHECKOUT / "docs/guide/ci.md")
+TUTORIALS = (CHECKOUT / "README.md", TUTORIAL, CLUSTER_GUIDE, CHECKOUT / "docs/guide/ci.md")
 RELEASE_GUIDES = (CHECKOUT / "docs/guide/what-a-pass-means.md", CHECKOUT / "docs/guide/read-a-failure.md")
 """The pages that show the output of the example shop's test."""
 RECIPES = CHECKOUT / "docs/guide/recipes.md"

@@ -36,7 +36,7 @@ from tests.manual.documents import (
     languages,
     name_in_tests,
 )
-from tests.manual.tutorials import FIRST_TESTS, TUTORIALS, missing_passages, steps_of
+from tests.manual.tutorials import TUTORIAL, TUTORIALS, missing_passages, steps_of
 
 PYTHON = examples("python")
 COMMANDS = commands()
@@ -96,12 +96,11 @@ def test_the_fixtures_and_markers_of_the_examples_exist(
     assert result.parseoutcomes().get("error") is None
 
 
-@pytest.mark.parametrize("page", FIRST_TESTS, ids=lambda page: page.stem)
-def test_the_diffs_of_a_tutorial_apply(page: Path) -> None:
+def test_the_diffs_of_the_tutorial_apply() -> None:
     """tests/cluster/test_tutorials.py runs the steps."""
-    failing, fixed, *_ = steps_of(page)
+    failing, fixed, *_ = steps_of(TUTORIAL)
 
-    fix = FIRST_TESTS[page]
+    fix = 'order="start-first"'
     assert "1 failed" in failing.shown
     assert fix not in failing.files["test_update.py"]
     assert fix in fixed.files["test_update.py"]
