@@ -170,13 +170,14 @@ def _is_completed_one_off(task: Task) -> bool:
 
 
 def _affected_slots(state: ClusterState, update: Update) -> int:
-    return sum(
-        any(
-            update.has_rolled_out(slot, task) or (task.is_desired and not is_current(state, update.service, task))
-            for task in slot.tasks
-        )
-        for slot in update.slots
-    )
+    return sum(any(_is_affected(state, update, slot, task) for task in slot.tasks) for slot in update.slots)
+
+
+def _is_affected(state: ClusterState, update: Update, slot: Slot, task: Task) -> bool:
+    """Whether the update replaces the task or waits for it. An earlier update may have left it starting."""
+    ran_before = 0 < task.running_since < update.status.started_at
+    is_untouched = ran_before and is_current(state, update.service, task)
+    return update.has_rolled_out(slot, task) or (task.is_desired and not is_untouched)
 
 
 def _pause_or_roll_back(

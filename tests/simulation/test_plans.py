@@ -196,6 +196,20 @@ SHRUNK = {
             ),
         ),
     ),
+    "a slot that an earlier update left starting counts in the failure ratio's total": (
+        601688,
+        UpdatePlan(
+            version=VersionKind.NEVER_LISTENS,
+            replicas=4,
+            update=PlannedPolicy(parallelism=0),
+            rollback=PlannedPolicy(max_failure_ratio=0.3),
+            moment="starting",
+            steps=(
+                PlannedStep(kind=StepKind.ROLLBACK),
+                PlannedStep(kind=StepKind.ROLLBACK),
+            ),
+        ),
+    ),
     "the checker ends a superseded replacement whose old task must move": (
         420121,
         UpdatePlan(
