@@ -56,7 +56,8 @@ _FLAG_SELF = 2
 """NTF_SELF: the FDB entry belongs to the VXLAN device, not to its bridge."""
 _DEFAULT_MAC = bytes(6)
 """The MAC address of the default FDB entry, for destinations without their own. Here that is all destinations."""
-HOST_PREFIX_LENGTH, SCOPE_HOST = 32, 254
+HOST_PREFIX_LENGTH = 32
+SCOPE_GLOBAL, SCOPE_HOST = 0, 254
 """Prefix length and scope of the addresses that we add. The kernel uses them as source addresses only in replies."""
 _MONITORED = 0x1 | 0x4 | 0x10
 """Multicast groups for links, neighbours and IPv4 addresses. Neighbours include the FDB entries of tunnels."""
@@ -225,7 +226,7 @@ def _peer(tunnel: int, address: str) -> bytes:
 
 def _address(index: int, address: str) -> bytes:
     packed = IPv4Address(address).packed
-    header = _ADDRESS.pack(_IPV4, HOST_PREFIX_LENGTH, 0, SCOPE_HOST, index)
+    header = _ADDRESS.pack(_IPV4, HOST_PREFIX_LENGTH, 0, SCOPE_GLOBAL, index)
     return header + attribute(_IFA_LOCAL, packed) + attribute(_IFA_ADDRESS, packed)
 
 

@@ -25,6 +25,7 @@ from orchestrator.network.dns.forwarding import DNS_PORT
 from orchestrator.network.http.config_rules import PORT as HTTP_PORT
 from orchestrator.network.kernel_features import FIB, NUMGEN, Feature, find_missing
 from orchestrator.network.nftables import RuleTable
+from orchestrator.network.overlay.bridge_addresses import is_virtual
 from orchestrator.network.overlay.overlay_rules import BRIDGE_PREFIX
 
 # Waits until no packet in the network stack can have seen the old rules.
@@ -126,11 +127,13 @@ class Ingress(RuleTable):
 
 
 def _observe(missing: Collection[Feature]) -> NodeFacts:
-    macs = tuple((link.name, link.mac) for link in rtnetlink.links(rtnetlink.BRIDGE, BRIDGE_PREFIX))
+    bridges = {link.index: link for link in rtnetlink.links(rtnetlink.BRIDGE, BRIDGE_PREFIX)}
+    macs = tuple((link.name, link.mac) for link in bridges.values())
     addresses = None
     if FIB in missing:
-        # Loopback addresses and virtual IPs have the host's scope.
-        addresses = tuple(entry.address for entry in rtnetlink.addresses() if entry.scope != rtnetlink.SCOPE_HOST)
+        # Loopback addresses have the host's scope.
+        found = (entry for entry in rtnetlink.addresses() if entry.scope != rtnetlink.SCOPE_HOST)
+        addresses = tuple(entry.address for entry in found if not is_virtual(entry, bridges))
     return NodeFacts(macs, NUMGEN not in missing, addresses)
 
 

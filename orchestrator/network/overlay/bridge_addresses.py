@@ -5,6 +5,9 @@ The addresses of tasks that have just exited are added temporarily too (`release
 Blocking, over netlink. `ingress_rules.virtual_ips` lists the desired addresses. The balancing rules for an
 address must be active before it is added to its bridge, and as long as it is there.
 
+Each has the global scope, so that the kernel lists it after the gateway. A starting engine takes a bridge's first
+address for the gateway, and loses the network if that is another one.
+
 Containers cache an IPv4 address's MAC address for up to a minute, and would keep sending to a stale one, so changes are
 announced over ARP (RFC 826 and 5227).
 """
@@ -38,17 +41,17 @@ class BridgeAddresses:
     def prune(self, desired: Collection[BridgeAddress]) -> None:
         """Remove every virtual IP that is not in `desired` from its bridge."""
         bridges = indexes(BRIDGE, BRIDGE_PREFIX)
-        for bridge, address in sorted(_present(bridges).difference(desired)):
+        for bridge, address in sorted(_present(bridges).keys() - set(desired)):
             rtnetlink.remove_address(bridges[bridge], address)
 
     def has(self, desired: Collection[BridgeAddress]) -> bool:
         """Whether all addresses are present, ignoring those without a bridge."""
-        bridges = indexes(BRIDGE, BRIDGE_PREFIX)
-        return {each for each in desired if each[0] in bridges} <= _present(bridges)
+        return not _missing(desired)
 
     def add(self, desired: Collection[BridgeAddress]) -> None:
         """Add missing addresses to their bridges. Addresses without a bridge are skipped."""
         for index, (_, address) in _missing(desired):
+            rtnetlink.remove_address(index, address)  # an earlier version has added it with the host's scope
             rtnetlink.add_address(index, address)
 
     def take_over(self, released: Mapping[BridgeAddress, float]) -> None:
@@ -64,18 +67,20 @@ class BridgeAddresses:
 def _missing(desired: Collection[BridgeAddress]) -> list[tuple[int, BridgeAddress]]:
     """The sorted addresses that are missing from their bridge, each with the bridge's index."""
     bridges = indexes(BRIDGE, BRIDGE_PREFIX)
-    missing = set(desired).difference(_present(bridges))
+    present = _present(bridges)
+    missing = {pair for pair in desired if present.get(pair) != rtnetlink.SCOPE_GLOBAL}
     return [(bridges[pair[0]], pair) for pair in sorted(missing) if pair[0] in bridges]
 
 
-def _present(bridges: dict[str, int]) -> set[BridgeAddress]:
+def _present(bridges: dict[str, int]) -> dict[BridgeAddress, int]:
+    """The scope of each virtual IP on these bridges."""
     names = {index: name for name, index in bridges.items()}
-    return {
-        (names[each.index], each.address)
-        for each in rtnetlink.addresses()
-        if each.index in names
-        and (each.prefix_length, each.scope) == (rtnetlink.HOST_PREFIX_LENGTH, rtnetlink.SCOPE_HOST)
-    }
+    return {(names[each.index], each.address): each.scope for each in rtnetlink.addresses() if is_virtual(each, names)}
+
+
+def is_virtual(address: rtnetlink.Address, bridge_indexes: Collection[int]) -> bool:
+    """Whether the address is a virtual IP, or that of an exited task, on one of the cluster's bridges."""
+    return address.index in bridge_indexes and address.prefix_length == rtnetlink.HOST_PREFIX_LENGTH
 
 
 def announce(bridge: str, address: str) -> None:

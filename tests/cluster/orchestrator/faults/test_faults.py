@@ -159,6 +159,17 @@ def test_killed_engine_is_restarted(swarm: Cluster) -> None:
     assert node.client.info()["Swarm"]["LocalNodeState"] == "active"
 
 
+def test_a_restarted_engine_keeps_a_network_that_has_a_virtual_ip(swarm: Cluster) -> None:
+    network = swarm.create_network("backend")
+    web = swarm.deploy("docker-swarm-test:1", command="/docker-swarm-test", replicas=1, networks=network)
+    (node,) = web.nodes()
+
+    swarm.kill_engine(node).heal()
+    web.update(force=True, constraints=f"node.hostname == {node}")
+
+    assert web.nodes() == [node]
+
+
 def test_fault_ends_at_its_time_limit(swarm: Cluster) -> None:
     node = swarm.nodes[-1]
     fault = swarm.isolate(node, limit=1.0)
