@@ -210,6 +210,17 @@ SHRUNK = {
             ),
         ),
     ),
+    "a moved task that fails rolls the placement back": (
+        601877,
+        UpdatePlan(
+            update=PlannedPolicy(order="start-first", failure_action="rollback"),
+            moment="between-batches",
+            steps=(
+                PlannedStep(kind=StepKind.CONSTRAIN),
+                PlannedStep(kind=StepKind.FAIL_HEALTHCHECK, after=2),
+            ),
+        ),
+    ),
     "the checker ends a superseded replacement whose old task must move": (
         420121,
         UpdatePlan(

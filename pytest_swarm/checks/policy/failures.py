@@ -176,7 +176,10 @@ def _wrong_action(attempt: UpdateAttempt, action: Action, asked: Revision, prece
         must_roll_back = allowed | {reported.policy.failure_action} == {"rollback"} and not reported.is_rollback
         may_have_no_target = attempt.is_return and precedence is CERTAINLY
         return "reported the state paused after a failure" if must_roll_back and not may_have_no_target else None
-    if reported.version == before.version:
+    since_placed = [update for update in attempt.updates if update.revision.surroundings == before.surroundings]
+    has_only_moved = all(update.old.version == attempt.version for update in since_placed)
+    undoes_move = has_only_moved and reported.surroundings != before.surroundings
+    if reported.version == before.version and not undoes_move:
         return "rolled back to the version that had failed"
     return None if "rollback" in allowed else "rolled back after a failure"
 

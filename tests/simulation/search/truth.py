@@ -186,7 +186,12 @@ class Truth:
         last = update.changes[-1] if update else None
         if last and (last.service.spec, last.state) == (change.service.spec, change.state) and not change.is_by_user:
             return
-        if last and last.version == change.version and (last.is_active or not change.is_active):
+        # The automatic rollback of a change of the placement keeps the version.
+        is_rolled_back = (
+            bool(last) and last.state is UpdateState.UPDATING and change.state is UpdateState.ROLLBACK_STARTED
+        )
+        is_same = bool(last) and last.version == change.version and (change.is_by_user or not is_rolled_back)
+        if is_same and (last.is_active or not change.is_active):
             update.changes.append(change)
             return
         if update:
