@@ -35,6 +35,7 @@ class _Details(TypedDict, total=False):
     killed: tuple[str, ...]
     stranded: tuple[str, ...]
     disrupted: tuple[str, ...]
+    killed_task: str
 
 
 @dataclasses.dataclass(frozen=True)
@@ -67,6 +68,8 @@ class Operation:
     """The node of a drain, the replicas of a scaling (`2 to 3`), or the description of a fault."""
     disrupted: tuple[str, ...] = dataclasses.field(default=(), compare=False)
     """The nodes whose traffic a fault may have interrupted. Of a partition, those on its smaller side."""
+    killed_task: str = dataclasses.field(default="", compare=False)
+    """The ID of the task whose container a fault killed."""
 
     def __post_init__(self) -> None:
         # Older recordings, and tests that record their own operations, give a name instead of a kind.

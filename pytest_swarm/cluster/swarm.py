@@ -307,22 +307,29 @@ class Swarm(abc.ABC):
         kill = functools.partial(_kill_container, self.node_of(task), task)
         fault = f"task of {service.name} killed"
         if not wait:
-            return self._without_waiting(OperationKind.FAULT, fault, kill)
+            return self._without_waiting(OperationKind.FAULT, fault, kill, killed_task=task["ID"])
         with self._in_progress(OperationKind.FAULT, fault) as started:
             kill()
             service.wait_converged(superseded=[task["ID"]], timeout=timeout, ends=AT_REST)
         successors = [other["ID"] for other in service.tasks() if is_running(other) and slot_of(other) == slot_of(task)]
         replaced = Replacement(f"slot {task.get('Slot', 0)}", started, clock.now(), successors[0] if successors else "")
         operation = Operation.of(
-            OperationKind.FAULT, started, replaced.finished, subject=fault, replacements=(replaced,)
+            OperationKind.FAULT,
+            started,
+            replaced.finished,
+            subject=fault,
+            replacements=(replaced,),
+            killed_task=task["ID"],
         )
         self.operations.append(operation)
         return operation
 
-    def _without_waiting(self, kind: OperationKind, subject: str, action: Callable[[], object]) -> Operation:
+    def _without_waiting(
+        self, kind: OperationKind, subject: str, action: Callable[[], object], *, killed_task: str = ""
+    ) -> Operation:
         with self._in_progress(kind, subject) as started:
             action()
-        operation = Operation.of(kind, started, started, subject=subject)
+        operation = Operation.of(kind, started, started, subject=subject, killed_task=killed_task)
         self.operations.append(operation)
         return operation
 

@@ -138,6 +138,9 @@ def _harms(task: PlacedTask, disruptions: Mapping[str, Sequence[Period]], eviden
             has_died = life.has_failed or (was_killed and life.since <= since)
             last = max(until, min(dropped, until + LONGEST_AFTERMATH_SECONDS)) if has_died else until
             yield _Harm(task, LossReason.TASK_NODE, since, last)
+    for fault in evidence.operations:
+        if fault.killed_task == life.task:
+            yield _Harm(task, LossReason.CRASH, fault.started, dropped)
     if life.has_failed or _crashed_before_withdrawal(task, evidence.entries):
         yield _Harm(task, LossReason.CRASH, _earliest_crash(task, evidence.entries), dropped)
 

@@ -69,6 +69,8 @@ def _first_count(history: History) -> float:
 
 def _violation(breach: Breach, operations: Sequence[Operation]) -> PolicyViolation:
     """Return the witness of a breach. Its disturbance is the last operation that began during the interrupted step."""
+    if breach.rule is not PolicyRule.FAILURE_ACTION:  # a task's death makes no orchestrator forget an update
+        operations = [operation for operation in operations if not operation.killed_task]
     between = [operation for operation in operations if breach.since < operation.started <= breach.time]
     active = [each for each in operations if each.is_fault and each.started <= breach.time <= each.finished]
     # A poll may show the step only after its disturbance.

@@ -132,6 +132,14 @@ def test_a_withdrawal_does_not_hide_an_earlier_crash(at, exit_code, responded, e
     assert reason(request(at, task="ended"), tasks=[ended, STEADY], others=[response]) == expected
 
 
+@pytest.mark.parametrize(("killed", "expected"), [("ended", "crash"), ("another", None)])
+def test_a_killed_task_explains_its_losses_although_it_was_withdrawn_at_once(killed, expected):
+    kill = Operation.of(OperationKind.FAULT, 29, 29, subject="task of web killed", killed_task=killed)
+    tasks = [task("ended", "n3", finished=34, stop_requested=29.2), STEADY]
+
+    assert reason(request(29.5), kill, tasks=tasks) == expected
+
+
 def test_a_partition_disrupts_its_smaller_side():
     assert smaller_sides(partition_cuts(["n1", "n2", "n3"], ["n4"], one_way=False)) == ("n4",)
     assert smaller_sides(partition_cuts(["n1"], ["n2"], one_way=True)) == ("n1", "n2")

@@ -300,6 +300,13 @@ def test_a_disturbance_may_come_before_the_poll_that_shows_the_first_replacement
     assert judged(scaled_during_the_first_start(), operations[0]).violations[0].disturbance == ""
 
 
+def test_a_killed_task_is_not_blamed_for_what_a_scaling_did():
+    kill = Operation("task of web killed", 15.95, 15.95, is_fault=True, killed_task="a1")
+    operations = Operation("update", 9.9, 40.0), Operation("scale 2 to 3", 15.9, 30.0), kill
+
+    assert judged(scaled_during_the_first_start(), *operations).violations[0].disturbance == "scale 2 to 3"
+
+
 @pytest.mark.parametrize("how", ["scaled away", "evicted"])
 def test_a_violation_stays_when_its_old_task_leaves_later(how):
     left = task("a2", (-60.0, "running"), (18.0, "running/remove" if how == "scaled away" else "running/shutdown"))
