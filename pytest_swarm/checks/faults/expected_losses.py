@@ -65,6 +65,8 @@ class _Harm:
     reason: LossReason
     since: float
     until: float
+    reached_again: Mapping[str | None, float] | None = None
+    """When each entry node next got a response from the task. None if the task has died, or no log shows that."""
 
 
 def expected_losses(evidence: LossEvidence) -> dict[str, LossReason]:
@@ -88,12 +90,32 @@ def _reason(
     traced = {task.service for task in evidence.tasks if task.lifetime.task in entry.task_ids}
     for harm in harms:
         is_possible = harm.task.lifetime.task in entry.task_ids or harm.task.service not in traced
-        if is_possible and (_overlaps(record, harm.since, harm.until) or _left_no_task(record, harm, evidence.tasks)):
+        until = _end_for(harm, _entry_node(record, evidence))
+        if is_possible and (_overlaps(record, harm.since, until) or _left_no_task(record, harm, evidence.tasks)):
             return harm.reason
     is_allowed = any(
         since - NEAR_SECONDS <= record.scheduled <= until + NEAR_SECONDS for since, until in evidence.allowed_outages
     )
     return LossReason.NO_REPLICAS if is_allowed and record.request_id not in evidence.own_faults else None
+
+
+def _end_for(harm: _Harm, entry_node: str | None) -> float:
+    """A node that has returned may serve its own clients long before the other nodes route to its tasks."""
+    if harm.reached_again is None:
+        return harm.until
+    dropped = harm.task.lifetime.left_service + ROUTING_SECONDS
+    reached = harm.reached_again.get(entry_node, math.inf)
+    return max(harm.until, min(reached, dropped, harm.until + LONGEST_AFTERMATH_SECONDS))
+
+
+def _first_responses(task: PlacedTask, since: float, evidence: LossEvidence) -> dict[str | None, float] | None:
+    """Return when each entry node first reached the task after this time, or None if none ever did."""
+    first: dict[str | None, float] = {}
+    for entry in evidence.entries:
+        if not entry.is_lost and entry.record.scheduled > since and task.lifetime.task in entry.task_ids:
+            node = _entry_node(entry.record, evidence)
+            first[node] = min(first.get(node, math.inf), entry.record.scheduled)
+    return first or None
 
 
 def _entry_node(record: ClientRecord, evidence: LossEvidence) -> str | None:
@@ -137,7 +159,8 @@ def _harms(task: PlacedTask, disruptions: Mapping[str, Sequence[Period]], eviden
             # The managers list a dead task until its node reports it, or is declared down.
             has_died = life.has_failed or (was_killed and life.since <= since)
             last = max(until, min(dropped, until + LONGEST_AFTERMATH_SECONDS)) if has_died else until
-            yield _Harm(task, LossReason.TASK_NODE, since, last)
+            reached_again = None if has_died else _first_responses(task, since + NEAR_SECONDS, evidence)
+            yield _Harm(task, LossReason.TASK_NODE, since, last, reached_again)
     for fault in evidence.operations:
         if fault.killed_task == life.task:
             yield _Harm(task, LossReason.CRASH, fault.started, dropped)

@@ -23,7 +23,7 @@ _DISCREPANCIES_SHOWN = 5
 class FaultProblem(ProblemKind):
     NOT_RECOVERED = (
         Rank.STEP,
-        "The swarm did not recover from its faults: its {subject} are not as wanted",
+        "The swarm did not recover from its faults: the check of its {subject} failed",
         "This is a fault of the orchestrator: please report it with this run's summary.json. A forced update of the "
         "service may repair it.",
     )

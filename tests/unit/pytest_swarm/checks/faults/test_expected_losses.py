@@ -140,6 +140,14 @@ def test_a_killed_task_explains_its_losses_although_it_was_withdrawn_at_once(kil
     assert reason(request(29.5), kill, tasks=tasks) == expected
 
 
+@pytest.mark.parametrize(("at", "expected"), [(30, "task-node"), (36, None)])
+def test_a_returned_node_explains_losses_until_the_entry_node_reaches_its_task(at, expected):
+    local = [request(time, "answered", node="n4", task="far") for time in range(21, 26)]
+    remote = request(35, "answered", node="n1", task="far")
+
+    assert reason(request(at), fault("n4"), tasks=[task("far", "n4")], others=[*local, remote]) == expected
+
+
 def test_a_partition_disrupts_its_smaller_side():
     assert smaller_sides(partition_cuts(["n1", "n2", "n3"], ["n4"], one_way=False)) == ("n4",)
     assert smaller_sides(partition_cuts(["n1"], ["n2"], one_way=True)) == ("n1", "n2")
