@@ -147,7 +147,7 @@ def _missing_or_wrong_action(
 ) -> Iterator[Breach]:
     revisions = Revisions(attempt.revisions)
     asked = revisions.before(fatal.moment.latest)
-    deadline = fatal.moment.latest + REACTION_SECONDS
+    deadline = _noticed(history, attempt, fatal, asked) + REACTION_SECONDS
     ending = attempt.action.reported if attempt.action else attempt.following
     last_poll_without = ending.time - ending.unseen_seconds if ending else history.ended
     if deadline < last_poll_without:
@@ -166,6 +166,16 @@ def _missing_or_wrong_action(
     stops_task = ending is not None and ending.time == time and ending.is_rollback and ending.version == attempt.version
     since = fatal.task.created.latest
     yield Breach(PolicyRule.FAILURE_ACTION, message, time, events, since, attempt.began, stops_task=stops_task)
+
+
+def _noticed(history: History, attempt: UpdateAttempt, fatal: _Failure, asked: Revision) -> float:
+    """Return when the orchestrator must know of a failure. Docker first finishes its last batch, with the delay."""
+    failed = fatal.moment.latest
+    if history.is_swarmd:
+        return failed
+    batch = [update.ended for update in attempt.updates if update.new.created.latest <= failed]
+    ends = [ended.latest + asked.policy.delay_seconds for ended in batch if ended.has_come]
+    return max([failed, *ends])
 
 
 def _wrong_action(attempt: UpdateAttempt, action: Action, asked: Revision, precedence: Precedence) -> str | None:

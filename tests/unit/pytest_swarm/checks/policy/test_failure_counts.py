@@ -222,3 +222,10 @@ SECOND_SLOT = {
 @pytest.mark.parametrize(("second", "found"), SECOND_SLOT.values(), ids=SECOND_SLOT)
 def test_the_strictest_ratio_counts_only_the_outdated_slots(second, found):
     assert findings(paused_at_30(*second, failing("b3", 12.0, 29.0), max_failure_ratio=0.5)) == found
+
+
+@pytest.mark.parametrize(("paused", "engine", "found"), [(23.0, {}, []), (25.0, {}, BROKEN), (23.0, SWARMD, BROKEN)])
+def test_only_docker_may_wait_for_the_delay_before_its_action(paused, engine, found):
+    revisions = [revision(paused, "b", "paused", delay_seconds=3.0)]
+
+    assert findings(history(*FAILED, revisions=revisions, delay_seconds=3.0), **engine) == found
