@@ -167,12 +167,21 @@ class TaskRunner:
     async def _fail(self, failure: TaskFailed) -> None:
         logger.warning("task failed task=%s error=%s", self._task.id, failure)
         state = self._machine.state_after_failure(is_rejection=isinstance(failure, TaskRejected))
-        if state is TaskState.FAILED:
-            try:
-                await self._node.engine.stop(self._task)
-            except OSError as error:
-                logger.error("a failed task may still be running task=%s error=%s", self._task.id, error)
+        has_stopped = state is not TaskState.FAILED or await self._try_to_stop()
         self._machine.fail(state, str(failure), is_node_fault=failure.is_node_fault)
+        # The container survives a restart of the engine. The task's removal cancels these retries.
+        backoff = Backoff(FIRST_RETRY_S, MAX_RETRY_S)
+        while not has_stopped:
+            await asyncio.sleep(backoff.next())
+            has_stopped = await self._try_to_stop()
+
+    async def _try_to_stop(self) -> bool:
+        try:
+            await self._node.engine.stop(self._task)
+        except OSError as error:
+            logger.error("a failed task may still be running task=%s error=%s", self._task.id, error)
+            return False
+        return True
 
 
 async def _wait_forever() -> None:

@@ -382,6 +382,19 @@ def test_engine_errors_are_retried_without_failing_the_task() -> None:
     virtual_time.run(scenario())
 
 
+def test_a_task_that_fails_while_the_engine_is_down_is_stopped_when_that_returns() -> None:
+    async def scenario() -> None:
+        async with node({"web:1": Script(start_failure="the connection to the engine failed")}) as n1:
+            n1.engine.fail_next("stop", 4)
+            await n1.worker.assign([task()])
+            await n1.until_state(S.FAILED)
+            assert ("stop", "t1") not in n1.engine.calls
+
+            await n1.until(lambda: ("stop", "t1") in n1.engine.calls)
+
+    virtual_time.run(scenario())
+
+
 def test_removal_is_retried_until_it_succeeds() -> None:
     async def scenario() -> None:
         async with node() as n1:
