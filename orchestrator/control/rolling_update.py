@@ -217,9 +217,15 @@ def _is_starting(update: Update, slot: Slot, new: Task) -> bool:
     if new.status.state is TaskState.RUNNING or missed_readiness_timeout(new):
         return False
     if failed_attempt(update, slot) or is_crash_looping(update, slot):
-        return False
+        return _displaces_old(update, slot, new)
     has_predecessor = any(not task.status.state.is_terminal for task in slot.tasks[: slot.tasks.index(new)])
     return update.has_created(new) or new.status.state >= TaskState.ASSIGNED or has_predecessor
+
+
+def _displaces_old(update: Update, slot: Slot, new: Task) -> bool:
+    """Whether a task of an earlier version still ran when this one was created. A retry then costs a replica too."""
+    served = (task for task in slot.tasks if task.running_since and has_other_version(update.service, task))
+    return any(not task.status.state.is_terminal or task.state_since > new.created_at for task in served)
 
 
 # Steps -----------------------------------------------------------------------------------------------------
@@ -353,7 +359,9 @@ def _is_in_progress(update: Update, item: Progress) -> bool:
     # If failures are tolerated, a slot that keeps failing must not block the others.
     if item.new is not None and missed_readiness_timeout(item.new):
         return False
-    return bool(item.old) or failed_attempt(update, item.slot) is None
+    if item.old or failed_attempt(update, item.slot) is None:
+        return True
+    return item.new is not None and _displaces_old(update, item.slot, item.new)
 
 
 def _lacks_resources(context: ReconcileContext, update: Update, item: Progress) -> bool:

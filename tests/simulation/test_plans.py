@@ -221,6 +221,15 @@ SHRUNK = {
             ),
         ),
     ),
+    "a retry that stops an old task counts towards the parallelism": (
+        460528,
+        UpdatePlan(
+            version=VersionKind.NEVER_HEALTHY,
+            replicas=None,
+            update=PlannedPolicy(order="start-first", parallelism=0),
+            steps=(PlannedStep(kind=StepKind.POLICY, policy=PlannedPolicy(max_failure_ratio=1)),),
+        ),
+    ),
     "the checker ends a superseded replacement whose old task must move": (
         420121,
         UpdatePlan(
