@@ -11,8 +11,7 @@ from collections.abc import Iterator, Sequence
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.faults import ExpectedLossesAudit, RecoveryAudit
 from pytest_swarm.analysis.budget import UNEXPECTED_KEY, UNRECOVERED_KEY, Verdict
-from pytest_swarm.analysis.causes.advice import START_CAUSES, STOP_CAUSES, Cause
-from pytest_swarm.checks.faults.expected_losses import LossEvidence, Period, PlacedTask, expected_losses
+from pytest_swarm.checks.faults.expected_losses import LossEvidence, Period, PlacedTask, expected_losses, is_own_fault
 from pytest_swarm.checks.faults.problems import FaultsExplainer
 from pytest_swarm.checks.policy.serving import outages_in
 from pytest_swarm.cluster.services.submission import api_errors
@@ -21,8 +20,6 @@ from pytest_swarm.measure.observers.watched_services import WatchedService
 from pytest_swarm.measure.result import MeasureConfig, Observation, Result
 from pytest_swarm.measure.service_load import ServiceLoad
 from pytest_swarm.measure.service_observers import ServiceObservers
-
-_NEVER_ALLOWED = START_CAUSES | STOP_CAUSES | {Cause.POLICY_BROKEN}
 
 
 class FaultsCheck(Check):
@@ -51,14 +48,18 @@ class FaultsCheck(Check):
         if not (has_fault_losses or UNEXPECTED_KEY in self._load.config.budget.limits):
             return ended
         on_path = {facts.full_name for _, facts in ended.diagnosed}
-        never_allowed = [cause for cause in ended.causes if cause.cause in _NEVER_ALLOWED]
         evidence = LossEvidence(
             entries=judged.entries,
             operations=ended.operations,
             node_names={node.address: node.name for node in self._load.swarm.nodes},
             tasks=[task for each in self._watched if each.service.name in on_path for task in self._tasks_of(each)],
             allowed_outages=_allowed_outages(ended.audits, on_path),
-            own_faults={entry.record.request_id for cause in never_allowed for entry in cause.losses},
+            own_faults={
+                entry.record.request_id
+                for found in ended.causes
+                for entry in found.losses
+                if is_own_fault(found.cause, entry)
+            },
         )
         reasons = expected_losses(evidence)
         self._explainer.expected = frozenset(reasons)

@@ -13,6 +13,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from pytest_swarm.analysis.audits.faults import LossReason
+from pytest_swarm.analysis.causes.advice import START_CAUSES, STOP_CAUSES, Cause
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS, TaskLifetime
@@ -78,6 +79,13 @@ def expected_losses(evidence: LossEvidence) -> dict[str, LossReason]:
         if entry.is_lost and (reason := _reason(entry, evidence, disruptions, harms)):
             reasons[entry.record.request_id] = reason
     return reasons
+
+
+def is_own_fault(cause: Cause, loss: Entry) -> bool:
+    """Whether no policy allows the loss. A request that reached no task may only have come before the first route."""
+    if cause in START_CAUSES:
+        return bool(loss.task_ids)
+    return cause in STOP_CAUSES or cause is Cause.POLICY_BROKEN
 
 
 def _reason(

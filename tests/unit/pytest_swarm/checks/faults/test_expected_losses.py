@@ -5,12 +5,13 @@ import math
 
 import pytest
 
+from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.connection_tracking import TaskPlace
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import Operation, Phase
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
-from pytest_swarm.checks.faults.expected_losses import LossEvidence, PlacedTask, expected_losses
+from pytest_swarm.checks.faults.expected_losses import LossEvidence, PlacedTask, expected_losses, is_own_fault
 from pytest_swarm.cluster.faults.network_rules import partition_cuts, smaller_sides
 from tests.unit.pytest_swarm.books import record
 
@@ -32,14 +33,14 @@ def fault(node, started=10, finished=20, *, kills=False):
     return Operation.of(OperationKind.FAULT, started, finished, subject="fault", disrupted=(node,), killed=killed)
 
 
-def reason(lost, *operations, tasks=(), others=(), outages=(), is_own_fault=False):
+def reason(lost, *operations, tasks=(), others=(), outages=(), is_own=False):
     evidence = LossEvidence(
         entries=[lost, *others],
         operations=operations,
         node_names={f"n{number}.address": f"n{number}" for number in range(1, 5)},
         tasks=tasks,
         allowed_outages=outages,
-        own_faults=[lost.record.request_id] if is_own_fault else [],
+        own_faults=[lost.record.request_id] if is_own else [],
     )
     return expected_losses(evidence).get(lost.record.request_id)
 
@@ -101,11 +102,9 @@ def test_a_crash_explains_the_losses_around_it_and_a_stop_does_not(at, has_faile
     assert reason(request(at, task="ended"), tasks=tasks) == expected
 
 
-@pytest.mark.parametrize(
-    ("at", "is_own_fault", "expected"), [(6, False, "no-replicas"), (6, True, None), (12, False, None)]
-)
-def test_a_policy_allows_its_outage_but_no_abandoned_request(at, is_own_fault, expected):
-    assert reason(request(at), outages=[(5, 9)], is_own_fault=is_own_fault) == expected
+@pytest.mark.parametrize(("at", "is_own", "expected"), [(6, False, "no-replicas"), (6, True, None), (12, False, None)])
+def test_a_policy_allows_its_outage_but_no_abandoned_request(at, is_own, expected):
+    assert reason(request(at), outages=[(5, 9)], is_own=is_own) == expected
 
 
 def test_a_crash_that_was_reported_late_explains_the_losses_since_the_exit():
@@ -146,6 +145,14 @@ def test_a_returned_node_explains_losses_until_the_entry_node_reaches_its_task(a
     remote = request(35, "answered", node="n1", task="far")
 
     assert reason(request(at), fault("n4"), tasks=[task("far", "n4")], others=[*local, remote]) == expected
+
+
+@pytest.mark.parametrize(
+    ("cause", "traced", "expected"),
+    [(Cause.HEALTHY_TOO_EARLY, "new", True), (Cause.HEALTHY_TOO_EARLY, None, False), (Cause.POLICY_BROKEN, None, True)],
+)
+def test_a_start_is_blamed_only_for_a_request_that_reached_the_task(cause, traced, expected):
+    assert is_own_fault(cause, request(8, task=traced)) is expected
 
 
 def test_a_partition_disrupts_its_smaller_side():
