@@ -230,6 +230,17 @@ SHRUNK = {
             steps=(PlannedStep(kind=StepKind.POLICY, policy=PlannedPolicy(max_failure_ratio=1)),),
         ),
     ),
+    "a task may fail just as its node shuts down": (
+        462957,
+        UpdatePlan(
+            version=VersionKind.NEVER_HEALTHY,
+            moment="starting",
+            steps=(
+                PlannedStep(kind=StepKind.LABEL, after=4),
+                PlannedStep(kind=StepKind.REBOOT),
+            ),
+        ),
+    ),
     "the checker ends a superseded replacement whose old task must move": (
         420121,
         UpdatePlan(
@@ -347,6 +358,20 @@ SHRUNK = {
             steps=(
                 PlannedStep(kind=StepKind.POLICY, policy=PlannedPolicy(failure_action="rollback")),
                 PlannedStep(kind=StepKind.POLICY, after=10, policy=PlannedPolicy(failure_action="continue")),
+            ),
+        ),
+    ),
+    "the checker sees a slot's removal although its latest task had ended": (
+        462894,
+        UpdatePlan(
+            version=VersionKind.SLOW,
+            replicas=None,
+            update=PlannedPolicy(order="start-first", parallelism=2, max_failure_ratio=0.3),
+            steps=(
+                PlannedStep(kind=StepKind.KILL_TASK, after=4),
+                PlannedStep(kind=StepKind.UPDATE),
+                PlannedStep(kind=StepKind.CONSTRAIN, after=1, target=StepTarget.FOLLOWER),
+                PlannedStep(kind=StepKind.FAIL_HEALTHCHECK, after=1),
             ),
         ),
     ),

@@ -70,6 +70,8 @@ def _failures(history: History, attempt: UpdateAttempt, slots: Slots, precedence
             moment = task.failure
             if moment is None or moment.latest > attempt.until or task.version != attempt.version:
                 continue
+            if history.is_swarmd and precedence is CERTAINLY and task.evicted <= moment.latest:
+                continue  # its move may have been decided before its failure was reported
             may_be_earlier = attempt.is_resumed and task.created.latest == attempt.began and precedence is CERTAINLY
             is_monitored = history.is_swarmd and attempt.began <= task.created.latest < ended and not may_be_earlier
             deciding = revisions.between(task.created.latest, moment.latest)
@@ -253,8 +255,9 @@ def _was_outdated(tasks: Sequence[TaskLife], first: Revision, until: float) -> b
     earlier = [task for task in tasks if task.created.latest < until]
     present = [task for task in earlier if until < task.removed]
     was_current = any(task.version == first.version and task.created.latest < first.time for task in present)
-    # A task that has already ended shows no removal, so the slot's latest task decides.
-    return bool(earlier) and earlier[-1].removed > until and not was_current
+    # A task that has already ended shows no removal, so any removal since the latest task's creation decides.
+    was_removed = any(earlier[-1].created.earliest <= task.removed <= until for task in earlier)
+    return bool(earlier) and earlier[-1].removed > until and not (was_removed or was_current)
 
 
 def _monitor_seconds(revision: Revision) -> float:

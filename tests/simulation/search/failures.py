@@ -154,8 +154,9 @@ def _certain_failures(truth: Truth, update: TrueUpdate, restarts: Restarts) -> I
         reported = _reported(task)
         if task.version != update.version or not update.began <= task.created < completed or task.died_with_node:
             continue
-        if not task.has_failed and task.withdrawn <= reported + COMMIT_SECONDS and task.evicted < math.inf:
-            continue  # it was moved just as it missed its timeout
+        was_moved = task.evicted <= reported if task.has_failed else task.evicted < math.inf
+        if was_moved and task.withdrawn <= reported + COMMIT_SECONDS:
+            continue  # its move was decided before the report, so its replacement is monitored instead
         is_first_attempt = any(each.new is task and not each.is_retry for each in replacements)
         is_monitored = reported <= completed or task.running <= completed or is_first_attempt
         if reported >= min(update.until, forgotten) or not is_monitored:
