@@ -241,6 +241,19 @@ SHRUNK = {
             ),
         ),
     ),
+    "a slot with two serving old tasks may lose either": (
+        466371,
+        UpdatePlan(
+            version=VersionKind.SLOW,
+            replicas=None,
+            update=PlannedPolicy(order="start-first", parallelism=0),
+            moment="starting",
+            steps=(
+                PlannedStep(kind=StepKind.CORDON, seconds=8),
+                PlannedStep(kind=StepKind.FORCE),
+            ),
+        ),
+    ),
     "the checker ends a superseded replacement whose old task must move": (
         420121,
         UpdatePlan(

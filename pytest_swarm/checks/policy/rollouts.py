@@ -8,7 +8,7 @@ import itertools
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.checks.policy.history import History, Revision
-from pytest_swarm.checks.policy.moments import Moment, first_of
+from pytest_swarm.checks.policy.moments import CERTAINLY, Moment, first_of
 from pytest_swarm.checks.policy.tasks import TaskLife
 from pytest_swarm.cluster.services.service_spec import UpdatePolicy
 
@@ -102,12 +102,17 @@ def _slot_updates(tasks: Sequence[TaskLife], revisions: Revisions) -> Iterator[S
             if update := _slot_update(old, tasks[number:], revision):
                 latest = update
                 yield update
-        if task.has_served or (old is not None and _may_have_taken_over(old, task)):
+        if _has_taken_over(old, task):
             old = task
 
 
-def _may_have_taken_over(old: TaskLife, task: TaskLife) -> bool:
-    """Whether the task may have run, replaced the old one and crashed, all between two polls."""
+def _has_taken_over(old: TaskLife | None, task: TaskLife) -> bool:
+    """Whether the task became the slot's serving one. It did not if the old one has outlasted it."""
+    if old is None:
+        return task.has_served
+    if task.has_served:
+        return not CERTAINLY.is_before(task.left, old.left)
+    # It may have run, replaced the old one and crashed, all between two polls.
     return task.has_failed and not task.running.has_come and old.withdrawn.latest == task.ended.latest
 
 

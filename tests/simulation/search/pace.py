@@ -103,7 +103,9 @@ def _order(truth: Truth, own: Replacement) -> Iterator[Violation]:
     order = truth.policy_at(new.created).order
     stopped = _stopped_by_update(old)
     if order is UpdateOrder.START_FIRST and old.running + COMMIT_SECONDS < stopped <= new.left and stopped < math.inf:
-        served = min(task.running for task in truth.in_slot(old.slot) if task.created > old.created)
+        # A superseded update may have left two serving tasks in the slot, and either may stay.
+        others = [task for task in truth.in_slot(old.slot) if task.created > old.created or task.serves_at(stopped)]
+        served = min(task.running for task in others)
         if (
             stopped < served
             and truth.policy_at(stopped - COMMIT_SECONDS).order is truth.policy_at(stopped).order is order
