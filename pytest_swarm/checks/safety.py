@@ -6,13 +6,14 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from pytest_swarm.analysis.audits.rehearsal import RehearsalOutcome
 from pytest_swarm.analysis.audits.release.combinations import Combination
-from pytest_swarm.analysis.audits.release.release import ReleaseCode
+from pytest_swarm.analysis.audits.release.release import ReleaseAudit, ReleaseCode
 from pytest_swarm.analysis.audits.release.skew import NOT_IN_RELEASE, SkewAudit
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.shutdown import Exemption
 from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import of_kind
+from pytest_swarm.checks.shutdown.problems import was_stopped_as_worker
 from pytest_swarm.checks.skew.explainers.accepted import has_accepted
 from pytest_swarm.checks.skew.explainers.problems import step_of
 from pytest_swarm.checks.sweeps.problems import blocks_rollback, suspect_cells, untested_cells
@@ -99,7 +100,7 @@ def _safety(step: Step, run: Measured, problems: Sequence[Problem]) -> Safety:
         return Safety.SUSPECT
     if untested_cells(run, step) or (audits.sweeps and audits.sweeps.not_swept) or _is_hidden_by_fault(step, run):
         return Safety.PARTLY_TESTED
-    if step is Step.ROLLOUT and audits.release and (audits.release.left_running or _has_untested_stop(run)):
+    if step is Step.ROLLOUT and _has_untested_service(run):
         return Safety.PARTLY_TESTED
     if audits.statements:
         return Safety.ACCEPTED if has_accepted(step, audits) else Safety.PARTLY_TESTED
@@ -118,13 +119,33 @@ def _has_failed_rehearsal(step: Step, run: Measured, allowed: Sequence[Problem])
     return any(each.outcome is RehearsalOutcome.UNCONFIRMED or (each.has_failed and not allowed) for each in services)
 
 
+def _has_untested_service(run: Measured) -> bool:
+    release = run.audits.release
+    if release is None:
+        return False
+    return bool(release.left_running) or _has_untested_mix(run, release) or _has_untested_stop(run)
+
+
+def _has_untested_mix(run: Measured, release: ReleaseAudit) -> bool:
+    """Whether several services have a new version, and nothing has mixed them. The sweeps report their own gaps."""
+    audits = run.audits
+    if release.is_restart or audits.sweeps or audits.skew or audits.replay:
+        return False
+    return len({service.name for service in release.services if not service.is_idle}) > 1
+
+
 def _has_untested_stop(run: Measured) -> bool:
-    """Whether a changed server's stop was due to be tested, and was not. A worker's stop is a cell of the sweeps."""
+    """Whether a changed server's stop was not tested. A worker's stop is a cell of the sweeps."""
     rehearsed = run.audits.rehearsal.services if run.audits.rehearsal else ()
-    checked = run.audits.shutdown.of_each_service() if run.audits.shutdown else []
     if any(each.outcome is RehearsalOutcome.UNTESTED for each in rehearsed):
         return True
-    return any(audit.not_tested not in ("", *Exemption) for audit in checked)
+    checked = run.audits.shutdown.of_each_service() if run.audits.shutdown else []
+    for audit in checked:
+        # A worker may listen too, as for its metrics.
+        is_unreached = audit.not_tested == Exemption.UNUSED and not was_stopped_as_worker(run, audit)
+        if is_unreached or audit.not_tested not in ("", *Exemption):
+            return True
+    return False
 
 
 def _loses_rows(step: Step, run: Measured) -> bool:

@@ -42,19 +42,23 @@ class ShutdownExplainer(Explainer):
         return drafts
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
-        jobs = run.audits.sweeps.jobs if run.audits.sweeps else None
-        stopped = {stop.service for stop in jobs.stops} if jobs else set()
         for number, audit in enumerate(_audits(run)):
             name = _name_in_stack(run, audit.service)
             fails_budget = number == 0 and is_limited(run, ABANDONED_KEY)
             if not audit.not_tested:
                 yield from _of_tested(run, audit, dialect)
-            elif fails_budget or name in stopped or audit.not_tested == Exemption.REHEARSED:
+            elif fails_budget or was_stopped_as_worker(run, audit) or audit.not_tested == Exemption.REHEARSED:
                 continue
             elif audit.remedy:
                 yield Section.NOTE(f"{audit.headline}. {audit.remedy}")
             else:
                 yield Section.NOTE.routine(audit.headline, untested=f"{name}'s shutdown")
+
+
+def was_stopped_as_worker(run: Measured, audit: ShutdownAudit) -> bool:
+    """Whether the sweeps have stopped this service during a job."""
+    jobs = run.audits.sweeps.jobs if run.audits.sweeps else None
+    return jobs is not None and any(stop.service == _name_in_stack(run, audit.service) for stop in jobs.stops)
 
 
 def _of_tested(run: Measured, audit: ShutdownAudit, dialect: Dialect) -> Iterator[Remark]:

@@ -7,10 +7,11 @@ import pytest
 from msgspec import structs
 
 from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.shutdown import Exemption, ShutdownAudit
 from pytest_swarm.analysis.load_settings.settings import parse_settings, until_stopped
 from pytest_swarm.runtime.messages import KEYWORDS
 from pytest_swarm.verdict.conclusion import without_routine
-from tests.unit.pytest_swarm.verdict.releases import RELEASE, release
+from tests.unit.pytest_swarm.verdict.releases import RELEASE, of_one_service, release
 from tests.unit.pytest_swarm.verdicts import audited, conclusion_of
 
 
@@ -47,3 +48,15 @@ def test_a_removed_service_that_kept_running_leaves_the_rollout_partly_tested():
 
     assert (conclusion.result, conclusion.safety["rollout"], conclusion.warnings) == ("passed", "partly tested", ())
     assert any(note.startswith("the new version removes cache, which kept running") for note in conclusion.notes)
+
+
+def test_two_changed_services_that_nothing_has_mixed_leave_the_rollout_partly_tested():
+    assert conclusion_of(release()).safety["rollout"] == "partly tested"
+    assert conclusion_of(of_one_service(release())).safety["rollout"] == "safe"
+
+
+@pytest.mark.parametrize(("reason", "rollout"), [(Exemption.UNUSED, "partly tested"), (Exemption.STORE, "safe")])
+def test_a_changed_server_that_no_request_reaches_has_an_untested_stop(reason, rollout):
+    run = release(Audits(shutdown=ShutdownAudit(service="shop_web", not_tested=reason)))
+
+    assert conclusion_of(of_one_service(run)).safety["rollout"] == rollout

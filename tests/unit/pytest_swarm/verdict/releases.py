@@ -5,6 +5,8 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Sequence
 
+from msgspec import structs
+
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.combinations import OF_A_RELEASE, Combination, Outcome
 from pytest_swarm.analysis.audits.release.release import MigrationRun, ReleaseAudit, ReleasedService
@@ -61,6 +63,12 @@ def release(
         audits=audits,
         change=ChangeOutcome(failure),
     )
+
+
+def of_one_service(run: Result) -> Result:
+    """The same run, if its release had changed only the first service. No mix is then missing."""
+    changed = structs.replace(run.audits.release, services=run.audits.release.services[:1])
+    return dataclasses.replace(run, audits=structs.replace(run.audits, release=changed))
 
 
 def _request(tenth: int, cause: Cause | None):

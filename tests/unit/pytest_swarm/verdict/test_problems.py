@@ -35,6 +35,7 @@ from tests.unit.pytest_swarm.verdict.releases import (
     crash,
     dropped_column,
     logged,
+    of_one_service,
     problem,
     release,
     three_problems,
@@ -154,7 +155,7 @@ def test_a_failed_migration_quotes_its_exception() -> None:
     ],
 )
 def test_the_rollout_and_the_rollback_are_judged_separately(run: Result, expected: tuple[str, str]) -> None:
-    assert safety(run) == expected
+    assert safety(of_one_service(run)) == expected
 
 
 def test_a_problem_that_the_budget_allows_is_a_warning() -> None:

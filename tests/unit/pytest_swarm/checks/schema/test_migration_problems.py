@@ -14,7 +14,7 @@ from pytest_swarm.analysis.phases import split_into_phases
 from pytest_swarm.runtime.messages import KEYWORDS
 from pytest_swarm.verdict.conclusion import verdict_of
 from tests.unit.pytest_swarm.books import record
-from tests.unit.pytest_swarm.verdict.releases import checked, problem, release
+from tests.unit.pytest_swarm.verdict.releases import checked, of_one_service, problem, release
 
 
 def audits(locked: float, latency: float, usual: float = 0.0) -> Audits:
@@ -37,7 +37,7 @@ def audits(locked: float, latency: float, usual: float = 0.0) -> Audits:
     ],
 )
 def test_a_problem_needs_both_a_lock_and_a_late_request(seconds: tuple[float, ...], budget: str, safety: str) -> None:
-    conclusion, problems = verdict_of(release(audits(*seconds), budget=budget), KEYWORDS)
+    conclusion, problems = verdict_of(of_one_service(release(audits(*seconds), budget=budget)), KEYWORDS)
     assert conclusion.safety == {"rollout": safety, "rollback": "safe"}
     assert [each.code for each in problems] == ["migration-lock"] * (safety != "safe")
 

@@ -13,6 +13,7 @@ from pytest_swarm.checks.sweeps.timeline import state_at
 from pytest_swarm.runtime.messages import KEYWORDS
 from pytest_swarm.verdict.conclusion import verdict_of
 from pytest_swarm.verdict.problems import problems_of
+from tests.unit.pytest_swarm.verdict.releases import of_one_service
 
 
 def kill(site, seconds=math.inf):
@@ -125,6 +126,6 @@ def test_without_sweeps_a_fault_hides_only_the_step_that_it_overlaps(stack, offs
     operations = (*result.operations, Operation("n2 killed", began, began + 1, is_fault=True))
     unswept = dataclasses.replace(result, operations=operations, audits=structs.replace(result.audits, sweeps=None))
 
-    conclusion, _ = verdict_of(unswept, KEYWORDS)
+    conclusion, _ = verdict_of(of_one_service(unswept), KEYWORDS)
 
     assert conclusion.safety["rollout"] == rollout

@@ -22,7 +22,7 @@ from pytest_swarm.verdict.conclusion import verdict_of
 from pytest_swarm.verdict.model import Step as ReleaseStep
 from swarm_loadgen.sweep.messages import Step
 from tests.unit.pytest_swarm.checks.sweeps.scripted_stack import nothing, record
-from tests.unit.pytest_swarm.verdict.releases import MIGRATION, UPDATE, release
+from tests.unit.pytest_swarm.verdict.releases import MIGRATION, UPDATE, of_one_service, release
 
 NAMES = ("proxy", "api", "stock", "db")
 FAULT = ShutdownFault(code="exits-at-once", title="the server exits", seen="", cost="", fix="Wait.")
@@ -84,7 +84,7 @@ class Stack:
         result = release(Audits(rehearsal=self.audit), budget=budget, operations=(MIGRATION, UPDATE))
         verdicts = tuple(each for each in result.verdicts if each.key != "abandoned")
         result = dataclasses.replace(result, verdicts=verdicts, measures_update=True)
-        self.result = add_audit(result, checked)
+        self.result = add_audit(of_one_service(result), checked)
         conclusion, problems = verdict_of(self.result, KEYWORDS)
         return conclusion.safety[ReleaseStep.ROLLOUT], [problem.title for problem in problems], conclusion
 
