@@ -41,8 +41,9 @@ class Invariants:
         self._lost_nodes: dict[str, None] = {}
         """IDs of the nodes that have ever been down."""
         self._overlapping: dict[str, None] = {}
-        self._started_with_overlap: set[str] = set()
         """IDs of the services that have ever had a start-first update or rollback config."""
+        self._started_with_overlap: set[str] = set()
+        """IDs of the tasks that the leader wanted to run while their service allowed an overlap."""
         self.early_starts: dict[str, frozenset[str]] = {}
         """ID of each task that an update started early -> IDs of the tasks in its slot that were still draining."""
         self._checks = 0
@@ -80,6 +81,18 @@ class Invariants:
         self._lost_nodes.update({node.id: None for node in self._state.nodes.values() if node.state is NodeState.DOWN})
         self._check_jobs()
         self._check_no_overlap()
+
+    def record_decisions(self, plan: Plan) -> None:
+        """Record the starts that may overlap now, because a user's scaling can be committed before the plan."""
+        for action in plan.actions:
+            if isinstance(action, act.CreateTask) and action.task.desired_state is TaskState.RUNNING:
+                task = action.task
+            elif isinstance(action, act.SetDesiredState) and action.state is TaskState.RUNNING:
+                task = self._state.tasks.get(action.task_id)
+            else:
+                continue
+            if task is not None and may_overlap(self._state.services[task.service_id]):
+                self._started_with_overlap.add(task.id)
 
     def check_against_full_reconciliation(self, context: ReconcileContext, plan: Plan) -> None:
         """Check that a full reconciliation agrees with the incremental one: no action is due before the wake-up time.

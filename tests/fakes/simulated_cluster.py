@@ -236,6 +236,7 @@ class SimulatedCluster:
         context = self._context()
         self.plan = self._reconcile(context)
         if self.plan.actions:
+            self.invariants.record_decisions(self.plan)
             self.propose(self.plan.actions, lambda error: self._on_plan_applied(term, error))
             return
         self.invariants.check_against_full_reconciliation(context, self.plan)

@@ -254,6 +254,16 @@ SHRUNK = {
             ),
         ),
     ),
+    "a move that was decided before a scaling may overlap": (
+        468585,
+        UpdatePlan(
+            replicas=3,
+            update=PlannedPolicy(parallelism=0, monitor=1),
+            has_volume=True,
+            moment="between-batches",
+            steps=(PlannedStep(StepKind.DRAIN, target=StepTarget.WORKER), PlannedStep(StepKind.SCALE, replicas=1)),
+        ),
+    ),
     "the checker ends a superseded replacement whose old task must move": (
         420121,
         UpdatePlan(
