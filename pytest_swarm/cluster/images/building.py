@@ -45,6 +45,8 @@ _MAX_MASKED_LENGTH = 4000
 _QUOTED_LINES = 10
 _MAX_LINE_LENGTH = 300
 _ONLY_IN_BUILDKIT = re.compile(r"BuildKit|unknown flag", re.IGNORECASE)
+_CACHED_IMAGE_REMOVED = re.compile(r"failed to get digest sha256:")
+"""The legacy builder does not lock its cache, so a concurrent run can remove an image that a build has just chosen."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -181,25 +183,34 @@ def _with_legacy_builder(build: Build, tag: str, builder: Builder, cause: str) -
     if feature := first_difference(build.file.read_text(encoding="utf-8", errors="replace"), build.args):
         raise needs_buildkit(feature)
     try:
-        with _packed_context(build.folder, build.file_name) as (context, dockerfile):
-            builder.host.images.build(
-                tag=tag,
-                fileobj=context,
-                custom_context=True,
-                dockerfile=dockerfile,
-                buildargs=dict(build.args),
-                target=build.target or None,
-                platform=build.platform or None,
-                labels=IMAGE_LABELS,
-                rm=True,
-                forcerm=True,
-                timeout=BUILD_SECONDS,
-            )
+        try:
+            _request_build(build, tag, builder.host)
+        except (APIError, BuildError) as error:
+            if not _CACHED_IMAGE_REMOVED.search(str(error)):
+                raise
+            _request_build(build, tag, builder.host)
     except (APIError, BuildError) as error:
         if _ONLY_IN_BUILDKIT.search(reason := one_line(error)):
             raise needs_buildkit(builder.mask.redact(reason).partition(". ")[0]) from None
         output = "".join(message.get("stream", "") for message in getattr(error, "build_log", ()))
         raise _failure(build.file, reason, _last_legacy_step(output), builder.mask) from None
+
+
+def _request_build(build: Build, tag: str, host: docker.DockerClient) -> None:
+    with _packed_context(build.folder, build.file_name) as (context, dockerfile):
+        host.images.build(
+            tag=tag,
+            fileobj=context,
+            custom_context=True,
+            dockerfile=dockerfile,
+            buildargs=dict(build.args),
+            target=build.target or None,
+            platform=build.platform or None,
+            labels=IMAGE_LABELS,
+            rm=True,
+            forcerm=True,
+            timeout=BUILD_SECONDS,
+        )
 
 
 @contextlib.contextmanager

@@ -178,6 +178,20 @@ def test_a_build_that_fails(engine: Any, tmp_path: Path) -> None:
 
 
 @pytest.mark.integration
+@pytest.mark.parametrize(("reason", "builds"), [("failed to get digest sha256:50a1: open /x", 2), ("non-zero code", 1)])
+def test_only_a_build_whose_cached_image_was_removed_is_repeated(
+    engine: Any, tmp_path: Path, reason: str, builds: int
+) -> None:
+    (tmp_path / "Dockerfile").write_text("FROM scratch\n")
+    engine.build_fails = BuildError(reason, iter([]))
+
+    with pytest.raises(BadImage):
+        archives(engine, tmp_path, tmp_path)
+
+    assert engine.calls == [("build", "Dockerfile")] * builds
+
+
+@pytest.mark.integration
 def test_a_failed_build_shows_no_secret(engine: Any, tmp_path: Path, docker_command: Path) -> None:
     (tmp_path / "Dockerfile").write_text("FROM scratch")
     (tmp_path / ".env").write_text("TENANT=otter-1")
