@@ -1,7 +1,7 @@
 """The invariants of ARCHITECTURE.md, checked after every step of a simulated cluster."""
 
 import itertools
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from ipaddress import IPv4Address
 
@@ -60,11 +60,11 @@ class Invariants:
         yield
         self.log.extend((self._clock.now, action) for action in batch.actions)
         up = tuple(node.id for node in self._state.nodes.values() if node.is_ready)
-        for action in batch.actions:
+        for index, action in enumerate(batch.actions):
             if isinstance(action, act.ReleaseEndpoint):
                 self._up_at_release[action.task_id] = up
             if isinstance(action, act.CreateTask):
-                self._check_spec(action.task.id)
+                self._check_spec(action.task.id, batch.actions[index + 1 :])
             if isinstance(action, act.SetDesiredState) and action.state is TaskState.RUNNING:
                 self._record_early_start(self._state.tasks[action.task_id])
         for task_id, task in before.items():
@@ -172,11 +172,16 @@ class Invariants:
         if _ENDPOINT_ORDER.index(after.endpoint) < _ENDPOINT_ORDER.index(before.endpoint):
             raise InvariantBroken(f"{after.id}: endpoint {after.endpoint} after {before.endpoint}")
 
-    def _check_spec(self, task_id: str) -> None:
-        """A new task must have its service's current spec, because no update would replace it otherwise."""
+    def _check_spec(self, task_id: str, later: Sequence[act.Action]) -> None:
+        """A new task must have its service's current spec, because no update would replace it otherwise.
+
+        A rollback among the `later` actions of its batch replaces it, like any task from before that rollback.
+        """
         task = self._state.tasks.get(task_id)
         service = self._state.services.get(task.service_id) if task else None
-        if task and service and task.spec_version != service.spec_version:
+        if task is None or service is None or task.spec_version == service.spec_version:
+            return
+        if not any(isinstance(action, act.RollbackService) and action.service_id == service.id for action in later):
             raise InvariantBroken(f"{task.container_name} is outdated at creation")
 
     def _check_readiness(self, task: Task) -> None:

@@ -264,6 +264,16 @@ SHRUNK = {
             steps=(PlannedStep(StepKind.DRAIN, target=StepTarget.WORKER), PlannedStep(StepKind.SCALE, replicas=1)),
         ),
     ),
+    "a rollback replaces the tasks that a scaling has added in the same batch": (
+        470291,
+        UpdatePlan(
+            VersionKind.NEVER_LISTENS,
+            replicas=1,
+            update=PlannedPolicy(order="start-first", failure_action="rollback"),
+            moment="starting",
+            steps=(PlannedStep(StepKind.SCALE, after=10),),
+        ),
+    ),
     "the checker ends a superseded replacement whose old task must move": (
         420121,
         UpdatePlan(
