@@ -11,7 +11,6 @@ from pytest_swarm.analysis.audits.release.observations import (
     CRASHED,
     Aspect,
     Example,
-    Judgment,
     Subject,
     Weight,
     failure,
@@ -115,8 +114,7 @@ class AfterLoad:
         return self._sweeps.why_untested(state)
 
     def _obstacle_to_rehearsal(self) -> str | None:
-        cells = self._trials.cells(State.NEW)
-        if any(cell.judgment is Judgment.FAILED and cell.subject.aspect is Aspect.STATUS for cell in cells):
+        if self._sweeps.fails_on_new_version():
             return "requests already fail on the new version"
         return self._obstacle_to_copies()
 

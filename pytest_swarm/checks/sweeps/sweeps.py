@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import math
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from http import HTTPStatus
 
 from msgspec.structs import replace
@@ -134,6 +134,13 @@ class ReleaseSweeps:
         judgments = {cell.judgment for cell in self.trials.cells(state)}
         return judgments == {Judgment.PASSED} and not self.files.own_loops
 
+    def fails_on_new_version(self) -> bool:
+        """Whether the sweeps or the load have shown that requests fail while only the new version runs."""
+        cells = self.trials.cells(State.NEW)
+        if any(cell.judgment is Judgment.FAILED and cell.subject.aspect is Aspect.STATUS for cell in cells):
+            return True
+        return self._exceed_budget(lambda record: self._state_at(record.scheduled) is State.NEW)
+
     def end_states(self) -> None:
         """From now on, requests, logs and jobs belong to a step after the load, and not to a state of the stack."""
         self._states_ended = min(self._states_ended, clock.now())
@@ -193,9 +200,12 @@ class ReleaseSweeps:
                 self.trials.confirm_refusal(number)
 
     def _has_load_failed(self, since: float) -> bool:
-        """Whether the load has lost more requests since then than its budget allows, and than chance explains."""
+        return self._exceed_budget(lambda record: record.scheduled >= since)
+
+    def _exceed_budget(self, is_selected: Callable[[ClientRecord], bool]) -> bool:
+        """Whether the load has lost more of these requests than its budget allows, and than chance explains."""
         records = self.guard.undisturbed(self.load.generator.reader.records())
-        rows = observe_load(State.NEW, [record for record in records if record.scheduled >= since])
+        rows = observe_load(State.NEW, list(filter(is_selected, records)))
         lost = sum(row.failures for row in rows if self.files.new_control.lacks(row))
         return lost > max(self.load.config.budget.limits.get("lost", math.inf), _CHANCE_LOSSES)
 

@@ -77,6 +77,8 @@ class Trials:
         self._background = background
         self._began = 0.0
         self._control_seconds = 0.0
+        self._first_row = 0
+        """The index of the first row of the state that is being swept."""
 
     @contextlib.contextmanager
     def timed(self) -> Iterator[None]:
@@ -123,12 +125,12 @@ class Trials:
 
     def sweep(self, state: State, since: float, setting: Setting = _LIVE) -> None:
         """Sweep a state that began at `since`. Whole users repeat, because a task may depend on earlier ones."""
-        first_row = len(self.rows)
+        self._first_row = len(self.rows)
         with self._background.watching(state):
             for count in range(1, SWEEPS_BESIDE_PAUSED + 1):
                 began = clock.now()
-                self._attempt(state, since, setting, awaits_jobs=True)
-                self._end_if_hanging(state, began, first_row)
+                with self._ending_if_hanging(state):
+                    self._attempt(state, since, setting, awaits_jobs=True)
                 if not self._background.needs_more_jobs(state, began, count):
                     break
                 since = clock.now()
@@ -137,19 +139,26 @@ class Trials:
                     setting.release_locks()
                 # The last attempt may have left jobs, but the first one has shown how those end.
                 awaits_jobs = any(cell.subject.is_worker for cell in open_cells)
-                self._attempt(state, clock.now(), setting, awaits_jobs=awaits_jobs)
+                with self._ending_if_hanging(state):
+                    self._attempt(state, clock.now(), setting, awaits_jobs=awaits_jobs)
         self._append(self._gaps(state), setting)
 
     def revisit(self, state: State) -> None:
-        """Request the control's URLs and assets again."""
-        refused = self._revisit(state)
+        """Request the control's URLs and assets again, after the state's sweep."""
+        with self._ending_if_hanging(state):
+            refused = self._revisit(state)
         if refused:  # one refusal may be transient
             time.sleep(_PAUSE_SECONDS)
             again = self._revisit(state)
             self.refusals = {number: refused[number] for number in refused if number in again} | self.refusals
             self.rows += [refusal for number, refusal in (refused | again).items() if number not in self.refusals]
         for _ in self._repetitions(state, _OF_A_REVISIT):
-            self._revisit(state)
+            with self._ending_if_hanging(state):
+                self._revisit(state)
+        failed = {cell.subject.aspect for cell in self.cells(state) if cell.judgment is Judgment.FAILED}
+        # The stored data explains a failed URL only if the tasks still work. A leak may have ended that since.
+        if Aspect.URL in failed and Aspect.STATUS not in failed:
+            self.sweep(state, clock.now())
 
     def try_refusals_on_old(self, state: State, target: str = "") -> None:
         """Request the URLs that the new version refused from the old version."""
@@ -169,13 +178,20 @@ class Trials:
         self._files.responses.discard(state)
         self._background.discard(state)
 
-    def _end_if_hanging(self, state: State, began: float, first_row: int) -> None:
-        """One sweep is too little for a cause, so it is discarded, and the load's losses get theirs."""
+    @contextlib.contextmanager
+    def _ending_if_hanging(self, state: State) -> Iterator[None]:
+        """Unproven failures are too little for a cause, so the state is discarded, and the load's losses get theirs."""
+        began = clock.now()
+        earlier = len(self.rows)
+        yield
         is_slow = clock.now() - began > TASK_SECONDS + self._control_seconds
-        has_failures = any(row.failures and row.subject.task for row in self.rows[first_row:])
-        if is_slow and has_failures and self._has_load_failed(began):
-            self.discard(state, first_row)
-            raise Hanging(f"requests hang {state.description}, and the load has already exceeded its budget there")
+        has_failures = any(row.failures and row.subject.task for row in self.rows[earlier:])
+        if not (is_slow and has_failures and self._has_load_failed(began)):
+            return
+        if any(cell.state is state and cell.judgment is Judgment.FAILED for cell in judge(self.rows[:earlier])):
+            return
+        self.discard(state, self._first_row)
+        raise Hanging(f"requests hang {state.description}, and the load has already exceeded its budget there")
 
     def _repetitions(self, state: State, aspects: Collection[Aspect]) -> Iterator[list[Cell]]:
         """Yield the undecided cells before each further attempt."""

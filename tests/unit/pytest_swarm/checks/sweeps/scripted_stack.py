@@ -99,12 +99,6 @@ class Locust:
                         cohort, task, [record(path, site.respond(state, path, self.started.setdefault(cohort, state)))]
                     )
                 )
-        if steps and state is State.NEW and site.hangs_on_new:
-            site.records += [record("/list", 500, at=site.advance()) for _ in range(site.hangs_on_new)]
-            site.advance(60)
-        if steps:
-            site.write_logs(state)
-            site.enqueue(state, site.jobs(state))
         revisits = []
         for number, path in enumerate(["/tickets/7", "/app.js"] if self.order.revisits else []):
             revisits.append(
@@ -112,6 +106,14 @@ class Locust:
                     number, "Agent.list", path if number else "", record(path, site.respond(state, path, None)), path
                 )
             )
+        sent = [each for step in steps for each in step.records] + [revisit.record for revisit in revisits]
+        has_failure = any(each.status >= 500 for each in sent)
+        if state is State.NEW and site.hangs_on_new and has_failure:
+            site.records += [record("/list", 500, at=site.advance()) for _ in range(site.hangs_on_new)]
+            site.advance(60)
+        if steps:
+            site.write_logs(state)
+            site.enqueue(state, site.jobs(state))
         return Result(1, self.tasks, steps=steps, revisits=revisits)
 
 
@@ -140,7 +142,7 @@ class Site:
     listening: tuple = ("web",)
     calls: tuple = ()
     hangs_on_new: int = 0
-    """The requests that the load loses during each sweep of the new version, which then takes a minute."""
+    """The requests that the load loses during each failing sweep of the new version, which then takes a minute."""
     paused_worker_takes: int = 0
     cut_by_update: int = 0
     busy_seconds: range = range(0)

@@ -6,7 +6,7 @@ from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.checks.sweeps import trials
 from pytest_swarm.checks.sweeps.call_graph import Call
-from tests.unit.pytest_swarm.checks.sweeps.scripted_stack import TASKS
+from tests.unit.pytest_swarm.checks.sweeps.scripted_stack import TASKS, record
 
 STATES = (State.MIGRATED, State.NEW, State.OLD_WORKERS, State.OLD_WEB)
 
@@ -204,6 +204,41 @@ def test_hanging_requests_end_the_sweeps_once_the_load_has_failed(stack, lost, b
     assert site.audit.untested == (dict.fromkeys(STATES[1:], reason) if is_cut_short else {})
     assert bool(site.messages) != is_cut_short
     assert site.rollout == "unsafe"
+
+
+def leaking():
+    """Fail every request to the new version, from the first earlier URL on."""
+    paths = []
+
+    def is_exhausted(state, path, _):
+        if state is State.NEW:
+            paths.append(path)
+        return state is State.NEW and "/tickets/7" in paths
+
+    return failing(500, is_exhausted)
+
+
+def test_requests_that_begin_to_hang_after_the_first_sweep_end_the_sweeps_too(stack):
+    site = stack(leaking(), hangs_on_new=9).release()
+
+    assert set(site.audit.untested) == set(STATES[1:])
+    assert (site.messages, site.rollout) == ([], "unsafe")
+
+
+def test_a_failed_url_is_not_blamed_on_the_data_if_the_tasks_have_begun_to_fail_too(stack):
+    assert stack(leaking()).release().messages == [SkewCause.NEW_VERSION.message]
+
+
+def test_losses_on_the_new_version_count_although_its_sweep_has_passed(stack):
+    site = stack()
+
+    def lose_requests():
+        assert not site.sweeps._sweeps.fails_on_new_version()
+        site.records += [record("/list", 500, at=site.advance()) for _ in range(9)]
+
+    site.release(after_users=lose_requests)
+
+    assert site.sweeps._sweeps.fails_on_new_version()
 
 
 def test_a_failed_mix_is_named_by_the_versions_that_met(stack):
