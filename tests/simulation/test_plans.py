@@ -274,6 +274,36 @@ SHRUNK = {
             steps=(PlannedStep(StepKind.SCALE, after=10),),
         ),
     ),
+    "a task that gets ready just as it is withdrawn has cost no replica": (
+        471848,
+        UpdatePlan(
+            version=VersionKind.SLOW,
+            replicas=4,
+            update=PlannedPolicy(parallelism=3),
+            rollback=PlannedPolicy(order="start-first"),
+            has_volume=True,
+            moment="starting",
+            steps=(
+                PlannedStep(kind=StepKind.FAIL_HEALTHCHECK, after=4),
+                PlannedStep(kind=StepKind.ROLLBACK, after=1),
+            ),
+        ),
+    ),
+    "a rollback does not wait for a slot in which its own version has crashed": (
+        471965,
+        UpdatePlan(
+            version=VersionKind.CRASHES_LATER,
+            replicas=4,
+            update=PlannedPolicy(parallelism=2, failure_action="continue"),
+            rollback=PlannedPolicy(monitor=12),
+            moment="monitoring",
+            steps=(
+                PlannedStep(kind=StepKind.POLICY, after=10),
+                PlannedStep(kind=StepKind.UPDATE, after=10),
+                PlannedStep(kind=StepKind.ROLLBACK),
+            ),
+        ),
+    ),
     "the checker ends a superseded replacement whose old task must move": (
         420121,
         UpdatePlan(

@@ -72,6 +72,9 @@ def _end(old: TrueTask, new: TrueTask, successors: list[TrueTask]) -> float:
 
 
 def _parallelism_and_delay(truth: Truth, own: Replacement, replacements: list[Replacement]) -> Iterator[Violation]:
+    # The leader took this task for one that was still starting, and replacing such a task costs no replica.
+    if _stopped_by_update(own.old) <= own.old.running + COMMIT_SECONDS:
+        return
     update = truth.update_at(own.new.created)
     policy = update.policy_at(own.new.created)
     limits = {
@@ -187,8 +190,8 @@ def _completion(truth: Truth, replacements: list[Replacement]) -> Iterator[Viola
         now = change.time
         until = update.end_of(change)
         for each in replacements:
-            # A task of the new version may crash while it is being moved. Its slot has then failed.
-            has_slot_failed = each.old.version == each.new.version and each.old.container.failed_at <= now
+            # A task of the new version may crash while it is being moved or restored. Its slot has then failed.
+            has_slot_failed = each.old.version == change.version and each.old.container.failed_at <= now
             is_due = not (has_slot_failed or _leaves_anyway(each.old, min(now, each.old.left)))
             if each.began <= now < each.ended and is_due:
                 yield Violation("completion", f"completed while {each.new} was starting", min(each.ended, until) - now)
