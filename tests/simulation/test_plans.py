@@ -438,6 +438,28 @@ SHRUNK = {
             ),
         ),
     ),
+    "the checker sees a policy that a client restored just before the rollback": (
+        473700,
+        UpdatePlan(
+            version=VersionKind.NEVER_LISTENS,
+            update=PlannedPolicy(failure_action="rollback"),
+            has_volume=True,
+            moment="starting",
+            steps=(
+                PlannedStep(kind=StepKind.POLICY, policy=PlannedPolicy(failure_action="continue")),
+                PlannedStep(kind=StepKind.ROLLBACK, after=10),
+            ),
+        ),
+    ),
+    "the checker expects no delay before an update of the placement": (
+        473854,
+        UpdatePlan(
+            replicas=4,
+            update=PlannedPolicy(order="start-first", parallelism=2, delay=2, failure_action="continue"),
+            moment="monitoring",
+            steps=(PlannedStep(kind=StepKind.CONSTRAIN),),
+        ),
+    ),
 }
 """Each with the seed of its timing."""
 

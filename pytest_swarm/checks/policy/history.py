@@ -27,6 +27,8 @@ class Revision:
     """The state of the last update, such as `updating` or `rollback_completed`."""
     request: str = ""
     """Changes whenever a client changes the service, or an update begins."""
+    update_started: str = ""
+    """When the last update began, as the swarm reports it."""
     surroundings: str = ""
     """The fingerprint of the ports and the placement, whose change replaces a task with one of the same version."""
     spec: str = ""
@@ -102,11 +104,16 @@ def with_unseen_policies(history: History) -> History:
     """Add each new policy that caused a rollback before a poll showed it. `swarmd` keeps it in the restored spec."""
     revisions: list[Revision] = []
     by_version: dict[str, UpdatePolicy | None] = {}
+    has_changed = False
     for revision in history.revisions:
-        if history.is_swarmd and revisions and revision.is_automatic_rollback_after(revisions[-1]):
+        last = revisions[-1] if revisions else revision
+        if history.is_swarmd and revision.is_automatic_rollback_after(last):
             policy = revision.update_policy
-            if policy is not None and policy not in (revisions[-1].policy, by_version.get(revision.version, policy)):
-                revisions.append(dataclasses.replace(revisions[-1], time=revision.time, policy=policy))
+            # The rollback restores the earlier version's policy, unless a client has changed it during the update.
+            expected = last.policy if has_changed else by_version.get(revision.version, policy)
+            if policy is not None and policy not in (last.policy, expected):
+                revisions.append(dataclasses.replace(last, time=revision.time, policy=policy))
+        has_changed = revision.version == last.version and (has_changed or revision.policy != last.policy)
         revisions.append(revision)
         by_version[revision.version] = revision.update_policy
     return dataclasses.replace(history, revisions=revisions)
@@ -128,6 +135,7 @@ def revision_of(service: Mapping[str, Any], time: float, read: float, *, is_swar
         replicas=lookup(spec, "Mode.Replicated.Replicas"),
         state=state,
         request=fingerprint([spec, status.get("StartedAt")]),
+        update_started=status.get("StartedAt") or "",
         spec=fingerprint(spec),
         previous_spec=fingerprint(previous) if previous else "",
         previous_version=version_of_tasks(previous["TaskTemplate"]) if previous else "",

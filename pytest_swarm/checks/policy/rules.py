@@ -9,7 +9,9 @@ another.
 
 from __future__ import annotations
 
+import bisect
 import heapq
+import itertools
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 
@@ -78,11 +80,13 @@ def _delay(rollout: Rollout, precedence: Precedence) -> Iterator[Breach]:
     task." With a parallelism of n, Docker has n workers, each of which waits on its own.
     """
     # A client that changes the policy, as `hold` does, ends the wait.
-    by_policy: dict[UpdatePolicy, dict[SlotUpdate, int]] = defaultdict(dict)
+    by_policy: dict[tuple[UpdatePolicy, int], dict[SlotUpdate, int]] = defaultdict(dict)
+    restarts = _starts_of_later_updates(rollout)
     for update in rollout.updates:
         if len(update.policies) == 1 and update.revision.policy.delay_seconds:
-            by_policy[update.revision.policy][update] = update.revision.policy.parallelism
-    for policy, limits in by_policy.items():
+            number = bisect.bisect_right(restarts, update.revision.time)
+            by_policy[update.revision.policy, number][update] = update.revision.policy.parallelism
+    for (policy, _), limits in by_policy.items():
         for update, others, _ in _crowded(limits, precedence, policy.delay_seconds):
             waited = max(update.began.latest - others[0].ended.latest, 0.0)
             setting = f"{setting_of(update.revision, 'delay')} is {policy.delay_seconds:g} s"
@@ -90,6 +94,15 @@ def _delay(rollout: Rollout, precedence: Precedence) -> Iterator[Breach]:
             yield early_replacement(
                 PolicyRule.DELAY, message, update, [*map(end_event, others), start_event(update)], others[0]
             )
+
+
+def _starts_of_later_updates(rollout: Rollout) -> list[float]:
+    """Return when new ports or a new placement began another update of this version, which owes no delay."""
+    return [
+        later.time
+        for earlier, later in itertools.pairwise(rollout.revisions)
+        if later.update_started != earlier.update_started and later.surroundings != earlier.surroundings
+    ]
 
 
 def _crowded(
