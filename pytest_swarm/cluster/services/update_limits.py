@@ -52,15 +52,16 @@ def with_short_drain(spec: Mapping[str, Any]) -> dict[str, Any]:
     A single stop-first replica is withdrawn at once, so the drain of `swarmd` only delays its replacement.
     """
     is_single = ((spec.get("Mode") or {}).get("Replicated") or {}).get("Replicas") == 1
-    return with_drain_limit(spec) if is_single and update_policy(spec).order == "stop-first" else dict(spec)
-
-
-def with_drain_limit(spec: Mapping[str, Any]) -> dict[str, Any]:
-    """Let `swarmd` wait only briefly for the connections of an old task, unless the service has its own setting."""
     labels = spec.get("Labels") or {}
-    if any(label.startswith("swarm.drain") for label in labels):
+    has_own_setting = any(label.startswith("swarm.drain") for label in labels)
+    if has_own_setting or not (is_single and update_policy(spec).order == "stop-first"):
         return dict(spec)
     return {**spec, "Labels": {**labels, "swarm.drain-timeout": _SHORT_DRAIN}}
+
+
+def without_drain(spec: Mapping[str, Any]) -> dict[str, Any]:
+    """Let `swarmd` stop an old task at once. It then does not redirect that task's clients to another one either."""
+    return {**spec, "Labels": {**(spec.get("Labels") or {}), "swarm.drain": "off", "swarm.withdraw": "off"}}
 
 
 def drain_notice(spec: Mapping[str, Any], clients: Sequence[str]) -> str:

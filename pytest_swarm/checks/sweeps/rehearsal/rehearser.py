@@ -26,7 +26,7 @@ from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.services.conditions import is_live, is_running
 from pytest_swarm.cluster.services.service_spec import Spec, stop_grace_seconds, with_forced_update
 from pytest_swarm.cluster.services.task_ports import speaks_http_on
-from pytest_swarm.cluster.services.update_limits import with_drain_limit
+from pytest_swarm.cluster.services.update_limits import without_drain
 from pytest_swarm.measure.observers.task_spans import name_in_stack
 from pytest_swarm.measure.service_load import ServiceLoad
 from pytest_swarm.runtime import clock
@@ -188,8 +188,8 @@ class Rehearser:
         self._cluster.progress(f"replacing the tasks of {server.name}, which {format_paths(server.clients)} calls")
         labels = service.inspect()["Spec"].get("Labels") or {}
         old_tasks = [task["ID"] for task in service.tasks() if is_live(task)]
-        # `swarmd` would wait a minute for each task, because the clients keep their connections.
-        service.reconfigure(lambda spec: with_drain_limit(with_forced_update(spec)))
+        # After a drain, `swarmd` would serve the old addresses for 30 s, and so hide a client that never looks again.
+        service.reconfigure(lambda spec: without_drain(with_forced_update(spec)))
         try:
             service.wait_converged(superseded=old_tasks, timeout=update_timeout(service))
         finally:
