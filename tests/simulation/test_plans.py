@@ -304,6 +304,16 @@ SHRUNK = {
             ),
         ),
     ),
+    "a start that was decided before a change of the order goes on": (
+        474271,
+        UpdatePlan(
+            update=PlannedPolicy(order="start-first", delay=1),
+            steps=(
+                PlannedStep(kind=StepKind.LOSE_QUORUM, after=2),
+                PlannedStep(kind=StepKind.POLICY),
+            ),
+        ),
+    ),
     "the checker ends a superseded replacement whose old task must move": (
         420121,
         UpdatePlan(
