@@ -314,6 +314,19 @@ SHRUNK = {
             ),
         ),
     ),
+    "a task that gets ready just as its node is drained need not be replaced first": (
+        475081,
+        UpdatePlan(
+            replicas=5,
+            update=PlannedPolicy(order="start-first"),
+            moment="starting",
+            steps=(
+                PlannedStep(kind=StepKind.SCALE, after=1),
+                PlannedStep(kind=StepKind.DEMOTE_LEADER),
+                PlannedStep(kind=StepKind.DRAIN, after=2),
+            ),
+        ),
+    ),
     "the checker ends a superseded replacement whose old task must move": (
         420121,
         UpdatePlan(

@@ -207,6 +207,8 @@ def _moves(truth: Truth) -> Iterator[Violation]:
     for old in truth.tasks.values():
         if not (old.task.slot and old.running < old.evicted <= old.withdrawn < min(old.ended, old.removed)):
             continue
+        if old.withdrawn <= old.running + COMMIT_SECONDS:
+            continue  # the leader took it for a task that was still starting
         spec = truth.spec_at(old.evicted)
         if old.task.node_id in truth.down or spec.task.placement.max_replicas or spec.task.placement.constraints:
             continue
