@@ -54,8 +54,10 @@ def problems_of(failed: Sequence[Cell], suspect: Sequence[Cell]) -> list[SweepPr
         groups[cause].states.update(states)
         groups[cause].failures.append(failure)
         groups[cause].seen = groups[cause].seen or seen
+    # An error that one version has logged with a failed request has that cause in the other version too.
+    explained = {cell.key: firsts[cell.state] for cell, _ in errors if cell.state in firsts}
     for cell, error in errors:
-        of_request = None if error.is_of_job else firsts.get(cell.state)
+        of_request = None if error.is_of_job else firsts.get(cell.state, explained.get(cell.key))
         group = groups[of_request or _cause_of_error(error, is_of_job=error.is_of_job)]
         group.states.update(error.states)
         if cell.subject.aspect is Aspect.EXIT:

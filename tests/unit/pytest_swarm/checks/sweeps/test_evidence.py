@@ -286,6 +286,16 @@ def test_a_vanished_url_fails_if_its_file_was_in_the_old_container(stack, writte
     assert site.release().messages == [cause.message for cause in causes]
 
 
+def test_the_error_of_a_lost_file_is_no_second_problem_when_the_old_version_logs_it_too(stack):
+    site = stack(
+        lambda state, path, _: 404 if path == "/tickets/7" and state in SWEPT[1:] else 200,
+        lambda state: [("web", "FileNotFoundError: no such file")] if state in SWEPT[1:] else [],
+        written="/app/uploads/7.pdf",
+    )
+
+    assert site.release().messages == [SkewCause.FILES_LOST.message]
+
+
 def lost_rows(step, after):
     rows = VanishedRows(service="db", database="app", table="users", before=50, after=after, step=step)
     return SchemaAudit(compared=("db",), vanished_rows=(rows,))
