@@ -483,6 +483,20 @@ SHRUNK = {
             steps=(PlannedStep(kind=StepKind.CONSTRAIN),),
         ),
     ),
+    "the checker does not count a restart that is still starting when its rollback completes": (
+        477662,
+        UpdatePlan(
+            version=VersionKind.NEVER_HEALTHY,
+            replicas=5,
+            update=PlannedPolicy(failure_action="rollback"),
+            rollback=PlannedPolicy(max_failure_ratio=0.3),
+            steps=(
+                PlannedStep(kind=StepKind.SCALE, replicas=0),
+                PlannedStep(kind=StepKind.ROLLBACK),
+                PlannedStep(kind=StepKind.UPDATE, version=VersionKind.MISSING),
+            ),
+        ),
+    ),
 }
 """Each with the seed of its timing."""
 

@@ -73,7 +73,10 @@ def _failures(history: History, attempt: UpdateAttempt, slots: Slots, precedence
             if history.is_swarmd and precedence is CERTAINLY and task.evicted <= moment.latest:
                 continue  # its move may have been decided before its failure was reported
             may_be_earlier = attempt.is_resumed and task.created.latest == attempt.began and precedence is CERTAINLY
-            is_monitored = history.is_swarmd and attempt.began <= task.created.latest < ended and not may_be_earlier
+            # An update does not wait for a restart, so one that is still starting at its end is not monitored.
+            is_late_restart = min(task.running.latest, moment.latest) > ended and precedence is CERTAINLY
+            is_own = attempt.began <= task.created.latest < ended and not may_be_earlier
+            is_monitored = history.is_swarmd and is_own and not is_late_restart
             deciding = revisions.between(task.created.latest, moment.latest)
             if (is_monitored or task.id in replacements) and _counts(task, moment, deciding, precedence):
                 removals = (each.removed for each in tasks if each.removed >= task.created.earliest)
