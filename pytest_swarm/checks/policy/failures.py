@@ -7,6 +7,7 @@ failures within `Monitor` exceed `MaxFailureRatio`. The tutorial restarts a paus
 from __future__ import annotations
 
 import bisect
+import itertools
 import math
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
@@ -66,6 +67,7 @@ def _failures(history: History, attempt: UpdateAttempt, slots: Slots, precedence
     replacements = {update.last.id for update in attempt.updates}
     ended = next((each.time for each in attempt.revisions if not each.is_in_progress), attempt.until)
     for tasks in slots:
+        restarts = {later.id for task, later in itertools.pairwise(tasks) if _is_restart(task, later)}
         for task in tasks:
             moment = task.failure
             if moment is None or moment.latest > attempt.until or task.version != attempt.version:
@@ -74,13 +76,18 @@ def _failures(history: History, attempt: UpdateAttempt, slots: Slots, precedence
                 continue  # its move may have been decided before its failure was reported
             may_be_earlier = attempt.is_resumed and task.created.latest == attempt.began and precedence is CERTAINLY
             # An update does not wait for a restart, so one that is still starting at its end is not monitored.
-            is_late_restart = min(task.running.latest, moment.latest) > ended and precedence is CERTAINLY
+            is_late = min(task.running.latest, moment.latest) > ended
+            is_late_restart = is_late and task.id in restarts and precedence is CERTAINLY
             is_own = attempt.began <= task.created.latest < ended and not may_be_earlier
             is_monitored = history.is_swarmd and is_own and not is_late_restart
             deciding = revisions.between(task.created.latest, moment.latest)
             if (is_monitored or task.id in replacements) and _counts(task, moment, deciding, precedence):
                 removals = (each.removed for each in tasks if each.removed >= task.created.earliest)
                 yield _Failure(moment, task, min(removals))
+
+
+def _is_restart(earlier: TaskLife, task: TaskLife) -> bool:
+    return earlier.has_failed and earlier.version == task.version
 
 
 def _counts(task: TaskLife, failure: Moment, deciding: Sequence[Revision], precedence: Precedence) -> bool:
