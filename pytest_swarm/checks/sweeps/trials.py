@@ -169,7 +169,8 @@ class Trials:
                 self.confirm_refusal(number)
 
     def confirm_refusal(self, number: int) -> None:
-        self.rows.append(replace(self.refusals.pop(number), weight=Weight.PROOF))
+        """Both requests for the URL were refused, so both count."""
+        self.rows.append(replace(self.refusals.pop(number), weight=Weight.PROOF, failures=2))
 
     def discard(self, state: State, since: int) -> None:
         """Forget the sweep of this state, whose first row has the index `since`."""

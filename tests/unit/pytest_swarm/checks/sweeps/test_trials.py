@@ -84,6 +84,12 @@ def test_a_url_that_neither_version_serves_any_more_may_have_been_deleted(stack)
     assert "the load may have deleted them" in site.conclusion.notes[0]
 
 
+def test_a_url_that_is_always_refused_is_not_reported_as_intermittent(stack):
+    site = stack(failing(404, lambda state, path, _: path == "/tickets/7" and on_new(state))).release()
+
+    assert [problem.seen for problem in site.audit.problems] == [()]
+
+
 def test_a_missing_script_is_no_failed_route(stack):
     site = stack(failing(404, lambda state, path, _: path == "/app.js" and on_new(state))).release()
 
