@@ -327,6 +327,21 @@ SHRUNK = {
             ),
         ),
     ),
+    "an update may take over a move as soon as the node is active again": (
+        481948,
+        UpdatePlan(
+            version=VersionKind.CRASHES_SOON,
+            replicas=3,
+            update=PlannedPolicy(parallelism=2, failure_action="rollback"),
+            rollback=PlannedPolicy(parallelism=2, failure_action="continue"),
+            moment="monitoring",
+            steps=(
+                PlannedStep(kind=StepKind.CORDON, seconds=5),
+                PlannedStep(kind=StepKind.DRAIN, after=4),
+                PlannedStep(kind=StepKind.UPDATE, after=1),
+            ),
+        ),
+    ),
     "the checker ends a superseded replacement whose old task must move": (
         420121,
         UpdatePlan(

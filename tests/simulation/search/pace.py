@@ -213,8 +213,9 @@ def _moves(truth: Truth) -> Iterator[Violation]:
         if old.task.node_id in truth.down or spec.task.placement.max_replicas or spec.task.placement.constraints:
             continue
         later = [task for task in truth.in_slot(old.slot) if task.created > old.created]
-        decided = max((task.created for task in later if task.created <= old.withdrawn), default=0) - COMMIT_SECONDS
-        if decided > old.evicted and not truth.is_unavailable(old.task.node_id, decided):
+        created = max((task.created for task in later if task.created <= old.withdrawn), default=0)
+        decided = [time for time in (created - COMMIT_SECONDS, created) if time > old.evicted]
+        if not all(truth.is_unavailable(old.task.node_id, time) for time in decided):
             continue  # its node was active again, so an update has replaced it
         if old.withdrawn - old.evicted < COMMIT_SECONDS and any(task.created < old.evicted for task in later):
             continue  # an update had already decided to withdraw it
