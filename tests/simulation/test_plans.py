@@ -342,6 +342,20 @@ SHRUNK = {
             ),
         ),
     ),
+    "an update withdraws a rollback's unplaced task together with the old one": (
+        486300,
+        UpdatePlan(
+            replicas=4,
+            update=PlannedPolicy(parallelism=0),
+            rollback=PlannedPolicy(order="start-first"),
+            one_per_node=True,
+            moment="between-batches",
+            steps=(
+                PlannedStep(kind=StepKind.ROLLBACK),
+                PlannedStep(kind=StepKind.UPDATE),
+            ),
+        ),
+    ),
     "the checker ends a superseded replacement whose old task must move": (
         420121,
         UpdatePlan(

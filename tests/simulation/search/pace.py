@@ -47,6 +47,8 @@ def replacements_of(truth: Truth) -> list[Replacement]:
                 continue
             started = min(new.container.started_at, new.ended if new.has_failed else math.inf)
             began = min(started if started < old.left else math.inf, _stopped_by_update(old))
+            if began == new.withdrawn < started:
+                continue  # a later update has withdrawn both tasks in one commit
             if new.created <= began <= new.left and began < math.inf:
                 is_retry = bool(found) and found[-1].old is old and found[-1].new.version == new.version
                 found.append(Replacement(old, new, began, _end(old, new, successors), is_retry))
