@@ -356,6 +356,18 @@ SHRUNK = {
             ),
         ),
     ),
+    "a rollback skips a paused node whose outdated task is still starting": (
+        487190,
+        UpdatePlan(
+            replicas=None,
+            update=PlannedPolicy(parallelism=0),
+            rollback=PlannedPolicy(order="start-first", parallelism=2, monitor=1),
+            steps=(
+                PlannedStep(kind=StepKind.ROLLBACK, after=0.3),
+                PlannedStep(kind=StepKind.CORDON, seconds=5, target=StepTarget.LEADER),
+            ),
+        ),
+    ),
     "the checker ends a superseded replacement whose old task must move": (
         420121,
         UpdatePlan(

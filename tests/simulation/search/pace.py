@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from orchestrator.model.service import UpdateOrder, UpdateState
-from tests.simulation.search.truth import TrueTask, Truth, Violation
+from tests.simulation.search.truth import Change, TrueTask, Truth, Violation
 
 COMMIT_SECONDS = 0.15
 """A decision is committed at most this long after the state that it has read."""
@@ -196,12 +196,17 @@ def _completion(truth: Truth, replacements: list[Replacement]) -> Iterator[Viola
             # A task of the new version may crash while it is being moved or restored. Its slot has then failed.
             has_slot_failed = each.old.version == change.version and each.old.container.failed_at <= now
             is_due = not (has_slot_failed or _leaves_anyway(each.old, min(now, each.old.left)))
-            if each.began <= now < each.ended and is_due:
+            if each.began <= now < each.ended and is_due and not _is_skipped(truth, each.new, change):
                 yield Violation("completion", f"completed while {each.new} was starting", min(each.ended, until) - now)
         for task in truth.serving_at(now):
-            is_skipped = not task.task.slot and truth.is_unavailable(task.task.node_id, now - COMMIT_SECONDS)
-            if task.version != change.version and not is_skipped:
+            if task.version != change.version and not _is_skipped(truth, task, change):
                 yield Violation("completion", f"completed while {task} served", min(task.left, until) - now)
+
+
+def _is_skipped(truth: Truth, task: TrueTask, completion: Change) -> bool:
+    """Whether a global service's outdated task is on a node that accepts no tasks. It is replaced later."""
+    is_unavailable = not task.task.slot and truth.is_unavailable(task.task.node_id, completion.time - COMMIT_SECONDS)
+    return is_unavailable and task.version != completion.version
 
 
 def _moves(truth: Truth) -> Iterator[Violation]:
