@@ -538,6 +538,19 @@ SHRUNK = {
             ),
         ),
     ),
+    "the checker lets a task replace the old one although its node is killed as it begins to run": (
+        489897,
+        UpdatePlan(
+            replicas=1,
+            update=PlannedPolicy(order="start-first", failure_action="continue"),
+            rollback=PlannedPolicy(order="start-first"),
+            moment="between-batches",
+            steps=(
+                PlannedStep(kind=StepKind.KILL),
+                PlannedStep(kind=StepKind.ROLLBACK),
+            ),
+        ),
+    ),
 }
 """Each with the seed of its timing."""
 

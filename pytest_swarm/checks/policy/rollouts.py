@@ -8,7 +8,7 @@ import itertools
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.checks.policy.history import History, Revision
-from pytest_swarm.checks.policy.moments import CERTAINLY, Moment, first_of
+from pytest_swarm.checks.policy.moments import CERTAINLY, REACTION_SECONDS, Moment, first_of
 from pytest_swarm.checks.policy.tasks import TaskLife
 from pytest_swarm.cluster.services.service_spec import UpdatePolicy
 
@@ -112,6 +112,9 @@ def _has_taken_over(old: TaskLife | None, task: TaskLife) -> bool:
         return task.has_served
     if task.has_served:
         return not CERTAINLY.is_before(task.left, old.left)
+    # Its node was killed just as it began to run, and the orchestrator has stopped the old one for it.
+    if task.running.has_come and task.killed <= task.running.latest:
+        return old.withdrawn.has_come and old.withdrawn.earliest <= task.running.latest + REACTION_SECONDS
     # It may have run, replaced the old one and crashed, all between two polls.
     return task.has_failed and not task.running.has_come and old.withdrawn.latest == task.ended.latest
 
