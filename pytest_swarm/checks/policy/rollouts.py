@@ -86,7 +86,7 @@ def rollouts_of(history: History, slots: Sequence[Sequence[TaskLife]]) -> tuple[
                 continue
             own = (each for each in revisions.between(seen, update.began.latest) if each.version == update.new.version)
             skipped = candidates[-1].skipped_policies(candidates[0], update.new.version)
-            policies = frozenset([*(each.policy for each in own), *skipped])
+            policies = frozenset([update.revision.policy, *(each.policy for each in own), *skipped])
             by_revision[id(update.revision)].updates.append(dataclasses.replace(update, policies=policies))
     return rollouts, unknown
 
