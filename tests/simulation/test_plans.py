@@ -4,6 +4,7 @@ import pytest
 
 from pytest_swarm.plans.generator import draw_plan
 from pytest_swarm.plans.plan import PlannedPolicy, PlannedStep, StepKind, StepTarget, UpdatePlan, VersionKind
+from tests.simulation.search.__main__ import run_seed
 from tests.simulation.search.run import run_plan
 
 ROLLS_BACK = PlannedPolicy(failure_action="rollback")
@@ -551,6 +552,17 @@ SHRUNK = {
             ),
         ),
     ),
+    "the checker lets a rollback skip a paused node whose outdated task is still starting": (
+        490816,
+        UpdatePlan(
+            replicas=None,
+            steps=(
+                PlannedStep(kind=StepKind.CORDON),
+                PlannedStep(kind=StepKind.KILL_TASK, after=1),
+                PlannedStep(kind=StepKind.ROLLBACK),
+            ),
+        ),
+    ),
 }
 """Each with the seed of its timing."""
 
@@ -560,6 +572,21 @@ def test_a_shrunk_plan_breaks_nothing(name):
     seed, plan = SHRUNK[name]
 
     assert run_plan(plan, seed).findings == []
+
+
+MISLED_BY_A_BUG = {
+    "a slot keeps its old task after a failure": 500026,
+    "further tasks fail just after a needless rollback": 500047,
+    "a version returns after its first task was superseded": 500152,
+    "a task's eviction is seen a poll after its failure": 500208,
+    "a task runs after its node has returned": 500483,
+}
+"""The seeds whose planted bug the checker once misjudged."""
+
+
+@pytest.mark.parametrize("seed", MISLED_BY_A_BUG.values(), ids=MISLED_BY_A_BUG)
+def test_the_checker_agrees_with_the_truth_about_a_planted_bug(seed):
+    assert run_seed(seed, has_bugs=True).findings == []
 
 
 @pytest.mark.parametrize("seed", range(4))

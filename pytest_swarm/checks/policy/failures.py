@@ -52,7 +52,7 @@ def failure_breaches(
             yield from _replacements_after(attempt, fatal, precedence)
             yield from _missing_or_wrong_action(history, attempt, fatal, precedence)
         elif attempt.action is not None and is_whole:
-            yield from _needless_action(history, attempt, attempt.action, slots)
+            yield from _needless_action(history, attempt, attempt.action, slots, precedence)
 
 
 # The action is required ------------------------------------------------------------------------------------
@@ -72,7 +72,7 @@ def _failures(history: History, attempt: UpdateAttempt, slots: Slots, precedence
             moment = task.failure
             if moment is None or moment.latest > attempt.until or task.version != attempt.version:
                 continue
-            if history.is_swarmd and precedence is CERTAINLY and task.evicted <= moment.latest:
+            if history.is_swarmd and precedence is CERTAINLY and task.evicted <= moment.latest + REACTION_SECONDS:
                 continue  # its move may have been decided before its failure was reported
             may_be_earlier = attempt.is_resumed and task.created.latest == attempt.began and precedence is CERTAINLY
             # An update does not wait for a restart, so one that is still starting at its end is not monitored.
@@ -209,7 +209,9 @@ def _wrong_action(attempt: UpdateAttempt, action: Action, asked: Revision, prece
 # The action is justified -----------------------------------------------------------------------------------
 
 
-def _needless_action(history: History, attempt: UpdateAttempt, action: Action, slots: Slots) -> Iterator[Breach]:
+def _needless_action(
+    history: History, attempt: UpdateAttempt, action: Action, slots: Slots, precedence: Precedence
+) -> Iterator[Breach]:
     """Find a pause or a rollback that even the strictest count of the failures does not call for."""
     before, reported = action
     just_created = (task for tasks in slots for task in tasks if task.created.latest == reported.time)
@@ -217,7 +219,9 @@ def _needless_action(history: History, attempt: UpdateAttempt, action: Action, s
         return  # another update has begun and failed between two polls
     # Docker counts anew after each change of the service, and only the slots that are outdated then.
     first = next(each for each in attempt.revisions if history.is_swarmd or each.request == before.request)
-    failed = sum(any(_may_have_failed(history, task, attempt, action) for task in tasks) for tasks in slots)
+    # A failure that the polls show only after the action may have caused it, but is no evidence for that.
+    seen_by = max(reported.time, reported.read) + (REACTION_SECONDS if precedence is CERTAINLY else 0.0)
+    failed = sum(any(_may_have_failed(history, task, attempt, action, seen_by) for task in tasks) for tasks in slots)
     total = sum(_was_outdated(tasks, first, reported.time) for tasks in slots)
     policies = [each.policy for each in _deciding(attempt, action) if each.policy.failure_action != "continue"]
     is_stop_first = any(policy.order == "stop-first" for policy in policies)
@@ -242,10 +246,9 @@ def _deciding(attempt: UpdateAttempt, action: Action) -> Sequence[Revision]:
     return [*earlier, before, reported] if reported.is_paused else [*earlier, before]
 
 
-def _may_have_failed(history: History, task: TaskLife, attempt: UpdateAttempt, action: Action) -> bool:
+def _may_have_failed(history: History, task: TaskLife, attempt: UpdateAttempt, action: Action, seen_by: float) -> bool:
     """Docker also counts a task that was stopped, and monitors for a second more than a longer `delay`."""
     first = attempt.revisions[0]
-    seen_by = max(action.reported.time, action.reported.read) + REACTION_SECONDS
     if task.version != attempt.version or task.left.latest < first.time - first.unseen_seconds:
         return False
     if task.timed_out.has_come and task.timed_out.earliest <= seen_by:

@@ -128,17 +128,22 @@ def _was_replaced(old: TaskLife, new: TaskLife) -> bool:
 def _repeats(update: SlotUpdate, old: TaskLife, task: TaskLife) -> bool:
     """Whether the task is part of a replacement that has begun, or a restart of its new task."""
     is_part = task.created.latest <= update.last.created.latest
-    return update.old.id == old.id and (is_part or task.version == update.last.version)
+    is_restart = task.version == update.last.version and not _is_superseded(update.last)
+    return update.old.id == old.id and (is_part or is_restart)
+
+
+def _is_superseded(task: TaskLife) -> bool:
+    """Whether a later update has withdrawn the task while it was still starting."""
+    return task.was_stopped_by_update and not (task.running.has_come or task.timed_out.has_come)
 
 
 def _passes_on(old: TaskLife, task: TaskLife, following: TaskLife) -> bool:
     """Whether a later update has superseded a task in the middle of a replacement, which then goes on."""
     has_begun = task.started.has_come or old.withdrawn.latest <= task.withdrawn.latest
-    is_superseded = task.was_stopped_by_update and not (task.running.has_come or task.timed_out.has_come)
     seen = following.created.latest
     # If the old task must leave anyway, its successor is no longer the update's.
     is_move = old.withdrawn.latest >= seen and old.was_excused_by(seen)
-    return has_begun and is_superseded and seen <= task.withdrawn.latest and not is_move
+    return has_begun and _is_superseded(task) and seen <= task.withdrawn.latest and not is_move
 
 
 def _slot_update(old: TaskLife, later: Sequence[TaskLife], revision: Revision) -> SlotUpdate | None:

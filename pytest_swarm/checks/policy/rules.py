@@ -29,7 +29,7 @@ from pytest_swarm.checks.policy.breaches import (
 )
 from pytest_swarm.checks.policy.failures import failure_breaches
 from pytest_swarm.checks.policy.history import History
-from pytest_swarm.checks.policy.moments import REACTION_SECONDS, Moment, Precedence, first_of
+from pytest_swarm.checks.policy.moments import CERTAINLY, REACTION_SECONDS, Moment, Precedence, first_of
 from pytest_swarm.checks.policy.rollouts import Revisions, Rollout, SlotUpdate
 from pytest_swarm.checks.policy.tasks import TaskLife
 from pytest_swarm.cluster.services.service_spec import UpdatePolicy
@@ -213,8 +213,9 @@ def _completion(
     The API has the state `completed` in `UpdateStatus`. The tutorial then lists only tasks of the new version.
     """
     updates = [update for rollout in rollouts for update in rollout.updates]
-    # A tolerated failure leaves its slot as it is.
-    failed_slots = {task.slot for tasks in slots for task in tasks if task.has_failed}
+    # A tolerated failure leaves its slot as it is. On `swarmd`, it does so only once the restart policy has given up.
+    may_stay = precedence is CERTAINLY or not history.is_swarmd
+    failed_slots = {task.slot for tasks in slots for task in tasks if task.has_failed and may_stay}
     for earlier, revision in zip(history.revisions, history.revisions[1:], strict=False):
         is_same_report = (earlier.state, earlier.request) == (revision.state, revision.request)
         if not revision.is_completed or is_same_report:
@@ -226,6 +227,7 @@ def _completion(
             for each in updates
             if each.began.latest <= revision.time and precedence.is_before(now, each.ended)
             if each.old.was_stopped_by_update or not each.old.was_excused_by(now.latest)
+            if each.last.version == revision.version or each.last.id not in history.skipped
         ]
         serving = [
             task

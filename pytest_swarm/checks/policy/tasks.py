@@ -120,10 +120,12 @@ def _life_of(
     of_node = [
         each for each in by_node.get(node, ()) if each.finished >= created.earliest and each.started < ended.latest
     ]
-    killed = min((each.started for each in of_node if each.killed), default=math.inf)
+    running = _reported(run) if run else never
+    # A task that began to run only after its node had returned has not died with it.
+    kills = [each for each in of_node if each.killed and not (run and running.earliest > each.finished)]
+    killed = min((each.started for each in kills), default=math.inf)
     drains = [each.started for each in of_node if not each.killed]
     removal = next((each for each in transitions if each.desired == "remove"), None)
-    running = _reported(run) if run else never
     timed_out = history.timed_out.get(last.task, never)
     reported_early = never
     if (healthy := history.unready.get(last.task)) is not None:

@@ -62,13 +62,18 @@ def test_a_readiness_timeout_is_a_failure_of_a_wanted_task_that_does_not_run(lat
 
 
 @pytest.mark.parametrize(
-    ("started", "finished", "is_killed"), [(5.0, 9.0, False), (5.0, 9.8, True), (14.0, 20.0, True), (15.0, 20.0, False)]
+    ("started", "finished", "is_killed"), [(5.0, 9.0, False), (5.0, 9.8, False), (14.0, 20.0, True), (15.0, 20.0, False)]
 )
 def test_a_task_dies_only_with_a_node_that_was_down_during_its_life(started, finished, is_killed):
     life = life_of(CRASHED, kill("n1", started, finished))
 
     assert (life.killed, life.has_failed) == ((started, False) if is_killed else (math.inf, True))
     assert life.was_lost_by(started) or not is_killed
+
+
+@pytest.mark.parametrize(("finished", "killed"), [(9.0, math.inf), (9.8, 5.0)])
+def test_a_task_that_never_ran_may_have_been_given_to_a_dead_node(finished, killed):
+    assert life_of(new("b1", 10.0, 11.0), kill("n1", 5.0, finished)).killed == killed
 
 
 @pytest.mark.parametrize(("kind", "evicted"), [(OperationKind.DRAIN, 12.0), (OperationKind.OTHER, math.inf)])
