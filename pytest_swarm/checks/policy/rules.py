@@ -28,7 +28,7 @@ from pytest_swarm.checks.policy.breaches import (
     withdrawal_event,
 )
 from pytest_swarm.checks.policy.failures import failure_breaches
-from pytest_swarm.checks.policy.history import History
+from pytest_swarm.checks.policy.history import History, Revision
 from pytest_swarm.checks.policy.moments import CERTAINLY, REACTION_SECONDS, Moment, Precedence, first_of
 from pytest_swarm.checks.policy.rollouts import Revisions, Rollout, SlotUpdate
 from pytest_swarm.checks.policy.tasks import TaskLife
@@ -216,9 +216,10 @@ def _completion(
     # A tolerated failure leaves its slot as it is. On `swarmd`, it does so only once the restart policy has given up.
     may_stay = precedence is CERTAINLY or not history.is_swarmd
     failed_slots = {task.slot for tasks in slots for task in tasks if task.has_failed and may_stay}
-    for earlier, revision in zip(history.revisions, history.revisions[1:], strict=False):
+    resumed = {earlier.time for earlier, later in itertools.pairwise(history.revisions) if _resumes(earlier, later)}
+    for earlier, revision in itertools.pairwise(history.revisions):
         is_same_report = (earlier.state, earlier.request) == (revision.state, revision.request)
-        if not revision.is_completed or is_same_report:
+        if not revision.is_completed or is_same_report or revision.time in resumed:
             continue
         # The service is read just after the tasks.
         now = Moment(revision.time, max(revision.time, revision.read) + REACTION_SECONDS)
@@ -253,6 +254,12 @@ def _completion(
         message = f"the swarm reported the state {revision.state} while {wrong}"
         events.append(report_event(revision))
         yield Breach(PolicyRule.COMPLETION, message, revision.time, events, since, revision.request)
+
+
+def _resumes(earlier: Revision, later: Revision) -> bool:
+    """Whether a global service's update goes on at once, because a node that it had skipped is active again."""
+    is_unasked = later.replicas is None and later.is_in_progress and later.spec == earlier.spec
+    return is_unasked and later.time - earlier.time <= REACTION_SECONDS
 
 
 def _health(slots: Sequence[Sequence[TaskLife]]) -> Iterator[Breach]:

@@ -55,14 +55,16 @@ def _justified(truth: Truth, update: TrueUpdate, action: Change) -> Iterator[Vio
     decided = now - COMMIT_SECONDS
     policies = {update.policy_at(decided), update.policy_at(now)}
     # The managers date a task by its reports, which an outage delays.
-    failed = [
+    failing = [
         task
         for task in truth.tasks.values()
         if task.version == update.version
-        and _reported(task) <= now
+        and _reported(task) < math.inf
         and (task.left if task.has_failed else math.inf) >= update.began - COMMIT_SECONDS
         and min(_lifetime(task), task.ended - task.running) <= max(each.monitor for each in policies) + COMMIT_SECONDS
     ]
+    failing.sort(key=_reported)
+    failed = [task for task in failing if _reported(task) <= now]
     # The rollback's own commit may restore a slot that a constraint has just removed.
     slots = min(map(truth.slots_at, (decided, math.nextafter(now, 0), now)), key=len)
     untouched = {task.slot for task in truth.serving_at(update.began) if task.version == update.version}
@@ -77,7 +79,10 @@ def _justified(truth: Truth, update: TrueUpdate, action: Change) -> Iterator[Vio
 
     seconds = update.end_of(action) - now if action.is_paused else math.inf
     if not calls_for_it(failed):
-        yield Violation("failure_action", f"{action.state} after {len(failed)} failures in {len(slots)} slots", seconds)
+        # The action is wrong only until further failures call for it.
+        due = (_reported(task) for count, task in enumerate(failing, 1) if calls_for_it(failing[:count]))
+        early = min(seconds, next(due, math.inf) - now)
+        yield Violation("failure_action", f"{action.state} after {len(failed)} failures in {len(slots)} slots", early)
     elif not calls_for_it([task for task in failed if task.unready <= now or not task.died_with_node]):
         yield Violation("node fault", f"{action.state}, because a task died with its node")
     actions = {each.failure_action for each in policies}

@@ -129,8 +129,8 @@ def _overlaps(truth: Truth, own: Replacement) -> bool:
     started = own.new.container.started_at
     if started >= min(own.old.container.exited_at, own.old.container.failed_at) or _leaves_anyway(own.old, started):
         return False
-    decided = own.new.created - COMMIT_SECONDS
-    orders = {truth.policy_at(time).order for time in (decided, own.new.created, own.began, started)}
+    orders = {truth.policy_at(time).order for time in (own.new.created, own.began, started)}
+    orders.add(truth.update_at(own.new.created).policy_at(own.new.created - COMMIT_SECONDS).order)
     changes = (change for update in truth.updates for change in update.changes)
     orders |= {truth.policy_at(change.time).order for change in changes if own.new.created <= change.time <= started}
     return orders == {UpdateOrder.STOP_FIRST} and own.old.task.node_id not in truth.down
