@@ -182,7 +182,8 @@ def classify(state: ClusterState, update: Update, slot: Slot) -> Progress:
     if new is None:
         # Only before there is a new task: a replacement that has begun continues even if the old task may stay.
         old = tuple(task for task in old if not is_current(state, update.service, task))
-        is_up_to_date = not old and is_current(state, update.service, slot.latest)
+        # The latest task may be a withdrawn one of a superseded update, which says nothing about those that stay.
+        is_up_to_date = not old and (bool(slot.desired) or is_current(state, update.service, slot.latest))
         if is_up_to_date and slot.latest.is_desired and slot.latest.status.is_node_fault:
             return Progress(slot, Phase.STARTING, slot.latest, old)  # `restart` replaces it next
         is_replacement = is_up_to_date and (_is_still_replacing(slot) or update.has_created(slot.latest))

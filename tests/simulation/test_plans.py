@@ -369,6 +369,19 @@ SHRUNK = {
             ),
         ),
     ),
+    "a new placement spares a task whose slot's latest task was withdrawn": (
+        494136,
+        UpdatePlan(
+            update=PlannedPolicy(parallelism=2),
+            rollback=PlannedPolicy(order="start-first"),
+            steps=(
+                PlannedStep(kind=StepKind.LABEL, after=2),
+                PlannedStep(kind=StepKind.UPDATE, after=0.3),
+                PlannedStep(kind=StepKind.ROLLBACK),
+                PlannedStep(kind=StepKind.CONSTRAIN, after=1),
+            ),
+        ),
+    ),
     "the checker ends a superseded replacement whose old task must move": (
         420121,
         UpdatePlan(
