@@ -165,7 +165,7 @@ def send_change_to_only_one_node(patch: pytest.MonkeyPatch) -> None:
 
 BUGS: list[tuple[Callable[[pytest.MonkeyPatch], None], str, int]] = [
     (stop_before_the_drain_is_over, "has connections to it", 0),
-    (stop_without_withdrawal, "sends to it", 1),
+    (stop_without_withdrawal, "sends to it", 2),
     (release_after_one_acknowledgement, "sends to it", 25),
     (ignore_open_connections, "has connections to it", 0),
     (serve_before_ready, "serves while it is starting", 0),
