@@ -62,7 +62,8 @@ def test_a_readiness_timeout_is_a_failure_of_a_wanted_task_that_does_not_run(lat
 
 
 @pytest.mark.parametrize(
-    ("started", "finished", "is_killed"), [(5.0, 9.0, False), (5.0, 9.8, False), (14.0, 20.0, True), (15.0, 20.0, False)]
+    ("started", "finished", "is_killed"),
+    [(5.0, 9.0, False), (5.0, 9.8, False), (14.0, 20.0, True), (15.0, 20.0, False)],
 )
 def test_a_task_dies_only_with_a_node_that_was_down_during_its_life(started, finished, is_killed):
     life = life_of(CRASHED, kill("n1", started, finished))
