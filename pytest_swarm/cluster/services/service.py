@@ -350,6 +350,7 @@ class Service:
 
         Raises:
             BadArgument: The service is global.
+            EngineRefused: A fault has left the swarm without a quorum. With `wait=False`, the change is sent again.
             OperationFailed: The new tasks keep failing.
             DeadlineExceeded: The service has not converged in time.
 
@@ -362,7 +363,9 @@ class Service:
                 assert run.lost == 0, run.explain()
             ```
         """
-        current = self._submit(self.inspect)
+        # The lookup outlasts an election. Without a quorum, only a step that does not wait is sent again.
+        is_refused = wait and self.cluster._no_quorum(0.0)
+        current = self.inspect() if is_refused else self._submit(self.inspect)
         if "Replicated" not in current["Spec"]["Mode"]:
             raise BadArgument(f"only a replicated service can be scaled, and {self.name} is none")
         counts = f"{conditions.replicas_of(current)} to {replicas}"

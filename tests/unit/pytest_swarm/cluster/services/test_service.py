@@ -101,6 +101,19 @@ def test_a_change_is_retried_after_a_transient_error(error: Exception) -> None:
     assert manager.changes == 1
 
 
+def test_a_scaling_is_refused_while_a_fault_denies_the_quorum() -> None:
+    def refuse(_: str) -> None:
+        raise NO_LEADER
+
+    manager: Any = Manager()
+    service = service_of(manager)
+    manager.inspect_service = refuse
+    service.cluster._no_quorum = lambda seconds: "" if seconds else "the swarm has no quorum"
+
+    with pytest.raises(APIError, match="does not have a leader"):
+        service.scale(3)
+
+
 def test_a_rejected_change_is_not_retried() -> None:
     manager = Manager(REFUSED)
 
