@@ -114,6 +114,15 @@ def test_a_replacement_may_follow_a_policy_that_no_poll_has_shown():
     assert (update.revision.version, update.parallelism) == ("b", 3)
 
 
+def test_a_replacement_that_began_before_any_poll_showed_its_update_has_that_update_s_policy():
+    blind = (4.0, 10.0)
+
+    (update,) = updates_in(history(old("a1", 5.0, blind=blind), new("b1", 5.0, 6.0, 7.0, blind=blind), parallelism=2))
+
+    assert update.began.latest < update.revision.time
+    assert update.parallelism == 2
+
+
 @pytest.mark.parametrize("time", [-1.0, 5.0])
 def test_the_first_revision_applies_until_the_second(time):
     first, second = history().revisions
