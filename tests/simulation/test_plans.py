@@ -593,8 +593,9 @@ MISLED_BY_A_BUG = {
     "a version returns after its first task was superseded": 500152,
     "a task's eviction is seen a poll after its failure": 500208,
     "a task runs after its node has returned": 500483,
+    "a new task starts beside an old one whose node is declared down only later": 502122,
 }
-"""The seeds whose planted bug the checker once misjudged."""
+"""The seeds about whose planted bug the checker and the truth once disagreed."""
 
 
 @pytest.mark.parametrize("seed", MISLED_BY_A_BUG.values(), ids=MISLED_BY_A_BUG)

@@ -133,7 +133,7 @@ def _overlaps(truth: Truth, own: Replacement) -> bool:
     orders.add(truth.update_at(own.new.created).policy_at(own.new.created - COMMIT_SECONDS).order)
     changes = (change for update in truth.updates for change in update.changes)
     orders |= {truth.policy_at(change.time).order for change in changes if own.new.created <= change.time <= started}
-    return orders == {UpdateOrder.STOP_FIRST} and own.old.task.node_id not in truth.down
+    return orders == {UpdateOrder.STOP_FIRST} and started < own.old.lost
 
 
 def _early_start(truth: Truth, own: Replacement, replacements: list[Replacement]) -> Iterator[Violation]:
@@ -217,7 +217,7 @@ def _moves(truth: Truth) -> Iterator[Violation]:
         if old.withdrawn <= old.running + COMMIT_SECONDS:
             continue  # the leader took it for a task that was still starting
         spec = truth.spec_at(old.evicted)
-        if old.task.node_id in truth.down or spec.task.placement.max_replicas or spec.task.placement.constraints:
+        if old.lost <= old.withdrawn or spec.task.placement.max_replicas or spec.task.placement.constraints:
             continue
         later = [task for task in truth.in_slot(old.slot) if task.created > old.created]
         created = max((task.created for task in later if task.created <= old.withdrawn), default=0)

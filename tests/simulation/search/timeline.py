@@ -34,6 +34,7 @@ def _times(task: TrueTask) -> dict[str, float]:
         "unready": task.unready,
         "crashed": task.container.failed_at,
         "evicted": task.evicted,
+        "lost": task.lost,
         "withdrawn": task.withdrawn,
         "removed": task.removed,
         task.task.status.state.name.lower() if task.task.status.state.is_terminal else "ended": task.ended,

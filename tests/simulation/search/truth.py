@@ -42,6 +42,8 @@ class TrueTask:
     ended: float = math.inf
     evicted: float = math.inf
     """When its node was first drained, shutting down or down."""
+    lost: float = math.inf
+    """When its node was first declared down. Unlike `evicted`, this may follow its withdrawal."""
     was_refused: bool = False
     """Whether it met an engine that was down."""
 
@@ -205,6 +207,8 @@ class Truth:
         if node is not None:
             known.container = self.cluster.agents[node.id].all_containers.get(task.id, known.container)
             known.was_refused = task.id in self.cluster.agents[node.id].refused
+            if node.state is NodeState.DOWN:
+                known.lost = min(known.lost, now)
             evicts = node.spec.availability is Availability.DRAIN or node.state is NodeState.DOWN
             if (evicts or node.is_shutting_down) and known.withdrawn == math.inf:
                 known.evicted = min(known.evicted, now)
