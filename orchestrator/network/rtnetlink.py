@@ -58,7 +58,6 @@ _DEFAULT_MAC = bytes(6)
 """The MAC address of the default FDB entry, for destinations without their own. Here that is all destinations."""
 HOST_PREFIX_LENGTH = 32
 SCOPE_GLOBAL, SCOPE_HOST = 0, 254
-"""Prefix length and scope of the addresses that we add. The kernel uses them as source addresses only in replies."""
 _MONITORED = 0x1 | 0x4 | 0x10
 """Multicast groups for links, neighbours and IPv4 addresses. Neighbours include the FDB entries of tunnels."""
 _BUFFER_BYTES = 1 << 16

@@ -2,6 +2,8 @@
 
 import collections
 import contextlib
+import itertools
+import json
 import socket
 import subprocess
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -28,6 +30,8 @@ VIPS = {network_id: f"{prefix}.200" for network_id, prefix in SUBNETS.items()}
 CONNECT_S = 2.0
 UNREACHABLE_TIMEOUT_S = 0.7
 """The time without a response after which an address counts as unreachable."""
+UDP_SOURCE_PORTS = itertools.count(20_000)
+"""The kernel's random ports can repeat. Such a query continues the earlier flow, and is not balanced again."""
 
 
 class Networks:
@@ -119,6 +123,7 @@ def query_tcp(address: str, port: int = TARGET_PORT, timeout: float = CONNECT_S)
 
 def query_udp(address: str) -> str:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
+        client.bind(("", next(UDP_SOURCE_PORTS)))
         client.settimeout(CONNECT_S)
         client.sendto(b"who", (address, TARGET_PORT))
         response, sender = client.recvfrom(64)
@@ -313,6 +318,29 @@ def test_swapping_tasks_under_load_loses_no_connection(networks: Networks) -> No
             node.apply(networks.configuration(node, {FRONT: serving}, {FRONT: idle}))
     assert clients.outcomes.total() >= 200, "too few connections for a meaningful test"
     assert set(clients.outcomes) == {"fro0", "fro1"}
+
+
+def test_an_upgraded_node_lists_the_gateway_before_the_vip_again(networks: Networks) -> None:
+    """A starting engine takes a bridge's first address for its gateway."""
+    node = networks.rig.nodes[0]
+    bridge = bridge_name(FRONT)
+    gateway = f"{SUBNETS[FRONT]}.2"
+    vip = VIPS[FRONT]
+
+    def addresses() -> list[str]:
+        (link,) = json.loads(ip("-n", node.name, "-4", "-json", "address", "show", "dev", bridge))
+        return [each["local"] for each in link["addr_info"] if each["local"] in (gateway, vip)]
+
+    # Earlier versions added it with the host's scope.
+    ip("-n", node.name, "address", "delete", f"{vip}/32", "dev", bridge)
+    ip("-n", node.name, "address", "add", f"{vip}/32", "dev", bridge, "scope", "host")
+    assert addresses() == [vip, gateway]
+
+    node.restart()
+    networks.serve_all()
+
+    assert addresses() == [gateway, vip]
+    assert in_namespace(networks.members[FRONT][0].namespace, lambda: query_tcp(vip)).startswith("fro")
 
 
 def test_removed_vip_leaves_no_address_or_rule(networks: Networks) -> None:
