@@ -60,9 +60,12 @@ clusters-limited: images
 	$(CLUSTER) -p tests.limited_kernel.plugin $(DEMO) tests/cluster/orchestrator/test_limited_kernel.py \
 	  tests/cluster/test_stand_in.py
 
-## Search SEEDS new plans for broken updates in the simulation, without and with planted bugs.
+## Search SEEDS new plans for broken updates in the simulation.
 search: environment
 	.venv/bin/python -m tests.simulation.search --first $(FIRST_SEED) --count $(SEEDS)
+
+## Plant a bug in each of SEEDS new plans, and fail if the policy checker misjudges one. It still misjudges some.
+search-bugs: environment
 	.venv/bin/python -m tests.simulation.search --first $(FIRST_SEED) --count $(SEEDS) --bugs
 
 ## Mutate the code that decides the verdict, and fail if the quick tests kill under 90 %. OPTIONS="--part dns" runs one part.
@@ -115,5 +118,5 @@ soak-lasting: images
 	$(CLUSTER) -m soak tests/benchmarks/test_lasting.py
 
 .PHONY: clusters-current article clusters-all clusters-core clusters-orchestrator clusters-release clusters-network \
-  clusters-limited clusters-stand-in clusters-own-docker search mutation weekly soak soak-parts soak-updates \
-  soak-changes soak-faults soak-clusters soak-kernel soak-lasting
+  clusters-limited clusters-stand-in clusters-own-docker search search-bugs mutation weekly soak soak-parts \
+  soak-updates soak-changes soak-faults soak-clusters soak-kernel soak-lasting

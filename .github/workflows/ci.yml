@@ -161,6 +161,18 @@ jobs:
       - if: always()
         run: git diff pytest_swarm/cluster/images/locked_versions.txt
 
+  # This search usually finds a violation that the policy checker misses. In `make weekly`, it would hide new failures.
+  planted-bugs:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-latest
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v6
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.13"
+      - run: make search-bugs PYTHON=python3.13
+
   # The load generator patches private names of Locust. Unlike the job above, this one shows that Locust is the cause.
   newest-locust:
     if: github.event_name == 'schedule'
