@@ -43,7 +43,7 @@ ANONYMOUS = "none"
 
 _OPTIONAL_FIELDS = (
     *("held_seconds", "server", "shape", "keeps", "sent_again", "imprint", "cached", "stalled"),
-    *("values", "reading_limit", "is_baseline", "in_start", "credentials"),
+    *("values", "reading_limit", "is_baseline", "in_start", "credentials", "follows"),
 )
 
 
@@ -108,6 +108,7 @@ class ClientRecord:
     stalled: float | None = None  # the load generator's total stall seconds when this request ended; None for 0
     in_start: bool | None = None  # True if a user of a Locust file sent the request before its first task
     credentials: str | None = None  # what a request of a Locust file carried; None if its client does not report it
+    follows: str | None = None  # for a failed request, the id of the first that failed in the same run of a Locust task
 
     @classmethod
     def from_json(cls, line: Mapping[str, Any]) -> ClientRecord:

@@ -20,6 +20,7 @@ from swarm_loadgen import locustfiles, patches
 from swarm_loadgen.config import REQUESTS_FILE, UserLocustfile
 from swarm_loadgen.control import ControlProbe
 from swarm_loadgen.http_client import Settings
+from swarm_loadgen.record import ANSWERED
 from swarm_loadgen.record_files import FLUSH_SECONDS
 from swarm_loadgen.sweep.context import current_sweep
 from swarm_loadgen.sweep.sweeper import Sweeper
@@ -77,6 +78,8 @@ class Recorder:
         request_id = f"{self._prefix}-{self._role.share.number(self._finished):06d}"
         record = record_of_event(event, request_id, _load().host, self._started, _load().accepted)
         record.in_start = self.users.is_starting(gevent.getcurrent()) or None
+        if record.request_class != ANSWERED:
+            record.follows = self.users.note_failure(request_id)
         self.errors.on_response(record, event.get("response"))
         # Only the shutdown check of a local cluster needs the credentials.
         if _load().ports.is_isolated:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import json
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from swarm_loadgen.record import ClientRecord
 from swarm_loadgen.user_file.reports import TaskError
@@ -37,6 +37,10 @@ class Order:
     revisits: bool = False
     target: str = ""
     """HOST:PORT of a copy that receives the entrance's requests."""
+    switches: Mapping[str, int] = dataclasses.field(default_factory=dict)
+    """The tasks that span two targets, each with the number of its requests that go to `target`."""
+    second_target: str = ""
+    """Receives the remaining requests of those tasks. Empty for the entrance, as `target` is."""
     follows_load: bool = False
     """Whether the sweep waits until the load's users have ended."""
     repeated: Sequence[str] = ()
@@ -117,3 +121,8 @@ class Result:
 
 def class_of(task: str) -> str:
     return task.partition(".")[0]
+
+
+def start_of(task: str) -> str:
+    """Return the name of the `on_start` of the task's user class."""
+    return f"{class_of(task)}.{START}"

@@ -30,7 +30,7 @@ from swarm_loadgen.sweep.repetitions import Repetitions
 from swarm_loadgen.sweep.revisits import Revisits
 from swarm_loadgen.sweep.task_tree import Node, tree_of
 from swarm_loadgen.sweep.think_time import intercept_sleeps
-from swarm_loadgen.sweep.visitor import Habits, Visitor
+from swarm_loadgen.sweep.visitor import Habits, Span, Visitor
 from swarm_loadgen.targets import Target, parse_target
 from swarm_loadgen.user_file.events import SENT, record_of_event
 from swarm_loadgen.user_file.task_errors import TaskErrors
@@ -107,7 +107,8 @@ class Sweeper:
             return Result(order.number, (), steps=self._repeat(order, target), secrets=SENT.values())
         trees = [tree for tree in self._trees if not tree.is_skipped(order.skipped)]
         visitors = self._assign_last_tasks(order, trees)
-        _await([visitor.start_sweep(order.skipped, target, last_task) for visitor, last_task in visitors.items()])
+        span = Span(order.switches, parse_target(order.second_target) if order.second_target else None)
+        _await([visitor.start_sweep(order.skipped, target, last, span) for visitor, last in visitors.items()])
         self._teach([visitor for visitor, last_task in visitors.items() if not last_task])
         for visitor in visitors:
             visitor.end_sweep()

@@ -7,7 +7,7 @@ import functools
 import time
 from collections.abc import Callable, Collection, Mapping
 from http import HTTPStatus
-from typing import Any
+from typing import Any, NamedTuple
 
 import gevent
 from gevent.pool import Group
@@ -57,6 +57,16 @@ class Habits:
     """The tasks that have never sent a request, not even directly after each other task."""
 
 
+class Span(NamedTuple):
+    """The tasks that continue on a second target, each with the number of requests before that."""
+
+    switches: Mapping[str, int]
+    target: Target | None
+
+
+_NO_SPAN = Span({}, None)
+
+
 class _UserStopped(Exception):
     """Ends the visit of a user whose session may have ended."""
 
@@ -90,6 +100,9 @@ class Visitor:
         self._interrupting: set[str] = set()
         """The tasks that have left their set."""
         self._user: Any = None
+        self._starting_user: Any = None
+        self._span = _NO_SPAN
+        self._first_target: Target | None = None
         self._sets: dict[Node, Any] = {}
         """The started task sets. They last until they interrupt themselves, so a login in `on_start` lasts too."""
         self._skipped: Collection[str] = ()
@@ -104,13 +117,16 @@ class Visitor:
         """The steps of the latest sweep whose user has not been stopped since."""
         return self.steps[self._first_live_step :]
 
-    def start_sweep(self, skipped: Collection[str], target: Target | None, last_task: str) -> gevent.Greenlet[Any, Any]:
+    def start_sweep(
+        self, skipped: Collection[str], target: Target | None, last_task: str, span: Span = _NO_SPAN
+    ) -> gevent.Greenlet[Any, Any]:
         """Start to run the tasks. Of those that are known to stop their user, only `last_task` runs."""
         self.steps = []
         self._first_live_step = 0
         self._skipped = skipped
         self._last_task = last_task
-        self._context.target = target
+        self._span = span
+        self._context.target = self._first_target = target
         return spawn_in(self._context, self._sweep)
 
     def redirect(self, target: Target | None) -> None:
@@ -118,7 +134,14 @@ class Visitor:
 
     def end_sweep(self) -> None:
         self._step = None
-        for holder in filter(None, (self._user, *self._sets.values())):
+        self._close_connections()
+
+    def _switch_to(self, target: Target | None) -> None:
+        self._close_connections()
+        self._context.target = target
+
+    def _close_connections(self) -> None:
+        for holder in filter(None, (self._user or self._starting_user, *self._sets.values())):
             for attribute in list(vars(holder).values()):
                 close_connections(attribute)
 
@@ -173,6 +196,7 @@ class Visitor:
         user._group = _UserGroup()
         user._greenlet = gevent.getcurrent()
         user._taskset_instance = _without_waits(DefaultTaskSet(user))
+        self._starting_user = user
         user.on_start()
         self._sets[self._tree] = user._taskset_instance
         self._user = user
@@ -310,6 +334,8 @@ class Visitor:
     def _run(self, name: str, action: Callable[[], None]) -> Step:
         """Run one step, and note whether it has stopped its user."""
         self._step_stopped_user = False
+        if self._span.switches:
+            self._switch_to(self._first_target)
         step = self._step = Step(self._cohort, name, is_cut=True, lacks_login=bool(self._silent_logins))
         self.steps.append(step)
         step.began = time.time()
@@ -341,6 +367,8 @@ class Visitor:
             self._errors.on_response(record, event.get("response"))
             self._think_time.on_request(record)
             self._step.records.append(record)
+            if len(self._step.records) == self._span.switches.get(self._step.task):
+                self._switch_to(self._span.target)
 
     def _sleep_length(self, seconds: float) -> float:
         """A greenlet that the user has spawned keeps its pace, and so does a task that has survived its kill."""

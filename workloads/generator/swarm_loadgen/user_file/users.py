@@ -30,6 +30,7 @@ class Users:
         self._runner = runner
         self._running: weakref.WeakSet[Any] = weakref.WeakSet()
         self._requesting: set[Any] = set()
+        self._first_failures: weakref.WeakKeyDictionary[Any, str] = weakref.WeakKeyDictionary()
         self._is_spawning = True
         self._is_overdue = False
 
@@ -49,6 +50,14 @@ class Users:
             return False
         # A class with a `run` of its own has neither `on_start` nor tasks.
         return type(greenlet.args[0]).run is User.run
+
+    def note_failure(self, request_id: str) -> str | None:
+        """Return the id of the first request that has failed in the current user's task, unless it is this one."""
+        greenlet = gevent.getcurrent()
+        if greenlet not in self._running:  # only a task has a known beginning
+            return None
+        first = self._first_failures.setdefault(greenlet, request_id)
+        return None if first == request_id else first
 
     def end_after(self, timeout: float) -> None:
         """Give the stopping users this long to finish their tasks, and as long again for their in-flight requests."""
@@ -71,6 +80,7 @@ class Users:
         def execute_task(task_set: TaskSet, task: object) -> None:
             if not isinstance(task, type):  # a nested task set has its own `on_start`
                 self._running.add(gevent.getcurrent())
+            self._first_failures.pop(gevent.getcurrent(), None)
             execute(task_set, task)
 
         return execute_task

@@ -400,3 +400,31 @@ def test_an_error_outside_the_tasks_names_its_line(tmp_path: Path) -> None:
 
     with serving() as server, running(tmp_path, source, server, only_sweeps=True) as order, failure:
         order()
+
+
+FORMS = """
+Loader.fixed_count = 1
+class Clerk:
+    def on_start(self):
+        self.client.get("/form/login")
+        self.client.post("/login/1")
+    def edit(self):
+        self.client.get("/form/edit")
+        self.client.post("/save")
+    def read(self):
+        self.client.get("/one")
+class Plain(Clerk, HttpUser):
+    tasks = [Clerk.edit, Clerk.read]
+class Fast(Clerk, FastHttpUser):
+    tasks = [Clerk.edit, Clerk.read]
+"""
+
+
+def test_a_task_can_begin_on_one_server_and_end_on_another(tmp_path: Path) -> None:
+    switches = {f"{user}.{task}": 1 for user in ("Plain", "Fast") for task in ("on_start", "edit")}
+    with serving() as entrance, serving() as copy, running(tmp_path, FORMS, entrance, only_sweeps=True) as order:
+        order(cohorts=["a"], skipped=["Loader.browse"], target=copy.address, switches=switches)
+
+    assert sorted(copy.paths) == sorted(["/form/login", "/form/edit", "/one"] * 2)
+    assert [cookie for path, cookie in entrance.seen if path == "/save"] == ["session=account-1"] * 2
+    assert entrance.paths.count("/login/1") == 2

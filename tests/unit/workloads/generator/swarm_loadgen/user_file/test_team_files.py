@@ -267,3 +267,25 @@ def test_a_threshold_ignores_the_accepted_status_of_a_name_that_has_its_method(t
     (record,), _ = run(tmp_path, THRESHOLD, expect={"GET /book": 409})
 
     assert (record.method, record.path, record.request_class) == ("GET", "/book", "answered")
+
+
+BOOKER = """
+class Flow(SequentialTaskSet):
+    @task
+    def book(self):
+        for path in ("/book", "/seats", "/book/again", "/book/last"):
+            self.client.get(path)
+    @task
+    def later(self):
+        self.client.get("/book/later")
+        end(self.user)
+class Booker(HttpUser):
+    tasks = [Flow]
+"""
+
+
+def test_a_failure_names_the_first_one_in_the_same_run_of_its_task(tmp_path: Path) -> None:
+    records, _ = run(tmp_path, BOOKER)
+
+    first = records[0].request_id
+    assert [record.follows for record in records] == [None, None, first, first, None]
