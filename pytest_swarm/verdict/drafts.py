@@ -14,6 +14,8 @@ from pytest_swarm.analysis.audits.release.skew import CauseCode
 from pytest_swarm.analysis.causes.advice import VAGUE_CAUSES, Cause
 from pytest_swarm.analysis.causes.exceptions import exception_kind
 from pytest_swarm.analysis.causes.fixes import Fix
+from pytest_swarm.analysis.causes.skew_causes import SkewCause
+from pytest_swarm.analysis.causes.upstream_errors import Failure
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.runtime.messages import Message
 from pytest_swarm.verdict.model import Evidence, Step
@@ -21,7 +23,7 @@ from pytest_swarm.verdict.model import Evidence, Step
 OldOrNew = Literal["old", "new", ""]
 FailedRoute = tuple[str, str, int]
 """The method, the path and the status of a failed request."""
-_WITHOUT_A_CAUSE = {cause.code for cause in (*VAGUE_CAUSES, Cause.HANGS)}
+_WITHOUT_A_CAUSE = {cause.code for cause in (*VAGUE_CAUSES, Cause.HANGS, Cause.REJECTED)}
 
 
 class Rank(enum.IntEnum):
@@ -116,12 +118,14 @@ class Draft:
     """The full name of the service that lost its requests."""
     preexisting: str = ""
     """The evidence that the old version has it too."""
+    logged_failures: Collection[tuple[str, Failure]] = ()
+    """The callers that logged why its requests failed, each with that reason."""
 
     def add(self, label: str, *texts: str) -> None:
         self.evidence += [Evidence(label, text) for text in texts if text]
 
     def add_to_fix(self, text: Message | str) -> None:
-        self.fix = Message.join(" ", [self.fix, text])
+        self.fix = Message.join(" ", filter(None, [self.fix, text]))
 
     def restate(self, better: Draft) -> None:
         """Take over a more precise cause, with its title and its fix. The stable code stays."""
@@ -168,12 +172,18 @@ def join_by_exception(drafts: Sequence[Draft]) -> list[Draft]:
     faults = [draft for draft in drafts if draft.rank is Rank.RELEASE and draft.code not in _WITHOUT_A_CAUSE]
     kept = []
     for draft in drafts:
-        same = (fault for fault in faults if _traces(draft, ()) & _traces(fault, ()))
-        if draft.code in _WITHOUT_A_CAUSE and (home := next(same, None)):
-            home.absorb(draft)
+        same = [fault for fault in faults if _traces(draft, ()) & _traces(fault, ())]
+        if homes := [fault for fault in same if _says_less(draft, fault)]:
+            homes[0].absorb(draft)
         else:
             kept.append(draft)
     return kept
+
+
+def _says_less(draft: Draft, fault: Draft) -> bool:
+    if draft.cause.kind is SkewCause.NEW_VERSION:  # it says only which version fails
+        return fault.age == "new" and fault.cause.kind is not SkewCause.NEW_VERSION
+    return draft.code in _WITHOUT_A_CAUSE
 
 
 def _home_of(draft: Draft, earlier: Collection[Draft], changes: Sequence[SchemaChange]) -> Draft | None:

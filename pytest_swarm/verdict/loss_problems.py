@@ -96,8 +96,10 @@ def loss_drafts(run: Measured, versions: Versions) -> list[Draft]:
 
 def _of_finding(finding: LossCause) -> Iterator[Draft]:
     by_route: dict[FailedRoute | None, list[Entry]] = defaultdict(list)
+    by_id = {entry.record.request_id: entry for entry in finding.losses}
     for entry in finding.losses:
-        by_route[route_of_loss(entry) if finding.cause in VERSION_SKEW_CAUSES else None].append(entry)
+        first = by_id.get(entry.record.follows or "", entry)
+        by_route[route_of_loss(first) if finding.cause in VERSION_SKEW_CAUSES else None].append(entry)
     for route, entries in by_route.items():
         draft = _draft_with_fix(finding)
         draft.losses = entries
@@ -121,6 +123,7 @@ def _draft_with_fix(finding: LossCause) -> Draft:
     draft.fixes = finding.settings
     draft.service = finding.full_name
     draft.preexisting = finding.preexisting
+    draft.logged_failures = finding.logged_failures
     draft.title = Message("{finding.statement}", finding=finding)
     rivals = tuple((rival.cause, rival.service) for rival in finding.alternatives)
     draft.cause = ProblemCause(draft.cause.kind, (finding.service, rivals) if rivals else finding.service or None)

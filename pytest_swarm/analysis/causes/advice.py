@@ -84,13 +84,6 @@ def _for_errors_while_stopping(context: AdviceContext) -> Advice:
     ), []
 
 
-def _for_rejection(context: AdviceContext) -> Advice:
-    observed = "The requests before the change had fewer of these, or did not include the route."
-    if context.facts.has_one_version:
-        return f"{observed} Check whether a restart loses the users' sessions or data.", []
-    return f"{observed} Check whether the new version still serves it, and knows the users' sessions and data.", []
-
-
 class Cause(Enum):
     """Why a request was lost. Each member is (value, code, message, advice), or (value, code, skew cause).
 
@@ -266,7 +259,6 @@ class Cause(Enum):
         "requests failed while the migration ran",
         "failed-during-migration",
         "requests failed while the migration ran",
-        "Check whether it locks a table: build indexes concurrently, update rows in batches, and set a lock timeout.",
     )
     NEW_VERSION_TOO_EARLY = (
         "the new version failed as long as the old one still ran",
@@ -320,7 +312,6 @@ class Cause(Enum):
         "the application rejected requests",
         "rejected-by-application",
         "the application rejected requests with a 4xx status",
-        _for_rejection,
     )
     HANGS = (
         "a route stopped responding",

@@ -19,14 +19,20 @@ from pytest_swarm.analysis.causes.advice_context import AdviceContext
 from pytest_swarm.analysis.causes.blame import Blame, Replayed, blame_for_missing_files, blames_of
 from pytest_swarm.analysis.causes.circumstances import Circumstances, Loss
 from pytest_swarm.analysis.causes.closing_server import cut_by_closing_server
+from pytest_swarm.analysis.causes.consequences import later_failures, without_unproven_sessions
 from pytest_swarm.analysis.causes.fixes import Fix, Form
 from pytest_swarm.analysis.causes.paths import path_to
 from pytest_swarm.analysis.causes.preexisting import FAILED_BEFORE, why_preexisting
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts as ServiceFacts
 from pytest_swarm.analysis.causes.stops import Stop, stop_behind
-from pytest_swarm.analysis.causes.symptoms import Symptom, symptoms_of
 from pytest_swarm.analysis.causes.traffic import Traffic
-from pytest_swarm.analysis.causes.version_skew import describe_first_failure, skew_causes, version_changes
+from pytest_swarm.analysis.causes.upstream_errors import Failure
+from pytest_swarm.analysis.causes.version_skew import (
+    describe_first_failure,
+    skew_causes,
+    states_overload,
+    version_changes,
+)
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.log_errors import shortened
@@ -48,7 +54,15 @@ _MORE_PRECISE = {
 }
 """For the cause that a sweep shows, those of a load that agree with it, and also say when or how a request failed."""
 _EXAMPLES = 3
-_AT_A_START = "requests got errors just after a new task had started"
+_COINCIDENCES = {
+    **dict.fromkeys(
+        (Cause.NOT_READY, Cause.HEALTHY_TOO_EARLY), "requests got errors just after a new task had started"
+    ),
+    Cause.ERRORS_WHILE_STOPPING: "requests got errors at the time of a task's stop",
+    Cause.OVERLOADED: "requests got errors while tasks were replaced",
+}
+"""All that is known of these causes if nothing but a time and a status suggests them."""
+_REJECTIONS_ARE_NEW = "the requests before the change had fewer of these, or did not include the route"
 _ONLY_IN_A_SWARM = "`docker compose up` ignores this fix: deploy on a swarm of one node (docs/guide/recipes.md)"
 
 
@@ -85,7 +99,9 @@ class LossCause:
     preexisting: str = ""
     """The evidence that the old version has this fault too; empty if there is none."""
     rests_on_timing: bool = False
-    """Whether only their times tie these error responses to a task's start."""
+    """Whether only their times and statuses suggest this cause. It then has no advice."""
+    logged_failures: frozenset[tuple[str, Failure]] = dataclasses.field(default=frozenset(), repr=False)
+    """The callers that logged why these requests failed, each with that reason."""
 
     def with_losses(self, losses: Sequence[Entry]) -> LossCause:
         """Return this cause for other lost requests, with their count and a few of their ids."""
@@ -99,7 +115,7 @@ class LossCause:
 
     @property
     def message(self) -> str:
-        return _AT_A_START if self.rests_on_timing else self.cause.message
+        return _COINCIDENCES[self.cause] if self.rests_on_timing else self.cause.message
 
     @property
     def statement(self) -> str:
@@ -146,11 +162,14 @@ def find_causes(
     ledger = _without(ledger, closed)
     steady = [entry for entry in ledger.losses if entry.fails_anyway]
     ledger = _without(ledger, steady)
-    of_versions = _with_sweeps(skew_causes(ledger, lives, facts), ledger, swept or {})
+    later = later_failures(ledger, swept or {})
+    ledger = _without(ledger, later)
+    inferred = without_unproven_sessions(skew_causes(ledger, lives, facts), ledger, lives, others)
+    of_versions = _with_sweeps(inferred, ledger, swept or {})
     traffic = Traffic(ledger)
     services = [Circumstances(traffic, lives, facts, of_versions)]
     services += [Circumstances(traffic, *other, {}) for other in others]
-    findings = list(_findings(services, replayed or {}, try_fixes))
+    findings = [_with_later(finding, later) for finding in _findings(services, replayed or {}, try_fixes)]
     if unshared := blame_for_missing_files(steady, services):
         findings.append(_finding(unshared, unshared.losses[0].facts, services, replayed=False))
         explained = {loss.record.request_id for loss in unshared.losses}
@@ -167,6 +186,12 @@ def _without(ledger: Ledger, losses: Sequence[Entry]) -> Ledger:
         return ledger
     left_out = set(map(id, losses))
     return dataclasses.replace(ledger, entries=tuple(entry for entry in ledger.entries if id(entry) not in left_out))
+
+
+def _with_later(finding: LossCause, later: Sequence[Entry]) -> LossCause:
+    ids = {entry.record.request_id for entry in finding.losses} if later else ()
+    own = [entry for entry in later if entry.record.follows in ids]
+    return finding.with_losses([*finding.losses, *own]) if own else finding
 
 
 def _of_closing_server(losses: Sequence[Entry]) -> LossCause:
@@ -241,7 +266,8 @@ def _finding(blame: Blame, facts: ServiceFacts, services: Sequence[Circumstances
     run = blame.losses[0].run
     entries = [loss.entry for loss in blame.losses]
     context = _context(blame, facts, services)
-    advice, settings = settings_for(cause, context)
+    rests_on_timing = _rests_on_timing(blame)
+    advice, settings = ("", ()) if rests_on_timing else settings_for(cause, context)
     is_named = not facts.is_measured or (cause in _OF_ONE_SERVICE and any(other.changes for other in services[1:]))
     service = facts.name if is_named else ""
     is_of_stack = facts.full_name.endswith(f"_{facts.name}")
@@ -264,13 +290,22 @@ def _finding(blame: Blame, facts: ServiceFacts, services: Sequence[Circumstances
         full_name=facts.full_name,
         evidence=_evidence(blame, facts, settings, services),
         preexisting=why_preexisting(blame, services),
-        rests_on_timing=cause in START_CAUSES and all(map(_is_an_error_of_any_task, blame.losses)),
+        rests_on_timing=rests_on_timing,
+        logged_failures=frozenset((loss.facts.caller, loss.failure) for loss in blame.losses if loss.failure),
     )
 
 
+def _rests_on_timing(blame: Blame) -> bool:
+    if blame.cause is Cause.OVERLOADED:
+        return not any(states_overload(loss.record) for loss in blame.losses)
+    return blame.cause in _COINCIDENCES and all(map(_is_an_error_of_any_task, blame.losses))
+
+
 def _is_an_error_of_any_task(loss: Loss) -> bool:
-    """Another task, or a service behind it, may have caused this error."""
-    return symptoms_of(loss) == Symptom.ERROR and not (loss.known_tasks or loss.logging_tasks)
+    """Another task, or a service behind it, may have caused this error response."""
+    stopping = {task.task for task in loss.run.tasks if task.signalled <= loss.ended}
+    is_logged_at_a_stop = bool(loss.logging_tasks) and loss.logging_tasks <= stopping
+    return loss.record.status is not None and not (loss.known_tasks or loss.account or is_logged_at_a_stop)
 
 
 def _evidence(
@@ -288,8 +323,11 @@ def _evidence(
     if blame.cause is Cause.DURING_MIGRATION and blame.losses[0].run.migrates_at_start:
         rows.append(("seen", _MIGRATES_AT_START))
     if blame.rivals:
-        rows.append(evidence.what_would_decide(blame.losses[0], [rival.loss for rival in blame.rivals.values()]))
-    if blame.cause is Cause.UNEXPLAINED:
+        rivals = [rival.loss for rival in blame.rivals.values()]
+        rows.append(evidence.what_would_decide(blame.losses[0], rivals, has_fix=not _rests_on_timing(blame)))
+    if blame.cause is Cause.REJECTED:
+        rows.append(("seen", _REJECTIONS_ARE_NEW))
+    if blame.cause is Cause.UNEXPLAINED or _rests_on_timing(blame):
         rows += evidence.state_at(blame.losses[0], path_to(blame.losses[0].record.target, services))
     return tuple(rows)
 

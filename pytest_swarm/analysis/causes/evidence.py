@@ -35,13 +35,16 @@ def changed_callees(facts: ServiceFacts, services: Sequence[Circumstances]) -> I
         yield "also", f"{facts.name} may only pass on the errors of {' or '.join(changed)}, which changed too"
 
 
-def what_would_decide(loss: Loss, rivals: Sequence[Loss]) -> Row:
+def what_would_decide(loss: Loss, rivals: Sequence[Loss], *, has_fix: bool) -> Row:
     """Name the experiment or the log that tells the faults of a tie apart."""
     names = list(dict.fromkeys(each.facts.name for each in (loss, *rivals)))
+    lead = "the fix below is for the first; " if has_fix else ""
     if len(names) > 1:
-        return "decide", f"the fix below is for the first; update {' and '.join(names)} one at a time to tell which"
+        return "decide", f"{lead}update {' and '.join(names)} one at a time to tell which"
     if loss.facts.caller and not loss.known_tasks:
-        return "decide", f"the fix below is for the first; let {loss.facts.caller} log each failed upstream's address"
+        return "decide", f"{lead}let {loss.facts.caller} log each failed upstream's address"
+    if not has_fix:
+        return "decide", f"let {loss.facts.name} log each request, to show which task failed"
     return "decide", "the fix below is for the first; if the losses remain with it, the other is the cause"
 
 

@@ -35,7 +35,7 @@ MAX_REQUESTS = 10_000
 """Of the lost requests, and of the others. A longer run keeps an even sample."""
 _OF_A_RECORD = (
     *("request_id", "target", "scheduled", "finished", "connected", "method", "request_class", "stage", "status"),
-    *("reused", "nth_on_connection", "local_port", "error", "stalled"),
+    *("reused", "nth_on_connection", "local_port", "error", "stalled", "follows"),
 )
 _NOT_OF_A_SERVICE = ("redact", "log", "labels", "container_labels", "check", "served_path", "form")
 _Redact = Callable[[str], str]

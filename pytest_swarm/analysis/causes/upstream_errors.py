@@ -67,13 +67,21 @@ def upstream_errors(log: Iterable[tuple[float, str]]) -> Iterator[UpstreamError]
         line = _COLOURS.sub("", text[:_MAX_SCANNED])
         # A client chooses its path and headers, so they are no evidence.
         message = without_request(line)
-        failure = next((failure for failure, pattern in _PATTERNS.items() if pattern.search(message)), None)
+        failure = _first_match(message)
         if failure is not None:
             # Without an upstream, nginx names its group of servers, which is no service.
             upstream = None if failure is Failure.NO_UPSTREAM else _UPSTREAM.search(message)
             group = "".join(next(iter(_GROUP.findall(message)), ()))
             host, port = upstream.groups("0") if upstream else ("", "0")
             yield UpstreamError(time, failure, host, readable(line), group, int(port))
+
+
+def failure_in(line: str) -> Failure | None:
+    return _first_match(without_request(line))
+
+
+def _first_match(message: str) -> Failure | None:
+    return next((failure for failure, pattern in _PATTERNS.items() if pattern.search(message)), None)
 
 
 def without_request(line: str) -> str:

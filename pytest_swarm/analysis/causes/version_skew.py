@@ -368,5 +368,9 @@ def _looks_overloaded(entries: Sequence[Entry]) -> bool:
 
 
 def _reports_overload(record: ClientRecord) -> bool:
-    excerpt = record.shape.first_words if record.shape else ""
-    return record.status in _OVERLOAD_STATUSES or _OVERLOAD.search(excerpt) is not None
+    return record.status in _OVERLOAD_STATUSES or states_overload(record)
+
+
+def states_overload(record: ClientRecord) -> bool:
+    """Whether the response's own text says so."""
+    return record.shape is not None and _OVERLOAD.search(record.shape.first_words) is not None

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from http import HTTPStatus
 
+from pytest_swarm.analysis.audits.release.schema import BlockedRoute
 from pytest_swarm.analysis.audits.release.skew import CODES
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.budget import LOCK_KEY, LOCK_SECONDS
@@ -44,21 +45,27 @@ class MigrationProblem(ProblemKind):
 
 def with_lock(run: Measured, drafts: Sequence[Draft]) -> list[Draft]:
     """Add the problem of a lock that lasted too long. It explains the requests that failed during the migration."""
-    blocked = run.audits.schema.blocked if run.audits.schema else None
+    blocked = run.audits.schema.blocked if run.audits.schema else ()
     limit = next((verdict.allowed for verdict in run.verdicts if verdict.key == LOCK_KEY), LOCK_SECONDS)
-    if not (routes := [wait for wait in blocked or () if wait.seconds > min(limit, LOCK_SECONDS)]):
+    effects = [draft for draft in drafts if draft.code == Cause.DURING_MIGRATION.code]
+    if not (routes := [wait for wait in blocked if wait.seconds > min(limit, LOCK_SECONDS)]):
+        for effect in effects if blocked else ():
+            _add_lock(effect, blocked)
         return list(drafts)
-    lock = routes[0].lock
     draft = MigrationProblem.MIGRATION_LOCK(steps={Step.ROLLOUT}, keys={LOCK_KEY}, seconds=routes[0].seconds)
+    _add_lock(draft, routes)
+    draft.add("limit", f"the budget key {LOCK_KEY} allows {limit:g} s")
+    for effect in effects:
+        draft.absorb(effect)
+    return [*(draft for draft in drafts if draft not in effects), draft]
+
+
+def _add_lock(draft: Draft, routes: Sequence[BlockedRoute]) -> None:
+    lock = routes[0].lock
     draft.fix = _QUEUE_FIX if lock.behind else _HOLD_FIX
     draft.add("waits", *(f"{route} while the migration ran" for route in routes))
     draft.add("lock", lock.statement and f"{lock.service}: {lock.statement}")
     draft.add("behind", lock.behind)
-    draft.add("limit", f"the budget key {LOCK_KEY} allows {limit:g} s")
-    effects = [draft for draft in drafts if draft.code == Cause.DURING_MIGRATION.code]
-    for effect in effects:
-        draft.absorb(effect)
-    return [*(draft for draft in drafts if draft not in effects), draft]
 
 
 def explain_by_rows(draft: Draft, run: Measured) -> None:

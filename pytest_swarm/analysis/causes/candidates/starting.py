@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from functools import partial
 
 from pytest_swarm.analysis.causes.advice import Cause
-from pytest_swarm.analysis.causes.candidates.candidate import Candidate
+from pytest_swarm.analysis.causes.candidates.candidate import Candidate, Condition
 from pytest_swarm.analysis.causes.circumstances import EXIT_LAG_SECONDS, MAX_STARTUP_SECONDS, Circumstances, Loss
 from pytest_swarm.analysis.causes.symptoms import Symptom, symptoms_of
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
@@ -36,16 +36,17 @@ def early_traffic(run: Circumstances) -> Iterator[Candidate]:
             ],
             doubted_by=[partial(_began_at_another_time, task), lambda loss: loss.gap is not None],
         )
+        unproven_by: list[Condition] = [_is_never_served, partial(_may_be_of_the_request, task)]
         if run.has_healthcheck(task):
             yield dataclasses.replace(
                 early,
                 cause=Cause.HEALTHY_TOO_EARLY,
                 doubted_by=[*early.doubted_by, _may_be_at_another_task],
-                unproven_by=[_is_never_served, _may_be_of_a_stop, partial(_is_a_stray_error, task)],
+                unproven_by=[*unproven_by, _may_be_of_a_stop, partial(_is_a_stray_error, task)],
             )
         else:
             yield dataclasses.replace(early, cause=Cause.NOT_LISTENING, refuted_by=[_was_accepted, *early.refuted_by])
-            yield dataclasses.replace(early, unproven_by=[_is_never_served, lambda loss: not _was_accepted(loss)])
+            yield dataclasses.replace(early, unproven_by=[*unproven_by, lambda loss: not _was_accepted(loss)])
 
 
 def _was_accepted(loss: Loss) -> bool:
@@ -116,6 +117,15 @@ def _is_never_served(loss: Loss) -> bool:
     if loss.began < loss.run.last_served_by_new_task.get(loss.route, -math.inf):
         return False
     return loss.next_success(loss.outage.until) == math.inf
+
+
+def _may_be_of_the_request(task: TaskLifetime, loss: Loss) -> bool:
+    """An exception shows an unready task only if that is known to have served nothing yet.
+
+    A new version's first exceptions are often about what the old one has left: an open page, or a cached value.
+    """
+    has_served = loss.run.traffic.first_successes.get(task.task, math.inf) < loss.began
+    return bool(loss.logging_tasks) and (has_served or not loss.known_tasks)
 
 
 def _is_a_stray_error(task: TaskLifetime, loss: Loss) -> bool:

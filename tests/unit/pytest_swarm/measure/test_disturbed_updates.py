@@ -122,6 +122,6 @@ def test_an_old_recording_opens_and_a_new_one_keeps_the_outcome(tmp_path: Path) 
 
 
 def outcomes(file: Path) -> set[tuple[bool, str]]:
-    recording, _ = read_recording(file)
+    recording = read_recording(file).losses
     assert recording is not None
     return {(each.is_superseded, each.missed_moment) for each in operations_in(recording.ledger.phases)}

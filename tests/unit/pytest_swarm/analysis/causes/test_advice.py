@@ -33,8 +33,9 @@ def test_each_cause_has_a_unique_code_a_message_and_advice(cause: Cause) -> None
 
     assert re.fullmatch(r"[a-z]+(-[a-z]+)*", finding.code)
     assert [each for each in Cause if each.code == finding.code] == [cause]
-    assert finding.advice
-    assert str(finding).startswith(f"2 lost because {cause.message}. {finding.advice}")
+    # A time or a status alone shows no mechanism.
+    assert bool(finding.advice) is (cause not in (Cause.DURING_MIGRATION, Cause.REJECTED))
+    assert str(finding).startswith(f"2 lost because {cause.message}. {finding.advice}".rstrip())
 
 
 def test_programs_still_match_on_the_value() -> None:

@@ -48,9 +48,24 @@ def test_an_exception_of_another_task_refutes_a_stop(task, line, is_of_stop):
     assert ("errors-while-stopping" in causes((AT_THE_STOP, task, line))) is is_of_stop
 
 
-@pytest.mark.parametrize(("task", "is_of_start"), [("new", True), ("other", False)])
-def test_an_exception_of_an_old_task_refutes_a_start(task, is_of_start):
-    assert ("healthy-too-early" in causes((26.1, task, KEY_ERROR))) is is_of_start
+@pytest.mark.parametrize("task", ["new", "other"])
+def test_an_exception_just_after_a_start_does_not_blame_the_healthcheck(task):
+    assert causes((26.1, task, KEY_ERROR)) == {"unknown": 1}
+
+
+@pytest.mark.parametrize(("moment", "line"), [(26.1, "GET / 500"), (AT_THE_STOP, "GET / 500")], ids=["start", "stop"])
+def test_errors_that_only_coincide_with_a_start_or_a_stop_get_no_fix(moment, line):
+    (cause,) = run_of([(moment, "new", line)]).causes()
+
+    assert (cause.advice, cause.config) == ("", "")
+    assert cause.message.startswith("requests got errors")
+    assert "tasks" in dict(cause.evidence)
+
+
+def test_an_exception_of_the_stopping_task_gets_the_fix_of_a_stop():
+    (cause,) = run_of([(AT_THE_STOP, "old", "OSError: pool is closed")], tasks=[WITHDRAWN, NEW, OTHER]).causes()
+
+    assert "close the listener" in cause.advice
 
 
 def test_an_exception_from_before_the_change_refutes_nothing():
@@ -129,4 +144,4 @@ def test_one_error_has_one_cause_whichever_handler_logs_it(library):
 
     found = causes((26.1, "new", stream), (38.0, "new", request), (60.0, "new", request), outcome=200)
 
-    assert found == {"service-failure": 3}
+    assert found == {"unknown": 3}

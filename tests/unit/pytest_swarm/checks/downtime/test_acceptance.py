@@ -260,7 +260,7 @@ def test_only_connection_errors_belong_to_a_downtime(lines: list[str], is_unrela
 
 
 def test_one_line_names_every_service_and_each_needs_its_own_limit() -> None:
-    recording, _ = read_recording(RECORDINGS / "helpdesk-13-logging-restarts-data.json.gz")
+    recording = read_recording(RECORDINGS / "helpdesk-13-logging-restarts-data.json.gz").losses
 
     marker = pasted(offered(judged(recording, lost=0)))
 
@@ -279,7 +279,7 @@ def test_one_line_names_every_service_and_each_needs_its_own_limit() -> None:
     ],
 )
 def test_a_recorded_fault_beside_a_restart_still_fails(name: str, cause: str) -> None:
-    recording, _ = read_recording(RECORDINGS / f"{name}.json.gz")
+    recording = read_recording(RECORDINGS / f"{name}.json.gz").losses
 
     run = judged(recording, **pasted(offered(judged(recording, lost=0))))
 
