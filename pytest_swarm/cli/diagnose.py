@@ -37,14 +37,16 @@ def _run(args: argparse.Namespace, progress: Progress) -> int:
     from pytest_swarm.measure.recording_file import RECORDING_FILE, read_recording
 
     try:
-        recording, rows = read_recording(args.recording)
+        recording, rows, investigation = read_recording(args.recording)
     except (BadRecording, OSError) as error:
         reason = error.strerror if isinstance(error, OSError) else error
         raise UsageError(f"cannot read {args.recording} ({reason}): pass the {RECORDING_FILE} of a run") from None
     lines = list(_lines(recording)) if recording else ["no request was lost"]
     cells = judge(rows)
     lines += dict.fromkeys(f"{cell.judgment}: {cell}" for cell in cells if cell.judgment is not Judgment.PASSED)
-    lines += [f"{problem.cause}: {problem.message}" for problem in audit_from(cells).problems]
+    lines += [f"experiment: {experiment}" for experiment in investigation.experiments]
+    problems = audit_from(cells, investigation=investigation).problems
+    lines += [f"{problem.cause}: {problem.result or problem.message}" for problem in problems]
     Console(progress).result(lines)
     return 0
 

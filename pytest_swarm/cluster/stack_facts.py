@@ -3,11 +3,20 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from pytest_swarm.analysis.stack_files import StackFiles
 from pytest_swarm.analysis.volumes import StackVolumes
+
+
+@dataclasses.dataclass(frozen=True)
+class Seeds:
+    """The commands that filled a stack's stores, and how they ran."""
+
+    commands: Sequence[Sequence[str]] = dataclasses.field(default=(), repr=False)
+    service: str = ""
+    replaces_entrypoint: bool = False
 
 
 @dataclasses.dataclass
@@ -23,5 +32,6 @@ class StackFacts:
     own_services: frozenset[str] = frozenset()
     """The services that build or mount the project's code."""
     volumes: StackVolumes = dataclasses.field(default_factory=StackVolumes)
+    seeds: Seeds = Seeds()
     old_tree: Callable[[Path], Path] | None = None
     """While the stack runs a git ref, a function that returns the counterpart of a path in its checkout."""

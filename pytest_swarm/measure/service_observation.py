@@ -7,6 +7,7 @@ import functools
 from collections.abc import Sequence
 
 from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.release.experiments import NO_INVESTIGATION
 from pytest_swarm.analysis.causes.causes import Cause
 from pytest_swarm.analysis.causes.stalls import migration_stalls
 from pytest_swarm.analysis.entry import ServerEvent
@@ -115,8 +116,9 @@ def _diagnose(
 ) -> tuple[EndedLoad, list[RunFinding]]:
     """Find the causes of the losses, and save the run's recording. The findings say if that has failed."""
     file = load.config.results / RECORDING_FILE
+    investigation = ended.audits.sweeps.investigation if ended.audits.sweeps else NO_INVESTIGATION
     if not ended.ledger.lost:
-        return ended, save_recording(None, file, ended.rows) if ended.rows else []
+        return ended, save_recording(None, file, ended.rows, investigation) if ended.rows else []
     inspection = LossInspection(load, observers.watched, ended.ledger, ended.output.reads)
     recording = inspection.recording(
         ended.replayed,
@@ -124,7 +126,7 @@ def _diagnose(
         has_stale_upstreams=bool(route.has_stale_upstreams),
         has_new_schema=ended.has_new_schema,
     )
-    not_saved = save_recording(recording, file, ended.rows)
+    not_saved = save_recording(recording, file, ended.rows, investigation)
     return dataclasses.replace(ended, causes=inspection.causes(recording), diagnosed=recording.services), not_saved
 
 

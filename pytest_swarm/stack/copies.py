@@ -168,10 +168,14 @@ class SwarmCopy:
         except api_errors(DeadlineExceeded) as error:
             raise CopyFailed(f"a copy of {self._name} cannot be created: {one_line(error)}") from None
 
+    def connect(self, timeout: float) -> None:
+        """Wait until the copies listen, and connect them to each other, without sending a request."""
+        wait_until(self._listen, what=f"the start of {self._name}", timeout=timeout, interval=_POLL_SECONDS)
+        self._steer()
+
     def ready(self, probe: Probe, timeout: float) -> Version:
         try:
-            wait_until(self._listen, what=f"the start of {self._name}", timeout=timeout, interval=_POLL_SECONDS)
-            self._steer()
+            self.connect(timeout)
             host, port = self.containers[self._path.services[0].name].node.forward(self._port)
             upstream = upstream_at(host, port, self._path.workload)
             version = Version(self._name, upstream)

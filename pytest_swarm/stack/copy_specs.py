@@ -1,4 +1,4 @@
-"""The packet rules of a private copy of a stack's request path. Pure."""
+"""The packet rules and host names that connect the private copies of a stack's services. Pure."""
 
 from __future__ import annotations
 
@@ -17,6 +17,20 @@ def redirections(service: ApiObject, tasks: Sequence[ApiObject], copy_task: ApiO
     virtual = [(vip["NetworkID"], vip.get("Addr", "")) for vip in service.get("Endpoint", {}).get("VirtualIPs") or ()]
     real = [*virtual, *(pair for task in tasks for pair in _addresses(task))]
     return {address.partition("/")[0]: copies[network] for network, address in real if address and network in copies}
+
+
+def host_entries(original: ApiObject, copy_task: ApiObject, client: ApiObject) -> list[str]:
+    """Return the `Hosts` that make a client reach the copy under each name of the `original` specification."""
+    addresses = dict(_addresses(copy_task))
+    own = {network["Target"] for network in _networks(client)}
+    shared = [network for network in _networks(original) if network["Target"] in own.intersection(addresses)]
+    names = [original["Name"], *(alias for network in shared for alias in network.get("Aliases") or ())]
+    names += [f"tasks.{name}" for name in names]
+    return [f"{addresses[network['Target']]} {name}" for network in shared[:1] for name in dict.fromkeys(names)]
+
+
+def _networks(spec: ApiObject) -> Sequence[ApiObject]:
+    return spec["TaskTemplate"].get("Networks") or spec.get("Networks") or ()
 
 
 def _addresses(task: ApiObject) -> Iterable[tuple[str, str]]:

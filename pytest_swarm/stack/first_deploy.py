@@ -18,6 +18,7 @@ from pytest_swarm.cluster.services.service_spec import Spec
 from pytest_swarm.cluster.services.task_ports import wait_until_listening
 from pytest_swarm.cluster.services.update_limits import longest_start
 from pytest_swarm.cluster.services.waits import wait_for_service
+from pytest_swarm.cluster.stack_facts import Seeds
 from pytest_swarm.cluster.stack_images import HasStackImages
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.runtime.errors import is_expected
@@ -84,6 +85,7 @@ class FirstDeploy:
             self._start(self.roles.members)
             self._wait_until_ready(self._services)
         service = self.commands.service
+        self.swarm.stack_facts[self.plan.name].seeds = Seeds(self.commands.seeds, service, self._replaces_entrypoint)
         return dataclasses.replace(request, command_service=service, replaces_entrypoint=self._replaces_entrypoint)
 
     def start_for_migration(self) -> None:

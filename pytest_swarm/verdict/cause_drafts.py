@@ -44,4 +44,5 @@ def draft_of_audited(problem: SkewProblem | SweepProblem) -> Draft:
     """Of an audit that was read from JSON, only the code of the cause is known."""
     kind = problem.message if isinstance(problem.message, SkewCause) else problem.cause
     title = Message("{problem.message}", problem=problem)
-    return Draft(ProblemCause(kind), Rank.RELEASE, problem.cause, title, sentence(problem.fix), age=problem.version)
+    fix = sentence(problem.fix) if problem.fix else ""
+    return Draft(ProblemCause(kind), Rank.RELEASE, problem.cause, title, fix, age=problem.version)

@@ -66,7 +66,8 @@ def titles_beyond_losses(run: ExplainedRun) -> list[str]:
         is_failed_change = run.change.failure and draft.rank in (Rank.RELEASE, Rank.STEP)
         if (draft.keys or is_failed_change) and draft.rank is not Rank.LIMIT:
             title = str(draft.title)
-            titles.append(title[:1].lower() + title[1:])
+            begins_with_method = title.partition(" ")[0].isupper() and not title.startswith("A ")
+            titles.append(title if begins_with_method else title[:1].lower() + title[1:])
     return titles
 
 

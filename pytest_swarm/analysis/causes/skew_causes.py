@@ -125,7 +125,7 @@ class SkewCause(enum.StrEnum):
     )
     OLD_SESSIONS = (
         "the new version rejects sessions or tokens that the old version issues",
-        "share the signing key, and accept the old format until those sessions have expired",
+        "accept those sessions until they have expired: keep their cookie's name, signing key, format and store",
         "new",
     )
     MIXED_SESSIONS = "one version rejects the sessions of the other", _SHARE_SESSIONS
@@ -135,9 +135,53 @@ class SkewCause(enum.StrEnum):
         "if that is intended, request a public page, or send a session with --header 'Cookie: ...'",
         "new",
     )
-    NEW_LOGIN = (
-        "users can no longer log in on the new version",
-        "let the new version verify the stored credentials, and accept the session that its own login issues",
+    OLD_USERS = (
+        "the new version fails for users whose session began on the old version",
+        "let the new version accept what such a user still has: a session that lacks a new value or has an old format, "
+        "and the URLs and records from before the release",
+        "new",
+    )
+    OLD_RECORDS = (
+        "the new version fails on the records that the old version left in a database",
+        "let the new version accept their old format, or convert them in a migration, and again when the old version "
+        "is gone",
+        "new",
+    )
+    OLD_VOLUME = (
+        "the new version fails on the files that the old version left in a volume",
+        "Docker fills a volume from the image only while it is empty, so copy the image's files into it at each start, "
+        "or serve them from an image; if the application wrote the files, let it read their old format",
+        "new",
+    )
+    OLD_PAGE = (
+        "the new version fails on a request that follows a page or response of the old version",
+        "let the new version accept what the old one has put into its pages, forms and responses: give each new field "
+        "a default, and keep the old names for one release",
+        "new",
+    )
+    STORE_EMPTIED = (
+        "the release empties a store, and users from before it are signed out",
+        "delete only the cache's own keys, or keep sessions and jobs in a store that no step empties, with a volume",
+    )
+    UNSHARED_FILES = (
+        "the new version stores files outside its volumes",
+        "keep the path that is in a volume, or mount the volume with the existing files at the new path",
+        "new",
+    )
+    UNSHARED_STATE = (
+        "the new version keeps a user's state in one task",
+        "keep that state, and the key that signs it, where all tasks share it: in a store, a volume or a secret",
+        "new",
+    )
+    RUNNING_TASKS = (
+        "the running tasks of the new version fail, and a new one does not",
+        "look for what a task reads only at its start, or uses up as it runs, such as its connections",
+        "new",
+    )
+    OWN_FAULT = (
+        "the new version fails by itself",
+        "correct the new version or its configuration; if it changes this request on purpose, serve the old form too, "
+        "until no client sends it",
         "new",
     )
     SERVICES = (

@@ -1,4 +1,4 @@
-"""The steps after the load: the mixes of versions, the stop of each worker, and the rehearsal."""
+"""The steps after the load: the mixes of versions, the stop of each worker, the rehearsal, and the experiments."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import contextlib
 import functools
 
 from pytest_swarm.analysis.audits.rehearsal import RehearsalAudit
+from pytest_swarm.analysis.audits.release.experiments import Investigation
 from pytest_swarm.analysis.audits.release.observations import (
     CANNOT_START,
     CRASHED,
@@ -21,13 +22,19 @@ from pytest_swarm.analysis.audits.release.sweeps import NOT_UPDATED
 from pytest_swarm.analysis.responses.changes import format_paths
 from pytest_swarm.checks.sweeps.call_graph import CallGraph
 from pytest_swarm.checks.sweeps.errors import sweep_errors
+from pytest_swarm.checks.sweeps.experiments.investigator import Investigator
+from pytest_swarm.checks.sweeps.experiments.parts import find_parts
+from pytest_swarm.checks.sweeps.experiments.private_stack import PrivateStack
+from pytest_swarm.checks.sweeps.judge import judge
 from pytest_swarm.checks.sweeps.plan import Mix, plan_mixes, unmixed_pairs
+from pytest_swarm.checks.sweeps.reasons import open_questions
 from pytest_swarm.checks.sweeps.rehearsal.rehearser import Rehearser
 from pytest_swarm.checks.sweeps.service_roles import observe_calls
 from pytest_swarm.checks.sweeps.sweeps import ReleaseSweeps
 from pytest_swarm.checks.sweeps.trials import Setting
 from pytest_swarm.checks.sweeps.worker_copies import WorkerCopies
 from pytest_swarm.checks.sweeps.worker_stops import stop_workers
+from pytest_swarm.measure.observers.task_spans import name_in_stack
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.stack.client.versions import CopyFailed
@@ -45,6 +52,8 @@ class AfterLoad:
         self._trials = sweeps.trials
         self._guard = sweeps.guard
         self._mixes = sweeps.mixes
+        self._unstarted: dict[tuple[str, ...], str] = {}
+        """Why the copy of these servers cannot run."""
 
     @functools.cached_property
     def _graph(self) -> CallGraph:
@@ -61,9 +70,9 @@ class AfterLoad:
             has_workers = not self._background.roles.workers.isdisjoint(self._release.changes)
             with self._sweeps.attempt(*([State.OLD_WORKERS] if has_workers else []), State.OLD_WEB):
                 planned = self._prepare()
-            for mix in planned:
+            for position, mix in enumerate(planned, 1):
                 with self._sweeps.attempt(mix.state), self._guard.sweeping(mix.state):
-                    self._sweep_mix(mix)
+                    self._sweep_mix(mix, keeps_copy=any(later.servers == mix.servers for later in planned[position:]))
 
     def stop_workers(self, obstacle: str | None) -> None:
         """Stop a copy of each new worker during a job, unless there is an `obstacle`, and complete the ledger."""
@@ -108,6 +117,33 @@ class AfterLoad:
             return None
         return RehearsalAudit(services=tuple(rehearser.results(obstacle))) if rehearser.servers else None
 
+    def investigate(self) -> None:
+        """Find out what the failures on the new version depend on. Nothing that follows is judged."""
+        sweeps = self._sweeps
+        cells = judge(sweeps.rows)
+        questions = open_questions(cells)
+        if not questions:
+            return
+        if obstacle := self._obstacle_to_copies():
+            sweeps.investigation = Investigation(interruption=f"no experiment ran, because {obstacle}")
+            return
+        failing = [cell.subject for cell in cells if cell.state is State.NEW and cell.failures]
+        self._cluster.progress("finding the cause by experiment")
+        try:
+            with self._cluster.progress.durations.of("finding the cause by experiment"):
+                self._files.wait_for_users()
+                self._guard.await_recovery()
+                sweeps.end_states()
+                entrance = name_in_stack(sweeps.load.entrance)
+                workers = self._background.active_workers()
+                stack = find_parts(self._release, self._graph, entrance, workers, sweeps.with_schema)
+                private_stack = functools.partial(PrivateStack, self._cluster, self._release, sweeps.load, stack)
+                is_rolled_back = sweeps.reached[-1] is State.ROLLED_BACK
+                investigator = Investigator(self._files, private_stack, failing, is_rolled_back=is_rolled_back)
+                sweeps.investigation = investigator.investigate(questions, tuple(stack.sources))
+        except sweep_errors() as error:
+            sweeps.investigation = Investigation(interruption=f"no experiment ran: {one_line(error)}")
+
     def _obstacle_to_copies(self, state: State = State.NEW) -> str | None:
         if removed := [added for added in self._release.added if added not in self._release.services]:
             return f"the rollback has removed {format_paths(removed)}"
@@ -127,8 +163,13 @@ class AfterLoad:
             return "its new version took no job"
         return None
 
-    def _sweep_mix(self, mix: Mix) -> None:
+    def _sweep_mix(self, mix: Mix, *, keeps_copy: bool) -> None:
         mixes = self._mixes
+        if mix.state.is_span and not self._trials.tasks_to_span():
+            return
+        if reason := self._unstarted.get(mix.servers):
+            self._sweeps.leave_untested(mix.state, reason)
+            return
         workers = WorkerCopies(self._cluster, self._release, self._background.jobs, mixes.worker_specs(mix))
 
         def check_copies() -> None:
@@ -138,10 +179,13 @@ class AfterLoad:
         has_started = False
         self._sweeps.logs.begin_mix()
         try:
-            with mixes.running(mix) as target, workers.running():
+            with mixes.running(mix, keeps_copy=keeps_copy) as target, workers.running():
                 has_started = True
                 setting = Setting(target, mix.has_overlap, workers.release_locks, check_copies)
-                self._trials.sweep(mix.state, clock.now(), setting)
+                if mix.state.is_span:
+                    self._trials.span(mix.state, setting, is_copy_old=self._sweeps.reached[-1] is State.NEW)
+                else:
+                    self._trials.sweep(mix.state, clock.now(), setting)
                 if mix.state is State.OLD_WEB:
                     self._trials.try_refusals_on_old(mix.state, target)
         except CopyFailed as error:
@@ -170,9 +214,12 @@ class AfterLoad:
         example = Example(f"cannot start after the release: {error}", version="old")
         self._sweeps.rows.append(failure(State.ROLLBACK, subject, CANNOT_START, example, Weight.HINT))
         if self._mixes.use_spare(mix):
-            self._sweep_mix(mix)
+            self._sweep_mix(mix, keeps_copy=True)
         else:
-            self._sweeps.leave_untested(mix.state, f"the old version of {name} did not start")
+            reason = f"the old version of {name} did not start"
+            if not is_worker:
+                self._unstarted[mix.servers] = reason
+            self._sweeps.leave_untested(mix.state, reason)
 
     def _prepare(self) -> list[Mix]:
         """Start the first copies, and repeat the control meanwhile."""
@@ -187,8 +234,13 @@ class AfterLoad:
         for caller, callee in unmixed_pairs(tiers):
             reason = f"{caller} calls {callee}, but their versions were not mixed in both directions"
             self._sweeps.rows.append(gap(State.NEW, Subject(Aspect.MIX, f"{caller} and {callee}"), reason))
-        planned = plan_mixes(tiers, is_rolled_back=is_rolled_back, needs_old_web=bool(self._trials.refusals))
-        self._sweeps.mixed = {mix.state: mix.services for mix in planned}
+        planned = plan_mixes(
+            tiers,
+            is_rolled_back=is_rolled_back,
+            needs_old_web=bool(self._trials.refusals),
+            can_span=bool(self._trials.tasks_to_span()),
+        )
+        self._sweeps.mixed = {mix.state: mix.services for mix in planned if mix.services}
         if not planned:
             return []
         if obstacle := self._obstacle_to_copies(live):

@@ -179,7 +179,7 @@ class BackgroundWork:
 
     def _untested_jobs(self) -> Iterator[tuple[str, Sequence[State], str]]:
         """Yield the services whose jobs were not tested, with the states and the reason."""
-        swept = [state for state in self._periods if state is not State.WORKER_STOP]
+        swept = [state for state in self._periods if state is not State.WORKER_STOP and not state.is_span]
         for name, problem in self._brokers.problems.items():
             yield name, swept, f"the queues of {name} were not read: {problem}"
         changed = {*self._release.changes, *self._release.added}

@@ -97,6 +97,7 @@ class SweepsCheck(Check):
         self._close()
         if self._may_rehearse:
             self._rehearsal = steps.rehearse(self._stop_obstacle)
+        steps.investigate()
 
     def before_diagnosis(self, ended: EndedLoad) -> EndedLoad:
         audit = self._audit(ended.audits.schema or SchemaAudit())

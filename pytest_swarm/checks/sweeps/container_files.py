@@ -1,9 +1,9 @@
-"""Observes the files that the old containers write outside their volumes, which an update deletes."""
+"""Observes the files that containers write outside their volumes. An update deletes them, and no replica has them."""
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import PurePosixPath
 
 from pytest_swarm.checks.sweeps.jobs.containers import WorkerContainer
@@ -12,26 +12,38 @@ from swarm_loadgen.ids import is_id
 
 _ADDED = 1  # a kind of change in the Engine API
 _MAX_FILES = 10_000
+_MAX_FOLDERS = 3
 
 
 class ContainerFiles:
-    """Finds the files that the old version writes between `begin` and `end`, ignoring files from its start."""
+    """Finds the files that one version writes between `begin` and `end`, ignoring files from its start."""
 
     def __init__(self, containers: Mapping[str, Sequence[WorkerContainer]]) -> None:
         self._containers = containers
         self._written: dict[str, str] = {}
         """The service of each path."""
+        self._at_start: dict[str, str] = {}
 
     def begin(self) -> None:
-        self._written = self._added()
+        self._at_start = self._added()
 
     def end(self) -> None:
-        new = [(path, service) for path, service in self._added().items() if path not in self._written]
+        new = [(path, service) for path, service in self._added().items() if path not in self._at_start]
         self._written = dict(new[:_MAX_FILES])
 
     @property
     def folders(self) -> list[str]:
         return sorted({str(PurePosixPath(path).parent) for path in self._written})
+
+    def folders_beyond(self, old: ContainerFiles) -> dict[str, str]:
+        """Return the service of each folder that has got files, and that the `old` version did not use."""
+        used = {*old._at_start, *(str(PurePosixPath(path).parent) for path in old._at_start)}
+        in_use = set(old.folders)
+        parents = set(self.folders)
+        files = {path: service for path, service in self._written.items() if path not in parents}
+        folders = {str(PurePosixPath(path).parent): service for path, service in files.items()}
+        new = [folder for folder in sorted(folders) if folder not in used and not _is_within(folder, in_use)]
+        return {folder: folders[folder] for folder in new[:_MAX_FOLDERS]}
 
     def folder_of(self, url_path: str, logged: Iterable[str]) -> tuple[str, str] | None:
         """Return the service and the folder of a file that this URL's name or id, or a logged error, refers to."""
@@ -53,3 +65,8 @@ class ContainerFiles:
                     changes = container.node.client.api.diff(container.id) or ()
                     added |= {change["Path"]: service for change in changes if change["Kind"] == _ADDED}
         return added
+
+
+def _is_within(path: str, folders: Collection[str]) -> bool:
+    own = PurePosixPath(path)
+    return any(str(folder) in folders for folder in (own, *own.parents))

@@ -145,21 +145,22 @@ def observe_steps(
 
 def _of_step(state: State, step: Step, task: Subject, control: ControlSweep) -> Iterator[Row]:
     yield Row(state, task, attempts=1)
-    has_failed = False
+    first_failed = ""
     for record in step.records:
         if record.error == ACCEPTED:
             continue
         route = replace(task, aspect=Aspect.STATUS, name=route_of(record))
         yield Row(state, route, attempts=1)
         if fault := control.fault_of(record):
-            has_failed = True
-            yield failure(state, route, fault.what, fault.example(record))
+            example = replace(fault.example(record), follows="" if first_failed == route.name else first_failed)
+            first_failed = first_failed or route.name
+            yield failure(state, route, fault.what, example)
             # A route with a random name is never requested again, so only its task can show that it keeps failing.
             if state is State.OLD or route.name not in control.routes:
-                yield failure(state, task, fault.what, fault.example(record))
+                yield failure(state, task, fault.what, example)
     fault = control.fault_of_task(step)
     # A failed request explains an exception.
-    if fault is None or (has_failed and state is not State.OLD):
+    if fault is None or (first_failed and state is not State.OLD):
         return
     if step.error and step.records:
         example = Example(f"{fault.detail}, at {step.error.location}", location=step.error.location)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import itertools
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 from msgspec.structs import replace
 
@@ -23,11 +23,12 @@ from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import EarlyFailure
 from pytest_swarm.checks.sweeps.control import ControlSweep, lacks_account, observe_load, observe_steps
 from pytest_swarm.checks.sweeps.responses import Responses
-from pytest_swarm.load.sweep_channel import SweepChannel
+from pytest_swarm.checks.sweeps.spans import Spans
+from pytest_swarm.load.sweep_channel import SweepChannel, SweepFailed
 from pytest_swarm.stack.client.asset_paths import shown
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.record import ANSWERED, ClientRecord
-from swarm_loadgen.sweep.messages import START, Order, Result, Revisit, Step
+from swarm_loadgen.sweep.messages import START, Order, Result, Revisit, Step, class_of
 from swarm_loadgen.user_file.accepted import route_of
 
 
@@ -49,6 +50,7 @@ class _File:
         self.is_old = is_old
         self.tasks: Sequence[str] = ()
         self.own_loops: Sequence[str] = ()
+        self.spans = Spans()
 
 
 class LocustFiles:
@@ -95,6 +97,12 @@ class LocustFiles:
         reason = file.control.why_not_judged(task)
         return "" if task in self._arriving else reason
 
+    @property
+    def spanning_tasks(self) -> set[str]:
+        """The tasks and starts with several requests, which both versions must serve."""
+        tasks = {task for file in self._files for task in file.spans.switches}
+        return tasks - self._retired - self._arriving
+
     def applies(self, task: str, state: State) -> bool:
         if task in self._retired:
             return not state.has_new_server
@@ -117,6 +125,7 @@ class LocustFiles:
             file.own_loops = result.own_loops
             steps = [*earlier.steps, *result.steps]
             self.responses.add(State.OLD, (record for step in steps for record in step.records))
+            file.spans.learn(steps)
             file.control = ControlSweep(steps, of_load if file is self._new else (), status_only=status_only)
             rows += self._observe(State.OLD, file, earlier, dict.fromkeys(self._returning, Visitor.NEW))
             rows += self._observe(State.OLD, file, result, {**self._returning, fresh: Visitor.NEW})
@@ -153,11 +162,44 @@ class LocustFiles:
         rows = []
         for file, result in zip(self._files, self._run(orders), strict=True):
             self.responses.add(state, (record for step in result.steps for record in step.records))
+            file.spans.learn(result.steps)
             for row in self._observe(state, file, result, visitors):
                 if is_first_on_new and row.failures and row.subject.visitor is Visitor.NEW and file.control.lacks(row):
                     self._failed_on_new.add(row.subject.task)
                 if not self._is_early(row):
                     rows.append(replace(row, weight=Weight.HINT) if self._is_inherited(row.subject) else row)
+        return rows
+
+    def span(self, state: State, tasks: Collection[str], target: str, second_target: str) -> list[Row]:
+        """Run the classes of these tasks as new users. Each of the tasks begins on `target`, and ends on the other."""
+        fresh = next(self._names)
+        common = Order(cohorts=[fresh], leaving=fresh, target=target, second_target=second_target)
+        orders = []
+        for file in self._files:
+            switches = {task: position for task, position in file.spans.switches.items() if task in tasks}
+            orders.append(dataclasses.replace(common, skipped=self._outside(file, state, switches), switches=switches))
+        rows: list[Row] = []
+        for file, order, result in zip(self._files, orders, self._run(orders), strict=True):
+            steps = list(file.spans.second_halves(result.steps, order.switches, file.control))
+            rows += self._observe(state, file, dataclasses.replace(result, steps=steps), {fresh: Visitor.NEW})
+        return [row for row in rows if not self._is_early(row)]
+
+    def new_cohort(self) -> str:
+        return next(self._names)
+
+    def run_as(self, cohort: str, target: str, tasks: Collection[str] = (), *, alone: bool = False) -> list[Row]:
+        """Run the classes of these tasks, or else all, outside any state. With `alone`, skip their other tasks."""
+        file = self._new
+        skipped = self._outside(file, State.NEW, tasks or file.tasks)
+        if alone:
+            skipped += [task for task in file.tasks if task not in tasks]
+        steps = self._run_new(Order(cohorts=[cohort], skipped=skipped, target=target))
+        if any(map(lacks_account, steps)):
+            raise SweepFailed("the Locust file ran out of accounts")
+        rows: list[Row] = []
+        # One by one, because a login that has failed on its landing page does not keep its user from the tasks.
+        for step in filter(lambda step: step.records, steps):
+            rows += observe_steps(State.NEW, [step], {cohort: Visitor.NEW}, file.control, is_of_old_file=False)
         return rows
 
     def cause_jobs(self) -> None:
@@ -245,6 +287,11 @@ class LocustFiles:
     def _skipped(self, file: _File, state: State) -> list[str]:
         retired = self._retired if file.is_old and state.has_new_server else ()
         return sorted({*file.control.endless, *retired})
+
+    def _outside(self, file: _File, state: State, tasks: Collection[str]) -> list[str]:
+        """Return the tasks to skip, so that only the classes of these run. A task may need others of its class."""
+        classes = set(map(class_of, tasks))
+        return [*self._skipped(file, state), *(task for task in file.tasks if class_of(task) not in classes)]
 
     def _revisit(self, state: State, target: str) -> Iterator[Revisit]:
         self._mask = Mask.of(self._confidential)

@@ -21,7 +21,9 @@ _LEVEL_PER_STATE = 0.005
 _MIN_USUAL_RATE = 0.05
 """The lowest failure rate assumed for the control, which has too few attempts to show a lower one."""
 _SETTLED_RATIO = 0.25  # one failure reaches it after six successes
-_FISHER_LEVEL = 0.01
+FISHER_LEVEL = 0.01
+DECISIVE_LOG_RATIO = math.log(1 / _LEVEL_PER_STATE)
+"""Decides one subject: three failures in a row reach it, and eight successes its negative."""
 _Key = tuple[Aspect, str, str]
 
 
@@ -85,7 +87,7 @@ class _Trial:
     def exceeds_control(self, attempts: int) -> bool:
         """Wald's test treats the control's rate as exact. Fisher's allows for its few attempts."""
         part, total = self.control
-        return is_significant(self.samples, max(attempts, self.samples), total, part, _FISHER_LEVEL)
+        return is_significant(self.samples, max(attempts, self.samples), total, part, FISHER_LEVEL)
 
     def is_undecided(self, attempts: int) -> bool:
         # The control's own rate would stay undecided for long, so a known failure is open only while it looks worse.
@@ -94,10 +96,13 @@ class _Trial:
 
     def log_ratio(self, attempts: int) -> float:
         usual = max(_rate(self.control), _MIN_USUAL_RATE)
-        if usual >= 1 or not self.samples:
-            return -math.inf
-        broken = (1 + usual) / 2
-        return self.samples * math.log(broken / usual) + (attempts - self.samples) * math.log(1 / 2)
+        return log_ratio(self.samples, attempts, usual) if usual < 1 and self.samples else -math.inf
+
+
+def log_ratio(failures: int, attempts: int, usual: float = _MIN_USUAL_RATE) -> float:
+    """Return how much likelier these attempts are for a broken subject than for one with the usual rate."""
+    broken = (1 + usual) / 2
+    return failures * math.log(broken / usual) + (attempts - failures) * math.log(1 / 2)
 
 
 def judge(rows: Sequence[Row]) -> list[Cell]:

@@ -43,7 +43,9 @@ class Mixes:
         self._path: RequestPath | None = None
         self._specs: dict[str, Spec] = {}
         """The specification of the version that the stack does not run, by service."""
-        self._servers: dict[Mix, SwarmCopy] = {}
+        self._servers: dict[tuple[str, ...], SwarmCopy] = {}
+        """By the services that each has in the other version. Several mixes may use one."""
+        self._ready: set[tuple[str, ...]] = set()
         self._spare: SwarmCopy | None = None
         self.left_out: list[str] = []
         """The changed services that are no workers, and that no copy can serve."""
@@ -87,42 +89,46 @@ class Mixes:
 
     def use_spare(self, mix: Mix) -> bool:
         """Let the copy from before the update serve this mix. Return whether it can."""
-        if self._spare is None or mix.state is not State.OLD_WEB:
+        if self._spare is None or mix.state not in (State.OLD_WEB, State.OLD_TO_NEW):
             return False
-        self._servers[mix] = self._spare
+        self._servers[mix.servers] = self._spare
         self._spare = None
         return True
 
     def check(self, mix: Mix) -> None:
         """Raise CopyFailed if a copied server of the running mix has ended."""
-        if mix in self._servers:
-            self._servers[mix].check()
+        if mix.servers in self._servers:
+            self._servers[mix.servers].check()
 
     def start_servers(self, mix: Mix) -> None:
         """Create a mix's server copies, without waiting. Workers start later, because they take jobs at once."""
-        if mix.servers and mix not in self._servers:
+        if mix.servers and mix.servers not in self._servers:
             assert self._path is not None
             path = dataclasses.replace(self._path, new_specs=self._by_full_name(mix.servers))
-            self._servers[mix] = SwarmCopy(path, f"a copy of {mix.servers[0]}", is_new=True)
-            self._servers[mix].start()
+            self._servers[mix.servers] = SwarmCopy(path, f"a copy of {mix.servers[0]}", is_new=True)
+            self._servers[mix.servers].start()
 
     def worker_specs(self, mix: Mix) -> dict[str, Spec]:
         return {name: self._specs[name] for name in mix.workers}
 
     @contextlib.contextmanager
-    def running(self, mix: Mix) -> Iterator[str]:
-        """Yield the address of the copied entrance, or "" for the stack's own."""
+    def running(self, mix: Mix, *, keeps_copy: bool) -> Iterator[str]:
+        """Yield the address of the copied entrance, or "" for the stack's own. A copy that fails is never kept."""
         with contextlib.ExitStack() as state:
             state.callback(self._remove, mix)
             self.start_servers(mix)
-            copy = self._servers.get(mix)
+            copy = self._servers.get(mix.servers)
             if copy is None:
                 yield ""
                 return
-            self._await(copy)
+            if mix.servers not in self._ready:
+                self._await(copy)
+                self._ready.add(mix.servers)
             yield copy.address
             if not copy.was_reached():
                 raise CopyFailed(f"{self._entrance.name} sent no request to the copy of {mix.servers[0]}")
+            if keeps_copy:
+                state.pop_all()
 
     def close(self) -> None:
         if self._spare is not None:
@@ -151,5 +157,6 @@ class Mixes:
         return {self._release.services[name].name: self._specs[name] for name in names}
 
     def _remove(self, mix: Mix) -> None:
-        if copy := self._servers.pop(mix, None):
+        self._ready.discard(mix.servers)
+        if copy := self._servers.pop(mix.servers, None):
             copy.close()

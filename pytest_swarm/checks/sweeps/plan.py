@@ -45,11 +45,14 @@ class Mix(NamedTuple):
     workers: tuple[str, ...]
     has_overlap: bool
     """Whether the versions really overlap. If not, old servers see new data only here, so their failures only warn."""
-    services: MixedServices
+    services: MixedServices | None
 
 
-def plan_mixes(tiers: Tiers, *, is_rolled_back: bool, needs_old_web: bool = False) -> list[Mix]:
-    """Return the mixes that differ from the stack's own states. The one that copies the workers comes first."""
+def plan_mixes(tiers: Tiers, *, is_rolled_back: bool, needs_old_web: bool = False, can_span: bool = False) -> list[Mix]:
+    """Return the mixes that differ from the stack's own states. The one that copies the workers comes first.
+
+    `can_span` says whether a Locust task sends several requests.
+    """
     states = []
     if tiers.servers and tiers.workers:
         states += [State.OLD_WORKERS, State.OLD_WEB]
@@ -60,6 +63,10 @@ def plan_mixes(tiers: Tiers, *, is_rolled_back: bool, needs_old_web: bool = Fals
     if tiers.callees:
         states += [State.OLD_CALLEES, State.NEW_CALLEES]
     mixes = [_mix(state, tiers, is_rolled_back=is_rolled_back) for state in states]
+    if tiers.servers and can_span:
+        # A page stays open in any update, but its requests reach an old server later only if the versions overlap.
+        spans = [State.OLD_TO_NEW, *([State.NEW_TO_OLD] if tiers.overlapping or is_rolled_back else [])]
+        mixes += [Mix(state, tiers.servers, (), has_overlap=True, services=None) for state in spans]
     return sorted(mixes, key=lambda mix: not mix.workers)
 
 

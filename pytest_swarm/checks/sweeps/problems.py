@@ -25,10 +25,11 @@ from pytest_swarm.analysis.audits.release.sweeps import (
 )
 from pytest_swarm.analysis.budget import JOBS_FAILED_KEY, QUEUES_KEY
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
+from pytest_swarm.analysis.causes.upstream_errors import failure_in
 from pytest_swarm.analysis.log_errors import shows_missing_schema, shows_wrong_schema
 from pytest_swarm.runtime.messages import Dialect, Message, counted
 from pytest_swarm.verdict.cause_drafts import draft_of_audited, draft_of_skew
-from pytest_swarm.verdict.drafts import Draft, LoggedLine, ProblemKind, Rank
+from pytest_swarm.verdict.drafts import Draft, LoggedLine, ProblemCause, ProblemKind, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.loss_problems import route_of_loss
 from pytest_swarm.verdict.model import Step
@@ -86,6 +87,7 @@ class SweepExplainer(Explainer):
     def diagnose(self, run: ExplainedRun, drafts: list[Draft]) -> list[Draft]:
         for own in [draft for draft in drafts if "routes_failed" in draft.keys]:
             drafts = _join_losses(run, own, drafts)
+        drafts = _without_logged_losses(drafts)
         for draft in drafts:
             # The key is added after merging, because a copy's crash has caused no loss of the load and no failed step.
             if draft.has_crashed_copy:
@@ -190,6 +192,20 @@ def _join_losses(run: Measured, own: Draft, drafts: Sequence[Draft]) -> list[Dra
     return kept
 
 
+def _without_logged_losses(drafts: list[Draft]) -> list[Draft]:
+    """Merge a problem that only quotes a caller's failed connections into that of the losses which they caused."""
+    kept = []
+    for draft in drafts:
+        logged = [(line.origin, failure_in(line.line)) for line in draft.logged]
+        homes = [other for other in drafts if all(each in other.logged_failures for each in logged)]
+        if logged and homes and draft.keys == {"errors_logged"} and not draft.losses:
+            draft.logged = []  # the losses have the same line
+            homes[0].absorb(draft)
+        else:
+            kept.append(draft)
+    return kept
+
+
 def _with_lost_data(run: Measured, drafts: list[Draft]) -> list[Draft]:
     """Deleted rows also explain the old version's other failures, unless their errors are about the schema."""
     lost = next((draft for draft in drafts if draft.cause.kind is SkewCause.DATA_LOST), None)
@@ -238,6 +254,11 @@ def _of_problem(problem: SweepProblem, audit: SweepAudit) -> Draft:
     mixes = [audit.mixes.get(state) for state in problem.states]
     if problem.cause == CODES[SkewCause.SERVICES] and all(mix and mix.subjects for mix in mixes):
         draft.title = _title_of_mixes(list(filter(None, mixes)))
+    if problem.result:
+        draft.title = Message("{problem.result}", problem=problem)
+        draft.cause = ProblemCause(draft.cause.kind, problem.cure or None)
+    draft.add("proof", problem.proof)
+    draft.add("tried", problem.tried)
     draft.has_crashed_copy = bool(problem.crashes)
     failures = problem.failures
     draft.add("fails", *_failure_lines(failures))

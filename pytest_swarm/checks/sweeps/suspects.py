@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pytest_swarm.analysis.audits.release.observations import LOST, UNSERVED, Aspect, Cell, Judgment, Visitor
+from pytest_swarm.analysis.audits.release.observations import LOST, UNSERVED, UNSHARED, Aspect, Cell, Judgment, Visitor
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import NOT_UPDATED, STILL, SweepProblem
 from pytest_swarm.analysis.causes.exceptions import error_ending
@@ -15,6 +15,11 @@ def unexplained_suspects(cells: Sequence[Cell], diagnosed: Sequence[SweepProblem
     """Return the suspect cells that are not further symptoms of a problem."""
     known = _KnownProblems(cells, diagnosed)
     return [cell for cell in cells if cell.judgment is Judgment.SUSPECT and not known.explain(cell)]
+
+
+def is_only_evidence(cell: Cell) -> bool:
+    """Whether the cell shows no harm by itself: many releases empty a cache, or write temporary files."""
+    return cell.subject.aspect is Aspect.STORE or cell.symptom == UNSHARED
 
 
 class _KnownProblems:
@@ -52,6 +57,8 @@ class _KnownProblems:
             return bool(self._failed)
         if cell.subject.aspect is Aspect.TABLE:
             return True  # the schema check warns of lost rows
+        if is_only_evidence(cell):
+            return True
         if cell.symptom == LOST:
             return any(problem.cause == "data-lost" for problem in self._diagnosed)
         has_outage = any(problem.symptom == UNSERVED and problem.state is cell.state for problem in self._problems)

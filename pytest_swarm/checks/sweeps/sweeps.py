@@ -10,8 +10,10 @@ from http import HTTPStatus
 
 from msgspec.structs import replace
 
+from pytest_swarm.analysis.audits.release.experiments import Investigation
 from pytest_swarm.analysis.audits.release.observations import (
     LOST,
+    UNSHARED,
     Aspect,
     Example,
     Judgment,
@@ -31,6 +33,7 @@ from pytest_swarm.checks.sweeps.accepted_restarts import AcceptedRestarts
 from pytest_swarm.checks.sweeps.background import BackgroundWork
 from pytest_swarm.checks.sweeps.container_files import ContainerFiles
 from pytest_swarm.checks.sweeps.control import observe_load
+from pytest_swarm.checks.sweeps.emptied_stores import EmptiedStores, StoreReader
 from pytest_swarm.checks.sweeps.errors import sweep_errors
 from pytest_swarm.checks.sweeps.fault_guard import FaultGuard
 from pytest_swarm.checks.sweeps.files import LocustFiles
@@ -74,10 +77,11 @@ class ReleaseSweeps:
         self.trials = Trials(files, self.logs, self.background, self._has_load_failed)
         self.guard = FaultGuard(release, self.trials)
         self.mixes = Mixes(cluster, release, load.service, load.entrance, load.workload)
-        self._written = ContainerFiles(
-            {name: containers_of(cluster, [release.services[name].id]) for name in release.changes}
-        )
+        self._written = self._container_files()
+        self._stores = EmptiedStores(StoreReader(release, brokers.flushes).read)
         self.rows = self.trials.rows
+        self.investigation = Investigation()
+        self.with_schema = set(schema.schemas.before if schema.schemas else ())
         self.reached: list[State] = []
         self.limits: list[str] = []
         self.mixed: dict[State, MixedServices] = {}
@@ -101,6 +105,7 @@ class ReleaseSweeps:
             self.trials.control(records, between_sweeps, status_only=load.workload.status_only)
             self._tables.end(State.OLD)
             self._written.end()
+            self._stores.after_sweep(State.OLD)
         if not self.trials.successful_tasks(State.OLD):
             files = self.files
             raise SweepFailed(files.why_not_judged(files.tasks[0]) if files.tasks else _own_loops(files))
@@ -115,9 +120,14 @@ class ReleaseSweeps:
         self.reached.append(state)
         reached = max(self.cluster.operations[-1].finished, self._restarts.await_reconnects())
         with self.attempt(state), self.guard.sweeping(state) as recovered, self.step(state.description):
+            emptied = list(self._stores.before_sweep(state))
+            written = self._container_files()
             if state is State.NEW:
                 self._tables.begin()
+                written.begin()
             self.trials.sweep(state, max(reached, recovered))
+            self.rows += emptied
+            self._stores.after_sweep(state)
             if self.why_untested(state):
                 return
             if state is State.ROLLED_BACK:
@@ -127,6 +137,8 @@ class ReleaseSweeps:
             if state is State.NEW:
                 self._new_swept = revisited
                 self._find_lost_files(revisited)
+                written.end()
+                self.rows += self._unshared_folders(written)
                 queues = self._brokers.tables.names
                 self.rows += [row for row in self._tables.end(state) if row.subject.name not in queues]
 
@@ -162,7 +174,7 @@ class ReleaseSweeps:
         operations = self.cluster.operations[self._earlier_operations :]
         self.rows += self.guard.gaps(operations)
         self.rows += [gap(State.NEW, Subject(Aspect.SET_UP), limit) for limit in (*limits, *self._own_limits())]
-        audit = audit_from(judge(self.rows), self.load.config.budget.limits)
+        audit = audit_from(judge(self.rows), self.load.config.budget.limits, self.investigation)
         # The warning of stranded rows says more than that their table has stopped growing.
         stranded = {Subject(Aspect.TABLE, rows.table) for rows in schema.stranded_rows}
         audit = replace(audit, suspects=tuple(cell for cell in audit.suspects if cell.subject not in stranded))
@@ -181,6 +193,15 @@ class ReleaseSweeps:
             interruption=self._interruption or self.guard.doubt,
             seconds=round(self.trials.seconds, 3),
         )
+
+    def _container_files(self) -> ContainerFiles:
+        services = self.release.services
+        return ContainerFiles({name: containers_of(self.cluster, [services[name].id]) for name in self.release.changes})
+
+    def _unshared_folders(self, written: ContainerFiles) -> Iterator[Row]:
+        for folder, service in written.folders_beyond(self._written).items():
+            example = Example(self._redact(f"writes files in {folder}, which is in no volume"), version="new")
+            yield failure(State.NEW, Subject(Aspect.FILE, service), UNSHARED, example, Weight.HINT)
 
     def _find_lost_files(self, revisited: float) -> None:
         """Confirm the failed URLs whose files were in an old container."""

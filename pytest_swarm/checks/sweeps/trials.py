@@ -28,7 +28,7 @@ from pytest_swarm.load.sweep_channel import SweepFailed
 from pytest_swarm.runtime import clock
 from pytest_swarm.stack.client.versions import LOG_DELAY_SECONDS
 from swarm_loadgen.record import ClientRecord
-from swarm_loadgen.sweep.messages import TASK_SECONDS
+from swarm_loadgen.sweep.messages import START, TASK_SECONDS
 
 MAX_SECONDS = 600.0
 """The total time of a release's sweeps after which no further sweep begins."""
@@ -39,6 +39,8 @@ _ASSURED_REPETITIONS = 4
 _PAUSE_SECONDS = 0.3
 """The pause between repetitions, so that one transient error does not fail them all."""
 _ROUTE_SECONDS = 1.0
+_SPAN_ATTEMPTS = 3
+"""A task may send its later requests only sometimes."""
 _OF_A_SWEEP = (Aspect.STATUS, Aspect.TASK, Aspect.LOG, Aspect.JOB)
 _OF_A_REVISIT = (Aspect.URL, Aspect.ASSET)
 
@@ -143,6 +145,47 @@ class Trials:
                     self._attempt(state, clock.now(), setting, awaits_jobs=awaits_jobs)
         self._append(self._gaps(state), setting)
 
+    def tasks_to_span(self) -> set[str]:
+        """Return the tasks with several requests, except for those that already fail without a change of versions."""
+        failed = [cell for cell in judge(self.rows) if cell.judgment is Judgment.FAILED and not cell.state.is_span]
+        # A failed start keeps its user from all tasks.
+        prefixes = tuple(
+            cell.subject.task.removesuffix(START) for cell in failed if cell.subject.task.endswith(f".{START}")
+        )
+        tasks = self._files.spanning_tasks - {cell.subject.task for cell in failed}
+        return {task for task in tasks if not task.startswith(prefixes)}
+
+    def span(self, state: State, setting: Setting, *, is_copy_old: bool) -> None:
+        """Let the tasks begin on one version, and end on the other. One of those is the copy of the `setting`."""
+        tasks = self.tasks_to_span()
+        begins_on_copy = is_copy_old == (state is State.OLD_TO_NEW)
+        targets = (setting.target, "") if begins_on_copy else ("", setting.target)
+
+        def unreached() -> list[str]:
+            return sorted(tasks - {cell.subject.task for cell in self.cells(state)})
+
+        def attempt() -> None:
+            self._require_time()
+            since = clock.now()
+            rows = self._files.span(state, tasks, *targets)
+            self.rows += rows
+            time.sleep(LOG_DELAY_SECONDS)
+            has_failed = any(row.failures for row in rows)
+            # A server may log a missing asset, or a failure on the first version.
+            self.rows += self._logs.observe(SweepAttempt(state, since, has_failed, expects_errors=not has_failed))
+            setting.check_copies()
+
+        with self._background.watching(state):
+            for _ in range(_SPAN_ATTEMPTS):
+                attempt()
+                if not unreached():
+                    break
+            for _ in self._repetitions(state, (Aspect.STATUS, Aspect.TASK)):
+                attempt()
+        for task in unreached():
+            reason = f"it failed or ended before its change of versions, in the state {state}"
+            self.rows.append(gap(state, Subject(Aspect.TASK, task, task), reason))
+
     def revisit(self, state: State) -> None:
         """Request the control's URLs and assets again, after the state's sweep."""
         with self._ending_if_hanging(state):
@@ -206,9 +249,12 @@ class Trials:
             time.sleep(_ROUTE_SECONDS if any(cell.symptom == UNSERVED for cell in open_cells) else _PAUSE_SECONDS)
             yield open_cells
 
-    def _attempt(self, state: State, since: float, setting: Setting, *, awaits_jobs: bool) -> None:
+    def _require_time(self) -> None:
         if self.seconds + time.monotonic() - self._began > MAX_SECONDS:
             raise SweepFailed(f"the sweeps had taken {MAX_SECONDS:g} s")
+
+    def _attempt(self, state: State, since: float, setting: Setting, *, awaits_jobs: bool) -> None:
+        self._require_time()
         began = clock.now()
         rows = self._files.sweep(state, setting.target)
         # Unserved requests that come and go belong to a start or a stop, which the load counts.

@@ -8,17 +8,21 @@ from collections.abc import Collection, Iterator, Sequence
 from msgspec.structs import replace
 
 from pytest_swarm.analysis.audits.release.combinations import Outcome, worst
+from pytest_swarm.analysis.audits.release.experiments import NO_INVESTIGATION, Investigation
 from pytest_swarm.analysis.audits.release.observations import UNSERVED, Aspect, Cell, Judgment
 from pytest_swarm.analysis.audits.release.replay import MissingAsset
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import KEY_OF, STILL, SweepAudit, SweptTask
 from pytest_swarm.analysis.responses.changes import format_paths
 from pytest_swarm.checks.sweeps.diagnosis import problems_of, service_error
-from pytest_swarm.checks.sweeps.suspects import unexplained_suspects
+from pytest_swarm.checks.sweeps.reasons import Reasons
+from pytest_swarm.checks.sweeps.suspects import is_only_evidence, unexplained_suspects
 
 
-def audit_from(cells: Sequence[Cell], budget_keys: Collection[str] = ()) -> SweepAudit:
-    """Return the audit, as far as the cells determine it."""
+def audit_from(
+    cells: Sequence[Cell], budget_keys: Collection[str] = (), investigation: Investigation = NO_INVESTIGATION
+) -> SweepAudit:
+    """Return the audit, as far as the cells and the experiments determine it."""
     untested = {cell.state: cell.example.text for cell in cells if cell.subject.aspect is Aspect.STATE}
     # The reason of a state that no request reached stands for all its requests.
     cells = [cell for cell in cells if not (cell.state in untested and cell.symptom == UNSERVED and cell.subject.task)]
@@ -30,13 +34,16 @@ def audit_from(cells: Sequence[Cell], budget_keys: Collection[str] = ()) -> Swee
     known = {cell.key for cell in failed}
     other_errors = {cell.key: cell for cell in suspect if cell.subject.aspect is Aspect.LOG and cell.key not in known}
     assets = [cell for cell in failed if cell.subject.aspect is Aspect.ASSET]
-    problems = problems_of([cell for cell in failed if cell.key in real], suspect)
+    reasons = Reasons(cells, investigation)
+    problems = problems_of([cell for cell in failed if cell.key in real], suspect, reasons)
+    stated = {line for problem in problems for line in problem.seen}
+    unstated = [cell.what for cell in suspect if is_only_evidence(cell) and cell.what not in stated]
     return SweepAudit(
         states=states,
         untested=untested,
         tasks=tuple(_grid([cell for cell in cells if cell.state in states], real)),
         problems=tuple(problems),
-        without_overlap=tuple(problems_of([cell for cell in failed if cell.key not in real], suspect)),
+        without_overlap=tuple(problems_of([cell for cell in failed if cell.key not in real], suspect, reasons)),
         other_errors=tuple(service_error(cell, ()) for cell in other_errors.values()),
         still_tables=tuple(cell.subject.name for cell in suspect if cell.symptom == STILL),
         missing_assets=tuple(MissingAsset(path=cell.subject.name, status=cell.example.status) for cell in assets),
@@ -44,7 +51,8 @@ def audit_from(cells: Sequence[Cell], budget_keys: Collection[str] = ()) -> Swee
         suspects=tuple(
             cell for cell in unexplained_suspects(cells, problems) if KEY_OF.get(cell.subject.aspect) not in budget_keys
         ),
-        limits=tuple(dict.fromkeys(_limits(cells))),
+        limits=tuple(dict.fromkeys([*unstated, *_limits(cells)])),
+        investigation=investigation,
     )
 
 

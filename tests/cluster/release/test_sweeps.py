@@ -36,6 +36,15 @@ PRICES = """
 
 volumes:
 """
+KEEPS_A_PRICE = """def price() -> str:
+    if not os.path.exists("/data/price"):
+        with open("/data/price", "w") as file:
+            file.write("free")
+    with open("/data/price") as file:
+        return str(file.read())
+
+
+class Shop("""
 CALL = 'self.run(lambda: self.respond(200, urlopen("http://prices:9000/v1").read().decode()))'
 
 
@@ -74,7 +83,7 @@ def test_a_route_may_arrive_with_its_task_and_the_stack_stays_as_it_is(swarm, lo
         stack.release()
         tasks = task_ids(stack)
 
-    assert run.result.audits.sweeps.coverage() == "3 of 3 Locust tasks in 5 states"
+    assert run.result.audits.sweeps.coverage() == "3 of 3 Locust tasks in 7 states"
     assert "the old version fails GET /status" in run.doubt
     assert task_ids(stack) == tasks
     assert not list(run.folder.glob("sweep*"))
@@ -130,6 +139,24 @@ def test_an_old_back_end_lacks_what_the_new_web_service_requests(swarm, load, sh
     audit = run.result.audits.sweeps
     assert [(problem.cause, problem.states) for problem in audit.problems] == [("services", ("old-back-ends",))]
     assert "new-back-ends" in audit.states
+
+
+def test_an_experiment_finds_the_volume_whose_file_the_new_version_cannot_read(swarm, load, shop):
+    edit(shop / "app/web.py", "class Shop(", KEEPS_A_PRICE)
+    edit(shop / "app/web.py", "self.respond(200, FORM)", "self.run(lambda: self.respond(200, FORM + price()))")
+    commit(shop)
+    edit(shop / "app/web.py", 'file.write("free")', 'file.write("7")')
+    edit(shop / "app/web.py", "str(file.read())", "str(int(file.read()))")
+    stack = deploy_main(swarm, shop)
+
+    with pytest.raises(BudgetBroken, match="left in the volume data"), load(stack, locustfile="locustfile.py") as run:  # noqa: PT012
+        stack.release()
+        tasks = task_ids(stack)
+
+    (problem,) = run.result.audits.sweeps.problems
+    assert [part.name for part in problem.cure] == ["data"]
+    assert task_ids(stack) == tasks
+    assert {service["ID"] for service in swarm.api.services()} == {service.id for service in stack.values()}
 
 
 def test_a_failed_migration_keeps_its_run(swarm, load, shop):

@@ -14,7 +14,9 @@ UNSERVED = "unserved"
 LOST = "lost"
 """The symptom of a table that has lost rows, of a URL whose file has gone with its container, and of a cut job."""
 EMPTIED = "emptied"
-"""The symptom of a table that has lost most of its rows, or has others in their place."""
+"""The symptom of a table that has lost most of its rows, or has others in their place, and of a flushed store."""
+UNSHARED = "unshared"
+"""The symptom of a folder outside any volume, in which only the new version writes files."""
 CRASHED = "crashed"
 CANNOT_START = "cannot-start"
 _Count = Annotated[int, Meta(ge=0, le=10**9)]
@@ -40,6 +42,7 @@ class Aspect(enum.StrEnum):
     LOG = "log"
     EXIT = "exit"
     TABLE = "table"
+    STORE = "store"
     FILE = "file"
     ASSET = "asset"
     QUEUE = "queue"
@@ -87,6 +90,7 @@ class Example(Struct, frozen=True, omit_defaults=True):
     version: Literal["old", "new", ""] = ""
     seconds: Annotated[float, Meta(description="The longest wait.")] = 0.0
     worker: Annotated[str, Meta(description="The service that ran a job.")] = ""
+    follows: Annotated[str, Meta(description="The route that had failed earlier in the same run of the task.")] = ""
 
 
 class Row(Struct, frozen=True, omit_defaults=True):

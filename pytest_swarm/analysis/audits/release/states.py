@@ -30,6 +30,8 @@ class State(enum.StrEnum):
     NEW_BACK_ENDS = "new-back-ends"
     OLD_CALLEES = "old-callees"
     NEW_CALLEES = "new-callees"
+    OLD_TO_NEW = "old-to-new"
+    NEW_TO_OLD = "new-to-old"
     WORKER_STOP = "worker-stop"
 
     @property
@@ -48,7 +50,12 @@ class State(enum.StrEnum):
 
     @property
     def is_mix(self) -> bool:
-        return self.mixes_servers or self in (State.OLD_WORKERS, State.OLD_WEB)
+        return self.mixes_servers or self.is_span or self in (State.OLD_WORKERS, State.OLD_WEB)
+
+    @property
+    def is_span(self) -> bool:
+        """Whether each Locust task begins on the servers of one version, and ends on those of the other."""
+        return self in (State.OLD_TO_NEW, State.NEW_TO_OLD)
 
     @property
     def mixes_servers(self) -> bool:
@@ -79,5 +86,7 @@ _VERSIONS = {
     State.NEW_BACK_ENDS: _Versions(False, True, True, "on the old web service with the new back ends"),
     State.OLD_CALLEES: _Versions(True, False, True, "with new servers that call old ones"),
     State.NEW_CALLEES: _Versions(False, True, True, "with old servers that call new ones"),
+    State.OLD_TO_NEW: _Versions(True, False, True, "in tasks that begin on the old version and end on the new one"),
+    State.NEW_TO_OLD: _Versions(False, True, True, "in tasks that begin on the new version and end on the old one"),
     State.WORKER_STOP: _Versions(True, True, True, "at the test's stop of a new worker"),
 }

@@ -11,6 +11,7 @@ from msgspec import Meta, Struct, field
 from pytest_swarm.analysis.audits.base import Audit
 from pytest_swarm.analysis.audits.locustfile import TASK_ERRORS_KEY
 from pytest_swarm.analysis.audits.release.combinations import Outcome
+from pytest_swarm.analysis.audits.release.experiments import NO_INVESTIGATION, Investigation, Part
 from pytest_swarm.analysis.audits.release.jobs import ELSEWHERE, UNACKNOWLEDGED, UNFINISHED, JobsAudit
 from pytest_swarm.analysis.audits.release.observations import (
     CRASHED,
@@ -181,7 +182,11 @@ class SweepProblem(_SweepPart, frozen=True, kw_only=True):
 
     cause: CauseCode
     message: str
-    fix: str
+    result: Annotated[str, Meta(description="What the experiments have shown, if that says more.")] = ""
+    cure: Annotated[tuple[Part, ...], Meta(description="The failure ends if these are fresh.")] = ()
+    proof: Annotated[str, Meta(description="The failures without the decisive change, and with it.")] = ""
+    tried: Annotated[str, Meta(description="The changes without effect, and why no other has a result.")] = ""
+    fix: Annotated[str, Meta(description="Empty if the run does not show the cause.")]
     version: Annotated[Literal["old", "new", ""], Meta(description="The version that fails, if it is only one.")] = ""
     states: tuple[State, ...]
     failures: tuple[TaskFailure, ...] = ()
@@ -260,6 +265,7 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
     ] = ()
     interruption: Annotated[str, Meta(description="Why sweeps that should have run did not.")] = ""
     jobs: Annotated[JobsAudit | None, Meta(description="Absent if no broker has shown a job.")] = None
+    investigation: Investigation = NO_INVESTIGATION
 
     def background_cells(self) -> dict[State, Outcome]:
         """Return the grid's row for the logs, the exits and the queues, whose failures belong to no task."""
@@ -329,7 +335,7 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
             for failure in problem.failures:
                 method, _, path = failure.route.partition(" ")
                 if failure.status and failure.status not in GATEWAY_STATUSES:
-                    is_of_session = failure.is_denied and problem.cause in ("old-data", "new-data")
+                    is_of_session = failure.is_denied and problem.cause in ("old-data", "new-data") and not problem.cure
                     found.setdefault((method, path, failure.status), Cause.SESSION_UNKNOWN if is_of_session else cause)
         return found
 

@@ -77,7 +77,9 @@ class Delivery:
 
     def is_intended_in(self, state: State) -> bool:
         """Whether the job avoided the workers of the state's other version, such as paused or stopping ones."""
-        return state.mixes_servers or self.version != ("old" if state.versions.are_workers_new else "new")
+        return (
+            state.mixes_servers or state.is_span or self.version != ("old" if state.versions.are_workers_new else "new")
+        )
 
 
 @dataclasses.dataclass(frozen=True)

@@ -76,7 +76,7 @@ def assert_wording_is_not_read(build):
 
 @pytest.mark.parametrize("file", RECORDINGS, ids=lambda file: file.name.removesuffix(".json.gz"))
 def test_recorded_run(file):
-    recording, _ = read_recording(file)
+    recording = read_recording(file).losses
 
     assert_wording_is_not_read(lambda: diagnosed(recording))
 

@@ -38,7 +38,7 @@ def shown(result):
 
 @pytest.mark.parametrize("file", RECORDINGS, ids=lambda file: file.name.removesuffix(".json.gz"))
 def test_recorded_run(file, snapshot):
-    recording, _ = read_recording(file)
+    recording = read_recording(file).losses
 
     assert shown(diagnosed(recording)) == snapshot
 

@@ -23,6 +23,8 @@ class Report(msgspec.Struct):
     tables: dict[str, Activity] = {}
     unfollowed: list[str] = []
     """The tables whose new rows may be missed."""
+    flushes: int = 0
+    """How often a database of Redis was emptied since the probe began."""
     is_full: bool = False
     unread: str = ""
     """Why the broker has not been read for a while. Unlike a `problem`, this does not end the probe."""
@@ -44,6 +46,7 @@ class BrokerProbe:
         self._program: NodeProgram | None = None
         self.jobs: dict[int, Job] = {}
         self.consumers: dict[str, float] = {}
+        self.flushes = 0
 
     @property
     def is_running(self) -> bool:
@@ -67,6 +70,7 @@ class BrokerProbe:
             raise
         self.jobs |= {job.number: job for job in report.jobs}
         self.consumers |= report.consumers
+        self.flushes = report.flushes
         return report
 
     def abandon(self) -> None:

@@ -110,6 +110,11 @@ class Brokers:
         """Return when each client first tried to take a job, as of the latest read."""
         return {client: moment for probe in self._probes for client, moment in probe.consumers.items()}
 
+    def flushes(self) -> dict[str, int]:
+        """Return how often each Redis server was emptied since its watch began."""
+        self._request({})
+        return {name: watch.probe.flushes for name, watch in self._watches.items() if isinstance(watch, RedisWatch)}
+
     def withhold_jobs(self, clients: Sequence[str]) -> None:
         """End the blocking pops of these paused clients, as their timeout would."""
         self._request({"paused": clients})

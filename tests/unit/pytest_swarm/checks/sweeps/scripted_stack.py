@@ -13,6 +13,7 @@ from pathlib import Path
 from types import SimpleNamespace as Fake
 
 from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.release.experiments import Part, PartKind
 from pytest_swarm.analysis.audits.release.jobs import WorkerStop
 from pytest_swarm.analysis.audits.release.release import ReleaseAudit, ReleasedService
 from pytest_swarm.analysis.audits.release.states import State
@@ -34,6 +35,7 @@ from pytest_swarm.checks.sweeps import (
 )
 from pytest_swarm.checks.sweeps.call_graph import CallGraph
 from pytest_swarm.checks.sweeps.container_files import ContainerFiles
+from pytest_swarm.checks.sweeps.emptied_stores import StoreReading
 from pytest_swarm.checks.sweeps.jobs import job_watch
 from pytest_swarm.checks.sweeps.jobs.brokers.probe.job import Fate, Job
 from pytest_swarm.checks.sweeps.jobs.ledger import StackTask
@@ -90,15 +92,9 @@ class Locust:
     def receive(self):
         site = self.site
         state = State.OLD_WEB if self.order.target else State.OLD_WORKERS if site.has_worker_copy else site.live
-        steps = []
-        for cohort, task in itertools.product(self.order.cohorts, self.tasks):
-            if task not in self.order.skipped:
-                path = site.path(task.partition(".")[2])
-                steps.append(
-                    Step(
-                        cohort, task, [record(path, site.respond(state, path, self.started.setdefault(cohort, state)))]
-                    )
-                )
+        if self.order.target.startswith("fresh"):
+            return Result(1, self.tasks, steps=self._steps(self._respond_in_experiment, "copy"))
+        steps = self._steps(functools.partial(site.respond, state), state)
         revisits = []
         for number, path in enumerate(["/tickets/7", "/app.js"] if self.order.revisits else []):
             revisits.append(
@@ -116,6 +112,27 @@ class Locust:
             site.enqueue(state, site.jobs(state))
         return Result(1, self.tasks, steps=steps, revisits=revisits)
 
+    def _steps(self, respond, place):
+        steps = []
+        for cohort, task in itertools.product(self.order.cohorts, self.tasks):
+            if task not in self.order.skipped:
+                path = self.site.path(task.partition(".")[2])
+                records = [record(path, respond(path, self.started.setdefault(cohort, place)))]
+                steps.append(Step(cohort, task, [*records, *self._posts(task, path)]))
+        return steps
+
+    def _posts(self, task, path):
+        if self.site.form:
+            targets = self.order.target, self.order.second_target if task in self.order.switches else self.order.target
+            is_old = [target == "copy:80" or self.site.live is not State.NEW for target in targets]
+            status = self.site.form(*("old" if old else "new" for old in is_old))
+            yield dataclasses.replace(record(path, status), method="POST")
+
+    def _respond_in_experiment(self, path, started):
+        if self.site.in_experiment is None:
+            return self.site.respond(State.NEW, path, State.NEW)
+        return self.site.in_experiment(set(self.order.target.split()[1:]), path, started)
+
 
 @dataclasses.dataclass
 class Site:
@@ -131,6 +148,15 @@ class Site:
     table: object = lambda _: 50
     written: str = ""
     """A file that the old web service writes in its container."""
+    new_files: tuple = ()
+    """The files that the new one writes in its container."""
+    flushes: object = lambda _: 0
+    """Returns how often the store `cache` has been emptied by a state."""
+    parts: tuple = (Part(PartKind.TASKS), Part(PartKind.STORE, "cache"), Part(PartKind.STORE, "db", needs_setup=True))
+    in_experiment: object = None
+    """As `respond`, with the names of the fresh parts in place of the state. By default, they change nothing."""
+    form: object = None
+    """If it is set, each task also posts a form. Gets the versions of the page and the post, and returns a status."""
     has_migration: bool = True
     old_starts_again: bool = True
     worker_copy_state: str = "running"
@@ -152,6 +178,8 @@ class Site:
 
     def __post_init__(self):
         self.enqueued = []
+        self.private_stacks = []
+        self.closed = []
         self.workers = {version: StackTask(version, "worker", version) for version in ("old", "new")}
         self.time = 1.8e9
         self.live = State.OLD
@@ -278,13 +306,14 @@ class Site:
         replace = self.patch.setattr
         brokers = Fake(problems=self.unread, pushing={}, begin_period=nothing, withhold_jobs=nothing, close=nothing)
         brokers.queues = lambda **_: self.queues(self.live)
+        brokers.flushes = dict
         brokers.jobs = self.enqueued.copy
         brokers.tables = Fake(start=nothing, is_searching=False, names=[], undecided=[], unfollowed=[])
         brokers.consumers = lambda: {"old": 0.0}
         tasks = Fake(
             tasks=self.workers, clients=self.workers, mentions={}, copies={}, refresh=nothing, identify=nothing
         )
-        written = iter([{}, {self.written: "web"} if self.written else {}])
+        written = iter([{}, {self.written: "web"} if self.written else {}, {}, dict.fromkeys(self.new_files, "web")])
         replace(time, "sleep", self.advance)
         replace(background, "wait_until", functools.partial(background.wait_until, sleep=self.advance))
         replace(clock, "now", self.advance)
@@ -306,6 +335,16 @@ class Site:
         replace(stack_logs, "read_logs", self._read_logs)
         replace(copies, "read_lines", lambda *_: [])
         replace(ContainerFiles, "_added", lambda _: next(written))
+        readings = Fake(read=lambda: {"cache": StoreReading("task", self.flushes(self.live), is_durable=False)})
+        replace(sweeps, "StoreReader", lambda *_: readings)
+        replace(after_load, "name_in_stack", lambda service: service.name)
+        replace(after_load, "find_parts", lambda *_: Fake(sources=self.parts))
+        replace(after_load, "PrivateStack", self._private_stack)
+
+    def _private_stack(self, *arguments):
+        names = [part.name or "tasks" for part in arguments[-2]]
+        self.private_stacks.append(names)
+        return Fake(start=lambda: " ".join(["fresh", *names]), check=nothing, close=lambda: self.closed.append(names))
 
     def _copy(self, *_, **__):
         def refuse(*_):

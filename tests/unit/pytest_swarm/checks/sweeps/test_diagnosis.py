@@ -68,10 +68,12 @@ def test_a_headline_names_what_has_failed(cells, cause):
     assert "cache" not in problem.fix
 
 
-def test_cached_data_is_mentioned_if_only_returning_users_fail():
-    (problem,) = audit_from([request(Visitor.FROM_OLD)]).problems
+@pytest.mark.parametrize("status", [404, 422, 500])
+@pytest.mark.parametrize("visitor", [Visitor.NEW, Visitor.FROM_OLD])
+def test_a_status_alone_names_no_cause_and_gives_no_fix(visitor, status):
+    (problem,) = audit_from([request(visitor, status)]).problems
 
-    assert "cache key" in problem.fix
+    assert (problem.result, problem.fix) == ("GET /list fails on the new version, and the run does not show why", "")
 
 
 @pytest.mark.parametrize(("service", "lost"), [("worker", [0, 10]), ("web", [10])])

@@ -26,9 +26,9 @@ def has_started_on(is_new):
 @pytest.mark.parametrize(
     ("status", "condition", "cause"),
     [
-        (500, lambda state, path, _: path == "/export" and on_new(state), SkewCause.NEW_VERSION),
-        (400, lambda state, path, _: path == "/export" and on_new(state), SkewCause.CHANGED_REQUEST),
-        (404, lambda state, path, _: path != "/app.js" and on_new(state), SkewCause.CHANGED_REQUEST),
+        (500, lambda state, path, _: path == "/export" and on_new(state), SkewCause.OWN_FAULT),
+        (400, lambda state, path, _: path == "/export" and on_new(state), SkewCause.OWN_FAULT),
+        (404, lambda state, path, _: path != "/app.js" and on_new(state), SkewCause.OWN_FAULT),
         (500, lambda state, path, _: path == "/list" and state in STATES[::3], SkewCause.MIGRATION),
         (500, lambda state, path, _: path == "/list" and state in STATES, SkewCause.MIGRATION_OF_BOTH),
         (500, lambda state, path, _: path == "/list" and state is State.OLD_WEB, SkewCause.NEW_DATA),
@@ -36,9 +36,9 @@ def has_started_on(is_new):
         (403, lambda state, _, started: on_new(state) and started is State.OLD, SkewCause.OLD_SESSIONS),
         (403, lambda state, _, started: state is State.OLD_WEB and started is State.NEW, SkewCause.NEW_SESSIONS),
         (403, lambda state, _, started: has_started_on(not on_new(state))(started), SkewCause.OLD_SESSIONS),
-        (401, lambda state, _, started: on_new(state) and has_started_on(True)(started), SkewCause.NEW_LOGIN),
-        (401, lambda state, _, started: has_started_on(True)(started), SkewCause.NEW_LOGIN),
-        (404, lambda state, path, _: path == "/tickets/7" and on_new(state), SkewCause.OLD_DATA),
+        (401, lambda state, _, started: on_new(state) and has_started_on(True)(started), SkewCause.OWN_FAULT),
+        (401, lambda state, _, started: has_started_on(True)(started), SkewCause.OWN_FAULT),
+        (404, lambda state, path, _: path == "/tickets/7" and on_new(state), SkewCause.OLD_USERS),
     ],
 )
 def test_the_states_and_the_users_that_fail_name_one_cause(stack, status, condition, cause):
@@ -232,7 +232,7 @@ def test_requests_that_begin_to_hang_after_the_first_sweep_end_the_sweeps_too(st
 
 
 def test_a_failed_url_is_not_blamed_on_the_data_if_the_tasks_have_begun_to_fail_too(stack):
-    assert stack(leaking()).release().messages == [SkewCause.NEW_VERSION.message]
+    assert stack(leaking()).release().messages == [SkewCause.OWN_FAULT.message]
 
 
 def test_losses_on_the_new_version_count_although_its_sweep_has_passed(stack):

@@ -16,13 +16,14 @@ SCHEDULE = "schedule"
 
 PUSHES = {"lpush": LIST, "rpush": LIST, "lpushx": LIST, "rpushx": LIST, "xadd": STREAM, "zadd": SORTED_SET}
 RECORDS = ("hset", "hmset", "hincrby", "incr", "incrby")
+FLUSHES = ("flushdb", "flushall")
 MOVES = ("rpoplpush", "brpoplpush", "lmove", "blmove")
 _POPS = {
     **dict.fromkeys(("lpop", "rpop", "blpop", "brpop", "lmpop", "blmpop", *MOVES), LIST),
     **dict.fromkeys(("zpopmin", "zpopmax", "bzpopmin", "bzpopmax", "zmpop", "bzmpop"), SORTED_SET),
     **dict.fromkeys(("xread", "xreadgroup"), STREAM),
 }
-_LINE = re.compile(r'\+?([\d.]+) \[(\d+) (.*?)\] "(\w+)" (?=")')
+_LINE = re.compile(r'\+?([\d.]+) \[(\d+) (.*?)\] "(\w+)"( (?="))?')
 _ARGUMENT = re.compile(r'"([^"\\]*(?:\\.[^"\\]*)*)"')
 _NUMBER = re.compile(r"\d+(?:\.\d+)?")
 _ENTRY_ID = re.compile(r"\*|\d+(?:-(?:\d+|\*))?")
@@ -125,9 +126,10 @@ class Parser:
         self._caller = ""
 
     def parse(self, line: bytes) -> Command | None:
-        """Return the line's command, or None if it has no arguments."""
+        """Return the line's command, or None if it has no arguments and changes nothing."""
         text = line.decode("latin-1")
-        if not (found := _LINE.match(text)):
+        found = _LINE.match(text)
+        if not found or not (found[5] or found[4].lower() in FLUSHES):
             return None
         if found[3] != "lua":
             self._caller = found[3]

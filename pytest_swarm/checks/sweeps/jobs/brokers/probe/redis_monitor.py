@@ -16,6 +16,7 @@ from typing import Any
 
 from pytest_swarm.checks.sweeps.jobs.brokers.probe.redis_client import TIMEOUT_SECONDS, ErrorReply, RedisConnection
 from pytest_swarm.checks.sweeps.jobs.brokers.probe.redis_commands import (
+    FLUSHES,
     LIST,
     SCHEDULE,
     SORTED_SET,
@@ -46,6 +47,7 @@ class Monitor:
         """The replies to the probe's own LRANGE, kept until MONITOR shows their position among the other commands."""
         self._marker = f"swarm-rollout-{os.getpid()}"
         self._own_client = ""
+        self._flushes = 0
         self._feed = RedisConnection(plan["host"], plan["port"])
         self._queries = RedisConnection(plan["host"], plan["port"])
         if login := self._start(plan["logins"]):
@@ -93,6 +95,7 @@ class Monitor:
             "queues": list(self._queues()),
             "jobs": self._jobs.jobs(),
             "consumers": self._jobs.consumers,
+            "flushes": self._flushes,
             "is_full": self._keys.is_full or self._jobs.is_full,
         }
 
@@ -162,6 +165,7 @@ class Monitor:
 
     def _add(self, command: Command) -> None:
         if command.client != self._own_client:
+            self._flushes += command.name in FLUSHES
             self._keys.add(command)
             self._jobs.add(command)
         elif command.name == "lrange" and command.key in self._lists:

@@ -212,3 +212,12 @@ def test_a_producer_that_notes_a_job_is_not_its_worker(note, is_blocked):
 
     server.run(f"{MOVE}; lb:5 LREM active 1 {A}")
     assert [(job.fate, job.consumer, job.place) for job in server.model.jobs()] == [("finished", "lb:5", "")]
+
+
+@pytest.mark.parametrize(
+    ("words", "name"), [('"FLUSHDB"', "flushdb"), ('"flushall" "ASYNC"', "flushall"), ('"PING"', None)]
+)
+def test_a_flush_is_read_although_it_has_no_arguments(words, name):
+    command = Parser().parse(f"+1800000000.5 [1 10.0.1.7:40000] {words}".encode())
+
+    assert (command and command.name) == name

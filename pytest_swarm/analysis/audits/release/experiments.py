@@ -1,0 +1,73 @@
+"""The experiments that find out what a failure depends on: what was changed, what ran, and the result. Pure."""
+
+from __future__ import annotations
+
+import enum
+from typing import Annotated
+
+from msgspec import Meta, Struct
+
+from pytest_swarm.analysis.audits.release.observations import Aspect, Visitor
+
+FailureKey = tuple[Aspect, str, str]
+"""A route or a task, with its symptom."""
+_Count = Annotated[int, Meta(ge=0, le=10**6)]
+
+
+class PartKind(enum.StrEnum):
+    TASKS = "tasks"
+    STORE = "store"
+    VOLUME = "volume"
+
+
+class Part(Struct, frozen=True, omit_defaults=True):
+    """A part of a stack that keeps state, and that an experiment can replace with a fresh one."""
+
+    kind: PartKind
+    name: str = ""
+    needs_setup: Annotated[bool, Meta(description="Whether migrations, seeds or one-shot services fill it.")] = False
+
+    def __str__(self) -> str:
+        return {PartKind.TASKS: "tasks", PartKind.STORE: self.name, PartKind.VOLUME: f"volume {self.name}"}[self.kind]
+
+
+class Recurrence(Struct, frozen=True, omit_defaults=True):
+    """How often one failure recurred. The remaining attempts failed in another way."""
+
+    key: Annotated[FailureKey, Meta(description="The aspect, the route or task, and the symptom.")]
+    attempts: _Count = 0
+    failures: _Count = 0
+    successes: _Count = 0
+
+
+class Experiment(Struct, frozen=True, omit_defaults=True):
+    """Some runs of the failing Locust tasks on the new version."""
+
+    fresh: Annotated[tuple[Part, ...], Meta(description="What was replaced; nothing for the stack itself.")] = ()
+    users: Annotated[Visitor, Meta(description="All but new users have started on the stack's own tasks.")] = (
+        Visitor.NEW
+    )
+    tallies: tuple[Recurrence, ...] = ()
+    side_effects: Annotated[tuple[str, ...], Meta(description="What failed only here.")] = ()
+    obstacle: Annotated[str, Meta(description="Why it has no result.")] = ""
+    seconds: float = 0.0
+
+    def tally_of(self, key: FailureKey) -> Recurrence:
+        return next((tally for tally in self.tallies if tally.key == key), Recurrence(key))
+
+    def __str__(self) -> str:
+        where = f"with fresh {', '.join(map(str, self.fresh))}" if self.fresh else "on the stack"
+        results = [f"{tally.key[1]} failed {tally.failures} of {tally.attempts} times" for tally in self.tallies]
+        results += [f"{name} failed only here" for name in self.side_effects]
+        return f"{self.users}, {where}: {self.obstacle or '; '.join(results)}"
+
+
+class Investigation(Struct, frozen=True, omit_defaults=True):
+    """The experiments of one release, in their order."""
+
+    parts: Annotated[tuple[Part, ...], Meta(description="An experiment replaces the first few of these.")] = ()
+    experiments: tuple[Experiment, ...] = ()
+    interruption: Annotated[str, Meta(description="Why further experiments did not run.")] = ""
+
+
+NO_INVESTIGATION = Investigation()

@@ -1,0 +1,109 @@
+"""The choice of experiments and their conclusion, in simulated worlds; and what a private stack consists of."""
+
+import random
+
+import pytest
+from msgspec.structs import replace
+
+from pytest_swarm.analysis.audits.release.experiments import Experiment, Investigation, Part, PartKind, Recurrence
+from pytest_swarm.analysis.audits.release.observations import Aspect
+from pytest_swarm.checks.sweeps.call_graph import Call, CallGraph
+from pytest_swarm.checks.sweeps.experiments.decisions import (
+    Dependence,
+    Effect,
+    Question,
+    conclude,
+    next_set_up,
+    outcome_of,
+)
+from pytest_swarm.checks.sweeps.experiments.parts import with_unknown_stores
+from pytest_swarm.stack.copy_specs import host_entries
+
+KEY = Aspect.STATUS, "GET /", "500"
+
+
+def parts(caches, databases):
+    stores = [Part(PartKind.STORE, str(number), number >= caches) for number in range(caches + databases)]
+    return Part(PartKind.TASKS), *stores
+
+
+def investigate(all_parts, fails):
+    """`fails` gets the fresh parts and the number of the experiment."""
+    found = Investigation(all_parts)
+    while set_up := next_set_up([Question(KEY, frozenset())], found):
+        assert len(found.experiments) < 20
+        fresh = all_parts[: set_up.level]
+        tally = Recurrence(KEY)
+        while outcome_of(tally) is Effect.UNCLEAR and tally.attempts < 20:
+            failed = fails(fresh, len(found.experiments))
+            tally = Recurrence(KEY, tally.attempts + 1, tally.failures + failed, tally.successes + (not failed))
+        found = replace(found, experiments=(*found.experiments, Experiment(fresh, set_up.users, (tally,))))
+    return found
+
+
+@pytest.mark.parametrize("caches", range(4))
+@pytest.mark.parametrize("databases", range(3))
+def test_the_cure_is_the_culprit_or_all_parts_that_need_the_same_setup(caches, databases):
+    all_parts = parts(caches, databases)
+    for culprit in all_parts:
+        found = investigate(all_parts, lambda fresh, _, culprit=culprit: culprit not in fresh)
+
+        conclusion = conclude(KEY, found)
+
+        assert conclusion.cure == (all_parts[1 + caches :] if culprit.needs_setup else (culprit,))
+        assert culprit not in conclusion.without_effect
+        # No migration may run beside a store of the stack itself.
+        assert all(each.fresh == all_parts for each in found.experiments if any(p.needs_setup for p in each.fresh))
+
+
+@pytest.mark.parametrize("expiry", range(1, 3))
+def test_a_failure_that_ends_by_itself_has_no_cure(expiry):
+    found = investigate(parts(3, 1), lambda _, number: number < expiry)
+
+    assert conclude(KEY, found).dependence is Dependence.UNKNOWN
+
+
+@pytest.mark.parametrize("rate", [0.2, 0.35, 0.5, 0.8])
+def test_a_failure_that_depends_on_nothing_gets_a_cure_in_under_1_of_100_runs(rate):
+    chance = random.Random(1)
+
+    cures = [conclude(KEY, investigate(parts(2, 1), lambda *_: chance.random() < rate)).cure for _ in range(300)]
+
+    assert sum(map(bool, cures)) < 3
+
+
+def test_a_failure_in_half_of_the_attempts_mostly_gets_its_cure():
+    chance = random.Random(1)
+    all_parts = parts(2, 1)
+
+    def fails(fresh, _):
+        return all_parts[2] not in fresh and chance.random() < 0.5
+
+    cures = [conclude(KEY, investigate(all_parts, fails)).cure for _ in range(100)]
+
+    assert cures.count((all_parts[2],)) > 75
+
+
+def test_a_program_of_others_is_a_store_unless_it_passes_requests_on():
+    pairs = [("edge", "inner"), ("inner", "web"), ("web", "kv"), ("web", "search"), ("web", "prices")]
+    graph = CallGraph([Call(*pair, 80) for pair in pairs], {"db"}, {"edge", "inner", "kv", "prices", "unused"})
+
+    found = with_unknown_stores(graph, {"edge", "web", "prices"})
+
+    assert found.stores == {"db", "kv", "search"}
+    assert found.reached_from("edge") == ["edge", "inner", "web", "prices"]
+
+
+def test_a_client_finds_the_copy_under_each_name_on_a_network_that_it_has():
+    def spec(**aliases):
+        networks = [{"Target": network, "Aliases": names} for network, names in aliases.items()]
+        return {"Name": "shop_db", "TaskTemplate": {"Networks": networks}}
+
+    attached = [{"Network": {"ID": name}, "Addresses": [f"10.0.{at}.5/24"]} for at, name in enumerate("ab")]
+    task = {"NetworksAttachments": attached}
+    store = spec(a=["admin"], b=["db"])
+
+    assert host_entries(store, task, spec(b=[])) == [
+        f"10.0.1.5 {name}" for name in ("shop_db", "db", "tasks.shop_db", "tasks.db")
+    ]
+    assert host_entries(store, task, spec(c=[])) == []
