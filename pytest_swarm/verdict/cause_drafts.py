@@ -27,8 +27,21 @@ def draft_of_skew(cause: SkewCause, code: str | None = None) -> Draft:
     return Draft(ProblemCause(cause), Rank.RELEASE, code or CODES[cause], title, sentence(cause.fix), age=cause.version)
 
 
-def restate_known_error(draft: Draft) -> None:
-    """Prefer the cause that a quoted error identifies to one that was inferred from states or times."""
+def with_known_errors(drafts: list[Draft]) -> list[Draft]:
+    """Prefer the cause that a quoted error identifies to an inferred one. One error may have many symptoms."""
+    kept: list[Draft] = []
+    for draft in drafts:
+        inferred = draft.cause
+        _restate_known_error(draft)
+        homes = [other for other in kept if other.cause == draft.cause != inferred]
+        if homes:
+            homes[0].absorb(draft)
+        else:
+            kept.append(draft)
+    return kept
+
+
+def _restate_known_error(draft: Draft) -> None:
     lines = [logged.line for logged in draft.logged]
     known = next(filter(None, map(cause_of_error, lines)), None)
     # A missing column is a further fault, which the known fix would not repair.

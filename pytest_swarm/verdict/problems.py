@@ -11,7 +11,7 @@ from pytest_swarm.analysis.causes.fixes import render
 from pytest_swarm.analysis.causes.slow_requests import cause_of_slow_requests, cpu_shortage
 from pytest_swarm.analysis.findings import Code, Severity
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect, Message
-from pytest_swarm.verdict.cause_drafts import restate_known_error
+from pytest_swarm.verdict.cause_drafts import with_known_errors
 from pytest_swarm.verdict.clients import cut_lines
 from pytest_swarm.verdict.drafts import Draft, LoggedLine, ProblemCause, ProblemKind, Rank, join_by_exception, merge
 from pytest_swarm.verdict.explainer import ExplainedRun
@@ -81,9 +81,8 @@ def _drafts(run: ExplainedRun, dialect: Dialect) -> list[Draft]:
     drafts = merged_symptoms(run)
     for explainer in run.explainers:
         drafts = explainer.diagnose(run, drafts)
-    drafts = join_by_exception(drafts)
+    drafts = with_known_errors(join_by_exception(drafts))
     for draft in drafts:
-        restate_known_error(draft)
         if draft.losses and not any(evidence.label == "fails" for evidence in draft.evidence):
             describe_losses(draft, run)
     drafts = [*drafts, *_doubts(run), *_limits(run, drafts, dialect)]

@@ -177,6 +177,22 @@ def test_a_known_error_gets_the_catalogues_fix_from_a_sweep_and_from_the_load(li
         assert (only.code, only.fix.lower()) == (code, f"{cause.fix.lower()}.")
 
 
+def test_a_known_error_is_one_problem_whichever_users_meet_it():
+    error = 'Scan error on column "note": converting NULL to string is unsupported'
+    export = structs.replace(GRANTS, route="GET /export")
+    of_users = problem("old-data", State.NEW, GRANTS, version="new", line=f"list orders: {error}")
+    of_pages = problem("new-version", State.OLD_TO_NEW, export, version="new", line=f"get order: {error}")
+    found = (
+        structs.replace(of_users, message=SkewCause.OLD_USERS),
+        structs.replace(of_pages, message=SkewCause.OLD_PAGE),
+    )
+
+    (only,) = verdict_of(swept(problems=found), KEYWORDS)[1]
+
+    assert "NULL" in only.title
+    assert sum(evidence.label == "fails" for evidence in only.evidence) == 2
+
+
 @pytest.mark.parametrize(("line", "count"), [("KeyError: 7", 1), (MISSING, 2)])
 def test_deleted_rows_are_one_problem_unless_the_schema_breaks_the_old_version_too(line, count):
     export = structs.replace(GRANTS, route="GET /export", status=404)
