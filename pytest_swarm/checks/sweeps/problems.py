@@ -251,8 +251,9 @@ def _missing_assets(audit: SweepAudit) -> str:
 
 def _of_problem(problem: SweepProblem, audit: SweepAudit) -> Draft:
     draft = draft_of_audited(problem)
-    mixes = [audit.mixes.get(state) for state in problem.states]
-    if problem.cause == CODES[SkewCause.SERVICES] and all(mix and mix.subjects for mix in mixes):
+    # A span repeats a mix of servers and workers.
+    mixes = [audit.mixes.get(state) for state in problem.states if not state.is_span]
+    if problem.cause == CODES[SkewCause.SERVICES] and mixes and all(mix and mix.subjects for mix in mixes):
         draft.title = _title_of_mixes(list(filter(None, mixes)))
     if problem.result:
         draft.title = Message("{problem.result}", problem=problem)

@@ -118,7 +118,9 @@ def test_an_old_worker_fails_the_jobs_of_the_new_version(swarm, load, shop, roll
             stack.rollback()
 
     (problem,) = run.result.audits.sweeps.problems
-    assert (problem.cause, problem.states) == ("services", ("old-workers",))
+    # After a rollback, a task that begins on the new version also sends its job to an old worker.
+    states = ("old-workers", "new-to-old") if rolls_back else ("old-workers",)
+    assert (problem.cause, problem.states) == ("services", states)
     assert (problem.errors[0].source, problem.errors[0].line.partition(":")[0]) == ("old worker", "UnicodeEncodeError")
 
 
