@@ -46,9 +46,11 @@ def test_recorded_run(file, snapshot):
 @pytest.mark.parametrize("name", RELEASES)
 def test_swept_release(name, monkeypatch, snapshot):
     site = Site(monkeypatch, **RELEASES[name]).release()
-    audits = msgspec.structs.replace(
-        site.result.audits, sweeps=msgspec.structs.replace(site.result.audits.sweeps, seconds=0.0)
-    )
+    replace = msgspec.structs.replace
+    sweeps = site.result.audits.sweeps
+    experiments = tuple(replace(experiment, seconds=0.0) for experiment in sweeps.investigation.experiments)
+    investigation = replace(sweeps.investigation, experiments=experiments) if experiments else sweeps.investigation
+    audits = replace(site.result.audits, sweeps=replace(sweeps, seconds=0.0, investigation=investigation))
 
     assert shown(dataclasses.replace(site.result, audits=audits)) == snapshot
 
