@@ -26,7 +26,9 @@ def parse_options() -> argparse.Namespace:
         help="start of a name, such as 06 or bookshop/06; with --stack, also the path of a patch (default: all)",
     )
     parser.add_argument("--stack", choices=STACKS, help="default: all")
-    parser.add_argument("--replicas", type=int, default=2, metavar="N", help="of web (default: %(default)s)")
+    parser.add_argument(
+        "--replicas", type=int, default=2, metavar="N", help="of each replicated service (default: %(default)s)"
+    )
     options = parse_run_options(parser, Path("bench-report/pull-requests"))
     if options.replicas < 1:
         parser.error("--replicas must be at least 1")

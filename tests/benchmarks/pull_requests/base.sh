@@ -33,10 +33,34 @@ begin_ruby() {  # PATTERN...: as begin, with Ruby, Puma, Rake and the gems
     usr/share/rubygems-integration usr/share/zoneinfo/{UTC,Etc,iso3166.tab,zone1970.tab} "$@"
 }
 
+add_www_data() {
+  echo www-data:x:33:33::/var/www:/bin/sh >>"$root/etc/passwd"
+  echo www-data:x:33: >>"$root/etc/group"
+}
+
 case $name in
 nginx)
-  begin usr/sbin/nginx etc/nginx/mime.types
-  mkdir -p "$root"/var/{lib,log}/nginx
+  begin usr/sbin/nginx etc/nginx/{mime.types,fastcgi_params}
+  add_www_data
+  mkdir -p "$root"/{etc/nginx/conf.d,var/{lib,log}/nginx}
+  # As in Docker's official image. A stack adds a server to conf.d, or replaces the whole file.
+  ln -s /dev/stdout "$root/var/log/nginx/access.log"
+  ln -s /dev/stderr "$root/var/log/nginx/error.log"
+  cat >"$root/etc/nginx/nginx.conf" <<'END'
+user www-data;
+worker_processes auto;
+error_log /var/log/nginx/error.log notice;
+pid /run/nginx.pid;
+events { worker_connections 1024; }
+http {
+    include /etc/nginx/mime.types;
+    default_type application/octet-stream;
+    access_log /var/log/nginx/access.log;
+    sendfile on;
+    keepalive_timeout 65;
+    include /etc/nginx/conf.d/*.conf;
+}
+END
   finish 'STOPSIGNAL SIGQUIT' 'EXPOSE 80' 'CMD ["nginx", "-g", "daemon off;"]'
   ;;
 caddy)
@@ -128,6 +152,41 @@ rails)
   rm -rf "$root"/usr/lib/ruby/3.1.0/{bundler,irb,rdoc} "$root"/usr/lib/ruby/gems/3.1.0/{gems,specifications}/{debug,rbs,typeprof}-*
   find "$root"/usr/share/rubygems-integration/all/gems/railties-*/lib/rails/generators -name templates -prune -exec rm -rf {} +
   finish 'ENV LANG=C.UTF-8 RUBYOPT=-Eutf-8' 'WORKDIR /app'
+  ;;
+php)
+  extensions=(mysqlnd pdo pdo_mysql igbinary redis mbstring ctype fileinfo iconv intl posix tokenizer xml dom)
+  begin usr/bin/{php8.2,cgi-fcgi} usr/sbin/php-fpm8.2 usr/share/php usr/share/zoneinfo/{UTC,Etc,zone.tab,tzdata.zi} \
+    $(printf 'usr/lib/php/2*/%s.so ' opcache "${extensions[@]}")
+  add_www_data
+  ln -s php8.2 "$root/usr/bin/php"
+  ln -s php-fpm8.2 "$root/usr/sbin/php-fpm"
+  settings=$root/etc/php/8.2
+  mkdir -p "$settings"/{conf.d,cli,fpm/pool.d} "$root/var/www/html"
+  ln -s ../conf.d "$settings/cli"
+  ln -s ../conf.d "$settings/fpm"
+  printf '%s\n' zend_extension=opcache "${extensions[@]/#/extension=}" >"$settings/conf.d/10-extensions.ini"
+  # The pool, the logs and the stop signal are those of Docker's official image.
+  cat >"$settings/fpm/php-fpm.conf" <<'END'
+[global]
+error_log = /proc/self/fd/2
+log_limit = 8192
+daemonize = no
+[www]
+user = www-data
+group = www-data
+listen = 9000
+pm = dynamic
+pm.max_children = 5
+pm.start_servers = 2
+pm.min_spare_servers = 1
+pm.max_spare_servers = 3
+access.log = /proc/self/fd/2
+clear_env = no
+catch_workers_output = yes
+decorate_workers_output = no
+include = /etc/php/8.2/fpm/pool.d/*.conf
+END
+  finish 'WORKDIR /var/www/html' 'STOPSIGNAL SIGQUIT' 'EXPOSE 9000' 'CMD ["php-fpm"]'
   ;;
 node)
   begin usr/bin/node

@@ -11,7 +11,7 @@ from pathlib import Path
 from tests.benchmarks.releases.programs import run
 
 FOLDER = Path(__file__).parent
-STACKS = ("helpdesk", "bookshop", "invoices", "tickets", "boxoffice")
+STACKS = ("helpdesk", "bookshop", "invoices", "tickets", "boxoffice", "laravel")
 # Your own settings, such as signing or hooks, must not apply to the temporary repository.
 GIT = (
     *("env", "GIT_CONFIG_GLOBAL=/dev/null", "GIT_CONFIG_NOSYSTEM=1"),
@@ -31,6 +31,11 @@ class Case:
     @property
     def source(self) -> Path:
         return FOLDER / self.stack / "stack"
+
+    @property
+    def script(self) -> str:
+        """The path of the pages' JavaScript, which can change without harm."""
+        return "src/resources/js/app.js" if self.stack == "laravel" else "app/public/app.js"
 
     @property
     def expect(self) -> str:
@@ -93,8 +98,8 @@ def create_repository(
     commit("Apply the pull request")
     if case.header("Merged") == ["yes"]:
         run(*GIT, "branch", "--force", "main", folder=folder)
-        (folder / "app/public").mkdir(exist_ok=True)
-        with (folder / "app/public/app.js").open("a") as script:
+        (folder / case.script).parent.mkdir(exist_ok=True)
+        with (folder / case.script).open("a") as script:
             script.write('document.title = "Your invoices";\n')
         commit("Change the title")
     run(*GIT, "reset", "--hard", folder=folder)

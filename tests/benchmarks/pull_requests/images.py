@@ -22,6 +22,10 @@ DEBIAN_PACKAGES = {
         *("ruby", "puma", "ruby-railties", "ruby-activerecord", "ruby-activejob", "ruby-bcrypt", "ruby-bootsnap"),
         *("ruby-delayed-job-active-record", "ruby-mysql2", "ruby-dalli", "ruby-redis", "tzdata"),
     ),
+    "php": (
+        *(f"php8.2-{name}" for name in ("cli", "fpm", "mysql", "redis", "intl", "mbstring", "xml")),
+        *("php-laravel-framework", "libfcgi-bin", "tzdata"),
+    ),
     "mariadb": ("mariadb-server-core", "mariadb-client"),
     "memcached": ("memcached",),
     "caddy": ("caddy",),

@@ -19,7 +19,7 @@ def test_case_applies_and_states_its_truth(case: Case, tmp_path: Path) -> None:
         assert not re.search(pattern, "")
 
 
-@pytest.mark.parametrize("name", ["helpdesk/15", "bookshop/15"])
+@pytest.mark.parametrize("name", ["helpdesk/15", "bookshop/15", "laravel/04"])
 def test_both_versions_get_the_replicas(name: str, tmp_path: Path) -> None:
     folder = tmp_path / "stack"
     create_repository(*select(names=[name]), folder, replicas=1)
@@ -33,6 +33,17 @@ def test_merged_patch_is_in_both_versions(tmp_path: Path) -> None:
     create_repository(*select(names=["invoices/11"]), tmp_path / "stack")
 
     assert run("git", "diff", "--name-only", "main", folder=tmp_path / "stack").split() == ["app/public/app.js"]
+
+
+def test_merged_patch_changes_the_script_of_its_stack(tmp_path: Path) -> None:
+    (case,) = select(names=["laravel/04"])
+    patch = tmp_path / "own.patch"
+    patch.write_text(f"Merged: yes\n{case.patch.read_text()}")
+
+    create_repository(Case(case.stack, patch), tmp_path / "stack")
+
+    changes = run("git", "diff", "--name-status", "main", folder=tmp_path / "stack")
+    assert changes.split() == ["M", "src/resources/js/app.js"]
 
 
 def test_selection(tmp_path: Path) -> None:
