@@ -15,7 +15,7 @@ _MAX_CAUSES = 10
 _ERROR_KEY = re.compile(r"(?:^|[._@])(?:exception|exc_info|err|error|throwable)(?:[._]?message)?$|^@x$")
 _STACK_KEY = re.compile(r"(?:^|[._@])(?:stack|stack_?trace|traceback)$")
 _MESSAGE_KEYS = (
-    re.compile(r"^@mt?$"),
+    re.compile(r"^(?:@mt?|formattedmessage)$"),
     re.compile(r"^(?:@?(?:message|msg|event|log|text)|renderedmessage)$"),
     re.compile(r"^messagetemplate$"),
 )
@@ -29,6 +29,12 @@ _PINO_LEVELS = {10: Level.INFO, 20: Level.INFO, 30: Level.INFO, 40: Level.WARN, 
 _FIELD = re.compile(r'(?:^| )([\w.@-]+)=("(?:[^"\\]|\\.)*"|\S*)')
 _BEFORE_MESSAGE = re.compile(r"^(?:.*\t|[\s\]:|-]*(?:\S+:\d+ > )?)")
 """What console formats put between the level and the message, such as the caller."""
+_CAUSED_BY = re.compile(r"^Caused by: .*", re.MULTILINE)
+_MONOLOG_EXCEPTION = re.compile(r'\[object\] \(([^\s(]{1,200})\(code: [^)]{0,200}\): ((?:[^"\\]|\\[^nr])*)')
+"""Laravel breaks Monolog's JSON into lines, so it cannot be parsed. This matches up to the first line break."""
+_LAST_PARENTHESIS = re.compile(r"( at \S+:\d+)\)$")
+_QUOTED_VALUE = re.compile(r'(?:=|": ?)"(?:[^"\\]|\\.)*')
+_JSON_ESCAPES = re.compile(r'(?:\\["\\/t]|\\u[0-9a-fA-F]{4})+')
 
 _Member = tuple[str, object]
 
@@ -69,6 +75,22 @@ def text_entry(line: str) -> LogEntry | None:
     return entry._replace(level=level, message=message.strip() or entry.message)
 
 
+def monolog_exceptions(line: str) -> list[str]:
+    """Return the exceptions that Monolog's LineFormatter wrote into a line. The root cause is last."""
+    texts = (f"{name}: {message}" for name, message in _MONOLOG_EXCEPTION.findall(line))
+    return [_decoded(_LAST_PARENTHESIS.sub(r"\1", text)) for text in texts]
+
+
+def unescaped(line: str) -> str:
+    """Decode the quoted values of a line's fields. Elsewhere, a backslash stands for itself."""
+    return _QUOTED_VALUE.sub(lambda value: _decoded(value[0]), line)
+
+
+def _decoded(text: str) -> str:
+    """Decode JSON's escapes in a part of a string, except for line breaks."""
+    return _JSON_ESCAPES.sub(lambda escapes: json.loads(f'"{escapes[0]}"'), text)
+
+
 def _unquoted(value: str) -> str:
     try:
         return str(json.loads(value)) if value.startswith('"') else value
@@ -83,11 +105,20 @@ def _entry_of(entry: dict[str, object]) -> LogEntry:
     stacks = (_stack_text(value) for key, value in members if _STACK_KEY.search(key))
     return LogEntry(
         level=_level(entry, members),
-        message=next(filter(None, messages), ""),
+        message=_formatted(next(filter(None, messages), ""), entry),
         errors=[text for text in errors if text.strip()],
         stacks=list(filter(None, stacks)),
         context=next((value for key, value in members if key == "context" and isinstance(value, str)), ""),
     )
+
+
+def _formatted(message: str, entry: dict[str, object]) -> str:
+    """Fill the placeholders of a message: by default, Logback writes its arguments separately."""
+    arguments = entry.get("arguments")
+    if not isinstance(arguments, list) or "formattedMessage" in entry:
+        return message
+    values = map(str, arguments)
+    return re.sub(r"\{\}", lambda placeholder: next(values, placeholder[0]), message)
 
 
 def _level(entry: dict[str, object], members: list[_Member]) -> Level | None:
@@ -134,8 +165,12 @@ def _error_text(error: object, depth: int = _MAX_CAUSES) -> str:
         return "\n".join(_error_text(item, depth) for item in error if not isinstance(item, list))
     if isinstance(error, dict):
         own = ": ".join(filter(None, (_first_text(_members(error, 0), key) for key in _ERROR_PARTS)))
-        cause = _error_text(error.get("cause"), depth - 1) if depth else ""
-        return "\n".join(filter(None, (own, cause)))
+        cause = _error_text(error.get("cause") or error.get("previous"), depth - 1) if depth else ""
+        if own and re.match(r"\S+: ", cause):
+            cause = f"Caused by: {cause}"  # so that a type of any name counts as an exception
+        # In the Elastic Common Schema, only the stack trace has the causes.
+        in_stack = _CAUSED_BY.findall(_first_text(_members(error, 0), _STACK_KEY))
+        return "\n".join(filter(None, (own, cause or "\n".join(in_stack))))
     return error if isinstance(error, str) else ""
 
 

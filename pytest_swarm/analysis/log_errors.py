@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from enum import IntEnum
-from itertools import chain, pairwise
 from typing import NamedTuple
 
-from pytest_swarm.analysis.log_entries import LogEntry, json_entry, text_entry
+from pytest_swarm.analysis.log_entries import LogEntry, json_entry, monolog_exceptions, text_entry, unescaped
+from pytest_swarm.analysis.log_frames import ESCAPES, FRAME, TRACEBACK, without_long_frames
 from pytest_swarm.analysis.log_levels import Level, level_named, levels_in, relays_error
 
 MAX_LENGTH = 300
@@ -17,16 +17,6 @@ SEARCHED_LINES = 1000
 _MAX_SCANNED = 2000
 _MAX_NESTING = 3
 
-_ESCAPES = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]|[\x00-\x08\x0b-\x1f\x7f]")
-_TRACEBACK = "Traceback (most recent call last)"
-_FRAME = re.compile(
-    r"\s+(?:at |from |File \"|\.\.\. \d+ |--- End of )|#\d+ |goroutine \d+ "
-    r"|\s*(?:\[\S+\] )*\S+(?: \(\S+\) \S+)?:\d+:in [`'][^']*'$"  # Ruby, as Rake and Rails print it
-    r"|\s+\S+\.go:\d+|created by |(?:[\w.-]+/)*[\w-]+\.(?:\(\*?\w+\)\.)?[\w.\[\]]+\((?:[{0.].*)?\)$"  # Go
-    r"|\s*(?:\S+ +)?\d+▕|\s+\+\d+ vendor frames|\s*\d+ +\S+\.php:\d+$|\s*thrown in |Stack trace:$"  # PHP
-    r"|\s*[\^~]+$|\s+(?:throw|raise) "  # source code
-)
-_GO_FILE = re.compile(r"\t\S+\.(?:go|s):\d+")
 _LOGGED_AS = ' (logged as "'
 _ACCESS = re.compile(r"\b(GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS) +\"?/\S*( HTTP/[\d.]+)?\"? +(\S+ )?\d{3}\b")
 _NAME = r"[\w.:\\$]"
@@ -40,6 +30,7 @@ _EXCEPTION = re.compile(
     r"|\bpanic(?: serving \S+|ked at .+)?: |\bpanicked at \S+:$"
     r"|^fatal error: |\b(?:Fatal|Parse) error: (?! *Uncaught)"
     r"|^(?:[a-z_]\w*\.)+[A-Z]\w*[a-z]: \S"  # a qualified type of any name: `shop.DoesNotExist: ...`
+    rf"|(?<=^Caused by: ){_NAME}+: \S"
     r"|^\*\* \([A-Z][\w.]+\) "  # Elixir
     r"|^error: "  # Node's PostgreSQL driver, among others
 )
@@ -78,7 +69,7 @@ _FAILURE_WORDS = re.compile(
     re.IGNORECASE,
 )
 _DATABASE_WORDS = re.compile(r"SQLSTATE|\bpq: |\b(?:column|relation|table|constraint)\b", re.IGNORECASE)
-_POSTGRES_ERROR = re.compile(r"\bERROR:  ")
+_POSTGRES_ERROR = re.compile(r"\bERROR:  .*")
 _POSTGRES_DETAIL = re.compile(r"\b(?:STATEMENT|DETAIL|HINT|CONTEXT|QUERY|LOG|NOTICE):  ")
 """PostgreSQL repeats the statement of an error, with its values."""
 _ADVICE = re.compile(r"\b(?:warning|deprecated)\b", re.IGNORECASE)
@@ -111,7 +102,7 @@ class _Candidate(NamedTuple):
     is_info: bool = False
     """Whether it did so even below WARN."""
     quote: str = ""
-    """The error and the message, if the line is structured."""
+    """The text without escapes; of a structured line, the error and the message."""
 
 
 def relevant_line(lines: Sequence[str], redact: Callable[[str], str] = str) -> str:
@@ -119,8 +110,8 @@ def relevant_line(lines: Sequence[str], redact: Callable[[str], str] = str) -> s
 
     An exception outranks a line at error level, which outranks a line that only mentions a failure. Of several
     failures, the last one is quoted. Of a chain, it is the exception that the language prints last: Python's
-    outermost, which is the one that was not handled, and Java's root cause. A warning is quoted only if it has an
-    exception, and the log has no error. Of a structured line, it is the error, followed by the message.
+    outermost, which is the one that was not handled, and Java's or Monolog's root cause. A warning is quoted only if it
+    has an exception, and the log has no error. Of a structured line, it is the error, followed by the message.
     """
     return shortened(_cause(lines), redact)
 
@@ -158,7 +149,8 @@ def numbered_failures(lines: Sequence[str]) -> Iterator[tuple[int, LoggedFailure
     parts = ((number, part) for number, line in enumerate(lines) for part in line.splitlines())
     for number, (rank, text, is_warning, is_info, quote) in _numbered_candidates(parts, 0):
         if found := _POSTGRES_ERROR.search(text):
-            yield number, LoggedFailure(text[found.start() :], is_exception=True, quote=text[found.start() :])
+            decoded = _POSTGRES_ERROR.search(without_message(quote)) or found
+            yield number, LoggedFailure(found[0], is_exception=True, quote=decoded[0])
         elif is_info or _POSTGRES_DETAIL.search(text):
             continue
         elif rank is _Relevance.EXCEPTION or (rank is _Relevance.DATABASE_ERROR and not _ADVICE.search(text)):
@@ -178,10 +170,12 @@ def without_message(quote: str) -> str:
 
 
 def readable(line: str) -> str:
-    """Return the level, the error and the message of a structured line, and any other line as it is."""
-    entry = json_entry(line) or text_entry(_ESCAPES.sub("", line).rstrip())
+    """Return the level, the error and the message of a structured line, and any other line without escapes."""
+    entry = json_entry(line) or text_entry(ESCAPES.sub("", line).rstrip())
+    if entry is None and (chain := monolog_exceptions(line)):
+        return chain[-1]
     if entry is None or not (quote := _quote_of(entry)):
-        return line
+        return unescaped(line)
     return f"{entry.level.name} {quote}" if entry.level else quote
 
 
@@ -220,18 +214,11 @@ def _cause(lines: Sequence[str]) -> str:
 def _messages(lines: Sequence[str]) -> Iterator[str]:
     """Yield the lines that are not blank, stack frames, or the source code below a Python frame."""
     is_source = False
-    for _, whole in _without_go_functions(enumerate(lines)):
-        line = _ESCAPES.sub("", whole[:_MAX_SCANNED]).rstrip()
+    for _, whole in without_long_frames(enumerate(lines)):
+        line = ESCAPES.sub("", whole[:_MAX_SCANNED]).rstrip()
         is_source = line.startswith('  File "') or (is_source and line.startswith("    "))
-        if line and not is_source and not _FRAME.match(line):
+        if line and not is_source and not FRAME.match(line):
             yield whole
-
-
-def _without_go_functions(lines: Iterable[tuple[int, str]]) -> Iterator[tuple[int, str]]:
-    """Go's loggers print a frame as a bare name, which may end in `Error`. Only the file below it shows what it is."""
-    for (number, line), (_, following) in pairwise(chain(lines, [(0, "")])):
-        if " " in line or not _GO_FILE.match(following):
-            yield number, line
 
 
 def _own_level(line: str, before: int) -> Level | None:
@@ -266,27 +253,32 @@ def _numbered_candidates(lines: Iterable[tuple[int, str]], depth: int) -> Iterat
     # The column at which the open Python traceback starts; a logger may put a prefix before each line.
     margin: int | None = None
     entry_level: Level | None = None
-    for number, whole in _without_go_functions(lines):
+    for number, whole in without_long_frames(lines):
         if (entry := json_entry(whole)) is not None:
             yield from ((number, inner) for inner in _entry_candidates(entry, depth))
             continue
-        line = _ESCAPES.sub("", whole[:_MAX_SCANNED]).rstrip()
+        line = ESCAPES.sub("", whole[:_MAX_SCANNED]).rstrip()
         if not line.startswith(_ENTRY_INDENT):
             header = _ENTRY_HEADER.search(line) if line.endswith("]") else None
             entry_level = level_named(header[1]) if header else None
-        if f"{_TRACEBACK}:\\n" in line and depth < _MAX_NESTING:  # logfmt escapes the line ends of a value
-            yield from ((number, inner) for inner in _candidates(whole.rstrip('"').split("\\n"), depth + 1))
-        elif _TRACEBACK in line:
-            start = line.index(_TRACEBACK)
+        if f"{TRACEBACK}:\\n" in line and depth < _MAX_NESTING:  # logfmt escapes the line ends of a value
+            parts = unescaped(whole).removesuffix('"').split("\\n")
+            yield from ((number, inner) for inner in _candidates(parts, depth + 1))
+        elif TRACEBACK in line:
+            start = line.index(TRACEBACK)
             margin = start if line[:start].strip(" |+") or "|" in line[:start] else 0
         elif margin is not None and (name := _python_exception(line, margin)):
             margin = None
             yield number, _Candidate(_Relevance.EXCEPTION, name)
         elif margin is not None and (line.startswith("  ") or line[margin:].startswith("  ")):
             continue  # Source code, which may itself name an exception.
+        elif chain := monolog_exceptions(whole):
+            before = line.partition("[object] (")[0]
+            yield from ((number, _at_level(_Relevance.EXCEPTION, text, before, len(before))) for text in chain)
         elif (candidate := _ranked(line)) is not None:
-            fields = text_entry(_ESCAPES.sub("", whole).rstrip()) if depth == 0 else None
-            yield number, _within(entry_level, candidate._replace(quote=_quote_of(fields) if fields else ""))
+            fields = text_entry(ESCAPES.sub("", whole).rstrip()) if depth == 0 else None
+            quote = _quote_of(fields) if fields else (_ranked(unescaped(line)) or candidate).text
+            yield number, _within(entry_level, candidate._replace(quote=quote))
 
 
 def _python_exception(line: str, margin: int) -> str:
@@ -298,7 +290,7 @@ def _python_exception(line: str, margin: int) -> str:
 
 
 def _ranked(line: str) -> _Candidate | None:
-    if _FRAME.match(line) or line.lstrip().startswith(("throw ", "raise ")):
+    if FRAME.match(line) or line.lstrip().startswith(("throw ", "raise ")):
         return None
     line = _LOGGER.sub("", line)
     if job := _failed_job(line):
@@ -404,4 +396,4 @@ def _with_message(error: str, message: str) -> str:
 
 
 def _first_line(text: str) -> str:
-    return _ESCAPES.sub("", text.partition("\n")[0])
+    return ESCAPES.sub("", text.partition("\n")[0])
