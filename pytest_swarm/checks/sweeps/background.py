@@ -99,7 +99,7 @@ class BackgroundWork:
         self.queues.discard(state)
 
     def begin_stops(self) -> None:
-        self._periods[State.WORKER_STOP] = clock.now(), math.inf
+        self._periods.setdefault(State.WORKER_STOP, (clock.now(), math.inf))
 
     def settle(self, state: State, since: float) -> list[Row]:
         """Wait until the jobs of a sweep that began at `since` have ended, and return their rows."""
@@ -150,6 +150,7 @@ class BackgroundWork:
         """Yield the rows that `settle` has not returned, except for jobs in a time for which `is_disturbed` holds."""
         yield from self.queues.rows()
         others = [each for each in self.jobs.deliveries if each.job.number not in self._counted]
+        others = [each for each in others if not _is_late_retry(each)]
         overdue = {each.job.number for each in unended.overdue(self.jobs.deliveries, clock.now)}
         yield from rows.of_others((each for each in others if not is_disturbed(*_span(each))), overdue)
         yield from rows.of_queues(self.jobs.deliveries)
@@ -246,6 +247,12 @@ class BackgroundWork:
             if began <= moment <= ended:
                 return state
         return self._state_of_stack(moment) or State.AFTER_LOAD
+
+
+def _is_late_retry(delivery: Delivery) -> bool:
+    """Whether an earlier job has failed again after the load. That says nothing about the control at that time."""
+    is_retry = delivery.job.origin != delivery.job.number
+    return is_retry and delivery.fate.is_failure and delivery.state in (State.AFTER_LOAD, State.WORKER_STOP)
 
 
 def _span(delivery: Delivery) -> tuple[float, float]:

@@ -3,18 +3,25 @@
 from __future__ import annotations
 
 import contextlib
+import functools
+import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
 
+from msgspec.structs import replace
+
+from pytest_swarm.analysis.audits.release.jobs import WorkerStop
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.sweeps.background import SWEEPS_BESIDE_PAUSED, SWEEPS_FOR_A_JOB, BackgroundWork
 from pytest_swarm.checks.sweeps.files import LocustFiles
 from pytest_swarm.checks.sweeps.jobs.brokers.probe.job import Fate
 from pytest_swarm.checks.sweeps.jobs.job_watch import JobWatch
-from pytest_swarm.checks.sweeps.jobs.worker_stop import StopTrial
+from pytest_swarm.checks.sweeps.jobs.stop_outcome import other_signal
+from pytest_swarm.checks.sweeps.jobs.worker_stop import StopTrial, Variation
 from pytest_swarm.checks.sweeps.worker_copies import WorkerCopies
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.services.submission import api_errors
+from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.background import in_background
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.stack.release import Release, new_spec_of
@@ -29,13 +36,36 @@ def stop_workers(
     cluster: Cluster, release: Release, names: Sequence[str], files: LocustFiles, background: BackgroundWork
 ) -> None:
     """Add a stop, or the reason against it, to `background` for each of these services. Raises what a mix raises."""
+    stop_copies = functools.partial(_stop_copies, cluster, release, files, background)
+    background.stops |= stop_copies(dict.fromkeys(names, Variation()))
+    stops = {name: stop for name in names if isinstance(stop := background.stops[name], WorkerStop)}
+    # Whether SIGKILL has met a job at the end of the grace period was chance.
+    ignoring = [name for name, stop in stops.items() if stop.later_jobs and stop.outcome != "lost"]
+    for name, killed in stop_copies(dict.fromkeys(ignoring, Variation(is_ignored=True))).items():
+        if isinstance(killed, WorkerStop):
+            background.stops[name] = stops[name] = replace(stops[name], outcome=killed.outcome)
+    others = {name: Variation(signal) for name, stop in stops.items() if (signal := other_signal(stop))}
+    for name, tried in stop_copies(others).items():
+        if isinstance(tried, WorkerStop):
+            seconds = tried.exit_seconds if tried.is_correct else None
+            background.stops[name] = replace(stops[name], other_signal=tried.signal, other_exit_seconds=seconds)
+
+
+def _stop_copies(
+    cluster: Cluster, release: Release, files: LocustFiles, background: BackgroundWork, stops: Mapping[str, Variation]
+) -> dict[str, WorkerStop | str]:
+    """Stop a new copy of each of these services during a job. Return each stop, or the reason against it."""
+    if not stops:
+        return {}
     jobs = background.jobs
-    copies = WorkerCopies(cluster, release, jobs, {name: new_spec_of(release, name) for name in names}, "stop")
+    results: dict[str, WorkerStop | str] = {}
+    copies = WorkerCopies(cluster, release, jobs, {name: new_spec_of(release, name) for name in stops}, "stop")
     with copies.running(), contextlib.ExitStack() as cleanup:
         trials = []
         for name, container in copies.containers.items():
-            trials.append(cleanup.enter_context(contextlib.closing(StopTrial(release, name, container, jobs))))
-            trials[-1].suspend_queries()
+            trial = StopTrial(release, name, container, jobs, stops[name])
+            trials.append(cleanup.enter_context(contextlib.closing(trial)))
+            trial.suspend_queries()
         background.begin_stops()
         for count in range(1, SWEEPS_BESIDE_PAUSED + 1):
             earlier = _count_taken(jobs, trials)
@@ -43,12 +73,46 @@ def stop_workers(
             is_diverted = _count_taken(jobs, trials) > earlier
             if all(trial.is_stopping for trial in trials) or (count >= SWEEPS_FOR_A_JOB and not is_diverted):
                 break
-        copies.resume()
+        _offer_later_jobs(files, jobs, [trial for trial in trials if trial.is_stopping], copies.resume)
         for trial in trials:
             try:
-                background.stops[trial.service] = trial.result() if trial.is_stopping else "its copy took no job"
+                results[trial.service] = trial.result() if trial.is_stopping else "its copy took no job"
             except api_errors(RuntimeError, OSError) as error:
-                background.stops[trial.service] = one_line(error)
+                results[trial.service] = one_line(error)
+    return results
+
+
+def _offer_later_jobs(
+    files: LocustFiles, jobs: JobWatch, trials: Sequence[StopTrial], resume: Callable[[], None]
+) -> None:
+    """Cause jobs for the copies that outlast their signal, to see whether they take any. Then resume the others."""
+    while any(trial.is_running and not trial.is_overdue for trial in trials):
+        time.sleep(_POLL_SECONDS)
+    since = clock.now()
+
+    def is_undecided() -> bool:
+        jobs.refresh()
+        return any(trial.is_running and not trial.has_taken_later_job for trial in trials)
+
+    def cause_jobs() -> None:
+        for _ in range(SWEEPS_FOR_A_JOB):
+            if not has_ended.is_set():
+                files.cause_jobs()
+                has_ended.wait(_FETCH_SECONDS)
+
+    if not is_undecided():
+        resume()
+        return
+    has_ended = threading.Event()
+    # A task may wait for its job's result, which only a resumed worker delivers.
+    sweeps = in_background(cause_jobs, "jobs")
+    try:
+        while is_undecided() and clock.now() < since + _WAITING_SECONDS and not sweeps.done():
+            time.sleep(_POLL_SECONDS)
+    finally:
+        has_ended.set()
+        resume()
+        sweeps.result()
 
 
 def _count_taken(jobs: JobWatch, trials: Sequence[StopTrial]) -> int:

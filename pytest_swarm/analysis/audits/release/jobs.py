@@ -47,7 +47,9 @@ class StopCause(enum.StrEnum):
     """Why a worker's stop loses a job."""
 
     SIGNAL_NOT_RECEIVED = "job-signal-not-received"
+    SIGNAL_IGNORED = "job-signal-ignored"
     GRACE_TOO_SHORT = "job-grace-too-short"
+    NO_EXIT = "job-no-exit"
     OWN_TIMEOUT = "job-own-timeout"
     EXITS_AT_ONCE = "job-exits-at-once"
 
@@ -66,6 +68,9 @@ class WorkerStop(_JobPart, frozen=True, kw_only=True):
     held_seconds: Annotated[float, Meta(description="For how long after the signal.")] = 0.0
     has_cut_hold: Annotated[bool, Meta(description="Whether the task ended while those queries were waiting.")] = False
     longest_job_seconds: Annotated[float, Meta(description="Of the jobs that this service has finished.")] = 0.0
+    later_jobs: Annotated[int, Meta(description="The jobs that it took long after the signal, until SIGKILL.")] = 0
+    other_signal: Annotated[str, Meta(description="The signal that a further copy got, after a lost job.")] = ""
+    other_exit_seconds: Annotated[float | None, Meta(description="Absent unless that copy stopped correctly.")] = None
     outcome: Annotated[
         Literal["finished", "returned", "lost", "waited", "unknown", "no job"],
         Meta(
@@ -79,11 +84,21 @@ class WorkerStop(_JobPart, frozen=True, kw_only=True):
         """Why this stop would lose a job."""
         if not self.handles_signal:
             return StopCause.SIGNAL_NOT_RECEIVED
+        if self.later_jobs:
+            return StopCause.SIGNAL_IGNORED
         if self.was_killed:
-            return StopCause.GRACE_TOO_SHORT
+            has_long_job = self.outcome == "lost" or self.longest_job_seconds > self.grace_seconds
+            return StopCause.GRACE_TOO_SHORT if has_long_job else StopCause.NO_EXIT
         return StopCause.EXITS_AT_ONCE if self.exit_seconds < _AT_ONCE_SECONDS else StopCause.OWN_TIMEOUT
 
+    @property
+    def is_correct(self) -> bool:
+        return not self.was_killed and self.outcome in ("finished", "returned", "waited")
+
     def __str__(self) -> str:
+        if self.later_jobs:
+            jobs = counted(self.later_jobs, "new job")
+            return f"{self.signal}, then it took {jobs}, and ran until SIGKILL after {self.exit_seconds:.2f} s"
         if not self.handles_signal:
             return f"PID 1 (`{self.program}`) has no handler for {self.signal}, so only SIGKILL stops the task"
         return f"{self.signal}, then {'SIGKILL' if self.was_killed else 'exit'} after {self.exit_seconds:.2f} s"

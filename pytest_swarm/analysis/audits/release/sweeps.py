@@ -25,7 +25,6 @@ from pytest_swarm.analysis.audits.release.skew import CauseCode
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.budget import JOBS_FAILED_KEY, JOBS_LOST_KEY, QUEUES_KEY
 from pytest_swarm.analysis.causes.advice import Cause
-from pytest_swarm.analysis.causes.fixes import STOP_FIRST_LIMIT
 from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
 from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
 from pytest_swarm.analysis.responses.changes import format_paths
@@ -77,11 +76,7 @@ class SweepFinding(FindingKind):
     )
     USERS_WAITED = Severity.CAVEAT, "requests were slow: {cell}; warm new tasks up, or set the budget key routes_slower"
     OLD_CANNOT_START = Severity.CAVEAT, "a rollback is unsafe, because {cell}; let it start on the new schema first"
-    WORKER_KILLED = (
-        Severity.CAVEAT,
-        "a stop may lose jobs, because {cell}; let it get the signal and exit, or raise stop_grace_period "
-        f"({STOP_FIRST_LIMIT})",
-    )
+    WORKER_KILLED = Severity.CAVEAT, "a stop may lose jobs, because {cell}"
     JOB_IN_DOUBT = (
         Severity.CAVEAT,
         "a job did not end as before: {cell}; if that is intended, accept it with the budget key jobs_failed",

@@ -20,6 +20,8 @@ from pytest_swarm.verdict.outcome import Measured
 
 _TITLES = {
     StopCause.SIGNAL_NOT_RECEIVED: "the signal never reaches the worker",
+    StopCause.SIGNAL_IGNORED: "the worker ignores its stop signal",
+    StopCause.NO_EXIT: "the worker does not exit",
     StopCause.GRACE_TOO_SHORT: "the grace period ends before the job does",
     StopCause.OWN_TIMEOUT: "the worker's own shutdown timeout is shorter than a job",
     StopCause.EXITS_AT_ONCE: "the worker exits at once",
@@ -53,7 +55,7 @@ class JobExplainer(Explainer):
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         jobs = _jobs_of(run)
-        passed = [stop for stop in jobs.stops if stop.outcome in _OF_A_PASS]
+        passed = [stop for stop in jobs.stops if stop.is_correct]
         stops = [f"the stop of {stop.service} {_OF_A_PASS[stop.outcome]}" for stop in passed]
         yield Section.FACT("; ".join([jobs.summary, *stops]))
 
@@ -75,11 +77,14 @@ def _of_losses(service: str, cells: Sequence[Cell], jobs: JobsAudit) -> Draft:
         draft.code = stop.cause.value
         draft.restate(JobProblem.FAULTY_STOP((service, stop.cause), why=_TITLES[stop.cause]))
         held = f"; the test kept a job waiting for its database for {stop.held_seconds:.1f} s of that"
-        draft.add("stop", f"{stop}{held if stop.held_seconds and stop.handles_signal else ''}")
+        is_held = stop.held_seconds and stop.handles_signal and not stop.later_jobs
+        draft.add("stop", f"{stop}{held if is_held else ''}")
+        if stop.other_signal and stop.other_exit_seconds is None:
+            draft.add("tried", f"{stop.other_signal} did not stop a copy correctly either")
         text, settings = _advice(stop)
         draft.fix = f"{text} If the library runs such jobs again later, {accept}."
         draft.fixes = fixes.for_service(settings, service, fixes.Form.COMPOSE)
-    elif stop is not None and stop.outcome in _OF_A_PASS:
+    elif stop is not None and stop.is_correct:
         draft.add("stop", f"the new version {_OF_A_PASS[stop.outcome]}: {stop}")
         draft.fix = f"If this release fixes the stop, {accept}, once. Otherwise, give longer jobs more time."
         draft.add_to_fix(f"{fixes.STOP_FIRST_LIMIT}.")
@@ -92,8 +97,9 @@ def _advice(stop: WorkerStop) -> fixes.Advice:
     longest = f", which took {stop.longest_job_seconds:.1f} s" if stop.longest_job_seconds else ""
     if stop.program in SHELLS:
         return "Start the worker with `exec`, so that it replaces the shell and gets the signal.", []
-    if stop.signal != "SIGTERM" and stop.cause is not StopCause.GRACE_TOO_SHORT:
-        return f"Most workers finish their jobs on SIGTERM, and not on {stop.signal}.", [fixes.stop_signal("SIGTERM")]
+    if stop.other_exit_seconds is not None:
+        result = f"a copy lost no job, and exited after {stop.other_exit_seconds:.1f} s"
+        return f"Stop the worker with {stop.other_signal}: {result}.", [fixes.stop_signal(stop.other_signal)]
     match stop.cause:
         case StopCause.GRACE_TOO_SHORT:
             seconds = math.ceil(max(_MIN_GRACE_SECONDS, 2 * stop.grace_seconds, 2 * stop.longest_job_seconds))

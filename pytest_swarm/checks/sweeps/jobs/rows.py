@@ -5,9 +5,17 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 
-from pytest_swarm.analysis.audits.release.jobs import ELSEWHERE, FAILED_JOB, UNACKNOWLEDGED, UNFINISHED, WorkerStop
+from pytest_swarm.analysis.audits.release.jobs import (
+    ELSEWHERE,
+    FAILED_JOB,
+    UNACKNOWLEDGED,
+    UNFINISHED,
+    StopCause,
+    WorkerStop,
+)
 from pytest_swarm.analysis.audits.release.observations import LOST, Aspect, Example, Row, Subject, Weight, failure, gap
 from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.analysis.causes.fixes import STOP_FIRST_LIMIT
 from pytest_swarm.checks.sweeps.jobs import unended
 from pytest_swarm.checks.sweeps.jobs.brokers.probe.job import Fate
 from pytest_swarm.checks.sweeps.jobs.ledger import Delivery
@@ -69,11 +77,23 @@ def of_queues(deliveries: Sequence[Delivery]) -> Iterator[Row]:
 def of_stop(stop: WorkerStop) -> Iterator[Row]:
     subject = stop_of(stop.service)
     if stop.was_killed and stop.outcome not in ("lost", "returned"):
-        yield failure(State.WORKER_STOP, subject, "killed", Example(f"did not exit by itself: {stop}"), Weight.HINT)
+        yield failure(State.WORKER_STOP, subject, "killed", Example(_describe_kill(stop)), Weight.HINT)
     elif stop.outcome in _WHY_UNSEEN:
         yield untested_stop(stop.service, _WHY_UNSEEN[stop.outcome])
     elif stop.outcome != "lost":
         yield Row(State.WORKER_STOP, subject, attempts=1)
+
+
+def _describe_kill(stop: WorkerStop) -> str:
+    if stop.other_exit_seconds is not None:
+        advice = f"set stop_signal: {stop.other_signal}, which stopped a copy correctly"
+    elif stop.cause is StopCause.GRACE_TOO_SHORT:
+        advice = f"a job took {stop.longest_job_seconds:.1f} s, so raise stop_grace_period ({STOP_FIRST_LIMIT})"
+    elif stop.cause is StopCause.NO_EXIT and stop.outcome == "unknown":
+        advice = f"let it exit after its jobs, or raise stop_grace_period if one takes longer ({STOP_FIRST_LIMIT})"
+    else:
+        advice = "let it get the signal, stop taking jobs, and exit"
+    return f"did not exit by itself: {stop}; {advice}"
 
 
 def untested_stop(service: str, reason: str) -> Row:

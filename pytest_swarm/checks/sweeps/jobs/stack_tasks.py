@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import math
+import time
 from collections import defaultdict
 from collections.abc import Collection, Mapping
 
@@ -13,7 +14,7 @@ from pytest_swarm.cluster.inspection_errors import inspection_errors
 from pytest_swarm.cluster.logs.log_lines import parse_lines, split_lines
 from pytest_swarm.cluster.logs.task_logs import LogReader
 from pytest_swarm.cluster.services.conditions import ApiObject, is_live, parse_timestamp, state_of, task_addresses
-from pytest_swarm.cluster.services.listening_ports import source_ports
+from pytest_swarm.cluster.services.listening_ports import closed_source_ports, source_ports
 from pytest_swarm.cluster.services.task_failures import changed_at
 from pytest_swarm.cluster.services.task_ports import socket_tables
 from pytest_swarm.runtime import clock
@@ -24,6 +25,8 @@ from pytest_swarm.stack.release import Release, version_of
 
 _MAX_LINES = 20_000
 _MAX_MENTIONS = 200_000
+_MAX_LOOKUPS = 5
+_LOOKUP_SECONDS = 1.0
 
 
 class ReleaseTasks:
@@ -35,7 +38,7 @@ class ReleaseTasks:
         self._latest: dict[str, ApiObject] = {}
         self._addresses: dict[str, frozenset[str]] = defaultdict(frozenset)
         self._by_port: dict[int, StackTask | None] = {}
-        self._consumers: set[str] = set()
+        self._lookups: dict[str, list[float]] = defaultdict(list)
         self._began = clock.now()
         self._read_until: dict[str, float] = {}
         self.tasks: dict[str, StackTask] = {}
@@ -64,16 +67,24 @@ class ReleaseTasks:
 
     def identify(self, consumers: Mapping[str, float], producers: Mapping[str, float]) -> None:
         """Add these clients, each with a time at which it was connected."""
-        new = {client: moment for client, moment in producers.items() if client not in self.clients}
-        new |= {client: moment for client, moment in consumers.items() if client not in self._consumers}
-        self._consumers.update(consumers)
+        now = time.monotonic()
+        due = {client: moment for client, moment in consumers.items() if self._is_due(client, now)}
+        for client in due:
+            self._lookups[client].append(now)
+        new = {client: moment for client, moment in producers.items() if client not in self.clients} | due
         self.clients |= {client: self._by_address(client, moment) for client, moment in new.items()}
         # Docker's balancer replaces a client's address, but keeps its port.
         hidden = {client: int(port) for client in new if (port := client.rpartition(":")[2]).isdecimal()}
         hidden = {client: port for client, port in hidden.items() if self.clients[client] is None}
-        if any(client in consumers and port not in self._by_port for client, port in hidden.items()):
-            self._read_ports()
-        self.clients |= {client: self._by_port.get(port) for client, port in hidden.items()}
+        closed = self._read_ports() if hidden.keys() & due.keys() else {}
+        for client, source in hidden.items():
+            self.clients[client] = self._by_port.get(source) or (closed.get(source) if client in due else None)
+
+    def _is_due(self, consumer: str, now: float) -> bool:
+        """A task may connect before its node has reported it, so an unidentified consumer is looked up again."""
+        if not (lookups := self._lookups[consumer]):
+            return True
+        return self.clients[consumer] is None and len(lookups) < _MAX_LOOKUPS and now > lookups[-1] + _LOOKUP_SECONDS
 
     def read_logs(self, services: Collection[str]) -> None:
         for key, task in self.tasks.items():
@@ -111,13 +122,19 @@ class ReleaseTasks:
                 return task
         return None
 
-    def _read_ports(self) -> None:
-        owners = defaultdict(list)
+    def _read_ports(self) -> dict[int, StackTask | None]:
+        """Update the owners of open connections, and return those of closed ones: a worker may connect for each job."""
+        opened = defaultdict(list)
+        closed = defaultdict(list)
         for key, task in self.tasks.items():
             if task.ended == math.inf:
-                for port in source_ports(socket_tables(self._swarm, self._latest[key])):
-                    owners[port].append(task)
-        self._by_port |= {port: None if others else first for port, (first, *others) in owners.items()}
+                tables = socket_tables(self._swarm, self._latest[key])
+                for port in source_ports(tables):
+                    opened[port].append(task)
+                for port in closed_source_ports(tables):
+                    closed[port].append(task)
+        self._by_port = {port: None if others else first for port, (first, *others) in opened.items()}
+        return {port: None if others or port in opened else first for port, (first, *others) in closed.items()}
 
 
 def _started_at(task: ApiObject) -> float:

@@ -109,8 +109,9 @@ def _stop(plan: Mapping[str, Any], process: int, databases: Dependencies) -> dic
         raise ProcessLookupError("the task exited before it was stopped")
     program = os.path.basename(processes[0].argv[0].partition(" ")[0])
     is_handled = processes[0].handles_signal or program in plan["inits"] or _waits_for_signals(plan["pid"])
-    # A task that never learns of its stop is as likely to have a job now as at the end of its grace period.
-    grace, suspension = (plan["grace"], plan["suspension_seconds"]) if is_handled else (_UNHANDLED_SECONDS, math.inf)
+    # A task that goes on after its signal is as likely to have a job now as at the end of its grace period.
+    may_stop = is_handled and not plan["is_ignored"]
+    grace, suspension = (plan["grace"], plan["suspension_seconds"]) if may_stop else (_UNHANDLED_SECONDS, math.inf)
     signalled = time.time()
     signal.pidfd_send_signal(process, number)
     has_cut_hold = held > 0 and (suspension > grace or _has_exited(process, signalled + suspension))

@@ -5,10 +5,9 @@ from __future__ import annotations
 import contextlib
 import json
 import statistics
-from typing import Any
+from typing import Any, NamedTuple
 
 from pytest_swarm.analysis.audits.release.jobs import WorkerStop
-from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.causes.service_facts import INITS
 from pytest_swarm.analysis.single_instances import STORE_PORTS
 from pytest_swarm.analysis.task_lifetimes import DEFAULT_STOP_SIGNAL
@@ -17,10 +16,11 @@ from pytest_swarm.checks.sweeps.jobs.brokers.probe.job import Fate
 from pytest_swarm.checks.sweeps.jobs.containers import WorkerContainer
 from pytest_swarm.checks.sweeps.jobs.job_watch import JobWatch
 from pytest_swarm.checks.sweeps.jobs.ledger import Delivery
-from pytest_swarm.checks.sweeps.jobs.stop_outcome import judge_stop
+from pytest_swarm.checks.sweeps.jobs.stop_outcome import PENDING_FETCH_SECONDS, judge_stop
 from pytest_swarm.cluster.node_program import NodeProgram
 from pytest_swarm.cluster.services.conditions import service_addresses
 from pytest_swarm.cluster.services.service_spec import stop_grace_seconds
+from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from pytest_swarm.stack.release import Release, new_spec_of
 
@@ -37,11 +37,24 @@ _CATCHABLE_SECONDS = 0.4
 """The duration above which a job is still running at the signal, even if it sends no query."""
 
 
+class Variation(NamedTuple):
+    """How a stop differs from the service's own."""
+
+    signal: str = ""
+    is_ignored: bool = False
+    """Whether an earlier copy has ignored the signal, so that this one is killed during its job."""
+
+
 class StopTrial:
     """The stop of one copy. The methods raise RuntimeError and the engine's errors. The caller closes it."""
 
-    def __init__(self, release: Release, service: str, copy: WorkerContainer, watch: JobWatch) -> None:
+    def __init__(
+        self, release: Release, service: str, copy: WorkerContainer, watch: JobWatch, variation: Variation
+    ) -> None:
         self.service = service
+        self._variation = variation
+        self._began = 0.0
+        self._stop_began = 0.0
         self._release = release
         self._copy = copy
         self._watch = watch
@@ -60,7 +73,8 @@ class StopTrial:
         usual = statistics.median(self._durations)
         plan = {
             "pid": self._details["State"]["Pid"],
-            "signal": self._details["Config"].get("StopSignal") or DEFAULT_STOP_SIGNAL,
+            "signal": self._variation.signal or self._details["Config"].get("StopSignal") or DEFAULT_STOP_SIGNAL,
+            "is_ignored": self._variation.is_ignored,
             "grace": min(self._grace, _MAX_GRACE_SECONDS),
             # A short job is made to last this long after the signal, and a longer one only as long as it does.
             "suspension_seconds": max(min(SUSPENSION_SECONDS, self._grace / 2) - usual, 0.0),
@@ -73,13 +87,31 @@ class StopTrial:
         }
         self._probe.send(plan)
         self._response(_RESPONSE_SECONDS)
+        self._began = clock.now()
 
     def stop_if_busy(self) -> None:
         """Begin the stop if the ledger's latest read shows a job of the new sweep on the copy."""
-        jobs = [each for each in self._taken() if each.is_due and each.state is State.WORKER_STOP]
+        jobs = [each for each in self._taken() if each.is_due and each.job.enqueued >= self._began]
         if not self.is_stopping and any(each.is_open or not self._queries_its_queue for each in jobs):
             self._probe.send({})
             self.is_stopping = True
+            self._stop_began = clock.now()
+
+    @property
+    def is_running(self) -> bool:
+        return bool(self._copy.node.client.api.inspect_container(self._copy.id)["State"]["Running"])
+
+    @property
+    def is_overdue(self) -> bool:
+        """Whether a correct worker has had the time to stop fetching, and to end its usual job."""
+        seconds = SUSPENSION_SECONDS + PENDING_FETCH_SECONDS + min(statistics.median(self._durations), self._grace / 4)
+        return clock.now() > self._stop_began + seconds
+
+    @property
+    def has_taken_later_job(self) -> bool:
+        """The probe may have waited for a query before the signal."""
+        since = self._stop_began + _QUERY_SECONDS + PENDING_FETCH_SECONDS
+        return any(each.job.taken > since for each in self._taken())
 
     def result(self) -> WorkerStop:
         """Wait for the exit, and enter the fates of the copy's jobs into the ledger."""
@@ -92,13 +124,16 @@ class StopTrial:
             outcome="unknown",
             **seen,
         )
-        if stop.was_killed and stop.handles_signal and self._grace > _MAX_GRACE_SECONDS:
-            raise RuntimeError(f"it was still running {_MAX_GRACE_SECONDS:g} s after {stop.signal}")
         # The engine has the whole log only once the container has ended.
         self._copy.node.client.api.wait(self._copy.id, timeout=_RESPONSE_SECONDS)
         taken = self._taken_after_exit()
         fails_anyway = any(each.fate.is_failure for each in self._earlier)
         stop, fates = judge_stop(stop, signalled, taken, fails_anyway=fails_anyway)
+        is_cut_short = stop.exit_seconds >= _MAX_GRACE_SECONDS and self._grace > _MAX_GRACE_SECONDS
+        if is_cut_short and not stop.later_jobs:
+            raise RuntimeError(f"it was still running {_MAX_GRACE_SECONDS:g} s after {stop.signal}")
+        if self._variation.signal:  # the release does not send that signal, so it loses none of these jobs
+            fates = {number: Fate.UNKNOWN if fate is Fate.LOST else fate for number, fate in fates.items()}
         self._watch.at_stops |= fates
         return stop
 

@@ -7,6 +7,8 @@ import pytest
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.task_lifetimes import Transition
 
+WITH_SIGINT = {"other_signal": "SIGINT", "other_exit_seconds": 1.0}
+
 
 def failing_in(state):
     return lambda now: ["finished"] * 9 + ["failed" if now is state else "finished"]
@@ -72,7 +74,10 @@ def test_a_sweep_is_repeated_if_a_paused_worker_took_its_job(stack):
         ({"was_killed": True}, "job-grace-too-short", "stop_grace_period: 30s"),
         ({}, "job-own-timeout", "the worker's shutdown timeout"),
         ({"exit_seconds": 0.1}, "job-exits-at-once", "stop taking jobs"),
-        ({"exit_seconds": 0.1, "signal": "SIGQUIT"}, "job-exits-at-once", "stop_signal: SIGTERM"),
+        ({"exit_seconds": 0.1, "signal": "SIGQUIT"}, "job-exits-at-once", "On SIGQUIT, make the worker stop"),
+        ({"was_killed": True, "later_jobs": 2}, "job-signal-ignored", "stop taking jobs"),
+        ({"was_killed": True, "later_jobs": 2} | WITH_SIGINT, "job-signal-ignored", "stop_signal: SIGINT"),
+        ({"was_killed": True, "outcome": "finished"}, "job-no-exit", "exit only when"),
         ({"outcome": "finished"}, "jobs-lost", "If this release fixes the stop"),
     ],
 )
@@ -82,15 +87,27 @@ def test_a_lost_job_has_its_cause_and_a_way_to_green(stack, stop, code, fix):
 
     assert (problem.code, problem.is_allowed) == (code, False)
     assert fix in problem.fix + problem.config
+    assert ("stop_grace_period" in problem.config) is (code == "job-grace-too-short")
     assert "jobs_lost=4" in problem.fix
     assert stack(**settings).release("lost=0,jobs_lost=4").rollout == "within budget"
 
 
-def test_a_worker_that_has_to_be_killed_gets_a_warning(stack):
-    run = stack(stop={"was_killed": True, "outcome": "unknown"}).release()
+@pytest.mark.parametrize(
+    ("stop", "advice"),
+    [
+        ({"outcome": "unknown"}, "raise stop_grace_period if one takes longer"),
+        ({"outcome": "unknown", "longest_job_seconds": 60}, "a job took 60.0 s, so raise stop_grace_period"),
+        ({"outcome": "finished"}, "stop taking jobs, and exit"),
+        ({"outcome": "finished"} | WITH_SIGINT, "set stop_signal: SIGINT"),
+    ],
+)
+def test_a_worker_that_has_to_be_killed_gets_a_warning(stack, stop, advice):
+    run = stack(stop={"was_killed": True} | stop).release()
 
     assert run.rollout == "suspect"
     assert run.conclusion.warnings[0].startswith("a stop may lose jobs")
+    assert advice in run.conclusion.warnings[0]
+    assert not any("the stop of worker" in fact for fact in run.conclusion.facts)
 
 
 def test_a_worker_that_keeps_putting_a_job_back_fails_it(stack):
@@ -112,3 +129,18 @@ def test_jobs_that_the_broker_saw_end_are_unknown_where_their_worker_logs_errors
     run = stack(log=lambda state: [("worker", "TypeError: a")] if state is State.OLD_WORKERS else []).release()
 
     assert {counts.state for counts in run.audit.jobs.counts if counts.unknown} == {State.OLD_WORKERS}
+
+
+@pytest.mark.parametrize(("origin", "warns"), [(1, False), (None, True)], ids=["a retry", "a new job"])
+def test_a_retry_that_fails_after_the_load_adds_nothing_to_its_first_failure(stack, origin, warns):
+    site = stack()
+
+    def fail_late():
+        site.sweeps._sweeps.end_states()
+        site.enqueue(State.NEW, ["failed"])
+        broker, job = site.enqueued.pop()
+        site.enqueued.append((broker, job._replace(origin=origin or job.origin)))
+
+    site.release(after_users=fail_late)
+
+    assert any("failed a job" in warning for warning in site.conclusion.warnings) is warns

@@ -6,9 +6,9 @@ from pytest_swarm.analysis.audits.release.jobs import WorkerStop
 from pytest_swarm.analysis.audits.release.quotes import LogLine
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.sweeps.jobs.brokers.probe.job import Fate, Job
-from pytest_swarm.checks.sweeps.jobs.ledger import Delivery, StackTask, Witnesses, audit_of, deliveries_of
+from pytest_swarm.checks.sweeps.jobs.ledger import Delivery, StackTask, Witnesses, audit_of, deliveries_of, with_doubts
 from pytest_swarm.checks.sweeps.jobs.logged_jobs import Mention, mentions_in
-from pytest_swarm.checks.sweeps.jobs.stop_outcome import judge_stop
+from pytest_swarm.checks.sweeps.jobs.stop_outcome import judge_stop, other_signal
 
 ID = "4964ccd3-e138-43d2-b1f0-ea06f27305c5"
 TASKS = {
@@ -116,3 +116,65 @@ def test_a_job_that_an_injected_fault_cuts_is_no_loss_of_the_release():
     witnesses = Witnesses(TASKS, TASKS, {}, lambda at: State.UPDATE if at < 3 else State.AFTER_LOAD)
 
     assert deliveries_of([("redis", job)], witnesses)[0].fate == "unknown"
+
+
+def attempts(*fates, origin=1, **fields):
+    """Return the deliveries of one job."""
+    jobs = [Job(origin + n, origin, "mail", Fate(fate), 8.0, 8.0, **fields) for n, fate in enumerate(fates)]
+    return [Delivery(job, "redis", State.NEW, TASKS["new"], job.fate, 9.0) for job in jobs]
+
+
+@pytest.mark.parametrize(
+    ("deliveries", "summary"),
+    [
+        (attempts("retried", "retried", "finished"), "1 job: 1 failed at least once, with an unknown outcome"),
+        (attempts("retried", "finished", place="completed"), "1 job: 1 finished"),
+        (attempts("retried", "finished") + attempts("failed", origin=5), "2 jobs: 1 finished, 1 failed"),
+        (attempts("returned", "finished"), "1 job: 1 finished"),
+        (attempts("retried", "waiting"), "1 job: 1 failed"),
+    ],
+    ids=["removed like any other", "kept as a success", "the queue keeps failures", "put back", "not yet retried"],
+)
+def test_a_last_attempt_has_finished_only_if_its_failure_would_have_shown(deliveries, summary):
+    assert audit_of(with_doubts(deliveries, ()), []).summary.removesuffix(" of the last attempt") == summary
+
+
+def stop_of(**seen):
+    usual = {"signal": "SIGTERM", "grace_seconds": 9, "exit_seconds": 2, "handles_signal": True, "was_killed": False}
+    return WorkerStop(service="worker", **(usual | {"program": "php", "outcome": "lost"} | seen))
+
+
+@pytest.mark.parametrize(
+    ("taken", "fate", "was_killed", "cause"),
+    [
+        (15.0, "finished", True, "job-signal-ignored"),
+        (15.0, "running", True, "job-signal-ignored"),
+        (11.0, "finished", True, "job-no-exit"),
+        (15.0, "returned", True, "job-no-exit"),
+        (8.0, "running", True, "job-grace-too-short"),
+        (15.0, "running", False, "job-own-timeout"),
+    ],
+)
+def test_a_worker_that_goes_on_taking_jobs_has_ignored_its_signal(taken, fate, was_killed, cause):
+    job = Job(1, 1, "mail", Fate(fate), taken, taken)
+    is_open = fate == "running"
+    delivery = Delivery(job, "redis", State.WORKER_STOP, TASKS["copy"], job.fate, 0 if is_open else 16, is_open=is_open)
+
+    assert judge_stop(stop_of(was_killed=was_killed), 10.0, [delivery], fails_anyway=False)[0].cause == cause
+
+
+@pytest.mark.parametrize(
+    ("seen", "signal"),
+    [
+        ({"signal": "SIGQUIT", "was_killed": True, "later_jobs": 1}, "SIGTERM"),
+        ({"signal": "SIGQUIT", "was_killed": True, "outcome": "finished"}, "SIGTERM"),
+        ({"signal": "SIGQUIT", "outcome": "finished"}, ""),
+        ({"signal": "SIGQUIT", "was_killed": True}, ""),
+        ({"was_killed": True, "later_jobs": 1}, "SIGINT"),
+        ({"exit_seconds": 0.1}, "SIGINT"),
+        ({"was_killed": True, "handles_signal": False, "program": "sh"}, ""),
+        ({}, ""),
+    ],
+)
+def test_the_other_signal_is_tried_only_if_it_could_help(seen, signal):
+    assert other_signal(stop_of(**seen)) == signal

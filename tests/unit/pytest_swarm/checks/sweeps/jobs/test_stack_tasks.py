@@ -1,4 +1,4 @@
-"""Reading the jobs from a worker's log."""
+"""Finding the task behind a client, and reading the jobs from its log."""
 
 from __future__ import annotations
 
@@ -20,6 +20,7 @@ TASK = {
     "ID": "task",
     "ServiceID": "service",
     "Spec": {},
+    "CreatedAt": "2027-01-01T00:00:00Z",
     "Status": {
         "State": "running",
         "Timestamp": "2027-01-01T00:00:00Z",
@@ -66,6 +67,13 @@ class Worker:
         self._tasks = stack_tasks.ReleaseTasks(release)
         self._tasks.refresh()
 
+    def service_at(self, port: int, *, is_consumer: bool = True) -> str:
+        """Return the service of a client whose address a balancer has replaced."""
+        clients = {f"10.0.1.4:{port}": BEGAN}
+        self._tasks.identify(clients if is_consumer else {}, clients)
+        task = self._tasks.clients[f"10.0.1.4:{port}"]
+        return task.service if task else ""
+
     def fates_after(self, *lines: tuple[float, str]) -> list[Fate]:
         """Log lines at these offsets from the start of the release, and return all mentions of the job so far."""
         self.engine.log += [LogLine(BEGAN + seconds, text) for seconds, text in lines]
@@ -103,3 +111,35 @@ def test_a_read_that_times_out_leaves_no_job_running(worker: Worker, monkeypatch
 
     assert worker.fates_after() == [Fate.FINISHED]
     assert worker.engine.open_responses == 0
+
+
+def socket_line(port: int, state: str) -> str:
+    return f"0: 0501000A:{port:04X} 0201000A:18EB {state} 00000000:00000000\n"
+
+
+def test_a_worker_that_connects_before_its_task_is_reported_is_found_later(
+    worker: Worker, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    tables = iter(["", socket_line(40000, "01")])
+    monkeypatch.setattr(stack_tasks, "socket_tables", lambda *_: next(tables))
+    monkeypatch.setattr(stack_tasks, "_LOOKUP_SECONDS", -1)
+
+    assert [worker.service_at(40000) for _ in range(3)] == ["", "worker", "worker"]
+
+
+def test_a_stranger_is_looked_up_only_a_few_times(worker: Worker, monkeypatch: pytest.MonkeyPatch) -> None:
+    reads = []
+    monkeypatch.setattr(stack_tasks, "socket_tables", lambda *_: reads.append(1) or "")
+    monkeypatch.setattr(stack_tasks, "_LOOKUP_SECONDS", -1)
+
+    assert {worker.service_at(40000) for _ in range(20)} == {""}
+    assert len(reads) == 5
+
+
+def test_a_worker_that_connects_for_each_job_is_found_by_its_closed_socket(
+    worker: Worker, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(stack_tasks, "socket_tables", lambda *_: socket_line(40000, "06") + socket_line(40001, "06"))
+
+    assert worker.service_at(40000) == "worker"
+    assert worker.service_at(40001, is_consumer=False) == ""

@@ -21,8 +21,9 @@ pytestmark = pytest.mark.integration
         ("lambda *_: sys.exit()", 20, 30, {"handles_signal", "has_cut_hold"}),
         ("lambda *_: None", 0.05, 0.1, {"handles_signal", "was_killed"}),
         ("signal.SIG_IGN", 0.05, 30, {"was_killed", "has_cut_hold"}),
+        ("lambda *_: None", None, 30, {"handles_signal", "was_killed", "has_cut_hold"}),
     ],
-    ids=["waits", "exits at once", "outlasts its grace period", "never gets the signal"],
+    ids=["waits", "exits at once", "outlasts its grace period", "never gets the signal", "is known to ignore it"],
 )
 def test_what_a_stop_shows(monkeypatch, handler, suspension, grace, seen):
     monkeypatch.setattr(stop_probe, "_GATHER_SECONDS", 0)
@@ -37,6 +38,7 @@ def test_what_a_stop_shows(monkeypatch, handler, suspension, grace, seen):
             "grace": grace,
             "suspension_seconds": suspension,
             "query_seconds": 0,
+            "is_ignored": suspension is None,
         }
         with opened_process(worker.pid) as process:
             result = stop_probe._stop(plan | {"inits": []}, process, databases)

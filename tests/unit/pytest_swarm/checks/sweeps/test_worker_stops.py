@@ -1,0 +1,52 @@
+"""Which copies of a worker are stopped, and what their stops add up to."""
+
+from types import SimpleNamespace as Fake
+
+import pytest
+
+from pytest_swarm.analysis.audits.release.jobs import WorkerStop
+from pytest_swarm.checks.sweeps import worker_stops
+from pytest_swarm.checks.sweeps.jobs.worker_stop import Variation
+
+CORRECT = {"outcome": "finished"}
+IGNORES = {"outcome": "finished", "was_killed": True, "later_jobs": 3, "exit_seconds": 20}
+KILLED = {"outcome": "lost", "was_killed": True, "exit_seconds": 0.2}
+OWN, KILL, TERM = Variation(), Variation(is_ignored=True), Variation("SIGTERM")
+
+
+@pytest.fixture
+def stop_after(monkeypatch):
+    def run(script):
+        def stop_copies(cluster, release, files, background, stops):
+            return {name: result_of(variation) for name, variation in stops.items()}
+
+        def result_of(variation):
+            seen = script.pop(variation)
+            usual = {"grace_seconds": 20, "exit_seconds": 1.5, "handles_signal": True, "was_killed": False}
+            if isinstance(seen, str):
+                return seen
+            return WorkerStop(service="worker", program="php", signal=variation.signal or "SIGQUIT", **(usual | seen))
+
+        monkeypatch.setattr(worker_stops, "_stop_copies", stop_copies)
+        background = Fake(stops={})
+        worker_stops.stop_workers(None, None, ["worker"], None, background)
+        assert not script
+        return background.stops["worker"]
+
+    return run
+
+
+def test_a_correct_worker_is_stopped_once(stop_after):
+    assert stop_after({OWN: CORRECT}).is_correct
+
+
+def test_a_worker_that_ignores_its_signal_is_killed_in_a_job_and_gets_the_other_signal(stop_after):
+    stop = stop_after({OWN: IGNORES, KILL: KILLED, TERM: CORRECT})
+
+    assert (stop.outcome, stop.cause, stop.exit_seconds) == ("lost", "job-signal-ignored", 20)
+    assert (stop.other_signal, stop.other_exit_seconds) == ("SIGTERM", 1.5)
+
+
+@pytest.mark.parametrize("with_sigterm", [IGNORES, {"outcome": "lost"}, {"outcome": "unknown"}, "its copy took no job"])
+def test_a_signal_is_advised_only_if_it_has_worked(stop_after, with_sigterm):
+    assert stop_after({OWN: IGNORES | {"outcome": "lost"}, TERM: with_sigterm}).other_exit_seconds is None
