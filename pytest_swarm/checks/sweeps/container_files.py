@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import time
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import PurePosixPath
 
@@ -13,6 +14,7 @@ from swarm_loadgen.ids import is_id
 _ADDED = 1  # a kind of change in the Engine API
 _MAX_FILES = 10_000
 _MAX_FOLDERS = 3
+_TEMPORARY_SECONDS = 0.5
 
 
 class ContainerFiles:
@@ -43,6 +45,10 @@ class ContainerFiles:
         files = {path: service for path, service in self._written.items() if path not in parents}
         folders = {str(PurePosixPath(path).parent): service for path, service in files.items()}
         new = [folder for folder in sorted(folders) if folder not in used and not _is_within(folder, in_use)]
+        if new:  # a request in flight may have had a temporary file, as for an upload
+            time.sleep(_TEMPORARY_SECONDS)
+            lasting = {str(PurePosixPath(path).parent) for path in files.keys() & self._added().keys()}
+            new = [folder for folder in new if folder in lasting]
         return {folder: folders[folder] for folder in new[:_MAX_FOLDERS]}
 
     def folder_of(self, url_path: str, logged: Iterable[str]) -> tuple[str, str] | None:

@@ -27,6 +27,7 @@ from pytest_swarm.checks.sweeps import (
     after_load,
     background,
     check,
+    container_files,
     mixes,
     service_roles,
     stack_logs,
@@ -146,6 +147,7 @@ class Site:
     old_tasks: tuple = ()
     mode: dict = dataclasses.field(default_factory=lambda: {"Replicated": {"Replicas": 2}})
     table: object = lambda _: 50
+    keeps_new_files: bool = True
     written: str = ""
     """A file that the old web service writes in its container."""
     new_files: tuple = ()
@@ -314,6 +316,7 @@ class Site:
             tasks=self.workers, clients=self.workers, mentions={}, copies={}, refresh=nothing, identify=nothing
         )
         written = iter([{}, {self.written: "web"} if self.written else {}, {}, dict.fromkeys(self.new_files, "web")])
+        lasting = dict.fromkeys(self.new_files if self.keeps_new_files else (), "web")
         replace(time, "sleep", self.advance)
         replace(background, "wait_until", functools.partial(background.wait_until, sleep=self.advance))
         replace(clock, "now", self.advance)
@@ -334,7 +337,8 @@ class Site:
         replace(worker_copies, "keep_log", self._read_logs)
         replace(stack_logs, "read_logs", self._read_logs)
         replace(copies, "read_lines", lambda *_: [])
-        replace(ContainerFiles, "_added", lambda _: next(written))
+        replace(ContainerFiles, "_added", lambda _: next(written, lasting))
+        replace(container_files, "_TEMPORARY_SECONDS", 0)
         readings = Fake(read=lambda: {"cache": StoreReading("task", self.flushes(self.live), is_durable=False)})
         replace(sweeps, "StoreReader", lambda *_: readings)
         replace(after_load, "name_in_stack", lambda service: service.name)

@@ -233,3 +233,9 @@ def test_diagnose_reaches_the_same_conclusion(stack, tmp_path, capsys):
 
     assert main(["diagnose", str(file)]) == 0
     assert f"old-data: {site.problems[0].title}" in capsys.readouterr().out
+
+
+def test_a_temporary_file_is_no_note(stack):
+    site = stack(new_files=("/tmp/php4kQ1xz",), keeps_new_files=False).release()
+
+    assert not any("in no volume" in note for note in site.conclusion.notes)
