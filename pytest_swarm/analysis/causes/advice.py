@@ -12,6 +12,7 @@ from enum import Enum
 from pytest_swarm.analysis.causes import fixes, node_advice, proxy_advice, start_advice, volume_advice
 from pytest_swarm.analysis.causes.advice_context import AdviceContext
 from pytest_swarm.analysis.causes.fixes import Advice as Advice
+from pytest_swarm.analysis.causes.keep_alive_race import retry_advice
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.causes.stops import Ending, Stop
 
@@ -44,7 +45,7 @@ def _for_shutdown(context: AdviceContext) -> Advice:
     if task.is_behind_shell and context.facts.runs_without_shell:
         return f"{observed}The new version already runs without a shell, so only the old one loses these.", []
     if task.is_behind_shell:
-        return f"{observed}A shell starts the service and does not forward {task.signal}: use `exec` there.", []
+        return f"{observed}{task.advice(needed)[0]}", []
     has_wrong_signal = task.server is not None and task.server.signal != task.signal
     new = context.facts.newest
     if task.server is not None and has_wrong_signal and new.signal == task.server.signal:
@@ -53,11 +54,9 @@ def _for_shutdown(context: AdviceContext) -> Advice:
         return f"{observed}The new version already has {new.grace_seconds:g} s, so only the old one loses these.", []
     if ending is Ending.KILLED_FINISHING and not has_wrong_signal:
         return f"{observed}It was still finishing requests, so raise that period:", [fixes.stop_grace_period(needed)]
-    if task.server is not None and (has_wrong_signal or task.server.setting):
-        advice = f"{observed}{task.server.title} shuts down gracefully only on {task.server.signal}"
-        if task.server.setting:
-            advice += f", with {task.server.setting.format(seconds=needed)}"
-        return (f"{advice}:", [fixes.stop_signal(task.server.signal)]) if has_wrong_signal else (f"{advice}.", [])
+    text, settings = task.advice(needed)
+    if text:
+        return f"{observed}{text}", settings
     advice = f"{observed}Make the service shut down gracefully on {task.signal}"
     if ending is Ending.KILLED_SERVING:
         return f"{advice}: stop accepting requests, also on keep-alive connections, and then exit.", []
@@ -206,7 +205,7 @@ class Cause(Enum):
         "a kept connection was closed just when a request was sent on it",
         "keep-alive-race",
         "a keep-alive connection was closed just as a request was sent on it",
-        "The service never received the request: make clients retry it, as browsers do.",
+        lambda context: retry_advice(is_of_locust_file=context.is_of_locust_file),
     )
     IDLE_TIMEOUT = (
         "a request met the server's keep-alive timeout",

@@ -19,3 +19,4 @@ class AdviceContext(NamedTuple):
     """For each loss, those in progress, or else the last one before it."""
     services: Sequence[ServiceFacts] = ()
     """Those on the requests' paths."""
+    is_of_locust_file: bool = False

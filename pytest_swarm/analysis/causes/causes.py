@@ -348,6 +348,7 @@ def _context(blame: Blame, facts: ServiceFacts, services: Sequence[Circumstances
         stop=stop_behind(entries, run.tasks, facts.stops) if blame.cause in STOP_CAUSES else Stop(),
         operations=operations_behind(run.ledger.phases, [(loss.began, loss.ended) for loss in blame.losses]),
         services=[service.facts for service in services],
+        is_of_locust_file=run.ledger.users_started is not None,
     )
 
 

@@ -152,6 +152,8 @@ def _masked_request(entry: Entry, phases: Sequence[Phase], redact: _Redact) -> _
     record = entry.record
     fields = {name: getattr(record, name) for name in _OF_A_RECORD}
     fields |= {"path": record.path, "started_monotonic": 0.0, "finished_monotonic": record.seconds}
+    if record.is_unacknowledged:
+        fields["is_unacknowledged"] = True
     if entry.is_lost and record.shape:
         fields["shape"] = Shape(record.shape.media_type, first_words=redact(record.shape.first_words)).to_json()
     return _Request(

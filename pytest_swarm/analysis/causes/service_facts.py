@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from http import HTTPStatus
 
 from pytest_swarm.analysis.causes.exceptions import RequestException
-from pytest_swarm.analysis.causes.fixes import Form
+from pytest_swarm.analysis.causes.fixes import Advice, Form, stop_grace_period, stop_signal
 from pytest_swarm.analysis.causes.healthchecks import Command
 from pytest_swarm.analysis.causes.proxies import TRAEFIK, Proxy
 from pytest_swarm.analysis.causes.proxy_config import Routing
@@ -22,6 +22,7 @@ SHELLS = ("sh", "ash", "dash", "bash", "ksh", "zsh")
 """A shell does not forward signals to the command that it waits for."""
 INITS = ("tini", "docker-init", "dumb-init")
 """An init process forwards every signal to its child."""
+_MIN_REQUEST_SECONDS = 5
 
 
 @dataclasses.dataclass(frozen=True)
@@ -80,6 +81,22 @@ class TaskFacts:
     addresses: frozenset[str] = frozenset()
     ports: frozenset[int] = frozenset()
     """Those on which its version listened when its first task was withdrawn; empty if that is unknown."""
+
+    def advice(self, request_seconds: int) -> Advice:
+        """Return what this task is known to need for a graceful shutdown. The text is empty if nothing is known."""
+        server = self.server
+        if self.is_behind_shell:
+            return f"A shell starts the service and does not forward {self.signal}: use `exec` there.", []
+        if server is None or (server.signal == self.signal and not server.setting):
+            return "", []
+        text = f"{server.title} shuts down gracefully only on {server.signal}"
+        settings = [] if server.signal == self.signal else [stop_signal(server.signal)]
+        if server.setting:
+            seconds = max(request_seconds, _MIN_REQUEST_SECONDS)
+            text += f", with {server.setting.format(seconds=seconds)}"
+            if seconds >= self.grace_seconds:
+                settings.append(stop_grace_period(seconds + _MIN_REQUEST_SECONDS))
+        return text + (":" if settings else "."), settings
 
 
 @dataclasses.dataclass(frozen=True)

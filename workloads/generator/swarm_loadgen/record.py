@@ -43,7 +43,7 @@ ANONYMOUS = "none"
 
 _OPTIONAL_FIELDS = (
     *("held_seconds", "server", "shape", "keeps", "sent_again", "imprint", "cached", "stalled"),
-    *("values", "reading_limit", "is_baseline", "in_start", "credentials", "follows"),
+    *("values", "reading_limit", "is_baseline", "in_start", "credentials", "follows", "is_unacknowledged"),
 )
 
 
@@ -109,6 +109,7 @@ class ClientRecord:
     in_start: bool | None = None  # True if a user of a Locust file sent the request before its first task
     credentials: str | None = None  # what a request of a Locust file carried; None if its client does not report it
     follows: str | None = None  # for a failed request, the id of the first that failed in the same run of a Locust task
+    is_unacknowledged: bool | None = None  # True if the server closed the connection before its TCP took the request
 
     @classmethod
     def from_json(cls, line: Mapping[str, Any]) -> ClientRecord:

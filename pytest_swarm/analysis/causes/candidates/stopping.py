@@ -10,6 +10,7 @@ from functools import partial
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.candidates.candidate import Candidate
 from pytest_swarm.analysis.causes.circumstances import Circumstances, Loss
+from pytest_swarm.analysis.causes.keep_alive_race import was_cut_on_reuse
 from pytest_swarm.analysis.causes.symptoms import Symptom, symptoms_of
 from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS, SIGNAL_SECONDS, TaskLifetime
 
@@ -57,6 +58,9 @@ def _is_in_a_series(loss: Loss) -> bool:
 
 
 def _was_idle(loss: Loss) -> bool:
+    """Whether the client's kernel or the service's log shows that the service never read the request."""
+    if loss.record.is_unacknowledged and was_cut_on_reuse(loss.record):
+        return True
     return bool(loss.record.reused) and loss.is_logged and not (loss.was_received or loss.is_from_proxy)
 
 

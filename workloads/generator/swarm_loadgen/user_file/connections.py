@@ -8,7 +8,9 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import fcntl
 import re
+import termios
 import time
 import weakref
 from collections.abc import Callable
@@ -17,7 +19,7 @@ from urllib.parse import urlsplit
 
 from gevent import local, socket
 
-from swarm_loadgen.record import TIMED_OUT, ClientRecord
+from swarm_loadgen.record import CLOSED_EARLY, RESET, TIMED_OUT, ClientRecord
 
 _REQUEST_LINE = re.compile(rb"[A-Z]+ \S+ HTTP/1\.[01]\r\n")
 
@@ -30,6 +32,8 @@ class _Connection:
     is_established: bool
     requests: int = 0
     """Those in plain HTTP/1, including the ones that follow a redirect."""
+    is_unacknowledged: bool = False
+    """Whether the peer had not acknowledged all data when the client closed the socket."""
 
 
 class UserConnections:
@@ -42,7 +46,13 @@ class UserConnections:
 
     def observe(self) -> None:
         """Patch the sockets. Call it before `redirect_connections`, so that it sees the redirected address."""
-        for name, wrap in (("connect", self._connecting), ("send", self._sending), ("sendall", self._sending)):
+        wrappers: dict[str, Callable[..., Any]] = {
+            "connect": self._connecting,
+            "send": self._sending,
+            "sendall": self._sending,
+            "close": self._closing,
+        }
+        for name, wrap in wrappers.items():
             setattr(socket.socket, name, wrap(getattr(socket.socket, name)))
 
     def complete(self, record: ClientRecord) -> ClientRecord:
@@ -52,6 +62,8 @@ class UserConnections:
             record.local_port = used.local_port
             record.connected = used.opened
             record.nth_on_connection = used.requests
+            if used.is_unacknowledged and record.request_class in (CLOSED_EARLY, RESET):
+                record.is_unacknowledged = True
             if not used.is_established and record.request_class == TIMED_OUT:
                 record.stage = "connect"
             # The connection may have been redirected to another node. A host name is kept.
@@ -83,3 +95,13 @@ class UserConnections:
             return send(sock, data, *arguments, **keywords)
 
         return remember_and_send
+
+    def _closing(self, close: Callable[[Any], None]) -> Callable[[Any], None]:
+        def remember_and_close(sock: Any) -> None:
+            # A server that has read a request acknowledges it at the latest as it closes; see SIOCOUTQ in tcp(7).
+            with contextlib.suppress(OSError, ValueError):  # it is already closed
+                if used := self._open.get(sock):
+                    used.is_unacknowledged = any(fcntl.ioctl(sock.fileno(), termios.TIOCOUTQ, bytes(4)))
+            close(sock)
+
+        return remember_and_close

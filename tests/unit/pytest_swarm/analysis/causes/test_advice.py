@@ -76,9 +76,9 @@ def test_a_longer_grace_period_is_advised_only_for_a_task_that_was_killed_while_
         ("nginx", "SIGQUIT", None),
         ("apache2-foreground", "SIGTERM", {"stop_signal": "SIGWINCH"}),
         ("httpd", "SIGINT", {"stop_signal": "SIGWINCH"}),
-        ("php-fpm8.2", "SIGTERM", {"stop_signal": "SIGQUIT"}),
+        ("php-fpm8.2", "SIGTERM", {"stop_signal": "SIGQUIT", "stop_grace_period": "21s"}),
         ("haproxy", "SIGTERM", {"stop_signal": "SIGUSR1"}),
-        ("php-fpm82", "SIGTERM", {"stop_signal": "SIGQUIT"}),
+        ("php-fpm82", "SIGTERM", {"stop_signal": "SIGQUIT", "stop_grace_period": "21s"}),
         ("nginx-debug", "SIGTERM", {"stop_signal": "SIGQUIT"}),
         ("httpd-foreground", "SIGTERM", {"stop_signal": "SIGWINCH"}),
         ("lighttpd-angel", "SIGTERM", {"stop_signal": "SIGINT"}),
@@ -104,7 +104,7 @@ def test_php_fpm_needs_a_setting_beside_the_signal(stop_signal: str) -> None:
     """Without it, its workers get SIGTERM right after SIGQUIT."""
     advice, _ = shutdown_advice(TaskFacts(server=server_named("php-fpm"), signal=stop_signal))
 
-    assert "`process_control_timeout = 4s` under [global]" in advice
+    assert "`process_control_timeout = 5s` under [global]" in advice
 
 
 def test_a_service_behind_a_shell_never_receives_sigterm() -> None:

@@ -56,6 +56,24 @@ def test_a_request_sent_as_its_connection_closed_was_never_received(was_received
     assert [finding.cause for finding in find_causes(ledger, (OLD, NEW, OTHER), TWO)] == [cause]
 
 
+@pytest.mark.parametrize(
+    ("seen", "cause"),
+    [
+        ({"nth_on_connection": 14, "is_unacknowledged": True}, Cause.CLOSED_IDLE),
+        ({"nth_on_connection": 14}, Cause.STOPPED_BUSY),
+        ({"nth_on_connection": 1, "is_unacknowledged": True}, Cause.STOPPED_BUSY),
+    ],
+)
+def test_the_kernel_shows_the_race_of_a_locust_user(seen: dict, cause: Cause) -> None:
+    records = [record(1, at=0.0), dataclasses.replace(lost("closed-early", 24.8), reused=None, **seen)]
+    ledger = dataclasses.replace(balance(records, [], split_into_phases(0.0, 50.0, [UPDATE]), 2), users_started=0.0)
+
+    (finding,) = find_causes(ledger, (OLD, NEW, OTHER), TWO)
+
+    assert finding.cause is cause
+    assert ("max_retries" in finding.config) is (cause is Cause.CLOSED_IDLE)
+
+
 @pytest.mark.parametrize("seed", range(5))
 def test_in_flight_requests_end_with_a_stopped_task_but_those_that_a_new_task_delays_do_not(seed: int) -> None:
     """Behind a proxy, three tasks are replaced one after another. It is unknown which task had a request."""
