@@ -48,8 +48,11 @@ class TaskContainer:
     @classmethod
     def of(cls, cluster: Cluster, task: Mapping[str, Any]) -> TaskContainer:
         node = cluster.node(cluster.node_of(task).name)
-        state = node.client.api.inspect_container(task["Status"]["ContainerStatus"]["ContainerID"])["State"]
-        return cls(task, node, state["Pid"])
+        container = task["Status"]["ContainerStatus"]
+        pid = node.client.api.inspect_container(container["ContainerID"])["State"]["Pid"]
+        # Docker reports the PID only once the task is healthy.
+        status = {**task["Status"], "ContainerStatus": {**container, "PID": pid}}
+        return cls({**task, "Status": status}, node, pid)
 
     def ports(self) -> set[int]:
         command = ["sh", "-c", f"cat /proc/{self.pid}/net/tcp /proc/{self.pid}/net/tcp6; echo end"]

@@ -13,7 +13,7 @@ from pytest_swarm.verdict import scope
 from pytest_swarm.verdict.explainer import ExplainedRun, Remark, Section
 from pytest_swarm.verdict.explainers import COMMON_LIMITS
 from pytest_swarm.verdict.model import Conclusion, Evidence, Problem, Safety, Step, Word
-from pytest_swarm.verdict.outcome import Status
+from pytest_swarm.verdict.outcome import Status, unmeasured_beside_harm
 from pytest_swarm.verdict.override import override_for
 from pytest_swarm.verdict.problems import problems_of
 from pytest_swarm.verdict.wording import Versions, capitalized
@@ -135,5 +135,7 @@ def _in_order(run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
             yield Section.NOTE.routine(finding.message.render(dialect), untested="duplicates")
         elif finding.severity is Severity.NOTE and finding.kind not in {*warning_kinds, *COMMON_LIMITS}:
             yield Section.NOTE(finding.message.render(dialect))
+    for verdict in unmeasured_beside_harm(run):
+        yield Section.NOTE(f"{verdict.key} was not measured: {verdict.missing}")
     if names := Versions.of(run).names:
         yield Section.CLOSING_NOTE(names.note)

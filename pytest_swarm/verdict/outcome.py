@@ -128,3 +128,9 @@ class Measured(Protocol):
 def is_limited(run: Measured, key: str) -> bool:
     """Whether the run was judged by this budget key."""
     return any(verdict.key == key for verdict in run.verdicts)
+
+
+def unmeasured_beside_harm(run: Measured) -> list[Verdict]:
+    """Return the limits without evidence, if the run fails anyway. Its harm may be what prevented the evidence."""
+    has_harm = bool(run.change.failure) or any(verdict.seen is not None for verdict in run.broken)
+    return [verdict for verdict in run.broken if verdict.seen is None and has_harm]

@@ -17,7 +17,7 @@ from pytest_swarm.verdict.drafts import Draft, LoggedLine, ProblemCause, Problem
 from pytest_swarm.verdict.explainer import ExplainedRun
 from pytest_swarm.verdict.loss_problems import describe_losses
 from pytest_swarm.verdict.model import Evidence, Problem, Step
-from pytest_swarm.verdict.outcome import Measured, Status
+from pytest_swarm.verdict.outcome import Measured, Status, unmeasured_beside_harm
 from pytest_swarm.verdict.stack_problems import with_failed_step
 from pytest_swarm.verdict.wording import Versions, capitalized, listed
 
@@ -105,9 +105,9 @@ def _limits(run: Measured, drafts: Sequence[Draft], dialect: Dialect) -> Iterato
     stated = {key for draft in drafts for key in draft.keys}
     if run.judged.lost:
         stated.update(("lost", UNEXPECTED_KEY))
-    broken = [
-        verdict for verdict in run.broken if verdict.key not in stated or (verdict.allowed and verdict.key != LOCK_KEY)
-    ]
+    notes = unmeasured_beside_harm(run)
+    broken = [each for each in run.broken if each not in notes]
+    broken = [each for each in broken if each.key not in stated or (each.allowed and each.key != LOCK_KEY)]
     if not broken:
         return
     keys = {verdict.key for verdict in broken}

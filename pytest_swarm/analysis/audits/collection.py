@@ -53,6 +53,11 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
     recovery: RecoveryAudit | None = None
     rehearsal: RehearsalAudit | None = None
 
+    @property
+    def is_release_without_update(self) -> bool:
+        """Whether a release replaced no task, as one that only migrates or scales."""
+        return self.release is not None and not (self.policy and self.policy.result)
+
     def present(self) -> dict[str, Audit]:
         """Return the audits that ran, by name."""
         return {name: audit for name, audit in structs.asdict(self).items() if audit is not None}

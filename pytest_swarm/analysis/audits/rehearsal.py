@@ -10,6 +10,7 @@ from msgspec import Meta, Struct
 
 from pytest_swarm.analysis.audits.base import Audit
 from pytest_swarm.analysis.budget import ABANDONED_KEY
+from pytest_swarm.analysis.causes.fixes import Fix
 
 
 class RehearsalOutcome(enum.StrEnum):
@@ -63,6 +64,9 @@ class RehearsedService(Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     is_called_directly: Annotated[bool, Meta(description="Whether they use the addresses of its tasks.")] = False
     not_tested: str = ""
     stops: tuple[RehearsedStop, ...] = ()
+    left_out: Annotated[tuple[str, ...], Meta(description="The Locust tasks that fail without a stop too.")] = ()
+    fix: Annotated[str, Meta(description="What its server is known to need for a graceful shutdown.")] = ""
+    fixes: Annotated[tuple[Fix, ...], Meta(description="The settings of that fix.")] = ()
 
     @property
     def has_failed(self) -> bool:

@@ -37,6 +37,7 @@ class Exemption(enum.StrEnum):
     STORE = "it is a database or a broker"
     DASHBOARD = "it is a dashboard or a tool, and not the load's target"
     UNUSED = "it got none of the load's requests"
+    UNCHANGED = "the release replaced none of its tasks"
     DOWNTIME_ACCEPTED = "its downtime is accepted"
     REHEARSED = "it speaks no HTTP/1.1, so the rehearsal has tested its stop"
 

@@ -125,7 +125,7 @@ def _with_launcher(launcher: ObservedProcess, remaining: ShutdownCause | None, e
     if remaining in _OUTLAST_GRACE:
         settings = [*settings, *repair.settings]
         return Remedy(f"{_sentence(repair.text)} Also: {_sentence(text, ':' if settings else '.')}", settings)
-    known = setting_of(stop)
+    known = setting_of(stop.server.argv, stop.server_header)
     if known is not None and known.replaces_server:
         return Remedy(f"{repair.text} In a shell's command or a script, start it with `exec`.")
     in_server = _sentence(repair.text)

@@ -33,6 +33,9 @@ def add_audit(result: Result, audit: ShutdownAudit | None) -> Result:
     limit = result.budget.limits.get(ABANDONED_KEY)
     # A rehearsal adds to the count, but one that has passed does not replace the check of an HTTP server.
     seen = audits.metrics().get(ABANDONED_KEY) or audit.metrics().get(ABANDONED_KEY)
-    if limit is not None and (seen or audit.not_tested is not Exemption.DOWNTIME_ACCEPTED):
+    # An audit that needs no check comes first only if all do. Outside a release, the test itself has asked for one.
+    is_of_release = result.audits.release is not None and isinstance(audit.not_tested, Exemption)
+    is_exempt = is_of_release or audit.not_tested is Exemption.DOWNTIME_ACCEPTED
+    if limit is not None and (seen is not None or not is_exempt):
         verdicts += (Verdict(ABANDONED_KEY, limit, seen, audit.not_tested),)
     return dataclasses.replace(result, verdicts=verdicts, audits=audits)

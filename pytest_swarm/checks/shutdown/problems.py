@@ -13,6 +13,9 @@ from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.checks.shutdown.same_stop import (
     FIXED_BY_A_SHUTDOWN,
     ShutdownProblem,
+    despite_graceful_stop,
+    fails_at_stops,
+    is_cut_at_stop,
     rehearsed_failures,
     with_one_explanation,
 )
@@ -20,7 +23,7 @@ from pytest_swarm.runtime.messages import Detail, Dialect
 from pytest_swarm.verdict.drafts import Draft
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.model import Step
-from pytest_swarm.verdict.outcome import Measured, is_limited
+from pytest_swarm.verdict.outcome import Measured, is_limited, unmeasured_beside_harm
 from pytest_swarm.verdict.wording import Versions
 
 _RELEASE_IS_THE_FIX = (
@@ -44,15 +47,20 @@ class ShutdownExplainer(Explainer):
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         for number, audit in enumerate(_audits(run)):
             name = _name_in_stack(run, audit.service)
-            fails_budget = number == 0 and is_limited(run, ABANDONED_KEY)
+            # The budget's own problem or note has the reason.
+            is_stated = number == 0 and any(each.key == ABANDONED_KEY and each.seen is None for each in run.broken)
             if not audit.not_tested:
                 yield from _of_tested(run, audit, dialect)
-            elif fails_budget or was_stopped_as_worker(run, audit) or audit.not_tested == Exemption.REHEARSED:
+            elif is_stated or was_stopped_as_worker(run, audit) or audit.not_tested == Exemption.REHEARSED:
                 continue
             elif audit.remedy:
                 yield Section.NOTE(f"{audit.headline}. {audit.remedy}")
             else:
                 yield Section.NOTE.routine(audit.headline, untested=f"{name}'s shutdown")
+
+
+def _is_only_note(run: Measured) -> bool:
+    return any(verdict.key == ABANDONED_KEY for verdict in unmeasured_beside_harm(run))
 
 
 def was_stopped_as_worker(run: Measured, audit: ShutdownAudit) -> bool:
@@ -64,7 +72,9 @@ def was_stopped_as_worker(run: Measured, audit: ShutdownAudit) -> bool:
 def _of_tested(run: Measured, audit: ShutdownAudit, dialect: Dialect) -> Iterator[Remark]:
     prefix = f"{audit.service}: " if len(_audits(run)) > 1 else ""
     yield from (Section.WARNING(prefix + caveat) for caveat in audit.caveats())
-    if audit.fault is None:
+    if audit.fault is None and fails_at_stops(run, audit.service):
+        yield Section.NOTE(f"{prefix}the shutdown check did not repeat the failures at a stop with {audit.request}")
+    elif audit.fault is None:
         headline = structs.replace(audit, service=_name_in_stack(run, audit.service)).headline
         yield Section.FACT.routine(audit.headline, brief=headline.removesuffix(f": {audit.stops[-1]}"))
     elif not is_limited(run, ABANDONED_KEY):
@@ -121,7 +131,7 @@ def shutdown_drafts(run: Measured) -> Iterator[Draft]:
             draft.code = audit.fault.code
             draft.fixes = audit.fault.fixes
             draft.preexisting = _why_preexisting(run, audit)
-        elif audit.remedy:
+        elif audit.remedy and not _is_only_note(run):
             draft = ShutdownProblem.NOT_TESTED(audit.service, audit=audit)
         else:
             continue
@@ -140,3 +150,6 @@ def credit_new_version(run: Measured, drafts: Sequence[Draft]) -> None:
             draft.add("seen", f"only in the old version, {audit.fault_of_old.title}")
             draft.fix = _RELEASE_IS_THE_FIX
             draft.fixes = ()
+        elif audit.stops and audit.fault is None and is_cut_at_stop(run, draft, audit.service):
+            seen = f"the new version finished {audit.request} at its stop: {audit.stops[-1]}"
+            despite_graceful_stop(draft, seen, audit.stops[-1].waited_seconds if audit.is_own_request else 0.0)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.rehearsal import RehearsalOutcome
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.fixes import (
@@ -15,10 +16,17 @@ from pytest_swarm.analysis.causes.fixes import (
     exceeds_stop_first_limit,
     preferred,
 )
+from pytest_swarm.analysis.causes.keep_alive_race import retry_advice, was_cut_on_reuse
+from pytest_swarm.verdict.cause_drafts import draft_of_cause
 from pytest_swarm.verdict.drafts import Draft, ProblemCause, ProblemKind, Rank
+from pytest_swarm.verdict.outcome import Measured
 
 _ENTRYPOINT = "entrypoint"
 FIXED_BY_A_SHUTDOWN = (Cause.STOPPED_BUSY.code, Cause.ERRORS_WHILE_STOPPING.code)
+_ALREADY_GRACEFUL = (
+    "If this release fixes the stop, allow these losses for this release. Otherwise, find out how the lost requests "
+    "differ from those that the new version finished: its own shutdown timeout may be too short for them."
+)
 
 
 class ShutdownProblem(ProblemKind):
@@ -47,6 +55,38 @@ def with_one_explanation(drafts: list[Draft], audit: ShutdownAudit) -> list[Draf
         if draft.code == Cause.PROXY.code and _sets(fault.fixes, _ENTRYPOINT, GRACE_PERIOD):
             _keep_one_pause(draft, checked, fault.in_code)
     return [draft for draft in drafts if draft not in at_stop]
+
+
+def fails_at_stops(run: Measured, full_name: str) -> bool:
+    """Whether the verdict advises a graceful shutdown for this service, although one check has found no fault."""
+    rehearsed = run.audits.rehearsal.of_service(full_name) if run.audits.rehearsal else None
+    if rehearsed and rehearsed.outcome is RehearsalOutcome.ABANDONS:
+        return True
+    checked = run.audits.shutdown.of_each_service() if run.audits.shutdown else []
+    if any(audit.fault_of_old for audit in checked if audit.service == full_name):
+        return False
+    return any(found.cause is Cause.ERRORS_WHILE_STOPPING and found.full_name == full_name for found in run.causes)
+
+
+def is_cut_at_stop(run: Measured, draft: Draft, full_name: str) -> bool:
+    """Whether the draft has the in-flight requests that this service lost, and no check has repeated that."""
+    is_own = draft.code == Cause.STOPPED_BUSY.code and draft.service == full_name
+    return is_own and not fails_at_stops(run, full_name)
+
+
+def despite_graceful_stop(draft: Draft, evidence: str, waited_seconds: float = 0.0) -> None:
+    """Correct the advice for losses at a service's stops, after a check has stopped it without losing a request.
+
+    The server was seen to wait so long for a request that it had read.
+    """
+    records = [entry.record for entry in draft.losses if not entry.record.follows]
+    draft.add("seen", evidence)
+    if records and all(was_cut_on_reuse(record) and record.seconds < waited_seconds for record in records):
+        draft.restate(draft_of_cause(Cause.CLOSED_IDLE))
+        draft.code = Cause.CLOSED_IDLE.code
+        draft.fix, draft.fixes = retry_advice(is_of_locust_file=records[0].reused is None)
+    elif not draft.fixes:
+        draft.fix = _ALREADY_GRACEFUL
 
 
 def rehearsed_failures(audits: Audits, audit: ShutdownAudit) -> list[str]:

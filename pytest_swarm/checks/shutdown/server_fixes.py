@@ -121,7 +121,7 @@ class ServerFixes:
         return Remedy(text, [fixes.stop_signal(tried.signal)])
 
     def _known_setting(self, cause: ShutdownCause) -> Remedy | None:
-        known = setting_of(self.stop)
+        known = setting_of(self.stop.server.argv, self.stop.server_header)
         if known is None or not _repairs(known, cause):
             return None
         seconds = self._needed_seconds

@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import dataclasses
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import PurePosixPath
-
-from pytest_swarm.checks.shutdown.observation import ObservedStop
 
 
 @dataclasses.dataclass(frozen=True)
@@ -27,10 +25,10 @@ class ServerSetting:
     product: str = ""
     """The server's name in the `Server` header, which identifies it when a Python script starts it."""
 
-    def is_for(self, stop: ObservedStop) -> bool:
-        if self.product and stop.server.program.startswith("python") and stop.server_header.startswith(self.product):
+    def is_for(self, argv: Sequence[str], server_header: str) -> bool:
+        words = " ".join(PurePosixPath(word).name for word in argv)
+        if self.product and words.startswith("python") and server_header.startswith(self.product):
             return True
-        words = " ".join(PurePosixPath(word).name for word in stop.server.argv)
         return re.match(rf"(python[\d.]* (-\S+ )*)?(?:{self.command})(?![\w.-])", words) is not None
 
     def applied(self, argv: list[str], seconds: int) -> list[str]:
@@ -81,5 +79,5 @@ _SETTINGS = (
 )
 
 
-def setting_of(stop: ObservedStop) -> ServerSetting | None:
-    return next((setting for setting in _SETTINGS if setting.is_for(stop)), None)
+def setting_of(argv: Sequence[str], server_header: str = "") -> ServerSetting | None:
+    return next((setting for setting in _SETTINGS if setting.is_for(argv, server_header)), None)

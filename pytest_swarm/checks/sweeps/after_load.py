@@ -104,8 +104,11 @@ class AfterLoad:
         try:
             self._files.wait_for_users()
             self._sweeps.end_states()
-            rehearser = Rehearser(self._cluster, self._release, self._sweeps.load, self._files, self._graph)
-            obstacle = obstacle or self._obstacle_to_rehearsal()
+            failing = self._sweeps.failing_tasks()
+            rehearser = Rehearser(self._cluster, self._release, self._sweeps.load, self._files, self._graph, failing)
+            obstacle = obstacle or self._obstacle_to_copies()
+            if not rehearser.tasks:
+                obstacle = obstacle or "every Locust task already fails on the new version"
             if rehearser.servers and not obstacle:
                 self._cluster.progress("rehearsing the next release")
                 with self._cluster.progress.durations.of("rehearsing the next release"):
@@ -148,11 +151,6 @@ class AfterLoad:
         if removed := [added for added in self._release.added if added not in self._release.services]:
             return f"the rollback has removed {format_paths(removed)}"
         return self._sweeps.why_untested(state)
-
-    def _obstacle_to_rehearsal(self) -> str | None:
-        if self._sweeps.fails_on_new_version():
-            return "requests already fail on the new version"
-        return self._obstacle_to_copies()
 
     def _obstacle_to_stop(self, name: str) -> str | None:
         if obstacle := self._obstacle_to_copies():

@@ -206,10 +206,10 @@ class LocustFiles:
         """Run the tasks only for their jobs, as users who need no further account."""
         self._run_new(Order(cohorts=list(self._returning), skipped=self._skipped(self._new, State.NEW)))
 
-    def run_once(self, target: str) -> Sequence[Step]:
-        """Run the tasks as new users, outside any state."""
+    def run_once(self, target: str, left_out: Collection[str]) -> Sequence[Step]:
+        """Run the other tasks as new users, outside any state."""
         fresh = next(self._names)
-        skipped = self._skipped(self._new, State.NEW)
+        skipped = [*self._skipped(self._new, State.NEW), *left_out]
         return self._run_new(Order(cohorts=[fresh], leaving=fresh, skipped=skipped, target=target))
 
     @contextlib.contextmanager

@@ -146,12 +146,15 @@ class ReleaseSweeps:
         judgments = {cell.judgment for cell in self.trials.cells(state)}
         return judgments == {Judgment.PASSED} and not self.files.own_loops
 
-    def fails_on_new_version(self) -> bool:
-        """Whether the sweeps or the load have shown that requests fail while only the new version runs."""
-        cells = self.trials.cells(State.NEW)
-        if any(cell.judgment is Judgment.FAILED and cell.subject.aspect is Aspect.STATUS for cell in cells):
-            return True
-        return self._exceed_budget(lambda record: self._state_at(record.scheduled) is State.NEW)
+    def failing_tasks(self) -> set[str]:
+        """Return the Locust tasks that have failed while only the new version ran, in a sweep or in the load."""
+        failed = [cell.subject for cell in self.trials.cells(State.NEW) if cell.judgment is Judgment.FAILED]
+        tasks = {subject.task for subject in failed if subject.aspect in (Aspect.STATUS, Aspect.TASK)}
+        lost = self._lost_beyond_budget(lambda record: self._state_at(record.scheduled) is State.NEW)
+        for step in self.files.new_control.steps:
+            if not lost.isdisjoint(map(route_of, step.records)):
+                tasks.add(step.task)
+        return tasks
 
     def end_states(self) -> None:
         """From now on, requests, logs and jobs belong to a step after the load, and not to a state of the stack."""
@@ -221,14 +224,15 @@ class ReleaseSweeps:
                 self.trials.confirm_refusal(number)
 
     def _has_load_failed(self, since: float) -> bool:
-        return self._exceed_budget(lambda record: record.scheduled >= since)
+        return bool(self._lost_beyond_budget(lambda record: record.scheduled >= since))
 
-    def _exceed_budget(self, is_selected: Callable[[ClientRecord], bool]) -> bool:
-        """Whether the load has lost more of these requests than its budget allows, and than chance explains."""
+    def _lost_beyond_budget(self, is_selected: Callable[[ClientRecord], bool]) -> set[str]:
+        """Return the routes that lost some of these requests, if those are more than the budget or chance allows."""
         records = self.guard.undisturbed(self.load.generator.reader.records())
         rows = observe_load(State.NEW, list(filter(is_selected, records)))
-        lost = sum(row.failures for row in rows if self.files.new_control.lacks(row))
-        return lost > max(self.load.config.budget.limits.get("lost", math.inf), _CHANCE_LOSSES)
+        losses = [row for row in rows if row.failures and self.files.new_control.lacks(row)]
+        allowed = max(self.load.config.budget.limits.get("lost", math.inf), _CHANCE_LOSSES)
+        return {row.subject.name for row in losses} if sum(row.failures for row in losses) > allowed else set()
 
     def _observe_load(self) -> Iterator[Row]:
         early = {(early.route, early.status) for early in self.files.early_failures}

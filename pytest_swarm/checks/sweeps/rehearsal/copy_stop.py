@@ -2,16 +2,22 @@
 
 from __future__ import annotations
 
+import dataclasses
+import math
 import shlex
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
+from pytest_swarm.analysis.causes.fixes import Advice
 from pytest_swarm.analysis.load_settings.settings import MAX_STOP_SECONDS
 from pytest_swarm.analysis.task_lifetimes import DEFAULT_STOP_SIGNAL, KILLED_EXIT_CODE
+from pytest_swarm.checks.shutdown.server_settings import setting_of
+from pytest_swarm.cluster.local import Cluster
+from pytest_swarm.measure.observers.service_inspection import inspected_stop, read_proc
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from pytest_swarm.stack.client.versions import CopyFailed
-from pytest_swarm.stack.copies import SwarmCopy
+from pytest_swarm.stack.copies import SwarmCopy, TaskContainer
 
 
 class StoppedCopy(NamedTuple):
@@ -54,6 +60,16 @@ def stop_copy(copy: SwarmCopy, name: str, grace: float) -> StoppedCopy:
         api.stop(key, timeout=0)
         code = KILLED_EXIT_CODE
     return StoppedCopy(signal, withdrawn, signalled, clock.now(), code, int(connections))
+
+
+def known_advice(cluster: Cluster, container: TaskContainer, slowest_seconds: float, grace: float) -> Advice:
+    """Return what the server of a running copy is known to need. `grace` is the service's period, not the copy's."""
+    seconds = math.ceil(2 * slowest_seconds)
+    setting = setting_of(read_proc(cluster, container.task, "cmdline").split("\0"))
+    # A server that needs only a longer timeout does wait for requests, so it has another fault here.
+    if setting is None or setting.is_timeout:
+        return dataclasses.replace(inspected_stop(cluster, container.task), grace_seconds=grace).advice(seconds)
+    return f"{setting.text.format(seconds=seconds, port=min(container.ports(), default=80))}.", []
 
 
 def _stop_script(withdrawal: Iterable[Sequence[str]], pid: int, ports: Iterable[int], signal: str) -> str:

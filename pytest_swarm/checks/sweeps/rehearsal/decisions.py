@@ -11,7 +11,7 @@ from pytest_swarm.analysis.audits.rehearsal import RehearsalOutcome, RehearsedSt
 from pytest_swarm.checks.sweeps.call_graph import CallGraph
 from pytest_swarm.checks.sweeps.control import ControlSweep, is_rate_limited, is_success, lacks_account
 from swarm_loadgen.record import ClientRecord
-from swarm_loadgen.sweep.messages import Step
+from swarm_loadgen.sweep.messages import START, Step, class_of
 from swarm_loadgen.user_file.accepted import route_of
 
 USERS = 12
@@ -68,6 +68,12 @@ def keeps_connections_open(steps: Iterable[Step]) -> bool:
         if step.is_cut or any(record.shape is None or not _is_http(record) for record in successes):
             return True
     return False
+
+
+def passing_tasks(tasks: Iterable[str], failing: Collection[str]) -> list[str]:
+    """Return the tasks in which a failure can only come from a stop. A failed start spoils all tasks of its class."""
+    classes = {class_of(task) for task in failing if task.endswith(f".{START}")}
+    return [task for task in tasks if task not in failing and class_of(task) not in classes]
 
 
 def tasks_to_repeat(steps: Iterable[Step], tasks: Collection[str]) -> list[str]:

@@ -6,6 +6,13 @@ from collections.abc import Iterator
 
 from pytest_swarm.analysis.audits.rehearsal import RehearsalOutcome, RehearsedService, StopKind
 from pytest_swarm.analysis.budget import ABANDONED_KEY
+from pytest_swarm.analysis.causes import fixes
+from pytest_swarm.checks.shutdown.same_stop import (
+    FIXED_BY_A_SHUTDOWN,
+    despite_graceful_stop,
+    fails_at_stops,
+    is_cut_at_stop,
+)
 from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict.drafts import Draft, LoggedLine, ProblemKind, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
@@ -40,13 +47,21 @@ class RehearsalExplainer(Explainer):
         return run.audits.rehearsal is not None
 
     def diagnose(self, run: ExplainedRun, drafts: list[Draft]) -> list[Draft]:
-        failed = [each for each in _services(run) if each.has_failed and is_limited(run, ABANDONED_KEY)]
-        return [*drafts, *map(_draft_of, failed)]
+        for each in _services(run):
+            if each.has_failed and is_limited(run, ABANDONED_KEY):
+                drafts = _with_failure(drafts, each)
+            elif each.outcome is RehearsalOutcome.PASSED and each.is_stop_judged and not each.speaks_http:
+                for draft in drafts:
+                    if is_cut_at_stop(run, draft, each.full_name):
+                        despite_graceful_stop(draft, _passed(each))
+        return drafts
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         for each in _services(run):
             if each.outcome is RehearsalOutcome.UNTESTED:
                 yield Section.NOTE(f"the next update of {each.service} was not rehearsed: {each.not_tested}")
+            elif each.outcome is RehearsalOutcome.PASSED and fails_at_stops(run, each.full_name):
+                yield Section.NOTE(f"the rehearsal did not repeat the failures at the stop of {each.service}")
             elif each.outcome is RehearsalOutcome.PASSED:
                 yield Section.FACT.routine(_passed(each), brief=f"the next update of {each.service} was rehearsed")
             elif each.outcome is RehearsalOutcome.UNCONFIRMED:
@@ -63,6 +78,23 @@ def _services(run: Measured) -> list[RehearsedService]:
     return [each for each in services if run.audits.rehearsed_fault(each.full_name) is None]
 
 
+def _with_failure(drafts: list[Draft], rehearsed: RehearsedService) -> list[Draft]:
+    """Add the problem of a rehearsal. What the load has lost at the stops of that service is the same fault."""
+    own = _draft_of(rehearsed)
+    if rehearsed.outcome is not RehearsalOutcome.ABANDONS:
+        return [*drafts, own]
+    at_stop = [draft for draft in drafts if draft.service == rehearsed.full_name and draft.code in FIXED_BY_A_SHUTDOWN]
+    if not at_stop:
+        return [*drafts, own]
+    of_load = at_stop[0]
+    of_load.add("also", f"{own.title}: {rehearsed.last_failure.failures[0]}")
+    of_load.keys |= own.keys
+    if rehearsed.fix or not of_load.fix:
+        of_load.fix = own.fix
+        of_load.fixes = own.fixes
+    return drafts
+
+
 def _passed(rehearsed: RehearsedService) -> str:
     results = []
     if rehearsed.is_stop_judged:
@@ -70,7 +102,8 @@ def _passed(rehearsed: RehearsedService) -> str:
         results.append(f"nothing failed at its stop, with {counted(stop.connections, 'open connection')} ({stop})")
     if rehearsed.clients:
         results.append(f"{listed(rehearsed.clients)} moved on to other tasks")
-    return f"the next update of {rehearsed.service} was rehearsed: {', and '.join(results)}"
+    without = f" without the failing {listed(rehearsed.left_out)}" if rehearsed.left_out else ""
+    return f"the next update of {rehearsed.service} was rehearsed{without}: {', and '.join(results)}"
 
 
 def _draft_of(rehearsed: RehearsedService) -> Draft:
@@ -83,6 +116,9 @@ def _draft_of(rehearsed: RehearsedService) -> Draft:
     else:
         kind = RehearsalProblem.NO_RECONNECTION
     draft = kind(rehearsed.service, steps={Step.ROLLOUT}, keys={ABANDONED_KEY}, signal=stop.signal, clients=clients)
+    if rehearsed.fix and kind is RehearsalProblem.STOP_ABANDONS:
+        draft.fix = rehearsed.fix
+        draft.fixes = fixes.for_service(rehearsed.fixes, rehearsed.service, fixes.Form.COMPOSE)
     draft.add("fails", *stop.failures)
     draft.add("when", "in a rehearsal after the load, whose own counts do not include it")
     if stop.kind is StopKind.SIGNAL:

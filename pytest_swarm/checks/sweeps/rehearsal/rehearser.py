@@ -9,18 +9,19 @@ from __future__ import annotations
 import contextlib
 import time
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from msgspec.structs import replace
 
 from pytest_swarm.analysis.audits.rehearsal import RehearsalOutcome, RehearsedService, RehearsedStop, StopKind
+from pytest_swarm.analysis.causes.fixes import Advice
 from pytest_swarm.analysis.responses.changes import format_paths
 from pytest_swarm.checks.sweeps.call_graph import CallGraph
 from pytest_swarm.checks.sweeps.errors import sweep_errors
 from pytest_swarm.checks.sweeps.files import LocustFiles
 from pytest_swarm.checks.sweeps.mixes import await_copy
 from pytest_swarm.checks.sweeps.rehearsal import decisions
-from pytest_swarm.checks.sweeps.rehearsal.copy_stop import stop_copy
+from pytest_swarm.checks.sweeps.rehearsal.copy_stop import known_advice, stop_copy
 from pytest_swarm.checks.sweeps.rehearsal.decisions import Server, StepFailure
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.services.conditions import is_live, is_running
@@ -47,8 +48,17 @@ class Rehearser:
     """Rehearses the next update of each server that needs it. The load's users must have ended before `run`."""
 
     def __init__(
-        self, cluster: Cluster, release: Release, load: ServiceLoad, files: LocustFiles, graph: CallGraph
+        self,
+        cluster: Cluster,
+        release: Release,
+        load: ServiceLoad,
+        files: LocustFiles,
+        graph: CallGraph,
+        failing: Collection[str],
     ) -> None:
+        """`failing` are the Locust tasks that fail on the new version even without a stop."""
+        self.tasks = decisions.passing_tasks(files.new_tasks, failing)
+        self._left_out = tuple(task for task in files.new_tasks if task not in self.tasks)
         self._cluster = cluster
         self._release = release
         self._load = load
@@ -59,6 +69,7 @@ class Rehearser:
         self._changed = {*release.changes, *release.added}
         self._stops: dict[Server, list[RehearsedStop]] = defaultdict(list)
         self._obstacles: dict[Server, str] = {}
+        self._advice: dict[Server, Advice] = {}
         has_streams = decisions.keeps_connections_open(files.new_control.steps)
         servers = decisions.servers_to_rehearse(
             graph, self._entrance, self._changed, self._speaks_http, has_streams=has_streams
@@ -78,6 +89,7 @@ class Rehearser:
         for server in reversed(self.servers):
             outcome = self._outcome(server) or RehearsalOutcome.UNTESTED
             reason = self._obstacles.get(server) or obstacle or "none of its stops met an open connection"
+            fix, settings = self._advice.get(server, ("", ()))
             yield RehearsedService(
                 service=server.name,
                 full_name=self._full_names[server.name],
@@ -88,6 +100,9 @@ class Rehearser:
                 is_called_directly=server.is_called_directly,
                 not_tested=reason if outcome is RehearsalOutcome.UNTESTED else "",
                 stops=tuple(self._stops[server]),
+                left_out=self._left_out,
+                fix=fix,
+                fixes=tuple(settings),
             )
 
     def _outcome(self, server: Server) -> RehearsalOutcome | None:
@@ -143,16 +158,21 @@ class Rehearser:
         """Stop the copy of a server. Raises CopyFailed if the stop can show nothing."""
         files = self._files
         full_name = self._full_names[server.name]
-        tasks = decisions.tasks_to_repeat(files.new_control.steps, files.new_tasks)
+        grace = stop_grace_seconds(self._spec_of(server.name))
+        tasks = decisions.tasks_to_repeat(files.new_control.steps, self.tasks)
         # A repetition has a control: the copy, or so many users, may fail without any stop.
         has_failed_before = any(stop.failed for stop in self._stops[server])
         if has_failed_before and (failures := self._failures(self._without_stop(copy, tasks))):
             raise CopyFailed(f"its copy also fails without a stop: {failures[0].text}")
+        if has_failed_before:
+            durations = [step.ended - step.began for step in files.new_control.steps if not step.is_cut]
+            slowest = max(durations, default=0.0)
+            self._advice[server] = known_advice(self._cluster, copy.containers[full_name], slowest, grace)
         with files.repeating(tasks, copy.address) as steps:
             if server.name != self._entrance and full_name not in copy.reached_services():
                 raise CopyFailed("no request of the Locust file reached its copy")
             files.redirect_repetitions("" if server.name == self._entrance else copy.address)
-            stopped = stop_copy(copy, full_name, stop_grace_seconds(self._spec_of(server.name)))
+            stopped = stop_copy(copy, full_name, grace)
         failures = self._failures(steps)
         caused = decisions.caused_by_stop(failures, server, withdrawn=stopped.withdrawn, signalled=stopped.signalled)
         abandoned = caused if server.is_stop_judged else []
@@ -174,6 +194,9 @@ class Rehearser:
     def _replace(self, server: Server, *, is_rolled_back: bool) -> None:
         if is_rolled_back:
             self._obstacles[server] = "the new version of its clients no longer runs"
+            return
+        if self._left_out:
+            self._obstacles[server] = "the experiments for the failing Locust tasks need its tasks as they are"
             return
         try:
             self._stops[server].append(self._replace_tasks(server))
@@ -202,12 +225,16 @@ class Rehearser:
     def _lasting_failures(self, target: str) -> list[StepFailure]:
         """Sweep until nothing fails, or the clients have had time to reconnect. Return what has failed each time."""
         deadline = time.monotonic() + _RECONNECT_SECONDS
-        lasting = self._failures(self._files.run_once(target))
+        lasting = self._failures(self._files.run_once(target, self._left_out))
         sweeps = 1
         while lasting and (sweeps < _MIN_SWEEPS or time.monotonic() < deadline):
             time.sleep(_PAUSE_SECONDS)
             kinds = {failure.kind for failure in lasting}
-            lasting = [failure for failure in self._failures(self._files.run_once(target)) if failure.kind in kinds]
+            lasting = [
+                failure
+                for failure in self._failures(self._files.run_once(target, self._left_out))
+                if failure.kind in kinds
+            ]
             sweeps += 1
         return lasting
 

@@ -11,6 +11,7 @@ import pytest
 from pytest_swarm import Result, ShutdownAudit
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.downtime import DowntimeAudit, ServiceDowntime
+from pytest_swarm.analysis.audits.rehearsal import RehearsalAudit, RehearsalOutcome, RehearsedService
 from pytest_swarm.analysis.audits.shutdown import ShutdownFault, TaskStop
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.causes.causes import Cause, LossCause
@@ -190,25 +191,30 @@ def test_each_changed_server_is_tested_and_a_worker_is_named(faulty: set[str], n
 
 
 @pytest.mark.parametrize("name", ["worker", "db", "flower", "metered"])
-def test_if_no_server_changes_the_measured_service_meets_the_budget(faulty: set[str], name: str) -> None:
+def test_outside_a_release_the_measured_service_meets_the_budget(faulty: set[str], name: str) -> None:
     result = checked(under_budget(), FakeService("web", ("web:1", BEFORE)), updated(name))
 
     assert (result.audits.shutdown.image, result.broken) == ("web:1", [])
+
+
+def cut_at_stop(result: Result) -> LossCause:
+    losses = result.ledger.losses
+    return LossCause(
+        Cause.STOPPED_BUSY, 1, (), "Stop gracefully.", losses=losses, stopped_images=("web:1",), full_name="web"
+    )
 
 
 @pytest.mark.parametrize(("images", "is_the_fix"), [({"web:1"}, True), ({"web:1", "web:2"}, False), (set(), False)])
 def test_a_release_is_the_fix_if_only_the_old_version_fails(faulty: set[str], images: set, is_the_fix: bool) -> None:
     faulty |= images
     result = update({30: "closed-early"})
-    cause = LossCause(
-        Cause.STOPPED_BUSY, 1, (), "Stop gracefully.", losses=result.ledger.losses, stopped_images=("web:1",)
-    )
+    cause = cut_at_stop(result)
     web = FakeService("web", ("web:1", BEFORE), ("web:2", DURING))
 
     result = checked(dataclasses.replace(result, causes=(cause,)), web)
 
     assert ("This release is the fix" in result.explain()) is is_the_fix
-    assert ("Stop gracefully." in result.explain()) is not is_the_fix
+    assert "Stop gracefully." not in result.explain()
     assert result.status == "over-budget"
 
 
@@ -288,3 +294,40 @@ def test_an_accepted_downtime_covers_only_its_own_shutdown(
     run = load_run(ledger, [operation], budget="abandoned=0,downtime.web=10s")
 
     assert checked(dataclasses.replace(run, audits=audits, verdicts=()), *services).status == status
+
+
+def in_release(*losses: tuple, audits: Audits = Audits()) -> Result:  # noqa: B008 - frozen
+    result = release(audits, *losses, budget="lost=0,abandoned=0")
+    return dataclasses.replace(result, verdicts=result.verdicts[:1])
+
+
+def released(name: str) -> FakeService:
+    return FakeService(name, (f"{name}:1", BEFORE), (f"{name}:2", STARTED + 16))
+
+
+@pytest.mark.parametrize("names", [[], ["worker"], ["db"], ["flower"], ["metered"]])
+def test_a_release_needs_no_evidence_from_a_service_that_it_leaves_alone(faulty: set[str], names: list[str]) -> None:
+    faulty.add("web:1")
+
+    result = checked(in_release(), FakeService("web", ("web:1", BEFORE)), *map(released, names))
+
+    conclusion, problems = verdict_of(result, KEYWORDS)
+    assert (result.status, problems) == ("passed", [])
+    assert any(f"the shutdown of {(names or ['web'])[0]} was not tested" in note for note in conclusion.notes)
+
+
+@pytest.mark.parametrize("losses", [[], [(Cause.NEW_VERSION_BROKEN, range(300, 310))]], ids=["alone", "beside harm"])
+def test_a_changed_server_without_evidence_is_a_problem_unless_harm_fails_the_run(faulty: set[str], losses) -> None:
+    untested = RehearsedService(
+        service="web", full_name="web", outcome=RehearsalOutcome.UNTESTED, is_stop_judged=True, not_tested="all fail"
+    )
+
+    result = checked(
+        in_release(*losses, audits=Audits(rehearsal=RehearsalAudit(services=(untested,)))), released("web")
+    )
+
+    conclusion, problems = verdict_of(result, KEYWORDS)
+    assert result.status == "over-budget"
+    assert [problem.code for problem in problems] == ["new-version-failed" if losses else "over-budget"]
+    note = "abandoned was not measured: it speaks no HTTP/1.1, and its stop was not rehearsed: all fail"
+    assert (note in conclusion.notes) is bool(losses)

@@ -55,3 +55,26 @@ def test_the_grace_period_of_the_load_stays_unless_the_check_has_one(budget: str
 
 def test_a_server_that_listened_until_sigkill_is_not_said_to_have_accepted_for_no_time() -> None:
     assert structs.replace(STOP, listening_seconds=9.9).times == "the server listened for 9.90 s after the signal"
+
+
+@pytest.mark.parametrize(
+    ("request_number", "waited", "code", "fix"),
+    [
+        (14, 1.5, "keep-alive-race", "adapter.max_retries"),
+        (1, 1.5, "stopped-in-flight", "If this release fixes the stop"),
+        (14, 0.01, "stopped-in-flight", "If this release fixes the stop"),
+    ],
+    ids=["reused", "new connection", "longer than the server waits"],
+)
+def test_a_graceful_server_is_not_told_to_become_one(request_number: int, waited: float, code: str, fix: str) -> None:
+    stop = structs.replace(STOP, abandoned=0, was_killed=False, waited_seconds=waited)
+    audit = ShutdownAudit(service="web", is_own_request=True, stops=(stop,))
+    run = release(Audits(shutdown=audit), (Cause.STOPPED_BUSY, range(160, 161)))
+    (loss,) = run.causes[0].losses
+    loss.record.nth_on_connection = request_number
+    loss.record.reused = None
+
+    (problem,) = problems_of(replace(run, causes=(replace(run.causes[0], full_name="web"),)))
+
+    assert problem.code == code
+    assert fix in problem.fix + problem.config

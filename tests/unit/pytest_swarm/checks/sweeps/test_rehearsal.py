@@ -6,14 +6,17 @@ import itertools
 from types import SimpleNamespace as Fake
 
 import pytest
+from msgspec import structs
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.rehearsal import RehearsalAudit
 from pytest_swarm.analysis.audits.shutdown import Exemption, ShutdownAudit, ShutdownFault, TaskStop
+from pytest_swarm.analysis.causes.advice import Cause
+from pytest_swarm.analysis.causes.service_facts import PHP_FPM, TaskFacts
 from pytest_swarm.checks.shutdown.check import add_audit
 from pytest_swarm.checks.sweeps.call_graph import Call, CallGraph
 from pytest_swarm.checks.sweeps.control import ControlSweep
-from pytest_swarm.checks.sweeps.rehearsal import decisions, rehearser
+from pytest_swarm.checks.sweeps.rehearsal import copy_stop, decisions, rehearser
 from pytest_swarm.checks.sweeps.rehearsal.copy_stop import StoppedCopy
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.messages import KEYWORDS
@@ -51,6 +54,10 @@ class Stack:
     """The number of the first burst of requests that fails without a stop."""
     is_reached: bool = True
     connections: int = 1
+    failing: tuple = ()
+    """The Locust tasks that fail on the new version."""
+    task: TaskFacts = dataclasses.field(default_factory=TaskFacts)
+    command: str = "stock"
 
     def rehearse(self, *, is_rolled_back=False):
         self.events = []
@@ -62,6 +69,8 @@ class Stack:
         self.patch.setattr(rehearser, "SwarmCopy", self._copy)
         self.patch.setattr(rehearser, "stop_copy", self._stop)
         self.patch.setattr(rehearser, "await_copy", nothing)
+        self.patch.setattr(copy_stop, "inspected_stop", lambda *_: self.task)
+        self.patch.setattr(copy_stop, "read_proc", lambda *_: self.command.replace(" ", "\0"))
         self.patch.setattr(rehearser, "update_timeout", nothing)
         self.patch.setattr(rehearser, "speaks_http_on", lambda _, task, port: port != 9090)
         self.patch.setattr(rehearser, "logged_error", lambda _, key, *__: "transport is closing" * (key == "api"))
@@ -69,21 +78,25 @@ class Stack:
         changes = {name: Fake(new_spec=services[name].inspect()["Spec"]) for name in self.changed}
         calls = [Call("proxy", "api", 80), Call("api", "stock", 9090, self.is_direct)]
         graph = CallGraph(calls, ["db"], NAMES[:3], self.stateless)
-        control = ControlSweep([step(method="WS" if self.has_streams else "GET")], (), status_only=True)
-        files = Fake(new_control=control, new_tasks=["Fan.buy"], repeating=self._repeating, run_once=self._run_once)
+        steps = [step(method="WS" if self.has_streams else "GET"), dataclasses.replace(step(), task="Bot.poll")]
+        control = ControlSweep(steps, (), status_only=True)
+        files = Fake(
+            new_control=control, new_tasks=["Fan.buy", "Bot.poll"], repeating=self._repeating, run_once=self._run_once
+        )
         files.redirect_repetitions = nothing
         load = Fake(entrance=services["proxy"], workload=Fake(scheme="http", port=80))
         staged = Fake(services=services, changes=changes, added={})
-        own = rehearser.Rehearser(Fake(progress=Progress(None)), staged, load, files, graph)
+        own = rehearser.Rehearser(Fake(progress=Progress(None)), staged, load, files, graph, self.failing)
         own.run(is_rolled_back=is_rolled_back)
         self.audit = RehearsalAudit(services=tuple(own.results(None)))
         self.outcomes = {each.service: each.outcome for each in self.audit.services}
         return self
 
-    def verdict(self, budget="lost=0,abandoned=0", checked=REHEARSED):
-        result = release(Audits(rehearsal=self.audit), budget=budget, operations=(MIGRATION, UPDATE))
+    def verdict(self, budget="lost=0,abandoned=0", checked=REHEARSED, losses=()):
+        result = release(Audits(rehearsal=self.audit), *losses, budget=budget, operations=(MIGRATION, UPDATE))
+        causes = tuple(dataclasses.replace(cause, full_name="stock") for cause in result.causes)
         verdicts = tuple(each for each in result.verdicts if each.key != "abandoned")
-        result = dataclasses.replace(result, verdicts=verdicts, measures_update=True)
+        result = dataclasses.replace(result, verdicts=verdicts, causes=causes, measures_update=True)
         self.result = add_audit(of_one_service(result), checked)
         conclusion, problems = verdict_of(self.result, KEYWORDS)
         return conclusion.safety[ReleaseStep.ROLLOUT], [problem.title for problem in problems], conclusion
@@ -107,12 +120,14 @@ class Stack:
         self.events.append(f"copy {' '.join(names)}")
         copy = Fake(start=nothing, close=nothing, address="copy:80")
         copy.ids = {name: name for name in names}
+        copy.containers = {name: Fake(task={}, ports=lambda: {9090}) for name in names}
         copy.reached_services = lambda: set(names) if self.is_reached else set()
         return copy
 
     @contextlib.contextmanager
     def _repeating(self, tasks, target):
         self._is_cut = False
+        self.repeated = set(tasks)
         began = clock.now()
         steps = [step(500, began, began)] if next(self._bursts) >= self.is_overloaded_from else []
         yield steps
@@ -120,7 +135,7 @@ class Stack:
         if self._is_cut:
             steps.append(step(500, clock.now() if self.cut_request_is_late else began, clock.now()))
 
-    def _run_once(self, target):
+    def _run_once(self, target, left_out):
         return [step(500 if self.events[-1] == self.fails_after else 200)]
 
 
@@ -283,3 +298,68 @@ def test_the_slowest_tasks_get_the_users():
 
     assert decisions.tasks_to_repeat(steps[:5], "12345") == list("543215432154")
     assert decisions.tasks_to_repeat(steps, [each.task for each in steps]) == [str(n) for n in range(20, 8, -1)]
+
+
+@pytest.mark.parametrize("failing", ["Bot.poll", "Bot.on_start"])
+def test_the_tasks_that_still_pass_rehearse_the_stop(stack, failing):
+    rehearsed = stack(failing=(failing,)).rehearse()
+
+    assert (rehearsed.repeated, rehearsed.outcomes) == ({"Fan.buy"}, {"stock": "passed"})
+    assert any("without the failing Bot.poll" in fact for fact in rehearsed.verdict()[2].facts)
+
+
+def test_the_stack_keeps_its_tasks_while_a_failure_awaits_its_experiments(stack):
+    rehearsed = stack(changed=("api",), is_direct=True, failing=("Bot.poll",)).rehearse()
+
+    assert (rehearsed.events, rehearsed.outcomes) == ([], {"stock": "untested"})
+
+
+@pytest.mark.parametrize(
+    ("script", "fix"),
+    [
+        (
+            {"task": TaskFacts(server=PHP_FPM, signal="SIGQUIT", grace_seconds=0)},
+            "= 5s` under [global] in its configuration.",
+        ),
+        ({"task": TaskFacts(server=PHP_FPM)}, "stop_signal: SIGQUIT"),
+        ({"task": TaskFacts(is_behind_shell=True)}, "use `exec`"),
+        ({"command": "/usr/bin/uwsgi --socket :9090"}, "die-on-term"),
+        ({"command": "gunicorn shop:app"}, "let stock refuse new work"),
+    ],
+)
+def test_a_known_server_gets_its_own_fix(stack, script, fix):
+    rehearsed = stack(cuts=[True, True], **script).rehearse()
+    rehearsed.verdict()
+
+    (problem,) = verdict_of(rehearsed.result, KEYWORDS)[1]
+    assert fix in problem.fix + problem.config
+
+
+CUT_AT_STOP = [(Cause.STOPPED_BUSY, range(160, 162))]
+
+
+def test_what_the_load_lost_at_the_same_stop_is_one_problem(stack):
+    rehearsed = stack(cuts=[True, True], task=TaskFacts(server=PHP_FPM, signal="SIGQUIT")).rehearse()
+    rehearsed.verdict(losses=CUT_AT_STOP)
+
+    (problem,) = verdict_of(rehearsed.result, KEYWORDS)[1]
+    assert (problem.code, problem.lost) == ("stopped-in-flight", 2)
+    assert "process_control_timeout" in problem.fix
+    assert any("in the next release" in evidence.text for evidence in problem.evidence)
+
+
+def test_a_stop_that_has_passed_gets_no_advice_to_be_graceful(stack):
+    rehearsed = stack().rehearse()
+    rehearsed.verdict(losses=CUT_AT_STOP)
+
+    (problem,) = verdict_of(rehearsed.result, KEYWORDS)[1]
+    assert problem.fix.startswith("If this release fixes the stop")
+
+
+def test_a_server_that_fails_the_rehearsal_is_not_called_graceful(stack):
+    passed = ShutdownAudit(service="stock", request="GET /", stops=(structs.replace(STOP, abandoned=0),))
+
+    _, problems, conclusion = stack(cuts=[True, True]).rehearse().verdict(checked=passed)
+
+    assert len(problems) == 1
+    assert not any("graceful" in line for line in (*conclusion.facts, *conclusion.notes))

@@ -239,12 +239,12 @@ def test_losses_on_the_new_version_count_although_its_sweep_has_passed(stack):
     site = stack()
 
     def lose_requests():
-        assert not site.sweeps._sweeps.fails_on_new_version()
+        assert not site.sweeps._sweeps.failing_tasks()
         site.records += [record("/list", 500, at=site.advance()) for _ in range(9)]
 
     site.release(after_users=lose_requests)
 
-    assert site.sweeps._sweeps.fails_on_new_version()
+    assert site.sweeps._sweeps.failing_tasks() == {"Agent.list"}
 
 
 def test_a_failed_mix_is_named_by_the_versions_that_met(stack):
