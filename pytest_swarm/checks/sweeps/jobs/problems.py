@@ -77,10 +77,10 @@ def _of_losses(service: str, cells: Sequence[Cell], jobs: JobsAudit) -> Draft:
         draft.code = stop.cause.value
         draft.restate(JobProblem.FAULTY_STOP((service, stop.cause), why=_TITLES[stop.cause]))
         held = f"; the test kept a job waiting for its database for {stop.held_seconds:.1f} s of that"
-        is_held = stop.held_seconds and stop.handles_signal and not stop.later_jobs
+        is_held = round(stop.held_seconds, 1) and stop.handles_signal and not stop.later_jobs
         draft.add("stop", f"{stop}{held if is_held else ''}")
         if stop.other_signal and stop.other_exit_seconds is None:
-            draft.add("tried", f"{stop.other_signal} did not stop a copy correctly either")
+            draft.add("tried", f"with {stop.other_signal}, a copy was not seen to stop correctly either")
         text, settings = _advice(stop)
         draft.fix = f"{text} If the library runs such jobs again later, {accept}."
         draft.fixes = fixes.for_service(settings, service, fixes.Form.COMPOSE)

@@ -133,7 +133,8 @@ class ReleaseTasks:
                     opened[port].append(task)
                 for port in closed_source_ports(tables):
                     closed[port].append(task)
-        self._by_port = {port: None if others else first for port, (first, *others) in opened.items()}
+        # A task that has ended keeps its ports, because the broker may name its connections only now.
+        self._by_port |= {port: None if others else first for port, (first, *others) in opened.items()}
         return {port: None if others or port in opened else first for port, (first, *others) in closed.items()}
 
 

@@ -143,3 +143,12 @@ def test_a_worker_that_connects_for_each_job_is_found_by_its_closed_socket(
 
     assert worker.service_at(40000) == "worker"
     assert worker.service_at(40001, is_consumer=False) == ""
+
+
+def test_a_connection_that_the_broker_names_late_keeps_its_task(
+    worker: Worker, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    tables = iter([socket_line(40000, "01") + socket_line(40001, "01"), ""])
+    monkeypatch.setattr(stack_tasks, "socket_tables", lambda *_: next(tables))
+
+    assert [worker.service_at(40000), worker.service_at(40001)] == ["worker", "worker"]
