@@ -90,8 +90,8 @@ class StopTrial:
         self._began = clock.now()
 
     def stop_if_busy(self) -> None:
-        """Begin the stop if the ledger's latest read shows a job of the new sweep on the copy."""
-        jobs = [each for each in self._taken() if each.is_due and each.job.enqueued >= self._began]
+        """Begin the stop if the ledger's latest read shows a job on the copy. An earlier sweep may have left it."""
+        jobs = [each for each in self._taken() if each.is_due and (each.is_open or each.job.taken >= self._began)]
         if not self.is_stopping and any(each.is_open or not self._queries_its_queue for each in jobs):
             self._probe.send({})
             self.is_stopping = True

@@ -1,12 +1,13 @@
 """Which copies of a worker are stopped, and what their stops add up to."""
 
 from types import SimpleNamespace as Fake
+from unittest import mock
 
 import pytest
 
 from pytest_swarm.analysis.audits.release.jobs import WorkerStop
 from pytest_swarm.checks.sweeps import worker_stops
-from pytest_swarm.checks.sweeps.jobs.worker_stop import Variation
+from pytest_swarm.checks.sweeps.jobs.worker_stop import StopTrial, Variation
 
 CORRECT = {"outcome": "finished"}
 IGNORES = {"outcome": "finished", "was_killed": True, "later_jobs": 3, "exit_seconds": 20}
@@ -50,3 +51,15 @@ def test_a_worker_that_ignores_its_signal_is_killed_in_a_job_and_gets_the_other_
 @pytest.mark.parametrize("with_sigterm", [IGNORES, {"outcome": "lost"}, {"outcome": "unknown"}, "its copy took no job"])
 def test_a_signal_is_advised_only_if_it_has_worked(stop_after, with_sigterm):
     assert stop_after({OWN: IGNORES | {"outcome": "lost"}, TERM: with_sigterm}).other_exit_seconds is None
+
+
+@pytest.mark.parametrize(("taken", "is_open", "is_stopped"), [(11, False, True), (9, True, True), (9, False, False)])
+def test_a_copy_is_stopped_during_a_job_that_an_earlier_sweep_has_left(taken, is_open, is_stopped):
+    job = Fake(job=Fake(enqueued=5, taken=taken), worker=Fake(id="copy"), is_due=True, is_open=is_open)
+    trial = StopTrial.__new__(StopTrial)
+    vars(trial).update(_watch=Fake(deliveries=[job]), _copy=Fake(task="copy"), _probe=mock.Mock(), _began=10)
+    vars(trial).update(_queries_its_queue=False, is_stopping=False)
+
+    trial.stop_if_busy()
+
+    assert trial.is_stopping is is_stopped
