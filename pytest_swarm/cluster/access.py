@@ -95,7 +95,7 @@ class ServiceAccess(Protocol):
     name: str
     cluster: SwarmAccess
     has_hold_policy: bool
-    changes_sent: int
+    rollouts_sent: int
     unawaited_goal: Goal | None
 
     def inspect(self) -> dict[str, Any]: ...

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 import functools
 import tempfile
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
 
@@ -85,7 +85,7 @@ class ExistingService(Service):
             current = self.inspect()
             restoration = self._changes.restore(current["Spec"], names)
             if restoration.spec != current["Spec"]:
-                self._send(current, lambda _: restoration.spec)
+                self._send(current, restoration.spec)
             return current["Spec"], restoration
 
         command = self._changes.command(self.name, names)
@@ -109,8 +109,7 @@ class ExistingService(Service):
         """Raise Refused: a removed service could not be restored."""
         raise Refused(f"{self.name} existed before the tests, so they may not remove it")
 
-    def _send(self, current: Spec, change: Callable[[Spec], Spec]) -> None:
-        spec = change(current["Spec"])
+    def _send(self, current: Spec, spec: Spec) -> None:
         self._changes.record(current["Spec"], spec)
         auth = cast(ExistingSwarm, self.cluster)._registry_auth(spec)
         send_spec(self.cluster.api, self.id, spec, current["Version"]["Index"], registry_auth=auth)

@@ -19,7 +19,7 @@ from pytest_swarm.cluster.services.conditions import ApiObject, OperationFailed,
 from pytest_swarm.cluster.services.convergence import Convergence
 from pytest_swarm.cluster.services.steps import Steps
 from pytest_swarm.cluster.services.submission import api_errors
-from pytest_swarm.cluster.services.update_moments import Moment, is_at, supersedes
+from pytest_swarm.cluster.services.update_moments import Moment, hides_rollback, is_at
 from pytest_swarm.cluster.services.waits import explaining_delays, wait_for_service
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.one_line import one_line
@@ -41,6 +41,7 @@ class Disturbance:
         self._untaken = during if during is None or isinstance(during, Steps) else Steps(during)
         self._moment = when
         self._faults = contextlib.ExitStack()
+        self._rolled_back: list[Goal] = []  # by the swarm, although their status no longer says so
 
     def __enter__(self) -> Disturbance:
         return self
@@ -70,6 +71,8 @@ class Disturbance:
 
     def _wait_for_goal(self, goal: Goal, timeout: float, *, may_fail: bool) -> None:
         try:
+            if goal in self._rolled_back:
+                raise OperationFailed(f"the swarm rolled back the update of {goal.service.name} during its steps")
             goal.service.wait_converged(goal.image, goal.superseded, timeout, ends=goal.ends)
         except OperationFailed:
             if not may_fail:
@@ -79,7 +82,7 @@ class Disturbance:
 
     def _take(self, steps: Steps, goals: Sequence[Goal], timeout: float) -> list[Goal]:
         """Return the goals that the steps have not superseded, and those of the changes that they did not wait for."""
-        before = [(goal, goal.service.changes_sent, _inspect(goal.service, timeout)) for goal in goals]
+        before = [(goal, goal.service.rollouts_sent, _inspect(goal.service, timeout)) for goal in goals]
         self._untaken = None
         token = _IS_TAKING_STEP.set(True)
         try:
@@ -89,17 +92,16 @@ class Disturbance:
         finally:
             _IS_TAKING_STEP.reset(token)
         remaining = []
-        for goal, changes_sent, state in before:
+        for goal, rollouts_sent, state in before:
             service = goal.service
-            # A rollback that the swarm began by itself is a failure of the update.
-            is_changed = service.changes_sent > changes_sent
-            if is_changed and service.unawaited_goal is not None:
+            # Only the steps' own changes count: a rollback that the swarm began by itself is a failure of the update.
+            if service.rollouts_sent > rollouts_sent:
                 self.is_superseded = True
-                remaining.append(service.unawaited_goal)
-            elif is_changed and supersedes(state, _inspect(service, timeout)):
-                self.is_superseded = True
-            else:
-                remaining.append(goal)
+                remaining += [service.unawaited_goal] if service.unawaited_goal else []
+                continue
+            remaining.append(goal)
+            if hides_rollback(state, _inspect(service, timeout)):
+                self._rolled_back.append(goal)
         return remaining
 
 

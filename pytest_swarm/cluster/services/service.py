@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 import functools
 import time
 from collections.abc import Callable, Collection, Iterable
@@ -55,7 +56,7 @@ class Service:
         self.deployment = deployment
         self.spec_before_hold: Spec | None = None  # set by an update with a hold, until the next change
         self.has_hold_policy = False  # whether the temporary update policy of a hold may still be in place
-        self.changes_sent = 0  # how many of this object's changes the swarm has accepted
+        self.rollouts_sent = 0  # how many of this object's accepted changes were rollbacks, or replaced the tasks
         self.unawaited_goal: Goal | None = None  # of the last change that replaces the tasks, if it did not wait
         self.is_declared_one_shot = False  # by its compose file
         self._is_removed = False
@@ -321,8 +322,7 @@ class Service:
                 assert web.inspect()["Spec"]["UpdateConfig"]["FailureAction"] == "rollback"
             ```
         """
-        self._submit(lambda: self._send(self.inspect(), change), "change", timeout)
-        self.changes_sent += 1
+        self._submit_change(change, timeout)
         self.unawaited_goal = None
 
     def put_back(self, spec: Spec, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
@@ -569,29 +569,35 @@ class Service:
     def _request(self, change: Callable[[Spec], Spec] | None, timeout: float) -> str:
         """Submit a change (None: the API's rollback), and return the image that the service had."""
         self.spec_before_hold = None
-        old_image = ""
+        return pinned_image_of(self._submit_change(change, timeout))
 
-        def attempt() -> None:
-            nonlocal old_image
+    def _submit_change(self, change: Callable[[Spec], Spec] | None, timeout: float) -> Spec:
+        """Return the specification that the service had."""
+        old: Spec = {}
+
+        def attempt() -> bool:
+            nonlocal old
             current = self.inspect()
-            # An attempt that failed may still have taken effect.
-            old_image = old_image or pinned_image_of(current["Spec"])
+            # An attempt that failed may still have taken effect, and `change` may modify its argument.
+            old = old or copy.deepcopy(current["Spec"])
             if change is None:
                 send_spec(self.cluster.api, self.id, current["Spec"], current["Version"]["Index"], rollback="previous")
-            else:
-                self._send(current, change)
+                return True
+            new = change(current["Spec"])
+            self._send(current, new)
+            return service_spec.replaces_tasks(old, new)
 
-        self._submit(attempt, "change", timeout)
-        self.changes_sent += 1
-        return old_image
+        if self._submit(attempt, "change", timeout):
+            self.rollouts_sent += 1
+        return old
 
     def _submit(self, request: Callable[[], T], kind: str = "lookup", timeout: float = CONVERGE_SECONDS) -> T:
         what = f"the {kind} of service {self.name}"
         return submit(request, what=what, timeout=timeout, obstacle=self.cluster._no_quorum)
 
-    def _send(self, current: Spec, change: Callable[[Spec], Spec]) -> None:
+    def _send(self, current: Spec, spec: Spec) -> None:
         """Send the changed specification without registry credentials: the nodes of a local cluster pull nothing."""
-        send_spec(self.cluster.api, self.id, change(current["Spec"]), current["Version"]["Index"])
+        send_spec(self.cluster.api, self.id, spec, current["Version"]["Index"])
 
     def _containers_gone(self) -> Done[None] | NotYet:
         filters = {"label": f"{SERVICE_LABEL}={self.id}"}

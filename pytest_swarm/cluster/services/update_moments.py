@@ -41,9 +41,12 @@ def is_at(
     return _slot_states(tasks, new) == {_Slot.REPLACED}
 
 
-def supersedes(before: ApiObject, after: ApiObject) -> bool:
-    """Whether a change of a service ends the update that was in progress. A scaling or a new policy does not."""
-    return update_state(after).startswith("rollback") or replaces_tasks(before["Spec"], after["Spec"])
+def hides_rollback(before: ApiObject, after: ApiObject) -> bool:
+    """Whether the update that ran `before` was rolled back, and a later change has erased that from the status."""
+    previous = before.get("PreviousSpec")
+    if not previous or update_state(after).startswith("rollback"):
+        return False
+    return replaces_tasks(before["Spec"], after["Spec"]) and not replaces_tasks(previous, after["Spec"])
 
 
 def _has_starting_replacement(tasks: Sequence[ApiObject], new: Collection[str]) -> bool:

@@ -8,7 +8,7 @@ from unittest import mock
 
 import pytest
 
-from pytest_swarm import BadArgument, OperationFailed
+from pytest_swarm import BadArgument, OperationFailed, Steps
 from pytest_swarm.analysis.phases import images_in_service
 from pytest_swarm.cluster.faults.fault import Fault, Kind
 from pytest_swarm.cluster.services.disturbance import is_taking_step
@@ -161,6 +161,26 @@ def test_an_automatic_rollback_during_the_function_fails_the_update(memory, web)
 
     with pytest.raises(OperationFailed, match="rollback_completed"):
         web.update(BROKEN, failure_action="rollback", during=take_long)
+
+
+def test_a_rollback_by_the_swarm_after_a_scaling_is_awaited_as_a_failure(memory, web):
+    original = web.inspect()["Spec"]
+
+    def roll_back():
+        memory.api.by_name["web"].update(Spec=original, UpdateStatus={"State": "rollback_started"})
+
+    steps = Steps(lambda: web.scale(3, wait=False), roll_back, may_fail=True)
+    operation = web.update("shop:2", during=steps, when="between-batches")
+
+    assert (operation.has_failed, operation.is_superseded) == (True, False)
+    assert web.inspect()["UpdateStatus"]["State"] == "rollback_completed"
+
+
+def test_a_scaling_does_not_hide_an_earlier_rollback_by_the_swarm(memory, web):
+    steps = Steps(*[memory.api.step] * 10, lambda: web.scale(3, wait=False))
+
+    with pytest.raises(OperationFailed, match="the swarm rolled back the update of web"):
+        web.update(BROKEN, failure_action="rollback", during=steps, timeout=5)
 
 
 def test_a_failure_of_the_inner_call_fails_both_operations(memory, web):
