@@ -9,7 +9,7 @@ import re
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from pytest_swarm.cluster.compose.capacity import needs_manager
+from pytest_swarm.cluster.compose.capacity import mounts_engine_socket, needs_manager
 from pytest_swarm.cluster.compose.translation import note
 from pytest_swarm.cluster.services.pins import VOLUME_PIN, constraint_on, label_for
 from pytest_swarm.runtime.nested import lookup
@@ -151,7 +151,7 @@ def adapt_placement(services: Mapping[str, Any], machine_of: Mapping[str, str]) 
             # The other constraints are assumed to hold on that machine.
             machines |= {name: label_for(name) for name in named}
             required = [constraint_on(machines[name]) for name in named]
-            if needs_manager(body) or _mounts_engine_socket(body):
+            if needs_manager(body) or mounts_engine_socket(body):
                 on_managers.update(named)
         else:
             labels |= {(match[1], match[2]): None for match in map(_LABEL.fullmatch, required) if match}
@@ -166,9 +166,3 @@ def adapt_placement(services: Mapping[str, Any], machine_of: Mapping[str, str]) 
     # The hosts that a file names stay apart, on the managers: a cluster usually has more of those.
     on_workers = [label for name, label in machines.items() if VOLUME_PIN in name and name not in on_managers]
     return Placement(tuple(labels), tuple(machines.values()), frozenset(on_workers), notes)
-
-
-def _mounts_engine_socket(body: Mapping[str, Any]) -> bool:
-    """Return whether the service mounts Docker's socket. It may then call the API that only a manager serves."""
-    sources = [str(volume.get("source")).rstrip("/") for volume in body.get("volumes") or ()]
-    return any(source.endswith("/docker.sock") or source in ("/run", "/var/run") for source in sources)

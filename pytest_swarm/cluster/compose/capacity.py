@@ -15,6 +15,8 @@ from pytest_swarm.runtime.nested import lookup
 _CONSTRAINT = re.compile(r"\s*([\w./-]+)\s*(==|!=)\s*(.+?)\s*")
 _ON_MANAGER = ("node.role==manager", "node.role!=worker")
 _Node = Mapping[str, str]
+Label = tuple[str, str]
+"""The name and the value of a node's label."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -41,12 +43,67 @@ def starts_first(body: Body) -> bool:
     return bool(lookup(body, "deploy.update_config.order") == "start-first")
 
 
-def labels_of_node(index: int, required: Iterable[tuple[str, str]]) -> dict[str, str]:
-    """Several values of one label are spread over the nodes, of which the managers come first."""
+def labels_of_node(index: int, required: Iterable[Label], homes: Mapping[Label, int]) -> dict[str, str]:
+    """A label with a home marks only that node. The other values of a label are spread, the managers first."""
     values: dict[str, list[str]] = {}
     for name, value in required:
-        values.setdefault(name, []).append(value)
-    return {name: choices[index % len(choices)] for name, choices in values.items()}
+        if (name, value) not in homes:
+            values.setdefault(name, []).append(value)
+    spread = {name: choices[index % len(choices)] for name, choices in values.items()}
+    return spread | {name: value for (name, value), home in homes.items() if home == index}
+
+
+def homes_of_labels(
+    services: Mapping[str, Body],
+    labels: Sequence[Label],
+    stateful: Collection[str],
+    capacity: Capacity,
+    earlier: Mapping[Label, int],
+) -> dict[Label, int]:
+    """Choose one node for each label that pins a `stateful` service, unless a service needs it on several nodes.
+
+    The workers come last, and data on a worker survives a test that kills the leader. The `earlier` homes stay.
+    """
+    users = {label: [name for name, body in services.items() if _requires(body, label)] for label in labels}
+    pins = [
+        label
+        for label, names in users.items()
+        if any(name in stateful for name in names) and all(_fits_one_node(services[name]) for name in names)
+    ]
+    homes = {label: home for label, home in earlier.items() if label in pins}
+    for label in pins:
+        if label in homes:
+            continue
+        placed = [other for other in labels if other in homes or other not in pins]
+        taken = {home for (name, _), home in homes.items() if name == label[0]}
+        bodies = [services[name] for name in users[label]]
+        nodes = {index: _node(index, placed, homes | {label: index}, capacity) for index in range(capacity.nodes)}
+        ranks = [(_suits(node, bodies), index) for index, node in nodes.items() if index not in taken]
+        if ranks:
+            homes[label] = max(ranks)[1]
+    return homes
+
+
+def _requires(body: Body, label: Label) -> bool:
+    matches = map(_CONSTRAINT.fullmatch, _constraints_of(body))
+    return any(match and match.groups() == (f"node.labels.{label[0]}", "==", label[1]) for match in matches)
+
+
+def _fits_one_node(body: Body) -> bool:
+    return not is_global(body) and replicas_of(body) <= 1 and nodes_needed(body, in_update=True) <= 1
+
+
+def _suits(node: _Node, bodies: Iterable[Body]) -> bool:
+    is_manager = node["node.role"] == "manager"
+    return all(
+        (is_manager or not mounts_engine_socket(body))
+        and all(_may_satisfy(node, constraint) for constraint in _constraints_of(body))
+        for body in bodies
+    )
+
+
+def _constraints_of(body: Body) -> list[str]:
+    return lookup(body, "deploy.placement.constraints") or []
 
 
 def homes_of_machines(
@@ -70,12 +127,14 @@ def _has_host_port(body: Body) -> bool:
     return any(port.get("mode") == "host" and port.get("published") for port in body.get("ports") or ())
 
 
-def lift_constraints(services: Mapping[str, Body], labels: Sequence[tuple[str, str]], capacity: Capacity) -> list[str]:
+def lift_constraints(
+    services: Mapping[str, Body], labels: Sequence[Label], homes: Mapping[Label, int], capacity: Capacity
+) -> list[str]:
     """Remove the constraints that leave a service too few nodes, and return a note. The nodes will get the `labels`."""
-    nodes = [_node(index, labels, capacity) for index in range(capacity.nodes)]
+    nodes = [_node(index, labels, homes, capacity) for index in range(capacity.nodes)]
     lifted = []
     for name, body in services.items():
-        constraints = lookup(body, "deploy.placement.constraints") or []
+        constraints = _constraints_of(body)
         eligible = nodes[: capacity.managers] if needs_manager(body) else nodes
         needed = min(nodes_needed(body, in_update=True), len(eligible))
         for constraint in list(constraints):
@@ -90,11 +149,12 @@ def lift_constraints(services: Mapping[str, Body], labels: Sequence[tuple[str, s
     return note("these constraints are lifted, to fit this cluster's nodes: {}", lifted)
 
 
-def _node(index: int, labels: Sequence[tuple[str, str]], capacity: Capacity) -> _Node:
+def _node(index: int, labels: Sequence[Label], homes: Mapping[Label, int], capacity: Capacity) -> _Node:
     return {
         "node.role": "manager" if index < capacity.managers else "worker",
         "node.platform.arch": "",  # whichever runs the local images
-        **{f"node.labels.{name}": value for name, value in labels_of_node(index, labels).items()},
+        **{f"node.labels.{name}": "" for name, _ in labels},
+        **{f"node.labels.{name}": value for name, value in labels_of_node(index, labels, homes).items()},
     }
 
 
@@ -108,8 +168,13 @@ def _may_satisfy(node: _Node, constraint: str) -> bool:
 
 def needs_manager(body: Body) -> bool:
     """Return whether the service is constrained to managers. It may call the swarm's API, so no worker can stand in."""
-    constraints = lookup(body, "deploy.placement.constraints") or ()
-    return any(constraint.replace(" ", "") in _ON_MANAGER for constraint in constraints)
+    return any(constraint.replace(" ", "") in _ON_MANAGER for constraint in _constraints_of(body))
+
+
+def mounts_engine_socket(body: Body) -> bool:
+    """Return whether the service mounts Docker's socket. It may then call the API that only a manager serves."""
+    sources = [str(volume.get("source")).rstrip("/") for volume in body.get("volumes") or ()]
+    return any(source.endswith("/docker.sock") or source in ("/run", "/var/run") for source in sources)
 
 
 def scarce_resources(services: Mapping[str, Body], capacity: Capacity) -> tuple[str, ...]:

@@ -15,6 +15,7 @@ from pytest_swarm.cluster.services.pins import VOLUME_PIN
 from pytest_swarm.runtime.messages import Detail
 from pytest_swarm.runtime.nested import lookup
 
+_SOCKET = "docker.sock"
 _SELECTS_A_NODE = re.compile(r"\s*(node\.(?:hostname|id|ip)|(?:node|engine)\.labels\.[\w./-]+)\s*==\s*(.+?)\s*")
 
 
@@ -60,6 +61,11 @@ def colocate_services(services: Mapping[str, Body], folders: Collection[str], up
         if len(names) > 1 or any(name in updated for name in names):
             groups.append(Group(names, sources))
     return Colocation(groups, tuple(spread))
+
+
+def stateful_services(services: Mapping[str, Body], folders: Collection[str]) -> set[str]:
+    """Return the services that use a writable volume, or one of these `folders`."""
+    return {name for members, sources in _sharing_groups(services, folders) if sources != [_SOCKET] for name in members}
 
 
 def undeclared_pins(
@@ -115,8 +121,8 @@ def _sharing_groups(services: Mapping[str, Any], folders: Collection[str]) -> li
                 if not volume.get("read_only"):
                     writable.add(source)
     if neighbours := on_one_engine(services):
-        users["docker.sock"] = neighbours
-        writable.add("docker.sock")
+        users[_SOCKET] = neighbours
+        writable.add(_SOCKET)
     groups: list[tuple[set[str], list[str]]] = []
     for source in [volume for volume in users if volume in writable]:
         members = users[source]

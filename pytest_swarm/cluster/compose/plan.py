@@ -18,13 +18,15 @@ from pytest_swarm.analysis.volumes import StackVolumes
 from pytest_swarm.cluster.compose import adaptation, traefik
 from pytest_swarm.cluster.compose.capacity import (
     Capacity,
+    Label,
+    homes_of_labels,
     lift_constraints,
     lift_reservations,
     node_shortages,
     port_conflicts,
     scarce_resources,
 )
-from pytest_swarm.cluster.compose.colocation import colocate_services, undeclared_pins
+from pytest_swarm.cluster.compose.colocation import colocate_services, stateful_services, undeclared_pins
 from pytest_swarm.cluster.compose.compose_files import BadStack, Merged
 from pytest_swarm.cluster.compose.hooks import owner_of
 from pytest_swarm.cluster.compose.mounts import (
@@ -63,7 +65,9 @@ class StackPlan:
     payloads: tuple[Path, ...] = ()
     """The files of secrets and configs, which the manager needs only during the deploy."""
     networks: tuple[str, ...]  # external networks to create
-    node_labels: tuple[tuple[str, str], ...]
+    node_labels: tuple[Label, ...]
+    label_homes: Mapping[Label, int] = dataclasses.field(default_factory=dict)
+    """For each of those labels that marks a single node, that node's position."""
     notes: tuple[str, ...]
     """How the deploy differs from the compose file."""
     other_names: Mapping[str, tuple[str, ...]] = dataclasses.field(default_factory=dict)
@@ -202,7 +206,9 @@ def plan_stack(
         left_out=left_out,
         earlier_copies=earlier_copies,
     )
-    return _fitted(_with_payloads(plan, given or {}, previous), capacity, previous)
+    return _fitted(
+        _with_payloads(plan, given or {}, previous), stateful_services(services, folders), capacity, previous
+    )
 
 
 def _declared_healthchecks(merged: Merged) -> dict[str, list[str]]:
@@ -227,16 +233,20 @@ def _with_payloads(plan: StackPlan, given: Given, previous: StackPlan | None) ->
     )
 
 
-def _fitted(plan: StackPlan, capacity: Capacity | None, previous: StackPlan | None) -> StackPlan:
+def _fitted(
+    plan: StackPlan, stateful: Collection[str], capacity: Capacity | None, previous: StackPlan | None
+) -> StackPlan:
     if capacity is None:
         return plan
     services = plan.configuration["services"]
     # Another decision than for the previous version would change every service.
     unreserved = previous.unreserved if previous else scarce_resources(services, capacity)
-    notes = lift_constraints(services, plan.node_labels, capacity) + lift_reservations(services, unreserved)
+    homes = homes_of_labels(services, plan.node_labels, stateful, capacity, previous.label_homes if previous else {})
+    notes = lift_constraints(services, plan.node_labels, homes, capacity) + lift_reservations(services, unreserved)
     return dataclasses.replace(
         plan,
         capacity=capacity,
+        label_homes=homes,
         unreserved=unreserved,
         notes=(*plan.notes, *notes),
         missing=(*plan.missing, *node_shortages(services, capacity, in_update=False)),

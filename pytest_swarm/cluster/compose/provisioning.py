@@ -295,7 +295,7 @@ def _label_nodes(cluster: StackCluster, plan: StackPlan, homes: Mapping[str, str
     previous = {}
     specs = []
     for index, node in enumerate(nodes):
-        added = labels_of_node(index, plan.node_labels)
+        added = labels_of_node(index, plan.node_labels, plan.label_homes)
         added |= {name: "true" for name in plan.machines if homes.get(name) == node["ID"]}
         labels = node["Spec"].get("Labels") or {}
         previous[node["ID"]] = {name: labels.get(name) for name in added}

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.cluster.compose.capacity import Capacity
+from pytest_swarm.cluster.compose.capacity import Capacity, labels_of_node
 from pytest_swarm.cluster.compose.compose_files import Merged
 from pytest_swarm.cluster.compose.plan import StackPlan, plan_stack
 from pytest_swarm.cluster.compose.traefik import site_of
@@ -56,6 +56,55 @@ def test_only_constraints_that_leave_too_few_nodes_are_lifted(capacity: Capacity
     assert web_of(found)["deploy"]["placement"]["constraints"] == kept
     assert any("lifted" in note for note in found.notes) == (not kept)
     assert not found.missing
+
+
+def with_data(*constraints: str, volume: str = "data") -> dict[str, Any]:
+    return {**placed(*constraints), "volumes": [{"type": "volume", "source": volume, "target": "/data"}]}
+
+
+def values_of(label: str, found: StackPlan) -> list[str | None]:
+    return [labels_of_node(index, found.node_labels, found.label_homes).get(label) for index in range(4)]
+
+
+DB = "node.labels.tier == db"
+ONE_PER_NODE = {"placement": {"constraints": [DB], "max_replicas_per_node": 1}}
+
+
+@pytest.mark.parametrize(
+    ("services", "values"),
+    [
+        ({"db": with_data(DB), "backup": placed(DB)}, [None, None, None, "db"]),
+        ({"db": with_data(DB, MANAGER)}, [None, None, "db", None]),
+        ({"db": with_data(DB), "web": placed("node.labels.tier != db", replicas=3)}, [None, None, None, "db"]),
+        ({"db": with_data(DB), "web": placed("node.labels.tier == web")}, ["web", "web", "web", "db"]),
+        ({"db": with_data(DB), "mq": with_data("node.labels.tier == mq", volume="jobs")}, [None, None, "mq", "db"]),
+        ({"db": with_data("node.labels.disk == ssd", DB, MANAGER)}, [None, None, "db", None]),
+        ({"db": placed(DB)}, ["db"] * 4),
+        ({"db": with_data(DB), "agent": placed(DB, mode="global")}, ["db"] * 4),
+        ({"db": with_data(DB), "pool": placed(DB, replicas=2)}, ["db"] * 4),
+        ({"db": {**with_data(), "deploy": {**ONE_PER_NODE, "update_config": {"order": "start-first"}}}}, ["db"] * 4),
+    ],
+)
+def test_a_label_that_pins_data_marks_one_node_unless_a_service_needs_more(services: Any, values: Any) -> None:
+    found = plan(FOUR, **services)
+
+    assert values_of("tier", found) == values
+    assert [note for note in found.notes if "lifted" in note] == []
+
+
+def test_a_new_version_leaves_a_label_on_the_node_with_the_data() -> None:
+    old = plan(FOUR, db=with_data(DB))
+
+    new = plan(FOUR, previous=old, mq=with_data("node.labels.tier == mq", volume="jobs"), db=with_data(DB))
+
+    assert values_of("tier", new) == [None, None, "mq", "db"]
+
+
+def test_on_one_node_a_pin_stays_and_what_excludes_it_is_lifted() -> None:
+    found = plan(db=with_data(DB), web=with_data("node.labels.tier == web", "node.labels.tier != db", volume="jobs"))
+
+    assert values_of("tier", found)[0] == "db"
+    assert web_of(found)["deploy"]["placement"]["constraints"] == []
 
 
 def test_too_few_nodes_stop_the_deploy_or_only_the_update() -> None:
