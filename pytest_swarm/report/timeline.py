@@ -140,6 +140,12 @@ class _Window:
         finished = min(interval.finished, self.ended)
         return (started - self.origin, finished - self.origin) if started < finished else None
 
+    def place(self, operation: Operation) -> Span | None:
+        """As `clip`, but keep an operation that lasts no time, such as one with `wait=False`."""
+        if not operation.seconds and self.began <= operation.started <= self.ended:
+            return operation.started - self.origin, operation.started - self.origin
+        return self.clip(operation)
+
 
 def build_timeline(ledger: Ledger, operations: Sequence[Operation], tasks: Sequence[TaskSpan] = ()) -> Timeline:
     """Lay out the requests of a run, and its operations and tasks clipped to the run."""
@@ -247,7 +253,7 @@ def _task_bar(task: TaskSpan, span: Span, row: int, run: _Window) -> TaskBar:
 
 
 def _bands(operations: Sequence[Operation], run: _Window) -> tuple[Band, ...]:
-    within = [(operation, span) for operation in operations if (span := run.clip(operation))]
+    within = [(operation, span) for operation in operations if (span := run.place(operation))]
     wholes = [(operation.name, span, FAULT if operation.is_fault else OPERATION) for operation, span in within]
     replacements = _merged(part for operation, _ in within for part in operation.replacements)
     parts = [(part.slot, span, PART) for part in replacements if (span := run.clip(part))]

@@ -13,7 +13,7 @@ function bandsPlot(figure) {
   const wholes = packedBands(figure, bands.filter((band) => band.kind !== "part"), 0);
   const parts = packedBands(figure, bands.filter((band) => band.kind === "part"), rowsOf(wholes));
   const placed = [...wholes, ...parts];
-  const changes = bands.filter((band) => band.kind === "operation");
+  const changes = bands.filter((band) => band.kind === "operation" && band.started < band.finished);
   const limits = figure.durationLimits("update", (value) => [momentAfter(changes, value)]);
   const kinds = ["operation", "part", "fault"].filter((kind) => bands.some((band) => band.kind === kind));
   return {

@@ -118,6 +118,15 @@ def test_a_replacement_that_two_operations_saw_is_one_band() -> None:
     assert [(band.started, band.finished) for band in bands if band.kind == PART] == [(0.5, 4.5)]
 
 
+def test_a_step_that_lasts_no_time_is_a_band() -> None:
+    steps = [Operation("scale 2 to 3", 3.0, 3.0), Operation("task of db killed", 4.0, 4.0, is_fault=True)]
+    records = [record(number, at=float(number)) for number in range(10)]
+
+    bands = build_timeline(_ledger(records), [*steps, Operation("rollback", 99.0, 99.0)]).bands
+
+    assert [(band.started, band.finished, band.kind) for band in bands] == [(0.0, 0.0, OPERATION), (1.0, 1.0, FAULT)]
+
+
 def test_what_lies_outside_the_run_is_no_band() -> None:
     assert (
         build_timeline(_ledger([record(1)]), [Operation("scale", 5.0, 6.0), Operation("drain", -2.0, -1.0)]).bands == ()
