@@ -44,6 +44,10 @@ on:
         description: Number of cluster nodes
         type: string
         default: "4"
+      workers:
+        description: Number of pytest-xdist workers, each with a cluster of its own
+        type: string
+        default: "1"
       engine:
         description: "Orchestrator that runs the cluster: docker (Docker's swarm mode) or swarmd"
         type: string
@@ -92,6 +96,9 @@ jobs:
             cd "$GITHUB_WORKSPACE"
             python -m pip install "$PLUGIN"
           fi
+      - name: Install pytest-xdist
+        if: inputs.workers != '' && inputs.workers != '1'
+        run: python -m pip install "pytest-xdist>=3.5"
       # actions/checkout fetches one commit, but from_ref="main" needs that branch and its merge base.
       - name: Fetch the history
         working-directory: ${{ inputs.working-directory || '.' }}
@@ -135,6 +142,7 @@ jobs:
           # Scheduled runs are always on the default branch, but their event has no repository field.
           ON_DEFAULT_BRANCH: ${{ github.event_name == 'schedule' || github.ref_name == github.event.repository.default_branch }}
           TESTS: ${{ inputs.tests }}
+          WORKERS: ${{ inputs.workers }}
           BASELINE: ${{ inputs.baseline }}
           COMPARE_FAIL: ${{ inputs.compare-fail }}
         run: |
@@ -148,9 +156,13 @@ jobs:
               echo "::notice::nothing to compare with: the default branch has not saved the baseline $BASELINE yet"
             fi
           fi
+          if [ "${WORKERS:-1}" != 1 ]; then
+            # With one test at a time, a search that runs out of time has still run consecutive seeds.
+            set -- "--numprocesses=$WORKERS" --maxschedchunk=1
+          fi
           # Not quoted, because TESTS may hold several paths.
           # shellcheck disable=SC2086
-          python -m pytest --junit-xml=swarm-report/junit.xml $TESTS
+          python -m pytest --junit-xml=swarm-report/junit.xml "$@" $TESTS
       - if: steps.tests.outputs.saves-baseline == 'true'
         uses: actions/cache/save@v5
         with:

@@ -30,6 +30,9 @@ inputs:
   nodes:
     description: Number of cluster nodes
     default: "4"
+  workers:
+    description: Number of pytest-xdist workers, each with a cluster of its own
+    default: "1"
   engine:
     description: "Orchestrator that runs the cluster: docker (Docker's swarm mode) or swarmd"
     default: swarmd
@@ -73,6 +76,10 @@ runs:
           replaced=$(python -m pip list --format=freeze | grep -vxFf - "$requirements" | xargs) || true
           echo "::warning::the plugin needs other versions than the job had, and replaced: ${replaced:-nothing}"
         fi
+    - name: Install pytest-xdist
+      if: inputs.workers != '' && inputs.workers != '1'
+      shell: bash
+      run: python -m pip install "pytest-xdist>=3.5"
     # actions/checkout fetches one commit, but from_ref="main" needs that branch and its merge base.
     - name: Fetch the history
       working-directory: ${{ inputs.working-directory || '.' }}
@@ -119,6 +126,7 @@ runs:
         # Scheduled runs are always on the default branch, but their event has no repository field.
         ON_DEFAULT_BRANCH: ${{ github.event_name == 'schedule' || github.ref_name == github.event.repository.default_branch }}
         TESTS: ${{ inputs.tests }}
+        WORKERS: ${{ inputs.workers }}
         BASELINE: ${{ inputs.baseline }}
         COMPARE_FAIL: ${{ inputs.compare-fail }}
       shell: bash
@@ -133,9 +141,13 @@ runs:
             echo "::notice::nothing to compare with: the default branch has not saved the baseline $BASELINE yet"
           fi
         fi
+        if [ "${WORKERS:-1}" != 1 ]; then
+          # With one test at a time, a search that runs out of time has still run consecutive seeds.
+          set -- "--numprocesses=$WORKERS" --maxschedchunk=1
+        fi
         # Not quoted, because TESTS may hold several paths.
         # shellcheck disable=SC2086
-        python -m pytest --junit-xml=swarm-report/junit.xml $TESTS
+        python -m pytest --junit-xml=swarm-report/junit.xml "$@" $TESTS
     - if: steps.tests.outputs.saves-baseline == 'true'
       uses: actions/cache/save@v5
       with:

@@ -129,6 +129,18 @@ def test_pytest_gets_the_inputs_and_decides_the_status(
 
 
 @pytest.mark.integration
+def test_several_workers_install_and_use_xdist(monkeypatch: pytest.MonkeyPatch) -> None:
+    replace_program("python", 'echo "$@" >> calls', monkeypatch)
+
+    run("Install pytest-xdist", workers="3")
+    run("Update under load", tests="a", workers="3")
+
+    installed, tested = Path("calls").read_text().splitlines()
+    assert installed.startswith("-m pip install pytest-xdist")
+    assert tested.endswith("junit.xml --numprocesses=3 --maxschedchunk=1 a")
+
+
+@pytest.mark.integration
 def test_a_runner_without_a_recent_python_gets_advice(monkeypatch: pytest.MonkeyPatch) -> None:
     replace_program("python", "exit 1", monkeypatch)
 
