@@ -168,7 +168,7 @@ class Fault:
                 if not self.is_active:
                     return
                 self.end()
-            logger.warning("a fault reached its limit and was healed", extra={"fault": self.name, "seconds": seconds})
+            logger.info("a fault reached its limit and was healed", extra={"fault": self.name, "seconds": seconds})
         except NodeIsDown:
             # Retry: the fault that keeps the node down has a limit too.
             self.limit_to(OVERDUE_SECONDS)

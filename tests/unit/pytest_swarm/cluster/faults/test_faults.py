@@ -277,6 +277,15 @@ def test_a_fault_ends_at_its_limit(cluster: FakeCluster, faults: Faults) -> None
     assert faults.active == ()
 
 
+def test_a_fault_that_ends_at_its_limit_logs_no_warning(cluster: FakeCluster, caplog: pytest.LogCaptureFixture) -> None:
+    paused = cluster.pause("n3", limit=60)
+
+    with caplog.at_level("WARNING"):
+        paused._expire(60)
+
+    assert (paused.is_active, caplog.records) == (False, [])
+
+
 def test_a_node_gets_the_rules_it_missed_while_it_was_down(cluster: FakeCluster) -> None:
     killed = cluster.kill("n2")
     cluster.partition("n1", "n2")
