@@ -40,6 +40,13 @@ def evaluate(expression: object, variables: Mapping[Variable, object]) -> Any:
     return getattr(variables[expression.owner], expression.name)(*arguments, **keywords)
 
 
+def owners_in(expression: object) -> set[Variable]:
+    """Return the variables whose methods an expression calls."""
+    if not isinstance(expression, MethodCall):
+        return set()
+    return {expression.owner}.union(*map(owners_in, (*expression.arguments, *expression.keywords.values())))
+
+
 def source_code(expression: object, variables: Mapping[Variable, str]) -> str:
     """Return an expression as Python. `variables` has the code of each variable."""
     if isinstance(expression, Attribute):

@@ -21,6 +21,7 @@ FAULTS = (
 _WORDS: Mapping[str, tuple[StepKind, ...]] = {
     "changes": CHANGES,
     "faults": FAULTS,
+    "restarts": (StepKind.RESTART,),
     **{kind.value: (kind,) for kind in (*CHANGES, *FAULTS)},
 }
 _NEED_ANOTHER_NODE = frozenset({StepKind.DRAIN, StepKind.KILL, StepKind.ISOLATE, StepKind.DROP})
@@ -29,7 +30,7 @@ _MANAGERS_FOR_AN_ELECTION = 3
 
 
 def kinds_named(words: Iterable[object]) -> frozenset[StepKind]:
-    """Return the kinds of these names and groups; without any, all of them. Raises ValueError."""
+    """Return the kinds of these names and groups; without any, the changes and faults. Raises ValueError."""
     kinds: set[StepKind] = set()
     for word in words:
         if not isinstance(word, str) or word not in _WORDS:

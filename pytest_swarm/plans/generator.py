@@ -21,7 +21,8 @@ from pytest_swarm.plans.plan import (
 _Choice = TypeVar("_Choice")
 
 _VERSIONS = dict.fromkeys(VersionKind, 2) | {VersionKind.HEALTHY: 5, VersionKind.LATE: 1, VersionKind.MISSING: 1}
-_KINDS = dict.fromkeys(StepKind, 1) | {
+# A restart is drawn apart from the others, because a further kind here would change the plan of every seed.
+_KINDS = {kind: 1 for kind in StepKind if kind is not StepKind.RESTART} | {
     StepKind.LABEL: 2,
     StepKind.SCALE: 4,
     StepKind.UPDATE: 3,
@@ -33,12 +34,13 @@ _KINDS = dict.fromkeys(StepKind, 1) | {
 _MOMENTS: Mapping[Moment, int] = {"submitted": 2, "starting": 4, "between-batches": 1, "monitoring": 2}
 _RARELY = {True: 1, False: 9}
 _MAX_REPLICAS = 5
+_PAUSES = (0, 0, 0.3, 1, 2, 4, 10)
 
 
 class _Draws:
     """The choices of one seed. Those of `random` may differ between versions of Python."""
 
-    def __init__(self, seed: int) -> None:
+    def __init__(self, seed: int | str) -> None:
         self._seed = seed
         self._count = 0
 
@@ -74,8 +76,17 @@ def draw_plan(seed: int, kinds: Collection[StepKind] = tuple(StepKind), *, min_s
 
 def draw_disturbances(seed: int, kinds: Collection[StepKind]) -> UpdatePlan:
     """Return only the moment and the steps of a seed, for a service that has its own policy and versions."""
-    plan = draw_plan(seed, kinds, min_steps=1)
-    return UpdatePlan(moment=plan.moment, steps=plan.steps)
+    draws = _Draws(f"{seed} restart")
+    moment = draws.weighted(_MOMENTS)
+    steps: tuple[PlannedStep, ...] = ()
+    if any(kind is not StepKind.RESTART for kind in kinds):
+        plan = draw_plan(seed, kinds, min_steps=1)
+        moment, steps = plan.moment, plan.steps
+    if StepKind.RESTART in kinds:
+        # As the last step, it delays none of the others.
+        target = draws.one_of(StepTarget.NEWEST_TASK, StepTarget.OLDEST_TASK)
+        steps += (PlannedStep(StepKind.RESTART, after=draws.one_of(*_PAUSES), target=target),)
+    return UpdatePlan(moment=moment, steps=steps)
 
 
 def _policy(draws: _Draws) -> PlannedPolicy:
@@ -90,7 +101,7 @@ def _policy(draws: _Draws) -> PlannedPolicy:
 
 
 def _step(draws: _Draws, kind: StepKind) -> PlannedStep:
-    step = PlannedStep(kind, after=draws.one_of(0, 0, 0.3, 1, 2, 4, 10))
+    step = PlannedStep(kind, after=draws.one_of(*_PAUSES))
     if kind is StepKind.SCALE:
         return dataclasses.replace(step, replicas=draws.one_of(*range(_MAX_REPLICAS + 1)))
     if kind is StepKind.UPDATE:

@@ -59,6 +59,8 @@ class StepKind(enum.StrEnum):
     KILL_SWARMD = "kill-swarmd"
     KILL_ENGINE = "kill-engine"
     KILL_TASK = "kill-task"
+    RESTART = "restart"
+    """Kills a task of any service of the stack."""
     FAIL_HEALTHCHECK = "fail-healthcheck"
     ISOLATE = "isolate"
     LOSE_QUORUM = "lose-quorum"

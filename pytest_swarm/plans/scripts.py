@@ -12,6 +12,7 @@ from pytest_swarm.plans.plan import Moment, PlannedStep, StepKind, StepTarget, U
 
 SWARM = Variable("swarm")
 SERVICE = Variable("service")
+RESTARTED = Variable("restarted")
 
 _LEADER = Attribute(SWARM, "leader")
 _DROPPED_PERCENT = 20
@@ -33,6 +34,10 @@ class PlanSubject:
     """The moments that its update passes through."""
     versions: Mapping[VersionKind, Mapping[str, object]] = dataclasses.field(default_factory=dict)
     """The keywords of an update to each kind of version. Only the sample service has any."""
+    is_protected: bool = False
+    """Whether no step may kill one of its tasks."""
+    restarted: str = ""
+    """The full name of the service whose task a restart kills."""
 
 
 class TimedCall(NamedTuple):
@@ -50,6 +55,11 @@ class PlanScript:
     may_fail: bool
     left_out: tuple[StepKind, ...]
     """The steps that the service does not allow."""
+    restarted: str = ""
+
+    def names(self, service: str) -> dict[Variable, str]:
+        """Return the code of each variable of the calls."""
+        return {SWARM: "swarm", SERVICE: service, RESTARTED: f'swarm.service("{self.restarted}")'}
 
     def as_code(self, service: str) -> str:
         """Return the code of the argument `during`, in which the expression `service` is the service."""
@@ -57,7 +67,7 @@ class PlanScript:
         for pause, call in self.calls:
             if pause:
                 items.append(f'"{pause:g}s"')
-            items.append(f"lambda: {source_code(call, {SWARM: 'swarm', SERVICE: service})}")
+            items.append(f"lambda: {source_code(call, self.names(service))}")
         if self.may_fail:
             items.append("may_fail=True")
         if len(items) <= 1:
@@ -74,15 +84,16 @@ def script_of(plan: UpdatePlan, subject: PlanSubject, *, may_fail: bool = False)
         time += step.after
         calls = list(_calls(step, number, subject))
         timeline += [(time, call) for call in calls]
-        if not calls:
+        if calls:
+            may_fail = may_fail or _can_fail_update(step, subject)
+        else:
             left_out.append(step.kind)
         if step.kind is StepKind.DRAIN:
             timeline.append((time + step.seconds, MethodCall(SWARM, "activate_all")))
     timeline.sort(key=lambda entry: entry[0])
     previous = [0.0, *(time for time, _ in timeline)]
     timed = (TimedCall(round(time - before, 3), call) for (time, call), before in zip(timeline, previous, strict=False))
-    may_fail = may_fail or any(_can_fail_update(step, subject) for step in plan.steps)
-    return PlanScript(_moment(plan.moment, subject), tuple(timed), may_fail, tuple(left_out))
+    return PlanScript(_moment(plan.moment, subject), tuple(timed), may_fail, tuple(left_out), subject.restarted)
 
 
 def _moment(wanted: Moment, subject: PlanSubject) -> Moment:
@@ -95,7 +106,7 @@ def _can_fail_update(step: PlannedStep, subject: PlanSubject) -> bool:
     """Docker counts a task that its node has failed against the update, and `swarmd` does not."""
     if step.kind is StepKind.UPDATE:
         return not step.version.works
-    return step.kind is StepKind.KILL_TASK or (step.kind in FAULTS and not subject.is_swarmd)
+    return step.kind in (StepKind.KILL_TASK, StepKind.RESTART) or (step.kind in FAULTS and not subject.is_swarmd)
 
 
 def _calls(step: PlannedStep, number: int, subject: PlanSubject) -> Iterator[MethodCall]:
@@ -124,8 +135,10 @@ def _calls(step: PlannedStep, number: int, subject: PlanSubject) -> Iterator[Met
             yield MethodCall(SWARM, "kill_swarmd", (node,), {"limit": _RESTART_SECONDS})
         case StepKind.KILL_SWARMD | StepKind.KILL_ENGINE:
             yield MethodCall(SWARM, "kill_engine", (node,), {"limit": _RESTART_SECONDS})
-        case StepKind.KILL_TASK:
+        case StepKind.KILL_TASK if not subject.is_protected:
             yield MethodCall(SWARM, "kill_task", (_task(step.target),), {"wait": False})
+        case StepKind.RESTART if subject.restarted:
+            yield MethodCall(SWARM, "kill_task", (_task(step.target, RESTARTED),), {"wait": False})
         case StepKind.LOSE_QUORUM:
             half = subject.managers[: (len(subject.managers) + 1) // 2]
             yield from (MethodCall(SWARM, "isolate", (manager,), limit) for manager in half)
@@ -153,5 +166,5 @@ def _node(target: StepTarget, subject: PlanSubject) -> object:
     return MethodCall(SWARM, "node_of", (_task(target),))
 
 
-def _task(target: StepTarget) -> MethodCall:
-    return MethodCall(SERVICE, "oldest_task" if target is StepTarget.OLDEST_TASK else "newest_task")
+def _task(target: StepTarget, service: Variable = SERVICE) -> MethodCall:
+    return MethodCall(service, "oldest_task" if target is StepTarget.OLDEST_TASK else "newest_task")

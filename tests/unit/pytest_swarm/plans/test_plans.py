@@ -1,9 +1,13 @@
 """Drawing, printing and shrinking plans."""
 
 import dataclasses
+import hashlib
+
+import pytest
 
 from pytest_swarm.plans import plan as names
-from pytest_swarm.plans.generator import draw_plan
+from pytest_swarm.plans.cluster_kinds import kinds_named
+from pytest_swarm.plans.generator import draw_disturbances, draw_plan
 from pytest_swarm.plans.plan import MAX_STEPS, PlannedPolicy, PlannedStep, StepKind, UpdatePlan, VersionKind, as_code
 from pytest_swarm.plans.shrinking import shrink
 
@@ -15,8 +19,34 @@ def test_a_seed_fixes_its_plan():
     assert len(set(PLANS)) == len(PLANS)
 
 
+@pytest.mark.parametrize(
+    ("draw", "digest"),
+    [
+        (draw_plan, "5ec0dc65c5316491"),
+        (lambda seed: draw_disturbances(seed, kinds_named(())), "66d101f734e78842"),
+        (lambda seed: draw_disturbances(seed, kinds_named(["changes", "kill-task"])), "baec9d635e641bff"),
+    ],
+    ids=["simulation", "default", "marked"],
+)
+def test_the_seeds_that_users_have_noted_keep_their_plans(draw, digest):
+    code = "\n".join(as_code(draw(seed)) for seed in range(200))
+
+    assert hashlib.sha256(code.encode()).hexdigest().startswith(digest)
+
+
+def test_a_restart_is_one_further_step():
+    for seed in range(50):
+        (restart,) = draw_disturbances(seed, kinds_named(["restarts"])).steps
+        others = draw_disturbances(seed, kinds_named(["faults"]))
+
+        both = draw_disturbances(seed, kinds_named(["faults", "restarts"]))
+
+        assert restart.kind is StepKind.RESTART
+        assert both == dataclasses.replace(others, steps=(*others.steps, restart))
+
+
 def test_every_kind_version_and_setting_is_drawn():
-    assert {step.kind for plan in PLANS for step in plan.steps} == set(StepKind)
+    assert {step.kind for plan in PLANS for step in plan.steps} == set(StepKind) - {StepKind.RESTART}
     assert {plan.version for plan in PLANS} == set(VersionKind)
     assert {len(plan.steps) for plan in PLANS} == set(range(MAX_STEPS + 1))
     for field in dataclasses.fields(PlannedPolicy):
