@@ -49,6 +49,10 @@ def step_summary(summary: Summary, comparison: Comparison | None, note: str = ""
     lines = _heading(headline(summary))
     if comparison is not None and comparison.regressions:
         lines += [*(f"- **{_cell(message)}**" for message in comparison.regressions), ""]
+    for finding in summary.search_findings or ():
+        introduction = f"In {', '.join(finding.histories)}; {finding.shrinking}:"
+        body = [_cell(introduction), "", *_preformatted(finding.printed_test.splitlines())]
+        lines += _details(f"❌ {finding.search}: {finding.title} ({finding.cause})", body, is_open=True)
     for failure in unexplained_failures(summary):
         title = f"❌ {failure.test}: {failure.heading}"
         lines += _details(title, _preformatted([*failure.commits, *failure.error.splitlines()]), is_open=True)

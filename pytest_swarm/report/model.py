@@ -372,6 +372,17 @@ class FailedTest(_Part):
         }.get(self.stage, "the test failed")
 
 
+class SearchFinding(_Part):
+    """One cause with which histories of a search have failed."""
+
+    search: Annotated[str, about("The test's node id without the history.")]
+    cause: Annotated[str, about("The name by which the marker disturbances accepts it.")]
+    title: str
+    histories: Annotated[list[str], about("Each one's seed and steps, such as seed4-kill+scale.")]
+    shrinking: Annotated[str, about("How far the printed test was shrunk, and how often it failed.")]
+    printed_test: Annotated[str, about("The code of a test that repeats the failure, with secrets masked.")]
+
+
 class ShutdownSummary(_Part):
     """One call of `Service.check_shutdown`."""
 
@@ -415,6 +426,7 @@ class Summary(_Part):
     steps: Annotated[list[StepSummary] | UnsetType, about("Where the time went; omitted if there are none.")] = UNSET
     failed_tests: Annotated[list[FailedTest] | UnsetType, about("Omitted if there are none.")] = UNSET
     without_load: Annotated[list[OrchestrationSummary] | UnsetType, about("Omitted if there are none.")] = UNSET
+    search_findings: Annotated[list[SearchFinding] | UnsetType, about("Omitted if there are none.")] = UNSET
     session_failure: Annotated[str | UnsetType, about("Why the exit status is not 0, if no test or run failed.")] = (
         UNSET
     )
