@@ -176,6 +176,9 @@ class Options:
     shrink_time: float = _option(
         600.0, _seconds, "DURATION", "time limit for shrinking each cause that a search finds; 0 turns that off", "10m"
     )
+    search_time: float = _option(
+        0.0, _seconds, "DURATION", "time after pytest's start from which searches skip their histories", "no limit"
+    )
     report_dir: Path | None = _option(None, Path, "DIR", "folder for report.html and summary.json", group="report")
     loss_budget: Budget = _option(
         Budget(),

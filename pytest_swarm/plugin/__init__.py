@@ -64,6 +64,7 @@ def pytest_configure(config: pytest.Config) -> None:
     session = Session(options.resolve(config.getoption, os.environ, config.getini), Progress.on_standard_error())
     session.is_pytest = True
     session.progress.is_brief = config.getoption("verbose", 0) <= 0
+    workers.take_start(session, config)
     config.stash[SESSION_KEY] = session
     config.pluginmanager.register(workers.FigureCollector(session), "swarm_figures")
 
@@ -105,6 +106,11 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
     from pytest_swarm.plugin.ending import end_session
 
     session.config.stash[_SECTION_KEY] = end_session(own, session)
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_configure_node(node: Any) -> None:
+    workers.send_start(session_of(node.config), node)
 
 
 @pytest.hookimpl(optionalhook=True)
@@ -177,6 +183,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_finish(session: pytest.Session) -> None:
+    if session_of(session.config).options.search_time:
+        markers.alternate_searches(session.items)
     markers.restore_release_order(session.items)
 
 
@@ -185,9 +193,13 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> 
     is_inspected = item.config.getoption("usepdb", False) or item.config.getoption("setuponly", False)
     if is_inspected or not (isinstance(item, pytest.Function) and markers.is_search(item)):
         return None
+    from pytest_swarm.plugin.search.phases import run_attempt
     from pytest_swarm.plugin.search.protocol import run_history
 
-    run_history(item, nextitem)
+    if markers.ATTEMPT_KEY in item.stash:
+        run_attempt(item, nextitem)
+    else:
+        run_history(item, nextitem)
     return True
 
 
@@ -216,6 +228,20 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
         shutdown.after_pass()
     item.stash[markers.HAS_PASSED_KEY] = True
     markers.require_completed_load(item)
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True, specname="pytest_runtest_call")
+def pytest_runtest_call_of_search(item: pytest.Item) -> Generator[None, None, None]:
+    """Wraps the checks that follow a test too, because a search may accept their failures."""
+    __tracebackhide__ = True
+    try:
+        yield
+    except (Exception, pytest.fail.Exception) as error:
+        if isinstance(item, pytest.Function) and markers.is_search(item):
+            from pytest_swarm.plugin.search.causes import xfail_if_accepted
+
+            xfail_if_accepted(item, error)
+        raise
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -264,10 +290,11 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: p
         terminalreporter.section("swarm")
         for line in lines:
             terminalreporter.write_line(line, red=line.startswith(REGRESSION))
-    reports = [report for outcome in ("failed", "passed") for report in terminalreporter.stats.get(outcome, ())]
+    categories = ("failed", "passed", "xfailed", "skipped")
+    reports = [report for category in categories for report in terminalreporter.stats.get(category, ())]
     if histories := [report for report in reports if hasattr(report, "swarm_history")]:
-        from pytest_swarm.plugin.search.summary import summary_lines
+        from pytest_swarm.plugin.search.summary import outcomes_of, summary_lines
 
         terminalreporter.section("swarm search")
-        for line in summary_lines((report.failed, report.swarm_history) for report in histories):
+        for line in summary_lines(outcomes_of(histories)):
             terminalreporter.write_line(line)

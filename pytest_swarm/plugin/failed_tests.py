@@ -9,7 +9,8 @@ from collections.abc import Collection, Iterable
 import pytest
 
 from pytest_swarm.plugin.markers import path_in_checkout
-from pytest_swarm.report.model import FailedTest
+from pytest_swarm.plugin.search.summary import best_test, by_cause, describe_shrinking, outcomes_of
+from pytest_swarm.report.model import FailedTest, SearchFinding
 from pytest_swarm.runtime.secret_values import secret_values
 from swarm_loadgen.masking import Mask
 
@@ -42,11 +43,31 @@ def summarize_failures(
     return list(failures.values())
 
 
+def summarize_findings(reports: Iterable[pytest.TestReport | pytest.CollectReport]) -> list[SearchFinding]:
+    """Return each cause of each search once."""
+    return [
+        SearchFinding(
+            search=alike[0].search,
+            cause=alike[0].cause or "",
+            title=alike[0].title or "",
+            histories=[outcome.history for outcome in alike],
+            shrinking=describe_shrinking(best),
+            printed_test=best.masked_code,
+        )
+        for alike in by_cause(outcomes_of(reports))
+        if (best := best_test(alike))
+    ]
+
+
+def mask_of(confidential: Collection[str]) -> Mask:
+    """Return a mask for these values, and for the secrets in the environment."""
+    variables = [(name, value) for name, value in os.environ.items() if name not in _FOLDER_VARIABLES]
+    return Mask.of([*confidential, *secret_values(variables)])
+
+
 def masked_error(report: pytest.TestReport | pytest.CollectReport, confidential: Collection[str]) -> str:
     """Return the start of the error's message, without the traceback."""
-    variables = [(name, value) for name, value in os.environ.items() if name not in _FOLDER_VARIABLES]
-    mask = Mask.of([*confidential, *secret_values(variables)])
-    whole = mask.redact(_message(report)).strip()
+    whole = mask_of(confidential).redact(_message(report)).strip()
     shown = "\n".join(whole.splitlines()[:_MAX_LINES])[:_MAX_CHARACTERS]
     return shown if shown == whole else f"{shown}\n(the output of pytest has the rest)"
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-from collections.abc import Callable
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
@@ -41,8 +41,9 @@ MARKERS = (
     f"{LOSS_BUDGET}(lost=0, duplicates=0, p99='2s', downtime={{'db': '10s'}}, ...): limits that each load of the test "
     "must stay within; overrides the same keys of --swarm-loss-budget",
     f"{VERSION_SKEW}: run the test against each combination of the old and the new version, through base_url",
-    f"{DISTURBANCES}('changes', 'kill', ..., may_fail=False): the kinds of steps that the fixture disturbances draws, "
-    "and whether the update may fail without them",
+    f"{DISTURBANCES}('changes', 'kill', ..., may_fail=False, services=[...], protect=[...], accept={{...}}): the "
+    "kinds of steps that the fixture disturbances draws, whether the update may fail without them, the services that "
+    "'restarts' goes through, those whose tasks no step kills, and the reason for each cause that is expected to fail",
 )
 _USED_BY = {LOSS_BUDGET: {"load", "watch"}, VERSION_SKEW: {"version_switch", "compose_switch"}, DISTURBANCES: {HISTORY}}
 """The fixtures whose tests pass without checking much if the marker is misspelt."""
@@ -80,13 +81,29 @@ def omits_shutdown_check(item: pytest.Item) -> bool:
     return session_of(item.config).options.no_shutdown_check or is_search(item)
 
 
+def alternate_searches(items: list[pytest.Item]) -> None:
+    """Sort the histories by seed, so that no search uses up the time of the others."""
+    _sort_among_themselves(items, is_search, lambda parameters: parameters[HISTORY].seed)
+
+
 def restore_release_order(items: list[pytest.Item]) -> None:
     """Sort the tests marked `version_skew` among themselves, which `--ff` or pytest-randomly may have reordered."""
+    _sort_among_themselves(
+        items,
+        lambda item: item.get_closest_marker(VERSION_SKEW) is not None,
+        lambda parameters: COMBINATIONS.index(parameters["version_combination"]),
+    )
+
+
+def _sort_among_themselves(
+    items: list[pytest.Item], is_sorted: Callable[[pytest.Item], bool], rank_of: Callable[[Mapping[str, Any]], int]
+) -> None:
+    """Each engine keeps its positions, because it has a cluster of its own."""
     by_engine: dict[object, dict[int, int]] = {}
     for position, item in enumerate(items):
-        if item.get_closest_marker(VERSION_SKEW) and hasattr(item, "callspec"):
+        if is_sorted(item) and hasattr(item, "callspec"):
             ranks = by_engine.setdefault(item.callspec.params.get("swarm_engine"), {})
-            ranks[position] = COMBINATIONS.index(item.callspec.params["version_combination"])
+            ranks[position] = rank_of(item.callspec.params)
     for ranks in by_engine.values():
         ordered = [items[position] for position in sorted(ranks, key=ranks.__getitem__)]
         for position, item in zip(ranks, ordered, strict=True):

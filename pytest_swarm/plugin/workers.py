@@ -52,6 +52,15 @@ def is_controller(config: pytest.Config) -> bool:
     return not is_worker(config) and not config.getoption("collectonly")
 
 
+def send_start(session: Session, node: Any) -> None:
+    """In the controller, pass its start to a worker. One that replaces a crashed worker must not get more time."""
+    node.workerinput[_WORKER_KEY] = session.began
+
+
+def take_start(session: Session, config: pytest.Config) -> None:
+    session.began = getattr(config, "workerinput", {}).get(_WORKER_KEY, session.began)
+
+
 def send_outcome(config: pytest.Config) -> None:
     """In a worker, pass its outcome to the controller."""
     output = getattr(config, "workeroutput", None)

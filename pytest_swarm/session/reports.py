@@ -96,6 +96,7 @@ def _with_result(summary: Summary, session: Session) -> Summary:
         summary,
         runs=runs,
         without_load=without_load or UNSET,
+        search_findings=session.search_findings or UNSET,
         conclusion=session.early_pass or UNSET,
         session_failure=_session_failure(session, runs) or UNSET,
     )

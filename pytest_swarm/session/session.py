@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import dataclasses
+import math
+import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -17,7 +19,7 @@ if TYPE_CHECKING:
     from pytest_swarm.cluster.local import Cluster
     from pytest_swarm.measure.result import Result
     from pytest_swarm.report.failure_archive import FailureArchive
-    from pytest_swarm.report.model import FailedTest, OrchestrationSummary, ShutdownSummary
+    from pytest_swarm.report.model import FailedTest, OrchestrationSummary, SearchFinding, ShutdownSummary
     from pytest_swarm.report.process_outcome import Drawing, ProcessOutcome
     from pytest_swarm.verdict.model import Conclusion, Problem
 
@@ -45,6 +47,7 @@ class Session:
     failed_reports: list[Any] = dataclasses.field(default_factory=list)  # pytest's own, of all processes
     failed_tests: list[FailedTest] = dataclasses.field(default_factory=list)
     """Those of all processes; set before the reports are written."""
+    search_findings: list[SearchFinding] = dataclasses.field(default_factory=list)  # set with `failed_tests`
     explained_runs: set[tuple[str, str]] = dataclasses.field(default_factory=set)
     """The test and the name of each run whose problems pytest prints as the test's failure."""
     baseline: Mapping[str, Figures] | None = None
@@ -69,6 +72,13 @@ class Session:
     outcomes_of_workers: list[ProcessOutcome] = dataclasses.field(default_factory=list)
     start_directory: Path = dataclasses.field(default_factory=Path.cwd)
     """What the options' folders are relative to: a test may change the working directory."""
+    began: float = dataclasses.field(default_factory=time.time)
+    """In seconds since the epoch. A worker of pytest-xdist has the controller's."""
+
+    @property
+    def search_seconds_left(self) -> float:
+        limit = self.options.search_time
+        return self.began + limit - time.time() if limit else math.inf
 
     @property
     def is_verbose(self) -> bool:
