@@ -98,6 +98,11 @@ class Operation:
         )
 
     @property
+    def is_disturbance(self) -> bool:
+        """Whether it is a fault or a drain, which stop tasks outside any update."""
+        return self.is_fault or self.kind is OperationKind.DRAIN
+
+    @property
     def outcome(self) -> OperationOutcome:
         if self.has_failed:
             return OperationOutcome.FAILED

@@ -12,6 +12,7 @@ from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.budget import Budget, Verdict
 from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.causes.hidden_losses import HiddenLoss
+from pytest_swarm.analysis.cluster_lanes import ClusterLanes
 from pytest_swarm.analysis.cpu_pressure import CpuSample
 from pytest_swarm.analysis.findings import RunFinding
 from pytest_swarm.analysis.ledger import Ledger
@@ -119,6 +120,8 @@ class Measured(Protocol):
     def address(self) -> str: ...
     @property
     def audits(self) -> Audits: ...
+    @property
+    def lanes(self) -> ClusterLanes: ...
     @property
     def results(self) -> PurePath: ...
     @property

@@ -10,13 +10,13 @@ from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.log_errors import relevant_line
 from pytest_swarm.analysis.operation_kinds import OperationKind, operation_name
-from pytest_swarm.analysis.phases import describe_period, of_kind
+from pytest_swarm.analysis.phases import Operation, describe_period, of_kind
 from pytest_swarm.verdict.cause_drafts import draft_of_skew
 from pytest_swarm.verdict.drafts import Draft, LoggedLine, ProblemKind, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
-from pytest_swarm.verdict.wording import Versions, sentence
+from pytest_swarm.verdict.wording import Versions, listed, sentence
 
 MIGRATION_FIX = "Make the migration succeed on the data that the old version has written."
 _START = "start and pass its healthcheck: the saved log has its output."
@@ -68,6 +68,21 @@ class StackProblem(ProblemKind):
     )
     MIGRATION_FAILED = Rank.STEP, "The migration failed, so no service was updated", MIGRATION_FIX
     UPDATE_INCOMPLETE = Rank.STEP, "The update failed", f"Make the new version {_START}"
+    UPDATE_DISTURBED = (
+        Rank.STEP,
+        "The {step} failed after {disturbance}",
+        "The swarm counts a new task as failed if a drain or a fault stops it or leaves it no node, however healthy "
+        "its version is. Repeat the {step} without that step to see whether the version starts. Steps(may_fail=True) "
+        "accepts such a failure.",
+        "update-incomplete",
+    )
+    DEPENDENCY_DOWN = (
+        Rank.RELEASE,
+        "The service {subject[0]} {verb} while {subject[1]} had no task, because no node could run one",
+        "Let {subject[0]} retry its connections to {subject[1]} instead of exiting, or keep the node of {subject[1]} "
+        "active.",
+        "service-failed",
+    )
     ROLLBACK_INCOMPLETE = Rank.STEP, "The rollback failed", f"Make the old version {_START}"
 
 
@@ -90,11 +105,13 @@ def crash_drafts(run: Measured, versions: Versions) -> Iterator[Draft]:
         age = versions.age(failure.version)
         if failure.starvation:
             draft = StackProblem.STARVED(failure.service)
+        elif failure.while_down:
+            draft = StackProblem.DEPENDENCY_DOWN((failure.service, listed(failure.while_down)), verb=VERBS[failure.how])
         else:
             what = f"{age} version of {failure.service}" if age else f"service {failure.service}"
             draft = StackProblem.SERVICE_FAILED((failure.service, age, failure.how), what=what, verb=VERBS[failure.how])
             draft.fix = _CRASH_FIXES[age]
-        draft.age = age
+        draft.age = "" if failure.while_down else age
         draft.add("service", _describe(failure, age))
         draft.add("machine", failure.starvation)
         if failure.line:
@@ -163,6 +180,10 @@ def _failed_step(run: Measured) -> Draft:
         return moving
     if migration or of_kind(failed, OperationKind.MIGRATION):
         draft = StackProblem.MIGRATION_FAILED()
+    elif failed and (disturbance := _disturbance_of(failed[-1], run)):
+        draft = StackProblem.UPDATE_DISTURBED(step="rollback" if is_rollback else "update", disturbance=disturbance)
+        if is_rollback:
+            draft.code = StackProblem.ROLLBACK_INCOMPLETE.code
     else:
         draft = StackProblem.ROLLBACK_INCOMPLETE() if is_rollback else StackProblem.UPDATE_INCOMPLETE()
     draft.steps = {Step.ROLLBACK if is_rollback else Step.ROLLOUT}
@@ -177,3 +198,10 @@ def _failed_step(run: Measured) -> Draft:
         if line := relevant_line(lines[1:]):
             draft.logged.append(LoggedLine(line))
     return draft
+
+
+def _disturbance_of(failed: Operation, run: Measured) -> str:
+    """Name the drains and faults that overlapped the operation."""
+    disturbances = [each for each in run.operations if each.is_disturbance]
+    overlapping = [each for each in disturbances if each.started <= failed.finished and failed.started <= each.finished]
+    return listed(f'"{each.label}"' for each in overlapping)

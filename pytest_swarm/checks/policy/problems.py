@@ -33,10 +33,12 @@ _FIX_AFTER = {
     OperationKind.CHANGE: _AFTER_A_CHANGE,
     OperationKind.DRAIN: _AFTER_A_DRAIN,
 }
-_AFTER_A_FAULT = (
+_MORE_REPLICAS = "Run more replicas than twice the parallelism. Or use swarmd, which keeps the policy."
+_AFTER_A_NEW_LEADER = (
     "A new leader of Docker's swarm mode does not know which slots were being replaced, and no setting changes that. "
-    "Run more replicas than twice the parallelism. Or use swarmd, which keeps the policy."
+    f"{_MORE_REPLICAS}"
 )
+_AFTER_A_FAULT = f"Docker's swarm mode did not keep the policy after that fault. {_MORE_REPLICAS}"
 _FOR_FAILURE_ACTION = (
     "Docker's swarm mode stops monitoring an update when the service changes, and its rollback restores only the "
     "specification before the last change, which may be the broken version. Do not change or scale the service until "
@@ -182,7 +184,9 @@ def _fix(violation: PolicyViolation, run: Measured) -> str:
     if not _is_docker(run):
         return _OF_SWARMD
     disturbance = _disturbance(violation, run)
-    of_disturbance = _FIX_AFTER.get(disturbance.kind, _AFTER_A_FAULT) if disturbance else ""
+    leaders = {span.node for span in run.lanes.leaders if span.node and span.started <= violation.time}
+    after_fault = _AFTER_A_NEW_LEADER if len(leaders) > 1 else _AFTER_A_FAULT
+    of_disturbance = _FIX_AFTER.get(disturbance.kind, after_fault) if disturbance else ""
     if violation.rule is PolicyRule.FAILURE_ACTION:
         is_after_fault = disturbance is not None and disturbance.kind not in _FIX_AFTER
         return _FOR_FAILURE_ACTION_AFTER_A_FAULT if is_after_fault else _FOR_FAILURE_ACTION

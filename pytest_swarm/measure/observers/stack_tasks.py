@@ -21,10 +21,10 @@ from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.image_names import tag_or_digest
 from pytest_swarm.cluster.logs.swarm_logs import source_of
 from pytest_swarm.cluster.logs.task_logs import healthcheck_output, read_task_log
-from pytest_swarm.cluster.services.conditions import ApiObject, is_running, may_exit, state_of
+from pytest_swarm.cluster.services.conditions import ApiObject, is_live, is_running, may_exit, state_of
 from pytest_swarm.cluster.services.service_copy import COPY_LABEL
 from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL, stack_of
-from pytest_swarm.cluster.services.task_failures import changed_at
+from pytest_swarm.cluster.services.task_failures import changed_at, is_unplaced
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.host.engine_client import engine_errors
@@ -69,6 +69,7 @@ class StackTasks:
         self._last: Sequence[ApiObject] = ()
         self._stopping: set[str] = set()
         self._completed: set[str] = set()
+        self._stranded: set[str] = set()
         self._failed: dict[str, FailedTask] = {}
         self._logs_read: Counter[tuple[str, str]] = Counter()
         self._polled = -math.inf
@@ -143,6 +144,9 @@ class StackTasks:
         if self._polled == -math.inf:
             self._first = tasks
         now = clock.now()
+        had_run = {task["ServiceID"] for task in self._first if is_running(task)}
+        self._stranded |= {task["ServiceID"] for task in tasks if is_live(task) and is_unplaced(task)} & had_run
+        self._stranded -= {task["ServiceID"] for task in tasks if is_running(task)}
         for task in sorted(tasks, key=changed_at, reverse=True):
             self._record(task, services[task["ServiceID"]], now)
         self._polled = began
@@ -163,7 +167,9 @@ class StackTasks:
             how: How = "unhealthy" if "unhealthy" in status else _HOW[state]
             # The clock of an existing swarm may differ from this machine's.
             moment = min(max(changed_at(task), self._polled), now)
-            failed = self._failed[task["ID"]] = FailedTask(short_name(service), version_of(task), moment, how, status)
+            down = tuple(sorted(short_name(self._services[key]) for key in self._stranded - {service["ID"]}))
+            failed = FailedTask(short_name(service), version_of(task), moment, how, status, while_down=down)
+            self._failed[task["ID"]] = failed
             key = failed.service, failed.version
             if self._logs_read[key] < _MAX_LOGS and not self._is_one_shot(service):
                 self._logs_read[key] += 1

@@ -37,6 +37,7 @@ class ServiceFailure(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     status: Annotated[str, Meta(description="The orchestrator's error, such as the exit code.")]
     line: Annotated[str, Meta(description="The line of the log or healthcheck that explains it; may be empty.")]
     starvation: Annotated[str, Meta(description="The machine's load, if that may have timed the healthcheck out.")] = ""
+    while_down: Annotated[tuple[str, ...], Meta(description="The services that then had no node to run on.")] = ()
 
     @property
     def error(self) -> str:

@@ -17,6 +17,7 @@ _EXIT_CODE = re.compile(r"exit\D{1,12}(\d+)")
 _TIMEOUT = re.compile(r"exceeded timeout|timed out", re.IGNORECASE)
 _HEALTHCHECK_SECONDS = 60.0  # a task becomes unhealthy only after several attempts
 AFTER_FAULT_SECONDS = 15.0  # healthchecks and reconnecting clients give up some time after a fault
+_RETURN_SECONDS = 60.0
 _MIN_REJECTIONS = 2  # an engine sometimes rejects one task for reasons of its own, such as a network that is not ready
 
 
@@ -32,6 +33,8 @@ class FailedTask:
     line: str | None = None
     """None if its log was not read."""
     starvation: str | None = None
+    while_down: tuple[str, ...] = ()
+    """The other services that had lost their last task, and found no node for a new one."""
 
     def resembles(self, other: FailedTask) -> bool:
         """Whether this failure repeats the `other`, earlier one. Across versions, only a logged line can show that."""
@@ -64,11 +67,7 @@ def judge_failures(
     that resemble it, and none if the service had been `stable` since. The services that are `down` never ran again.
     """
     faults = [operation for operation in operations if operation.is_fault]
-    own = [
-        task
-        for task in sorted(tasks, key=lambda failed: failed.time)
-        if not any(fault.started <= task.time <= fault.finished + AFTER_FAULT_SECONDS for fault in faults)
-    ]
+    own = [task for task in sorted(tasks, key=lambda failed: failed.time) if not _follows_fault(task, faults)]
     earlier = [task for task in own if task.time < began and task.service not in stable]
     rollbacks = [operation.started for operation in of_kind(operations, OperationKind.ROLLBACK)]
     started: dict[tuple[str, str, int], list[FailedTask]] = defaultdict(list)
@@ -87,6 +86,12 @@ def judge_failures(
     )
 
 
+def _follows_fault(task: FailedTask, faults: Sequence[Operation]) -> bool:
+    """A service that can run only on the faulted node returns later than that node."""
+    seconds = _RETURN_SECONDS if task.while_down else AFTER_FAULT_SECONDS
+    return any(fault.started <= task.time <= fault.finished + seconds for fault in faults)
+
+
 def _failure(tasks: Sequence[FailedTask], when: str) -> ServiceFailure:
     first = next((failed for failed in tasks if failed.line), tasks[0])
     return ServiceFailure(
@@ -98,4 +103,5 @@ def _failure(tasks: Sequence[FailedTask], when: str) -> ServiceFailure:
         status=first.status,
         line=first.line or "",
         starvation=tasks[0].starvation or "",
+        while_down=tasks[0].while_down,
     )

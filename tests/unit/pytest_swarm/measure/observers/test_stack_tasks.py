@@ -35,3 +35,27 @@ def test_a_service_that_ran_at_the_start_is_long_running(state: str, declared, d
 
     assert [each.how for each in audit.failures] == expected
     assert (bool(audit.watched), audit.failing_before) == (bool(expected), ())
+
+
+@pytest.mark.parametrize(("state", "while_down"), [("starting", ("db",)), ("running", ())])
+def test_a_crash_notes_the_service_that_has_not_run_since_it_lost_its_node(state: str, while_down: tuple) -> None:
+    with MemorySwarm() as swarm:
+        swarm.add("db")
+        swarm.add("web")
+        db, web = swarm.api.all_tasks
+        watch = StackTasks(swarm, "shop", [], cpu_samples=[])
+        watch._poll()
+        began = time.time()
+        db["Status"] |= {
+            "State": "pending",
+            "Err": "no suitable node (scheduling constraints not satisfied on 3 nodes)",
+        }
+        watch._poll()
+        db["Status"] |= {"State": state, "Err": ""}
+        set_state(web, "failed", age=-1)
+        watch.stop()
+        watch.start()
+
+        (failure,) = watch.audit(began, []).failures
+
+    assert failure.while_down == while_down
