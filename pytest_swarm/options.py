@@ -80,6 +80,12 @@ def _keep(text: str) -> Keep:
     return cast(Keep, text)
 
 
+def _fail_on(text: str) -> str:
+    if text not in ("any", "harm"):
+        raise ValueError("expected one of any, harm")
+    return text
+
+
 def docker_major(text: str) -> str:
     """Parse the major version of Docker in the nodes."""
     if text not in DOCKER_VERSIONS:
@@ -175,6 +181,13 @@ class Options:
     first_seed: int = _option(0, _seed, "N", "seed of the first history; the others follow it", "0", name="seed")
     shrink_time: float = _option(
         600.0, _seconds, "DURATION", "time limit for shrinking each cause that a search finds; 0 turns that off", "10m"
+    )
+    search_fail_on: str = _option(
+        "any",
+        _fail_on,
+        "WHAT",
+        "what fails a search: any finding, or only harm to users; the orchestrator's other faults are then warnings",
+        "any",
     )
     search_time: float = _option(
         0.0, _seconds, "DURATION", "time after pytest's start from which searches skip their histories", "no limit"

@@ -43,6 +43,7 @@ class Disturbances(Steps):
         may_fail: bool = False,
         versions: Mapping[VersionKind, Mapping[str, object]] | None = None,
         choice: ServiceChoice | None = None,
+        seeks_harm: bool = False,
     ) -> None:
         super().__init__(may_fail=may_fail)
         self.seed = seed
@@ -53,6 +54,7 @@ class Disturbances(Steps):
         self._plan = plan
         self._versions = versions or {}
         self._choice = choice or ServiceChoice()
+        self._seeks_harm = seeks_harm
         self._long_running: dict[str, str] = {}  # the stack's services: the Compose name of each full name
         self._disturbed: set[str] = set()  # the Compose names of those that a step has changed or aimed at
         self._script: PlanScript | None = None
@@ -112,6 +114,7 @@ class Disturbances(Steps):
             versions=self._versions,
             is_protected=_compose_name(spec) in self._choice.protect,
             restarted=long_running.get(restarted, ""),
+            seeks_harm=self._seeks_harm,
         )
 
     def _stack_of(self, service: ApiObject) -> dict[str, ApiObject]:

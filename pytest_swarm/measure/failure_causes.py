@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Hashable
 
+from pytest_swarm.analysis.budget import VIOLATIONS_KEY
 from pytest_swarm.measure.result import Result
 from pytest_swarm.verdict.problems import failing_problems
 
@@ -32,3 +33,16 @@ def _words(subject: object) -> list[str]:
     if isinstance(subject, frozenset):
         return sorted(map(str, subject))
     return [str(subject)] if isinstance(subject, str | int) and subject else []
+
+
+def tolerated_faults(result: Result) -> dict[str, str]:
+    """Return an example of each fault of the orchestrator that has not failed the run, by a name that runs share."""
+    found = {}
+    is_broken = any(verdict.key == VIOLATIONS_KEY for verdict in result.broken)
+    for policy in result.audits.policy.services if result.audits.policy and not is_broken else ():
+        for violation in policy.violations:
+            if not violation.lost:
+                found[f"the update policy of {policy.service} was broken ({violation.rule})"] = violation.message
+    for discrepancy in result.audits.recovery.tolerated if result.audits.recovery else ():
+        found["a surplus task remained after the faults"] = discrepancy.message
+    return found

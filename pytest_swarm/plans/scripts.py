@@ -38,6 +38,8 @@ class PlanSubject:
     """Whether no step may kill one of its tasks."""
     restarted: str = ""
     """The full name of the service whose task a restart kills."""
+    seeks_harm: bool = False
+    """Whether the search accepts that Docker fails an update for a drain."""
 
 
 class TimedCall(NamedTuple):
@@ -106,6 +108,8 @@ def _can_fail_update(step: PlannedStep, subject: PlanSubject) -> bool:
     """Docker counts a task that its node has failed against the update, and `swarmd` does not."""
     if step.kind is StepKind.UPDATE:
         return not step.version.works
+    if step.kind is StepKind.DRAIN:
+        return subject.seeks_harm and not subject.is_swarmd
     return step.kind in (StepKind.KILL_TASK, StepKind.RESTART) or (step.kind in FAULTS and not subject.is_swarmd)
 
 

@@ -218,6 +218,8 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
     try:
         yield
     except Exception as error:
+        if markers.RECOVERY_KEY in item.stash:
+            item.stash[markers.RECOVERY_KEY].after_failure(error)
         if shutdown is not None:
             shutdown.after_failure(error)
         raise

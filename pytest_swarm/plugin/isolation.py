@@ -19,6 +19,7 @@ from pytest_swarm.plugin.markers import (
     completed_runs,
     location_of,
     omits_shutdown_check,
+    seeks_harm,
 )
 from pytest_swarm.plugin.recovery import RecoveryAfterTest
 from pytest_swarm.plugin.shutdown import ShutdownAfterTest
@@ -54,7 +55,7 @@ def isolate(request: pytest.FixtureRequest) -> Iterator[None]:
             with contextlib.suppress(DeadlineExceeded):
                 cluster.wait_answering()
             item.stash[RECOVERY_KEY] = RecoveryAfterTest(
-                item, cluster, runs, lambda: budget_of(item), location_of(item)
+                item, cluster, runs, lambda: budget_of(item), location_of(item), tolerates_surplus=seeks_harm(item)
             )
         earlier_records = len(cluster.orchestration.records) if is_local(cluster) else 0
         shutdown = ShutdownAfterTest(

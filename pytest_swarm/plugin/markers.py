@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from pytest_swarm.analysis.budget import ABANDONED_KEY, SEARCH_BUDGET, UNRECOVERED_KEY, BadBudget, Budget
+from pytest_swarm.analysis.budget import ABANDONED_KEY, HARM_BUDGET, SEARCH_BUDGET, UNRECOVERED_KEY, BadBudget, Budget
 from pytest_swarm.plugin.stash import session_of
 from pytest_swarm.runtime.messages import nearest_name
 
@@ -74,6 +74,11 @@ def uses_cluster(item: pytest.Item) -> bool:
 
 def is_search(item: pytest.Item) -> bool:
     return HISTORY in getattr(item, "fixturenames", ())
+
+
+def seeks_harm(item: pytest.Item) -> bool:
+    """Whether the item is a history that fails only for harm to users."""
+    return is_search(item) and session_of(item.config).options.search_fail_on == "harm"
 
 
 def omits_shutdown_check(item: pytest.Item) -> bool:
@@ -156,7 +161,7 @@ def budget_of(item: pytest.Item) -> Budget:
     """Return a test's budget: that of the session, with the limits of its markers."""
     of_session = session_of(item.config).options.loss_budget
     if is_search(item):
-        of_session = of_session.over(SEARCH_BUDGET)
+        of_session = of_session.over(HARM_BUDGET if seeks_harm(item) else SEARCH_BUDGET)
     marked = marked_budget(item)
     return of_session if marked is None else marked.over(of_session)
 

@@ -35,7 +35,7 @@ _OF_A_REPLACEMENT = {
     *(cause.code for cause in (Cause.PROXY, Cause.STALE_ADDRESS)),
 }
 
-_OF_FAULTS = {cause.code for cause in (Cause.NODE_DIED, Cause.TASK_KILLED, Cause.FAULT)}
+OF_FAULTS = {cause.code for cause in (Cause.NODE_DIED, Cause.TASK_KILLED, Cause.FAULT)}
 
 
 class LossProblem(ProblemKind):
@@ -81,7 +81,7 @@ def loss_drafts(run: Measured, versions: Versions) -> list[Draft]:
     )
     for draft in drafts:
         # What an injected fault loses says nothing about a step of the release.
-        if draft.rank is Rank.STEADY or draft.code in _OF_FAULTS:
+        if draft.rank is Rank.STEADY or draft.code in OF_FAULTS:
             continue
         # A rollback ends the failures of the new version, though not at once.
         for entry in draft.losses:

@@ -273,6 +273,7 @@ from pytest_swarm.plugin.run import BudgetBroken
 def test_update(disturbances, request, monkeypatch):
     names = ["policy", "lost"]
     monkeypatch.setattr(markers, "completed_runs", lambda item: [mock.Mock()])
+    monkeypatch.setattr("pytest_swarm.plugin.search.protocol.tolerated_faults", lambda result: {{}})
     causes = lambda result: [FailureCause(name, name, name.title()) for name in names]
     monkeypatch.setattr("pytest_swarm.plugin.search.causes.failure_causes", causes)
 
@@ -363,3 +364,14 @@ def test_the_reports_of_workers_have_the_printed_test_without_secrets(search, py
     for page in (Path("report/report.html").read_text(), Path("step.md").read_text()):
         assert code in html.unescape(page)
         assert code not in page
+
+
+@pytest.mark.parametrize(("option", "implied"), [("any", "policy_violations unrecovered"), ("harm", "unrecovered")])
+def test_a_search_for_harm_does_not_limit_the_violations(pytester, run_apart, option, implied):
+    pytester.makeconftest(CONFTEST)
+    check = f"assert list(budget_of(spec.node).implied) == {implied.split()}"
+    text = TEST.format(check=check).replace('check(web.inspect()["Spec"])', "check(request)")
+    text = text.replace("(web, disturbances)", "(web, disturbances, request)")
+    pytester.makepyfile(test_search=f"from pytest_swarm.plugin.markers import budget_of\n{text}")
+
+    run_apart("--swarm-histories=1", f"--swarm-search-fail-on={option}").assert_outcomes(passed=1)

@@ -21,11 +21,24 @@ class LossReason(enum.StrEnum):
     NO_REPLICAS = "no-replicas"
 
 
+class NodeOutage(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A service had no task, because one node was lost or drained. Times are seconds since the epoch."""
+
+    service: str
+    node: str
+    replicas: int
+    confined_by: Annotated[str, Meta(description="The constraint or the volume that keeps it there, if any.")]
+    disturbance: Annotated[str, Meta(description="Such as `n4 killed` or `drain n4`.")]
+    since: float
+    until: Annotated[float, Meta(description="Until the balancers had a task again, or else the load ended.")]
+
+
 class ExpectedLossesAudit(Audit, frozen=True, kw_only=True):
     """The lost requests, divided into those that a fault, a crash or the update policy explains, and the others."""
 
     expected: Annotated[dict[LossReason, int], Meta(description="The number of requests for each reason.")]
     unexpected: int
+    outages: Annotated[tuple[NodeOutage, ...], Meta(description="Those that no fault excuses.")] = ()
 
     def metrics(self) -> Mapping[str, float]:
         return {UNEXPECTED_KEY: self.unexpected}
@@ -46,6 +59,27 @@ class Discrepancy(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
 
     aspect: RecoveryAspect
     message: str
+    is_surplus: Annotated[bool, Meta(description="Whether it is only a task or a container too many.")] = False
+    service: Annotated[str, Meta(description="Only with `restart_policy`.")] = ""
+    restart_policy: Annotated[str, Meta(description="The setting that leaves a slot empty, if one does.")] = ""
+
+
+class Cure(enum.StrEnum):
+    """What made the application's requests work again, after the swarm had recovered."""
+
+    NOT_NEEDED = "not-needed"
+    NEW_USERS = "new-users"
+    RESTART = "restart"
+    NONE = "none"
+
+
+class ApplicationRecovery(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """Whether the requests that worked before the faults work again."""
+
+    cure: Cure
+    failure: Annotated[str, Meta(description="The requests that kept failing.")] = ""
+    dependencies: Annotated[tuple[str, ...], Meta(description="The services whose restart preceded that.")] = ()
+    restarted: Annotated[tuple[str, ...], Meta(description="By the check, in this order; a cure is last.")] = ()
 
 
 class RecoveryAudit(Audit, frozen=True, kw_only=True):
@@ -56,12 +90,26 @@ class RecoveryAudit(Audit, frozen=True, kw_only=True):
     ]
     discrepancies: Annotated[tuple[Discrepancy, ...], Meta(description="What was still wrong at the deadline.")] = ()
     not_checked: tuple[str, ...] = ()
+    tolerated: Annotated[tuple[Discrepancy, ...], Meta(description="Those that only warn, in a search for harm.")] = ()
+    application: Annotated[ApplicationRecovery | None, Meta(description="Null if no request was sent.")] = None
+
+    @property
+    def has_failing_application(self) -> bool:
+        return self.application is not None and self.application.cure is not Cure.NOT_NEEDED
+
+    @property
+    def count(self) -> int:
+        return len(self.discrepancies) + self.has_failing_application
 
     @property
     def headline(self) -> str:
         if self.discrepancies:
             return f"the swarm had not recovered {self.seconds:.0f} s after its last fault"
-        return f"the swarm recovered within {self.seconds:.1f} s of its last fault"
+        if self.tolerated:
+            return f"the swarm had replaced its tasks {self.seconds:.0f} s after its last fault"
+        works = self.application is not None and not self.has_failing_application
+        requests = ", and the requests work again" if works else ""
+        return f"the swarm recovered within {self.seconds:.1f} s of its last fault{requests}"
 
     def explain(self) -> str:
         """Return the headline, each discrepancy, and what was not checked."""
@@ -70,4 +118,4 @@ class RecoveryAudit(Audit, frozen=True, kw_only=True):
         return "\n  ".join([self.headline, *lines])
 
     def metrics(self) -> Mapping[str, float]:
-        return {UNRECOVERED_KEY: len(self.discrepancies)}
+        return {UNRECOVERED_KEY: self.count}

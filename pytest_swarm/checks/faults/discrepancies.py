@@ -8,8 +8,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from pytest_swarm.analysis.audits.faults import Discrepancy, RecoveryAspect
 from pytest_swarm.cluster.services import conditions
 from pytest_swarm.cluster.services.conditions import ApiObject, is_live, is_running, slot_of, state_of
-from pytest_swarm.cluster.services.service_spec import version_of_tasks
-from pytest_swarm.cluster.services.task_failures import is_unplaced
+from pytest_swarm.cluster.services.service_spec import stack_of, version_of_tasks
+from pytest_swarm.cluster.services.task_failures import changed_at, is_unplaced
 from pytest_swarm.runtime.messages import counted
 from pytest_swarm.runtime.nested import lookup
 
@@ -57,6 +57,24 @@ def own_obstacle(wanted: WantedService, proven: Collection[str], healed: float) 
     return None
 
 
+def of_restart_policy(wanted: WantedService, disturbed: float) -> Iterator[Discrepancy]:
+    """Find the slots that the service's own policy has left empty, since the first fault began at `disturbed`."""
+    spec = wanted.service["Spec"]
+    policy = spec["TaskTemplate"].get("RestartPolicy") or {}
+    setting = f"max_attempts: {policy['MaxAttempts']}" if policy.get("MaxAttempts") else ""
+    if policy.get("Condition") in ("none", "on-failure") and (policy["Condition"] == "none" or not setting):
+        setting = f"condition: {policy['Condition']}"
+    kept = [task for task in wanted.tasks if task["DesiredState"] in ("ready", "running") and is_live(task)]
+    # A task that has exited with 0 has done its work.
+    filled = {slot_of(task) for task in wanted.tasks if task in kept or state_of(task) == "complete"}
+    emptied = {slot_of(task) for task in wanted.tasks if changed_at(task) >= disturbed} - filled
+    replicas = lookup(spec, "Mode.Replicated.Replicas") or 0
+    if setting and emptied and len(filled) < replicas and not conditions.is_updating(wanted.service):
+        name = wanted.name.removeprefix(f"{stack_of(spec)}_")
+        message = f"{name} has {len(filled)} of {counted(replicas, 'replica')}, and its restart_policy has {setting}"
+        yield Discrepancy(aspect=RecoveryAspect.TASKS, message=message, service=name, restart_policy=setting)
+
+
 def have_failing_version(wanted: WantedService, tasks: Iterable[ApiObject], healed: float) -> bool:
     """Whether any of these tasks has the version of one that was created after the faults, and has ended by itself."""
     ended = [task for task in wanted.tasks if state_of(task) in (*conditions.FAILED_STATES, "complete")]
@@ -74,14 +92,17 @@ def of_tasks(wanted: WantedService) -> Iterator[Discrepancy]:
     if waiting:
         yield _found(RecoveryAspect.TASKS, f"{wanted.named(waiting)}: wanted, but only {state_of(waiting[0])}")
     if stopping := [task for task in conditions.stopping_tasks(wanted.tasks) if task not in waiting]:
-        yield _found(RecoveryAspect.TASKS, f"{wanted.named(stopping)}: withdrawn, but still {state_of(stopping[0])}")
+        message = f"{wanted.named(stopping)}: withdrawn, but still {state_of(stopping[0])}"
+        yield _found(RecoveryAspect.TASKS, message, is_surplus=True)
     running = wanted.running
     slots = len({slot_of(task) for task in running})
     replicas = lookup(wanted.service, "Spec.Mode.Replicated.Replicas")
     expected = slots if replicas is None else replicas
     if not waiting and not len(running) == slots == expected:
         found = f"{counted(len(running), 'running task')} in {counted(slots, 'slot')}"
-        yield _found(RecoveryAspect.TASKS, f"{wanted.name} has {found}, instead of {expected}")
+        yield _found(
+            RecoveryAspect.TASKS, f"{wanted.name} has {found}, instead of {expected}", is_surplus=slots >= expected
+        )
     version = version_of_tasks(wanted.service["Spec"]["TaskTemplate"])
     outdated = [task for task in running if version_of_tasks(task["Spec"]) != version]
     if outdated and state in conditions.ROLLED_BACK:
@@ -104,7 +125,7 @@ def of_containers(wanted: WantedService, node: str, containers: Collection[str])
         yield _found(RecoveryAspect.CONTAINERS, f"{wanted.named(missing)}: listed as running, but without a container")
     if orphans := set(containers) - {task["ID"] for task in own if is_live(task)}:
         found = counted(len(orphans), "container")
-        yield _found(RecoveryAspect.CONTAINERS, f"{node} runs {found} of {wanted.name} without a task")
+        yield _found(RecoveryAspect.CONTAINERS, f"{node} runs {found} of {wanted.name} without a task", is_surplus=True)
 
 
 def of_dns(wanted: WantedService, node: str, addresses: Collection[str]) -> Iterator[Discrepancy]:
@@ -127,5 +148,5 @@ def of_port(
         yield _found(RecoveryAspect.PORTS, f"at {place}, {lost} of {opened} connections reached no task")
 
 
-def _found(aspect: RecoveryAspect, message: str) -> Discrepancy:
-    return Discrepancy(aspect=aspect, message=message)
+def _found(aspect: RecoveryAspect, message: str, *, is_surplus: bool = False) -> Discrepancy:
+    return Discrepancy(aspect=aspect, message=message, is_surplus=is_surplus)

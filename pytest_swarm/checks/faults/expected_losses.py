@@ -56,6 +56,8 @@ class LossEvidence:
     """When a service had no replica, as its update policy allows."""
     own_faults: Collection[str]
     """The IDs of the requests that a task lost by starting or stopping badly, which no policy allows."""
+    avoidable_outages: Sequence[Period] = ()
+    """When a service had no task, although its replicas should have outlasted the fault."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -94,6 +96,8 @@ def _reason(
     record = entry.record
     if any(_overlaps(record, *period) for period in disruptions.get(_entry_node(record, evidence) or "", ())):
         return LossReason.ENTRY_NODE
+    if any(_overlaps(record, *period) for period in evidence.avoidable_outages):
+        return None
     # Behind the task that got the request, other services may have failed it.
     traced = {task.service for task in evidence.tasks if task.lifetime.task in entry.task_ids}
     for harm in harms:

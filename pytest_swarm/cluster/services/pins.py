@@ -56,6 +56,20 @@ def explain_pin_to_volume(spec: Mapping[str, Any], nodes: Sequence[Mapping[str, 
     return ""
 
 
+def confinement_of(spec: Mapping[str, Any]) -> str:
+    """Name what restricts the nodes of a service, as its user has written it; "" if nothing does."""
+    constraints = constraints_of(spec)
+    machines = [match[1].removeprefix(_PREFIX) for match in map(_CONSTRAINT.fullmatch, constraints) if match]
+    is_pinned = bool(machines) or any(map(_ON_ONE_NODE.fullmatch, constraints))
+    if is_pinned and (volume := _volumes_of(spec)):
+        return f"the volume {volume}"
+    if machines and machines[0].startswith(VOLUME_PIN):
+        return f"the volume {machines[0].removeprefix(VOLUME_PIN)}"
+    if machines:
+        return f"the constraint on the host {machines[0]}"
+    return f"the constraint {' and '.join(constraints)}" if constraints else ""
+
+
 def _activate(node: str) -> str:
     return f"activate {node}, and drain only the other nodes"
 

@@ -44,6 +44,8 @@ class HistoryOutcome:
     title: str | None = None
     has_failed_update: bool = False
     not_taken: list[str] = dataclasses.field(default_factory=list)
+    warnings: dict[str, str] = dataclasses.field(default_factory=dict)
+    """An example of each fault of the orchestrator that has done no harm."""
     accept: dict[str, str] = dataclasses.field(default_factory=dict)
     """The marker's reason for each cause."""
     accepted: list[str] = dataclasses.field(default_factory=list)
@@ -80,6 +82,7 @@ def summary_lines(outcomes: Sequence[HistoryOutcome]) -> Iterator[str]:
             yield f"  invalid or unproven, and not shrunk: {_names(invalid)}"
         for outcome in ran:
             yield from (f"  not taken in {outcome.history}: {step}" for step in outcome.not_taken)
+        yield from _warnings(ran)
         yield from _undisturbed(ran)
         yield from _accepted(ran)
         for alike in by_cause(failed):
@@ -93,6 +96,12 @@ def by_cause(outcomes: Iterable[HistoryOutcome]) -> list[list[HistoryOutcome]]:
         if outcome.cause:
             groups[outcome.search, outcome.cause].append(outcome)
     return list(groups.values())
+
+
+def _warnings(outcomes: Sequence[HistoryOutcome]) -> Iterator[str]:
+    for name in dict.fromkeys(name for outcome in outcomes for name in outcome.warnings):
+        seen = [outcome for outcome in outcomes if name in outcome.warnings]
+        yield f"  warning: {name}, as in: {seen[0].warnings[name]}; in {_names(seen)}"
 
 
 def _undisturbed(outcomes: Sequence[HistoryOutcome]) -> Iterator[str]:

@@ -121,6 +121,15 @@ def test_only_a_fault_that_the_orchestrator_counts_may_fail_the_update(kind, on_
     assert [script_of(plan, subject(is_swarmd=each)).may_fail for each in (True, False)] == [on_swarmd, on_docker]
 
 
+def test_a_search_for_harm_lets_docker_fail_an_update_for_a_drain():
+    plan = UpdatePlan(steps=(PlannedStep(StepKind.DRAIN),))
+
+    assert [script_of(plan, subject(is_swarmd=each, seeks_harm=True)).may_fail for each in (True, False)] == [
+        False,
+        True,
+    ]
+
+
 def test_a_search_draws_only_the_chosen_kinds_that_the_cluster_allows():
     kinds = kinds_on_cluster(kinds_named(["changes", "kill-task", "isolate"]), nodes=1, managers=1)
 

@@ -23,7 +23,7 @@ def task(slot, state="running", desired="running", image="app:2", created=BEFORE
         "NodeID": f"id{slot}",
         "CreatedAt": created,
         "DesiredState": desired,
-        "Status": {"State": state, "Err": error},
+        "Status": {"State": state, "Err": error, "Timestamp": created},
         "Spec": template(image),
         "NetworksAttachments": [{"Addresses": [f"10.0.0.{slot}/24"]}],
     }
@@ -130,3 +130,35 @@ def test_only_a_crash_of_their_own_version_after_the_faults_makes_tasks_unreliab
     wanted = web(task(1), task(2), task(2, "failed", "shutdown", image=image, created=created))
 
     assert discrepancies.have_failing_version(wanted, wanted.running, HEALED) is expected
+
+
+KILLED = task(2, "failed", "shutdown", created=AFTER)
+
+
+@pytest.mark.parametrize(
+    ("policy", "tasks", "setting"),
+    [
+        ({"Condition": "none"}, [KILLED], "condition: none"),
+        ({"Condition": "any", "MaxAttempts": 2}, [KILLED], "max_attempts: 2"),
+        ({"Condition": "on-failure", "MaxAttempts": 2}, [KILLED], "max_attempts: 2"),
+        ({"Condition": "on-failure"}, [task(2, "shutdown", "shutdown", created=AFTER)], "condition: on-failure"),
+        ({"Condition": "on-failure"}, [KILLED, task(2, "starting")], None),
+        ({"Condition": "none"}, [task(2, "complete", "shutdown", created=AFTER)], None),
+        ({"Condition": "none"}, [task(2, "failed", "shutdown")], None),
+        ({"Condition": "any"}, [KILLED], None),
+    ],
+)
+def test_an_empty_slot_names_its_restart_policy(policy, tasks, setting):
+    wanted = web(task(1), *tasks)
+    wanted.service["Spec"]["TaskTemplate"]["RestartPolicy"] = policy
+
+    found = discrepancies.of_restart_policy(wanted, HEALED)
+
+    assert messages(found) == [f"web has 1 of 2 replicas, and its restart_policy has {setting}"] * bool(setting)
+
+
+@pytest.mark.parametrize(
+    ("slots", "is_surplus"), [((1, 2, 2), True), ((1, 2, 3), True), ((1, 1), False), ((1,), False)]
+)
+def test_a_task_too_many_is_a_surplus_only_if_no_slot_is_empty(slots, is_surplus):
+    assert [each.is_surplus for each in discrepancies.of_tasks(web(*map(task, slots)))] == [is_surplus]

@@ -6,16 +6,21 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.budget import BadBudget, Budget, require_in_baselines
+from pytest_swarm.analysis.audits.faults import ExpectedLossesAudit
+from pytest_swarm.analysis.budget import HARM_BUDGET, SEARCH_BUDGET, BadBudget, Budget, require_in_baselines
 from pytest_swarm.analysis.causes.causes import Cause, LossCause
+from pytest_swarm.analysis.cluster_lanes import ClusterLanes
+from pytest_swarm.analysis.leader_spans import LeaderSpan
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.phases import Operation, split_into_phases
 from pytest_swarm.checks.policy.check import with_policies
 from pytest_swarm.checks.registry import checks_for
 from pytest_swarm.measure.check import EndedLoad
+from pytest_swarm.measure.failure_causes import tolerated_faults
 from pytest_swarm.measure.measurement import result_of
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, ServiceInfo
+from pytest_swarm.plugin.search.summary import HistoryOutcome, summary_lines
 from pytest_swarm.verdict.problems import problems_of
 from tests.unit.pytest_swarm.books import record
 from tests.unit.pytest_swarm.checks.policy.histories import (
@@ -35,6 +40,7 @@ SCALE = Operation("scale 2 to 3", 15.9, 30.0)
 
 def result(observed, *operations, budget="lost=0", lost=(), cause=Cause.ALL_REPLICAS, others=()):
     """One request a second for 40 s. The diagnosis has blamed `cause` for those that were `lost`."""
+    limits = Budget.parse(budget) if isinstance(budget, str) else budget
     records = [record(at, "refused" if at in lost else "answered", at=at + 0.5, seconds=0.01) for at in range(40)]
     ledger = balance(records, [], split_into_phases(0.0, 40.0, operations), len(records))
     causes = (
@@ -44,12 +50,15 @@ def result(observed, *operations, budget="lost=0", lost=(), cause=Cause.ALL_REPL
     diagnosed = EndedLoad(
         output=None, ledger=ledger, ledger_of=None, operations=operations, audits=Audits(), causes=causes
     )
-    judged = with_policies(diagnosed, histories, on_path=["web"], counts_replicas="min_replicas" in budget)
+    judged = with_policies(diagnosed, histories, on_path=["web"], counts_replicas="min_replicas" in limits.limits)
     service = ServiceInfo("docker", "web:1", 2, observed.revisions[1].policy)
+    audits = judged.audits
+    if "unexpected_losses" in limits.limits:
+        audits = audits.merged(Audits(expected_losses=ExpectedLossesAudit(expected={}, unexpected=ledger.lost)))
     observation = Observation(
-        LoadSettings(), ledger, operations, None, causes=judged.causes, service=service, audits=judged.audits
+        LoadSettings(), ledger, operations, None, causes=judged.causes, service=service, audits=audits
     )
-    config = MeasureConfig("test", Path(), Budget.parse(budget))
+    config = MeasureConfig("test", Path(), limits)
     ended = result_of(observation, config, ChangeOutcome(), checks_for(LoadSettings()))
     return dataclasses.replace(ended, measures_update=True)
 
@@ -194,3 +203,36 @@ def test_the_violation_of_a_second_service_fails_the_budget():
     run = result(in_batches(3, 1), UPDATE, budget="policy_violations=0", others=[worker])
 
     assert run.status == "over-budget"
+
+
+@pytest.mark.parametrize(
+    ("leaders", "is_named"), [(["n1"], False), (["n1", "", "n1"], False), (["n1", "", "n2"], True)]
+)
+def test_a_new_leader_is_named_only_if_there_was_one(leaders, is_named):
+    kill = Operation("n4 killed", 15.9, 30.0, is_fault=True)
+    run = result(scaled_during_the_first_start(), UPDATE, kill, budget="policy_violations=0")
+    spans = tuple(LeaderSpan(node, start, start + 1) for start, node in enumerate(leaders))
+
+    (problem,) = problems_of(dataclasses.replace(run, lanes=ClusterLanes(leaders=spans)))
+
+    assert ("A new leader" in problem.fix) is is_named
+    assert "more replicas" in problem.fix
+
+
+@pytest.mark.parametrize(("lost", "is_named"), [((), True), (range(17, 20), False)])
+def test_a_search_names_the_setting_for_a_violation_that_costs_no_request(lost, is_named):
+    run = result(scaled_during_the_first_start(), UPDATE, SCALE, budget=SEARCH_BUDGET, lost=lost)
+
+    assert ("--swarm-search-fail-on=harm" in problems_of(run)[0].fix) is is_named
+
+
+def test_a_search_for_harm_lists_a_harmless_violation_once():
+    def warnings(budget):
+        return tolerated_faults(result(scaled_during_the_first_start(), UPDATE, SCALE, budget=budget))
+
+    seeds = [HistoryOutcome(search="test", history=f"seed{n}", warnings=warnings(HARM_BUDGET)) for n in (1, 2)]
+
+    _, line = summary_lines(seeds)
+    assert line.startswith("  warning: the update policy of web was broken (parallelism)")
+    assert line.endswith("in seed1, seed2")
+    assert warnings(SEARCH_BUDGET) == {}
