@@ -57,7 +57,9 @@ def shared_libraries(executable: Path) -> list[Path]:
     """Return the libraries that the dynamic linker loads for this file, including the linker itself."""
     command = ["ldd", str(executable)]
     result = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True, timeout=60)
-    return [Path(match) for match in re.findall(r"(/\S+) \(0x", result.stdout)]
+    linked = [Path(match) for match in re.findall(r"(/\S+) \(0x", result.stdout)]
+    # `ldd` omits what glibc loads on demand for pthread_exit, which a daemon thread calls during Python's exit.
+    return linked + [library.with_name("libgcc_s.so.1") for library in linked if library.name == "libc.so.6"]
 
 
 def with_libraries(executables: dict[str, Path]) -> Contents:

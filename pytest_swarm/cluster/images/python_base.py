@@ -20,9 +20,12 @@ REPOSITORY = "swarm-rollout-python"
 
 _LIBRARY = f"/usr/lib/python{NODE_PYTHON}"
 _PROGRAMS = "/usr/bin/python3 /bin/sh"
+_ON_DEMAND = "/lib/*/libgcc_s.so.1"
+"""glibc loads it for pthread_exit, which a daemon thread calls during Python's exit. `ldd` does not list it."""
 _PACK = f"""
 set -e
 libraries=$(ldd {_PROGRAMS} {_LIBRARY}/lib-dynload/*.so | grep -o '/[^ ]* (0x' | cut -d ' ' -f 1 | sort -u)
+libraries="$libraries {_ON_DEMAND}"
 tar --create --dereference --hard-dereference --file {PACKED} {_PROGRAMS} {_LIBRARY} $libraries /etc/passwd /tmp
 """
 
