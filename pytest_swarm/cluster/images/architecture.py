@@ -32,7 +32,8 @@ def require_architecture(images: Mapping[str, Found], host: docker.DockerClient,
     }
     emulators = _emulators(host, node_image) if foreign else []
     for name, architecture in foreign.items():
-        if f"qemu-{_QEMU_NAMES.get(architecture, architecture)}" not in emulators and "rosetta" not in emulators:
+        cpu = _QEMU_NAMES.get(architecture, architecture)
+        if {f"qemu-{cpu}", cpu, "rosetta"}.isdisjoint(emulators):  # Docker Desktop names QEMU's entry after the CPU
             problem = f"the image {name} is for {architecture}, but this machine is {native}"
             raise BadImage(name, f"{problem}: pull or build it with --platform linux/{native}")
 

@@ -266,6 +266,8 @@ def _cannot_pull(error: object) -> str:
 
 def _build_from_registry(client: docker.DockerClient, tag: str) -> None:
     options = {"buildargs": {"BASE": REGISTRY_BASE}, "labels": {LABEL: "node-image"}, "rm": True, "forcerm": True}
+    # Without a platform, the legacy builder does not pull a base that the engine has only for another CPU.
+    options["platform"] = f"linux/{client.version()['Arch']}"
     # `images.build` would stop reading at an error, and leak its connection.
     log = list(client.api.build(str(DATA), tag, timeout=BUILD_SECONDS, decode=True, **options))
     error = next((entry["errorDetail"]["message"] for entry in log if "errorDetail" in entry), None)

@@ -53,12 +53,17 @@ make_writable() {
 }
 
 # In cgroup v2, a group with processes cannot delegate controllers, so the node's processes move to a child group, as in
-# Docker's dind image.
+# Docker's dind image. A concurrent `docker exec` adds a process to the group, so it may take several tries.
 delegate_cgroups() {
-  [ -f /sys/fs/cgroup/cgroup.controllers ] || return 0
-  mkdir -p /sys/fs/cgroup/init
-  xargs -rn1 </sys/fs/cgroup/cgroup.procs >/sys/fs/cgroup/init/cgroup.procs 2>/dev/null
-  sed 's/^/+/; s/ / +/g' /sys/fs/cgroup/cgroup.controllers >/sys/fs/cgroup/cgroup.subtree_control
+  local try root=/sys/fs/cgroup
+  [ -f "$root/cgroup.controllers" ] || return 0
+  mkdir -p "$root/init"
+  for ((try = 0; try < 100; try++)); do
+    xargs -rn1 <"$root/cgroup.procs" >"$root/init/cgroup.procs" 2>/dev/null
+    sed 's/^/+/; s/ / +/g' "$root/cgroup.controllers" >"$root/cgroup.subtree_control" 2>/dev/null && return 0
+    sleep 0.05
+  done
+  log "cannot delegate the cgroup controllers, so tasks may not start or have no limits"
 }
 
 # The node's subnets, comma-separated. Other nodes, and a registry among them, bypass the proxy.
@@ -134,9 +139,10 @@ start_dockerd() {
   # Keeps tasks running when the engine crashes. Docker's swarm mode rejects this option.
   local -a live_restore=(--live-restore)
   [ "$SWARM_ENGINE" = docker ] && live_restore=()
-  # Without this variable, the engine contacts a registry before each task, even if the image is present.
-  DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1 dockerd --host "unix://$socket" --containerd "$containerd_socket" \
-    --http-proxy "$refusing_proxy" --https-proxy "$refusing_proxy" --no-proxy "127.0.0.0/8,$(local_subnets)" \
+  # Without the first variable, the engine contacts a registry before each task, even if the image is present.
+  # The proxy is set by variables, because Docker 20.10 has no options for it.
+  DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1 HTTP_PROXY=$refusing_proxy HTTPS_PROXY=$refusing_proxy \
+    NO_PROXY="127.0.0.0/8,$(local_subnets)" dockerd --host "unix://$socket" --containerd "$containerd_socket" \
     --data-root /var/lib/docker --storage-driver overlay2 --shutdown-timeout 3 "${live_restore[@]}" \
     >>"$engine_log" 2>&1 3<&- 4<&- &
 }

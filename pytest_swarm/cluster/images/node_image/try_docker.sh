@@ -13,8 +13,18 @@ for program in /usr/local/bin/*; do
     && fail "${program##*/} needs a library that the nodes' Debian lacks ($missing); use statically linked programs"
 done
 
+# Not with curl: the host's AppArmor may have a profile for that program, which denies Docker's socket.
+engine_responds() {
+  timeout 5 python3 -ISc '
+import socket
+engine = socket.socket(socket.AF_UNIX)
+engine.connect("/var/run/docker.sock")
+engine.sendall(b"GET /_ping HTTP/1.0\r\n\r\n")
+assert b" 200 " in engine.makefile("rb").readline()' 2>/dev/null
+}
+
 SWARM_ENGINE=docker node-entrypoint >/tmp/node.log 2>&1 &
-until curl --silent --fail --max-time 5 --unix-socket /var/run/docker.sock http://localhost/_ping >/dev/null; do
+until engine_responds; do
   ended=$(grep -m 1 -o '[a-z]* ended with status [0-9]*' /tmp/node.log)
   if [ -n "$ended" ] || ((SECONDS > start_seconds)); then
     # Both daemons log their progress to this file, in lines that start with the time.

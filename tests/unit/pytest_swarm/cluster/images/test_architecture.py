@@ -28,6 +28,7 @@ REGISTERED = b"qemu-aarch64\nqemu-s390x\nregister\nstatus\n"
         ("amd64", "arm64", REGISTERED, False),
         ("amd64", "riscv64", REGISTERED, True),
         ("arm64", "amd64", b"rosetta\n", False),
+        ("arm64", "amd64", b"register\nstatus\nx86_64\n", False),
         ("amd64", "386", None, False),
         ("arm64", "arm", None, False),
         ("arm64", "arm64", None, False),
