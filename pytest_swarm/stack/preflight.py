@@ -20,6 +20,7 @@ from pytest_swarm.cluster.compose.provisioning import image_sources
 from pytest_swarm.cluster.compose.selection import Selection
 from pytest_swarm.cluster.compose.translation import BadStack, Body, note
 from pytest_swarm.cluster.images.building import Build
+from pytest_swarm.cluster.images.platforms import inspect_image
 from pytest_swarm.cluster.images.services import has_image
 from pytest_swarm.runtime.host.folders import scratch_folder
 from pytest_swarm.stack.changes import binds_of
@@ -138,8 +139,8 @@ class Preflight(Planner):
 
     def _image_settings(self, plan: StackPlan) -> dict[str, Body]:
         names = {service: plan.images[body["image"]] for service, body in plan.configuration["services"].items()}
-        present = {service: image for service, image in names.items() if has_image(self.host, image)}
-        return {service: self.host.images.get(image).attrs.get("Config") or {} for service, image in present.items()}
+        present = {key: inspect_image(self.host, name) for key, name in names.items() if has_image(self.host, name)}
+        return {service: image.attrs.get("Config") or {} for service, image in present.items()}
 
     def _unknown_service(self, plan: StackPlan) -> Iterator[Text]:
         try:

@@ -69,7 +69,7 @@ def _image_of(
     builder = Builder(host, environment, progress, Mask.of(_confidential(build)))
     with draft_tag(host) as draft:
         _build(build, draft, builder)
-        tag = tag_for(build.subject, fingerprint(inspect_image(host, draft)))
+        tag = tag_for(build.subject, fingerprint(inspect_image(host, draft).attrs))
         keep_as(tag, draft, host)
     return tag
 
@@ -101,7 +101,7 @@ def _with_compose(build: ServiceBuild, tag: str, builder: Builder) -> None:
         except subprocess.TimeoutExpired:
             raise BuildFailed(f"building {build.service} timed out after {BUILD_SECONDS} s") from None
     require_success(build.service, result, builder.mask)
-    is_legacy = builder.host.images.get(tag).labels.get("com.docker.compose.image.builder") == "classic"
+    is_legacy = inspect_image(builder.host, tag).labels.get("com.docker.compose.image.builder") == "classic"
     if is_legacy and (feature := _needs_buildkit(build)):
         raise NoBuildKit(f"the legacy builder mishandles {feature}: install Docker's buildx plugin")
 

@@ -17,6 +17,7 @@ from typing import IO, TYPE_CHECKING
 
 from pytest_swarm.cluster.images.built_tags import draft_tag, keep_as, tag_for
 from pytest_swarm.cluster.images.legacy_builder import first_difference
+from pytest_swarm.cluster.images.platforms import inspect_image
 from pytest_swarm.runtime.env_values import values_in_env_files
 from pytest_swarm.runtime.host.engine_address import engine_environment
 from pytest_swarm.runtime.host.ownership import LABEL
@@ -83,7 +84,7 @@ def build_image(name: str, build: Build, host: docker.DockerClient, progress: Ca
     mask = Mask.of([*secret_values(build.args.items()), *values_in_env_files(build.folder.glob("*.env*"))])
     with draft_tag(host) as draft:
         Builder(host, engine_environment(), progress, mask).build(name, build, draft)
-        image = host.images.get(draft)
+        image = inspect_image(host, draft)
         keep_as(tag_for(name, str(image.id)), draft, host)
     return image
 

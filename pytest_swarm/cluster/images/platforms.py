@@ -1,23 +1,35 @@
-"""Reads an image that the containerd store has only for another CPU: each request must then name the platform."""
+"""Inspects and saves the host's images. If the containerd store has only another CPU's, a request must name that."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     import docker
     import requests
+    from docker.models.images import Image
 
 _CHUNK_BYTES = 1 << 20
+_CONTAINERD_FIELD = "Descriptor"
 
 
-def inspect_image(host: docker.DockerClient, name: str) -> dict[str, Any]:
-    details: dict[str, Any] = host.images.get(name).attrs
-    if not details.get("Architecture") and (platform := _stored_platform(host, name)):
-        details = _get(host, f"{name}/json", platform=platform).json()
-    return details
+def inspect_image(host: docker.DockerClient, name: str) -> Image:
+    """Return the image with the layers and settings of the platform that the nodes would get. Raises APIError."""
+    image = host.images.get(name)
+    is_empty = _CONTAINERD_FIELD in image.attrs and not image.attrs.get("Architecture")
+    if is_empty and (platform := _stored_platform(host, image.id)):
+        # The response has the ID of the platform's manifest, under which the engine finds no image.
+        image.attrs |= _get(host, f"{image.id}/json", platform=platform).json() | {"Id": image.id}
+    return image
+
+
+def image_key(image: Image) -> str:
+    """Return the image's ID, followed by a hyphen and its platform in the containerd store, where all share one ID."""
+    if _CONTAINERD_FIELD not in image.attrs:
+        return str(image.id)
+    return f"{image.id}-{image.attrs.get('Architecture', '')}{image.attrs.get('Variant', '')}"
 
 
 def saved_image(host: docker.DockerClient, image_id: str) -> Iterator[bytes]:

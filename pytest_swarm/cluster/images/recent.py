@@ -12,6 +12,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from pytest_swarm.cluster.images.platforms import inspect_image
 from pytest_swarm.cluster.images.services import Archive, Found, has_image
 from pytest_swarm.cluster.images.unpacked import fingerprint
 from pytest_swarm.runtime.host.writable import write_atomically
@@ -46,6 +47,8 @@ class RecentImages:
 
 def _find(key: str, host: docker.DockerClient) -> Found | None:
     if not os.path.isabs(key):
-        return host.images.get(key) if has_image(host, key) else None
+        image_id = key.partition("-")[0]
+        image = inspect_image(host, image_id) if has_image(host, image_id) else None
+        return image if image and fingerprint(image) == key else None
     archive = Archive(Path(key.rsplit(" ", 2)[0]), is_saved=False)
     return archive if os.path.isfile(archive.path) and fingerprint(archive) == key else None

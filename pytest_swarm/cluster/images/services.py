@@ -5,7 +5,7 @@
     {"shop:1": Build(Path("shop"), target="small")}  a folder with build options
     {"shop:1": "shop:latest"}                        an image in the host's engine
 
-An image from the host's engine is saved once per image ID, and loaded from that file afterwards.
+An image from the host's engine is saved once per ID and platform, and loaded from that file afterwards.
 """
 
 from __future__ import annotations
@@ -15,16 +15,17 @@ import dataclasses
 import fcntl
 import json
 import os
+import re
 import tarfile
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from http import HTTPStatus
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 from pytest_swarm.cluster.images.building import Build as Build
 from pytest_swarm.cluster.images.building import BuildFailed, build_image
-from pytest_swarm.cluster.images.platforms import saved_image
+from pytest_swarm.cluster.images.platforms import image_key, inspect_image, saved_image
 from pytest_swarm.runtime.arguments import read
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.host.folders import staging_folder
@@ -49,6 +50,9 @@ _LOCK_SECONDS = 60.0
 _SAVED_PREFIX = "saved-images-"
 _CHUNK_BYTES = 1 << 20
 _SAVED_MARKERS = ("manifest.json", "oci-layout")
+_LOADED = re.compile(r"^Loaded image(?: ID)?: (.+)$", re.MULTILINE)
+# The containerd store does not download a layer that it has unpacked for another image (moby/moby#49473).
+_INCOMPLETE_REMEDY = "remove that image and those that share its layers with `docker rmi`, then pull or build it again"
 
 
 class BadImage(ExpectedError):
@@ -56,6 +60,7 @@ class BadImage(ExpectedError):
 
     def __init__(self, name: str, reason: str) -> None:
         super().__init__(f"swarm_images[{name!r}]: {reason}" if name else reason)
+        self.name = name
         self.reason = reason
 
 
@@ -66,7 +71,7 @@ class Archive:
     path: Path
     is_saved: bool
     image_id: str = ""
-    """Selects the image if the file contains several."""
+    """Only for an archive in the cache: selects the image if the file contains several."""
 
 
 Found: TypeAlias = "Archive | Image"
@@ -90,24 +95,23 @@ def save_images(
     images: Mapping[str, Found], host: docker.DockerClient, cache: Path, progress: Progress
 ) -> dict[str, Archive]:
     """Return the archive of each image. Uncached images are saved together, so shared layers are written once."""
-    in_engine = {str(image.id): image for image in images.values() if not isinstance(image, Archive)}
-    archives = {image_id: _cached(cache, image_id) for image_id in in_engine}
+    names = {image_key(image): name for name, image in images.items() if not isinstance(image, Archive)}
+    archives = {key: _cached(cache, key) for key in names}
     with _locked(cache):
-        missing = [image_id for image_id, archive in archives.items() if not _reserve(archive.path)]
+        missing = [key for key, archive in archives.items() if not _reserve(archive.path)]
     if missing:
         noun = "images" if len(missing) > 1 else "image"
         progress(f"saving {len(missing)} {noun} for the nodes")
     if len(missing) > 1 and keeps_ids(host):
-        _save(stream_images(host, missing), [archives[image_id].path for image_id in missing], cache)
+        _save(stream_images(host, missing), [archives[key].path for key in missing], cache)
     else:
-        for image_id in missing:
-            name = next(name for name, image in images.items() if image is in_engine[image_id])
-            _save(_stream_one(name, image_id, host), [archives[image_id].path], cache)
+        for key in missing:
+            _save(_stream_one(names[key], archives[key].image_id, host), [archives[key].path], cache)
     with _locked(cache):
         for archive in archives.values():
             _reserve(archive.path)
         _remove_old(cache)
-    return {name: image if isinstance(image, Archive) else archives[str(image.id)] for name, image in images.items()}
+    return {name: image if isinstance(image, Archive) else archives[image_key(image)] for name, image in images.items()}
 
 
 def load_archive(engine: docker.DockerClient, name: str, archive: Archive) -> None:
@@ -137,12 +141,29 @@ def _load_once(engine: docker.DockerClient, name: str, archive: Archive) -> None
                 raise ImageLoadError(reason)
         engine.api.inspect_image(name)
     except (APIError, ImageLoadError, ImageNotFound) as error:
-        raise BadImage(name, f"cannot load an image from {archive.path}: {one_line(error)}") from error
+        reason = f"cannot load an image from {archive.path}: {one_line(error)}"
+        if archive.image_id and "no such file or directory" in str(error):
+            reason = f"the local engine's `docker save` omits a layer of {name}: {_INCOMPLETE_REMEDY}"
+        raise BadImage(name, reason) from error
+
+
+@contextlib.contextmanager
+def discarding_on_failure(archives: Mapping[str, Archive]) -> Iterator[None]:
+    """Remove an archive that the block cannot load from the cache. A repaired image has the same ID."""
+    try:
+        yield
+    except BadImage as error:
+        if archives[error.name].image_id:
+            archives[error.name].path.unlink(missing_ok=True)
+        raise
 
 
 def import_error(response: str) -> str:
     """Return why an import failed, or "". The engine reports the error in the body of a 200 response."""
-    messages = [json.loads(line) for line in response.splitlines() if line.strip()]
+    return _first_error(json.loads(line) for line in response.splitlines() if line.strip())
+
+
+def _first_error(messages: Iterable[Mapping[str, Any]]) -> str:
     # The field `error` is deprecated.
     errors = (message.get("error") or (message.get("errorDetail") or {}).get("message") for message in messages)
     return next((str(error) for error in errors if error), "")
@@ -191,7 +212,7 @@ def load_into_all(engines: Sequence[docker.DockerClient], archives: Mapping[str,
             if not cancelled.is_set():
                 load_archive(engine, name, archive)
 
-    with cancellable_pool(len(engines)) as (pool, cancelled):
+    with discarding_on_failure(archives), cancellable_pool(len(engines)) as (pool, cancelled):
         list(pool.map(load, engines))
 
 
@@ -206,11 +227,17 @@ def _find_loaded(engine: docker.DockerClient, archive: Archive) -> Image | None:
 
 
 def _load_saved(engine: docker.DockerClient, name: str, archive: Archive) -> Image:
+    from docker.errors import ImageLoadError
+
     with archive.path.open("rb") as file:
-        images = {image.id: image for image in engine.images.load(file)}
-    # docker-py finds no images in the response if the archive has several untagged ones.
+        # `images.load` would stop reading at an error, and leak its connection.
+        log = list(engine.api.load_image(file))
+    if reason := _first_error(log):
+        raise ImageLoadError(reason)
     if known := _find_loaded(engine, archive):
         return known
+    names = _LOADED.findall("".join(entry.get("stream", "") for entry in log))
+    images = {image.id: image for image in map(engine.images.get, names)}
     if len(images) != 1:
         raise BadImage(name, f"{archive.path} contains {len(images)} images, not one")
     return next(iter(images.values()))
@@ -262,7 +289,7 @@ def _local_image(name: str, reference: str, host: docker.DockerClient) -> Image:
     from docker.errors import APIError, ImageNotFound
 
     try:
-        return host.images.get(reference)
+        return inspect_image(host, reference)
     except ImageNotFound:
         raise BadImage(
             name, f"the local engine has no image {reference!r}: build or pull it first, or pass an archive as a Path"
@@ -271,13 +298,15 @@ def _local_image(name: str, reference: str, host: docker.DockerClient) -> Image:
         raise BadImage(name, f"cannot look up the local image {reference!r}: {one_line(error)}") from None
 
 
-def is_cached(cache: Path, image_id: str) -> bool:
-    return _cached(cache, image_id).path.exists()
+def is_cached(cache: Path, key: str) -> bool:
+    return _cached(cache, key).path.exists()
 
 
-def _cached(cache: Path, image_id: str) -> Archive:
+def _cached(cache: Path, key: str) -> Archive:
     """Return the image's place in the cache. The file may not exist yet."""
-    return Archive(cache / f"{_SAVED_PREFIX}{image_id.rpartition(':')[2][:24]}.tar", is_saved=True, image_id=image_id)
+    image_id, hyphen, platform = key.partition("-")
+    file = f"{_SAVED_PREFIX}{image_id.rpartition(':')[2][:24]}{hyphen}{platform}.tar"
+    return Archive(cache / file, is_saved=True, image_id=image_id)
 
 
 def keeps_ids(host: docker.DockerClient) -> bool:

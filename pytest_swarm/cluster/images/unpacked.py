@@ -17,10 +17,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.cluster.images import layer_links
+from pytest_swarm.cluster.images.platforms import image_key
 from pytest_swarm.cluster.images.services import (
     Archive,
     BadImage,
     Found,
+    discarding_on_failure,
     is_cached,
     keeps_ids,
     load_archive,
@@ -126,9 +128,9 @@ def _unpack(
 
 
 def fingerprint(image: Found) -> str:
-    """Identify an image without reading it: by its ID in the host, or by its archive's path, size and time."""
+    """Identify an image without reading it: by its key in the host, or by its archive's path, size and time."""
     if not isinstance(image, Archive):
-        return str(image.id)
+        return image_key(image)
     status = image.path.stat()
     return f"{image.path.absolute()} {status.st_size} {status.st_mtime_ns}"
 
@@ -211,7 +213,8 @@ def _load(
     rest = {key: image for key, image in images.items() if key not in ids}
     for number, (key, archive) in enumerate(save_images(rest, host, cache, progress).items() if rest else ()):
         name = f"{PREFIX}unpacked:{number}"
-        load_archive(engine, name, archive)
+        with discarding_on_failure({name: archive}):
+            load_archive(engine, name, archive)
         ids[key] = str(engine.api.inspect_image(name)["Id"])
     return ids
 

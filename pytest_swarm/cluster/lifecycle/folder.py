@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
+from pytest_swarm.cluster.images.platforms import image_key
 from pytest_swarm.cluster.images.services import Archive, Found
 
 _LOCK_FILE = "use.lock"
@@ -125,7 +126,7 @@ def read_state(file: Path) -> dict[str, Any]:
 
 def _fingerprint(image: Found) -> str:
     if not isinstance(image, Archive):
-        return str(image.id)
+        return image_key(image)
     if image.image_id:
         return image.image_id
     with image.path.open("rb") as file:

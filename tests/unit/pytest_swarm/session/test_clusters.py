@@ -54,7 +54,10 @@ def test_a_cluster_that_stays_is_noted(
 def test_one_to_reuse_gets_what_it_lacks_and_stays(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, runs: bool) -> None:
     monkeypatch.delenv("PYTEST_XDIST_WORKER", raising=False)
     session = session_of()
-    images: Any = {"shop:1": SimpleNamespace(id="sha256:1"), "shop:2": SimpleNamespace(id="sha256:2")}
+    images: Any = {
+        "shop:1": SimpleNamespace(id="sha256:1", attrs={}),
+        "shop:2": SimpleNamespace(id="sha256:2", attrs={}),
+    }
     if runs:
         note_images(tmp_path, {"shop:1": images["shop:1"]})
     claim = SimpleNamespace(directory=tmp_path) if runs else None

@@ -28,20 +28,26 @@ class FakeEngine:
         self.removed: list[str] = []
         self.calls: list[tuple[str, ...]] = []
         self.loaded = [self._image()]
+        self._has_loaded = False
         self.build_fails: Exception | None = None
         self.import_response = '{"status":"sha256:0123"}\r\n'
-        self.images = SimpleNamespace(get=self._get, build=self._build, load=lambda file: self.loaded)
+        self.images = SimpleNamespace(get=self._get, build=self._build)
         self.api = SimpleNamespace(
             get_image=self._save,
+            load_image=self._load,
             import_image_from_file=self._import,
             inspect_image=self._inspect,
             remove_image=lambda name, noprune: self.removed.append(name),
         )
 
     def _image(self, digest: str = DIGEST) -> Any:
-        return SimpleNamespace(id=f"sha256:{digest}", tag=lambda name, tag: self.calls.append(("tag", name, tag)))
+        return SimpleNamespace(
+            id=f"sha256:{digest}", attrs={}, tag=lambda name, tag: self.calls.append(("tag", name, tag))
+        )
 
     def _get(self, reference: str) -> Any:
+        if self._has_loaded and (found := [image for image in self.loaded if image.id == reference]):
+            return found[0]
         if reference != "shop:latest" and not reference.startswith("swarm-rollout-"):
             raise ImageNotFound("404 Client Error")
         return self._image()
@@ -53,6 +59,10 @@ class FakeEngine:
         if self.build_fails is not None:
             raise self.build_fails
         return self._image(), iter([])
+
+    def _load(self, _file: IO[bytes]) -> list[dict[str, str]]:
+        self._has_loaded = True
+        return [{"stream": f"Loaded image ID: {image.id}\n"} for image in self.loaded]
 
     def _save(self, _image: str) -> Iterator[bytes]:
         self.saved += 1

@@ -17,9 +17,10 @@ from pytest_swarm.cluster.images.services import (
     Archive,
     BadImage,
     load_archive,
+    load_into_all,
 )
 from pytest_swarm.runtime import waiting
-from tests.unit.pytest_swarm.cluster.images.fakes import FakeEngine, tar
+from tests.unit.pytest_swarm.cluster.images.fakes import FakeEngine, archives, tar
 
 
 @pytest.fixture
@@ -106,3 +107,29 @@ def test_after_an_error_or_ctrl_c_no_node_loads_another_image(monkeypatch: pytes
         services.load_into_all(engines, dict.fromkeys(["shop:1", "shop:2"], Archive(tmp_path, is_saved=True)))
 
     assert sorted(loaded, key=str) == [("n1", "shop:1"), ("n2", "shop:1")]
+
+
+def _lack_a_layer(_file: object) -> list[dict[str, Any]]:
+    return [{"errorDetail": {"message": "open /var/lib/docker/tmp/1/blobs/sha256/ab: no such file or directory"}}]
+
+
+def test_an_incomplete_save_is_explained_and_not_cached(engine: Any, tmp_path: Path) -> None:
+    nodes: Any = [FakeEngine(), FakeEngine()]
+    for node in nodes:
+        node.api.load_image = _lack_a_layer
+
+    with pytest.raises(BadImage, match=r"`docker save` omits a layer of shop:1: remove .* `docker rmi`"):
+        load_into_all(nodes, archives(engine, tmp_path, "shop:latest"))
+    archives(engine, tmp_path, "shop:latest")
+
+    assert engine.saved == 2
+
+
+def test_the_users_own_archive_is_never_removed(engine: Any, tmp_path: Path) -> None:
+    path = tar(tmp_path / "shop.tar")
+    engine.api.load_image = _lack_a_layer
+
+    with pytest.raises(BadImage, match="cannot load an image from"):
+        load_into_all([engine], {"shop:1": Archive(path, is_saved=True)})
+
+    assert path.exists()

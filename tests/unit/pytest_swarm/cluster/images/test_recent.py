@@ -13,13 +13,13 @@ def test_the_last_session_of_the_same_project_decides(tmp_path):
     def get(image_id):
         if image_id == "pruned":
             raise ImageNotFound(image_id)
-        return image_id
+        return mock.Mock(id=image_id, attrs={})
 
     host = mock.Mock(**{"images.get": get})
-    RecentImages(tmp_path, Path("/shop")).add([mock.Mock(id="earlier")])
+    RecentImages(tmp_path, Path("/shop")).add([mock.Mock(id="earlier", attrs={})])
     session = RecentImages(tmp_path, Path("/shop"))
-    session.add([mock.Mock(id="db"), mock.Mock(id="pruned")])
-    session.add([mock.Mock(id="web")])
+    session.add([mock.Mock(id="db", attrs={}), mock.Mock(id="pruned", attrs={})])
+    session.add([mock.Mock(id="web", attrs={})])
 
     assert list(RecentImages(tmp_path, Path("/shop")).find(host)) == ["db", "web"]
     assert RecentImages(tmp_path, Path("/blog")).find(host) == {}

@@ -84,7 +84,7 @@ def test_images_are_saved_together_and_loaded_once(tmp_path: Path) -> None:
         there.update({image.id: image for image in (node._image(), node._image(host.NEXT))})
         return []
 
-    node.images.get, node.images.load = get, load
+    node.images.get, node.api.load_image = get, load
     for name, archive in first.items():
         load_archive(node, name, archive)
     assert node.calls == [("load",), ("tag", "shop", "1"), ("tag", "shop", "2")]

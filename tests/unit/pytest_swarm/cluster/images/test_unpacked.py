@@ -52,7 +52,7 @@ class Machine:
         self.archives: list[str] = []
 
     def unpack(self, *ids: str) -> Unpacked | None:
-        images: dict[str, Any] = {f"{name}:1": SimpleNamespace(id=f"sha256:{name}") for name in ids}
+        images: dict[str, Any] = {f"{name}:1": SimpleNamespace(id=f"sha256:{name}", attrs={}) for name in ids}
         return unpack(images, self.host, "node:1", self.cache, Progress(None))
 
 

@@ -122,7 +122,7 @@ def test_an_image_is_loaded_again_when_its_content_has_changed(tmp_path: Path) -
     assert changed_images(tmp_path, archives) == {"shop:2": archives["shop:2"]}
     # An image of the local engine is known by its id, before and after it is saved.
     record_images(tmp_path, {"shop:3": Archive(two, is_saved=True, image_id="sha256:3")})
-    assert changed_images(tmp_path, {"shop:3": SimpleNamespace(id="sha256:3")}) == {}  # type: ignore[dict-item]
+    assert changed_images(tmp_path, {"shop:3": SimpleNamespace(id="sha256:3", attrs={})}) == {}  # type: ignore[dict-item]
 
 
 @pytest.mark.parametrize(
