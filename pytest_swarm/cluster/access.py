@@ -6,7 +6,7 @@ import dataclasses
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import AbstractContextManager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from pytest_swarm.analysis.audits.release.release import ReleaseAudit
 from pytest_swarm.analysis.audits.release.states import State
@@ -14,6 +14,7 @@ from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.engines import Engine
 from pytest_swarm.cluster.faults.killed_nodes import KilledNodes
+from pytest_swarm.cluster.images.content import Contents, ResolvedImage
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services.conditions import UPDATED
 from pytest_swarm.cluster.services.service_options import Spec
@@ -21,6 +22,8 @@ from pytest_swarm.runtime.progress import Progress
 
 if TYPE_CHECKING:
     import docker
+
+T = TypeVar("T")
 
 
 class SwarmNode(Protocol):
@@ -67,7 +70,9 @@ class SwarmAccess(Protocol):
 
     def _configuring(self, spec: Spec, options: Mapping[str, Any]) -> Callable[[Spec], Spec]: ...
 
-    def _provide_image(self, image: str | Path) -> str: ...
+    def _provide_image(self, image: str | Path) -> ResolvedImage: ...
+
+    def _verify_image(self, goal: Goal) -> None: ...
 
     def _missing_image_advice(self, task_error: str) -> str: ...
 
@@ -82,6 +87,9 @@ class Goal:
     image: str | None
     superseded: Collection[str] = ()
     ends: Collection[str] = UPDATED
+    contents: Contents = ()
+    """What the image's name meant at the call, if the change names one."""
+    is_rollback: bool = False
 
     @property
     def replaces_tasks(self) -> bool:
@@ -111,6 +119,8 @@ class ServiceAccess(Protocol):
     ) -> None: ...
 
     def reconfigure(self, change: Callable[[Spec], Spec], *, timeout: float) -> None: ...
+
+    def _submit(self, request: Callable[[], T]) -> T: ...
 
 
 class RunningLoad(Protocol):

@@ -21,8 +21,11 @@ from pytest_swarm.cluster.access import RunningLoad
 from pytest_swarm.cluster.compose.compose_program import pull
 from pytest_swarm.cluster.compose.plan import stack_name, tagged
 from pytest_swarm.cluster.compose.translation import BadStack
-from pytest_swarm.cluster.images import built_tags, unpacked
+from pytest_swarm.cluster.image_tags import content_digest
+from pytest_swarm.cluster.images import built_tags
 from pytest_swarm.cluster.images.architecture import require_architecture
+from pytest_swarm.cluster.images.content import Content, ResolvedImage
+from pytest_swarm.cluster.images.platforms import inspect_image
 from pytest_swarm.cluster.images.services import Archive, BadImage, Found, find_images, has_image
 from pytest_swarm.cluster.lifecycle.folder import recorded_names
 from pytest_swarm.cluster.node import BootPlan
@@ -52,16 +55,15 @@ class ImagesOnFirstUse:
     ) -> None:
         self._plan = plan
         self._transfers = transfers
+        self._tags = transfers.tags
         self._progress = progress
         self._given = given
         self._loads = loads
-        self._loaded: dict[str, str] = {}
-        """The fingerprint of each image that the nodes got from here, by its tag."""
         self._unavailable: dict[str, str] = {}
         """Why each missing image could not be pulled. A search would otherwise try again in every history."""
 
-    def provide(self, image: str | Path) -> str:
-        """Load the image unless the nodes have it, and return its name there. Raises BadImage."""
+    def provide(self, image: str | Path) -> ResolvedImage:
+        """Load the image unless the nodes have it, and return its name and its content there. Raises BadImage."""
         try:
             return self._provide_path(image) if isinstance(image, Path) else self._provide_name(image)
         except BadImage as error:
@@ -74,33 +76,42 @@ class ImagesOnFirstUse:
                 return f"{self._describe_missing(image)}: check its name, build it, or run `docker login`"
         return f"the nodes cannot pull images: {_LOAD_AHEAD}"
 
-    def _provide_path(self, path: Path) -> str:
+    def _provide_path(self, path: Path) -> ResolvedImage:
         subject = stack_name(path.absolute())
         (found,) = find_images({f"{subject}:latest": path}, self._plan.host, self._progress).values()
-        tag = _tag_by_content(subject, found)
-        if tag not in self._loaded:
-            self._load({tag: found})
-        return tag
+        return self._load_as(built_tags.tag_for(subject, content_digest(found)), found)
 
-    def _provide_name(self, image: str) -> str:
-        if not _REFERENCE.fullmatch(image) or self._is_supplied(image):
-            return image
+    def _provide_name(self, image: str) -> ResolvedImage:
+        if not _REFERENCE.fullmatch(image):
+            return ResolvedImage(image)
+        if self._is_supplied(image):
+            return self._from_nodes(image)
         if has_image(self._plan.host, image):
             return self._load_local(image)
         if self._transfers.is_in_a_node(image) or self._load_sample(image):
-            return image
-        return self._load_local(image) if self._pull(image) else image
+            return self._from_nodes(image)
+        return self._load_local(image) if self._pull(image) else ResolvedImage(image)
 
-    def _load_local(self, image: str) -> str:
-        """Load the local engine's image, again if it was rebuilt, and return its name in the nodes."""
+    def _from_nodes(self, image: str) -> ResolvedImage:
+        tag = self._tags.in_nodes(image)
+        if tag != image:  # the name itself may be free again
+            return self._load_as(image, self._tags.sources[tag])
+        return ResolvedImage(image, self._transfers.contents_of(image))
+
+    def _load_local(self, image: str) -> ResolvedImage:
         self._unavailable.pop(image, None)
-        found = self._plan.host.images.get(image)
+        found = inspect_image(self._plan.host, image)
         # A loaded image has no digest, and may have another ID.
         is_pinned = "@" in image or _IMAGE_ID.fullmatch(image)
-        name = _tag_by_content(image.partition("@")[0], found) if is_pinned else image
-        if self._loaded.get(tagged(name)) != unpacked.fingerprint(found):
-            self._load({tagged(name): found})
-        return name
+        name = built_tags.tag_for(image.partition("@")[0], content_digest(found)) if is_pinned else image
+        return self._load_as(name, found)
+
+    def _load_as(self, name: str, image: Found) -> ResolvedImage:
+        (tag,) = self._tags.assign({tagged(name): image})
+        if not self._transfers.has_loaded(tag, image):
+            self._load({tag: image})
+        contents = self._transfers.contents_of(tag) if isinstance(image, Archive) else (Content.of(image.attrs),)
+        return ResolvedImage(self._tags.in_nodes(name), contents)
 
     def _is_supplied(self, image: str) -> bool:
         """Whether the nodes' image of this name was chosen on purpose, so that the local engine's does not apply."""
@@ -119,7 +130,7 @@ class ImagesOnFirstUse:
             return False
         paths = ensure_service_images(self._plan.host, progress=self._progress)
         missing = [name for name in paths if not self._transfers.is_in_a_node(name)]
-        self._load({name: Archive(paths[name], is_saved=False) for name in missing})
+        self._load(self._tags.assign({name: Archive(paths[name], is_saved=False) for name in missing}))
         return True
 
     def _pull(self, image: str) -> bool:
@@ -138,7 +149,6 @@ class ImagesOnFirstUse:
     def _load(self, images: Mapping[str, Found]) -> None:
         require_architecture(images, self._plan.host, self._plan.image)
         was_transferred = self._transfers.load(images, one_at_a_time=bool(self._loads))
-        self._loaded |= {tag: unpacked.fingerprint(image) for tag, image in images.items()}
         if was_transferred and (effect := self._effect_of_delay()):
             warn_at_test_line(f"loading {next(iter(images))} into the nodes {effect}: {_LOAD_AHEAD}")
 
@@ -161,10 +171,3 @@ def _pull_failure(image: str, progress: Progress) -> str:
         return pull({"image": image}, engine_environment(), progress)
     except BadStack as error:  # Docker Compose is unavailable
         return str(error)
-
-
-def _tag_by_content(subject: str, image: Found) -> str:
-    """Return a tag that changes only with the image's content, so that an update to a changed build replaces tasks."""
-    if isinstance(image, Archive):
-        return built_tags.tag_for(subject, unpacked.fingerprint_digest(unpacked.fingerprint(image)))
-    return built_tags.tag_for(subject, built_tags.fingerprint(image.attrs))

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Unpack, cast
 
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
-from pytest_swarm.cluster.access import SwarmNode
+from pytest_swarm.cluster.access import Goal, SwarmNode
 from pytest_swarm.cluster.compose.service_keywords import Translation, translate_options
 from pytest_swarm.cluster.dns.watcher import DnsWatch
 from pytest_swarm.cluster.faults.fault import Fault
@@ -20,8 +20,11 @@ from pytest_swarm.cluster.faults.faults import RECOVER_SECONDS, Faults
 from pytest_swarm.cluster.faults.methods import FaultMethods
 from pytest_swarm.cluster.faults.roles import Role, restore_roles, roles_in
 from pytest_swarm.cluster.first_use import ImagesOnFirstUse
+from pytest_swarm.cluster.image_check import ImageCheck
+from pytest_swarm.cluster.image_tags import ImageTags, images_in_use
+from pytest_swarm.cluster.images.content import ResolvedImage
 from pytest_swarm.cluster.images.distribution import Distribution
-from pytest_swarm.cluster.images.services import Archive, Source, as_archives, load_into_all
+from pytest_swarm.cluster.images.services import Archive, Found, Source, find_images, load_into_all, save_images
 from pytest_swarm.cluster.inspection_errors import NoSuchNode
 from pytest_swarm.cluster.leader import poll_leader
 from pytest_swarm.cluster.lifecycle.boot import Booted, BootPlan
@@ -107,8 +110,9 @@ class Cluster(Swarm, FaultMethods):
         """The images that the user supplied to the nodes."""
         self.network_names: dict[str, dict[str, str]] = {}
         """For each stack, the names that its file gives to networks, by their keys."""
-        self._stack_images = StackImages(plan, booted.nodes, progress)
+        self._stack_images = StackImages(plan, booted.nodes, progress, ImageTags(self._images_in_use))
         self._first_use = ImagesOnFirstUse(plan, self._stack_images, progress, self.given_images, self.running_loads)
+        self._image_check = ImageCheck(self._stack_images.contents_of)
         self.faults.on_node_return = self._stack_images.catch_up
         self._link = booted.link
         self._until_closed = contextlib.ExitStack()
@@ -265,12 +269,26 @@ class Cluster(Swarm, FaultMethods):
                 assert swarm.deploy("app:candidate", replicas=1).nodes()
             ```
         """
-        self.load_archives(as_archives(images, self.host, cache_directory(), self.progress))
+        found = self._stack_images.tags.assign(find_images(images, self.host, self.progress))
+        self.load_archives(save_images(found, self.host, cache_directory(), self.progress))
         self.given_images.update(images)
-        record_names(self.directory, images)
+        record_names(self.directory, found)
 
-    def _provide_image(self, image: str | Path) -> str:
+    def _note_given(self, images: Mapping[str, Found]) -> None:
+        """Record the images that the nodes got at the start of the session."""
+        self.given_images.update(self._stack_images.tags.assign(images))
+
+    def _images_in_use(self) -> set[str]:
+        def look_up() -> set[str]:
+            return images_in_use(self.api.services(), self.api.tasks())
+
+        return submit(look_up, what="a lookup", timeout=CONVERGE_SECONDS, obstacle=self._no_quorum)
+
+    def _provide_image(self, image: str | Path) -> ResolvedImage:
         return self._first_use.provide(image)
+
+    def _verify_image(self, goal: Goal) -> None:
+        self._image_check.verify(goal)
 
     def _missing_image_advice(self, task_error: str) -> str:
         return self._first_use.advice(task_error)
@@ -360,6 +378,7 @@ class Cluster(Swarm, FaultMethods):
             BadImage: The image cannot be built or loaded.
             EngineRefused: The swarm rejects the service.
             OperationFailed: The tasks keep failing, as they do if the image exists nowhere.
+            InvalidRun: A task runs other content than the image had at the call.
             DeadlineExceeded: The replicas are not running in time.
 
         Examples:
@@ -373,7 +392,7 @@ class Cluster(Swarm, FaultMethods):
         options = read_options("deploy", settings, own_keywords)
         options = {keyword: value for keyword, value in options.items() if value is not None}
         name = _read_name(name or self._free_name())
-        image = self._provide_image(image)
+        image, contents = self._provide_image(image)
         exposed = exposed_ports(self, image) if publish is None else []
         ports = {DEFAULT_PORT: expected_port(exposed)} if publish is None else cast(Mapping[int, int], publish)
         fields = {keyword: value for keyword, value in options.items() if keyword in Deployment.__annotations__}
@@ -394,6 +413,7 @@ class Cluster(Swarm, FaultMethods):
                     service.remove()
                     service = self._create(dataclasses.replace(deployment, publish={DEFAULT_PORT: port}), options)
             service.wait_converged(timeout=timeout)
+            self._verify_image(Goal(service, image, contents=contents))
             return service
 
     def _create(self, deployment: Deployment, options: Mapping[str, Any]) -> Service:
@@ -537,7 +557,7 @@ class Cluster(Swarm, FaultMethods):
                 assert watch.ledger.wrong_answers == 0, watch.ledger.explain()
             ```
         """
-        image = self._provide_image(image) if image else service.deployment.image
+        image = self._provide_image(image).name if image else service.deployment.image
         stack = service.deployment.stack
         network = self.network_names.get(stack, {}).get(network, network)
         return DnsWatch(self, service, name or service.name, network, image, self.orchestration.records.append)

@@ -10,7 +10,11 @@ from concurrent import futures
 from pathlib import Path
 from typing import Any, Protocol, runtime_checkable
 
+from pytest_swarm.cluster.compose.plan import tagged
+from pytest_swarm.cluster.image_tags import ImageTags
 from pytest_swarm.cluster.images import live_links
+from pytest_swarm.cluster.images.content import Content, Contents
+from pytest_swarm.cluster.images.platforms import inspect_image
 from pytest_swarm.cluster.images.recent import RecentImages
 from pytest_swarm.cluster.images.services import (
     Archive,
@@ -43,7 +47,8 @@ _CLOSE_SECONDS = 10.0
 class StackImages:
     """One transfer runs at a time, limited by the timeouts of its requests. The caller closes it."""
 
-    def __init__(self, plan: BootPlan, nodes: Sequence[Node], progress: Progress) -> None:
+    def __init__(self, plan: BootPlan, nodes: Sequence[Node], progress: Progress, tags: ImageTags) -> None:
+        self.tags = tags
         self._host = plan.host
         self._directory = plan.directory
         self._shares_layers = plan.shares_layers
@@ -58,17 +63,20 @@ class StackImages:
         """The images that were loaded while a node was down."""
         self._lock = threading.RLock()  # a fault may end in any thread
         self.stack_tags: set[str] = set()
-        """The tags of all stacks so far."""
+        """The names that stacks have given to images that have another name in the host, such as their builds."""
+        self._loaded: dict[str, str] = {}
+        """The fingerprint of the image that `load` has left under each tag."""
 
     def expect(self, names: Collection[str]) -> None:
         """Begin to transfer those of the images that the host already has, while it builds the others."""
-        images = [self._host.images.get(name) for name in names if has_image(self._host, name)]
-        self._begin({_reference(str(image.id)): image for image in images})
+        images = [inspect_image(self._host, name) for name in names if has_image(self._host, name)]
+        self._begin({_reference(fingerprint(image)): image for image in images})
 
     def begin(self, images: Mapping[str, Source]) -> None:
-        """Begin to load each image of a stack under its tag. Raises BadImage."""
-        found = find_images(images, self._host, self._progress)
-        self.stack_tags.update(found)
+        """Begin to load each image of a stack under its name. Raises BadImage."""
+        found = self.tags.assign(find_images(images, self._host, self._progress))
+        renamed = {name for name, source in images.items() if source not in (name, name.removesuffix(":latest"))}
+        self.stack_tags = (self.stack_tags - images.keys()) | renamed
         self._remember(found)
         self._begin(found)
 
@@ -82,7 +90,11 @@ class StackImages:
             self._begin(images, one_at_a_time=one_at_a_time)
             is_transferring = bool(self._pending)
             self.wait()
+            self._loaded |= {tag: fingerprint(image) for tag, image in images.items()}
         return is_transferring
+
+    def has_loaded(self, tag: str, image: Found) -> bool:
+        return self._loaded.get(tag) == fingerprint(image)
 
     def catch_up(self) -> None:
         """Give the nodes that have returned the images that they have missed."""
@@ -98,6 +110,17 @@ class StackImages:
     def is_in_a_node(self, name: str) -> bool:
         """Whether any running node has an image of this name."""
         return any(has_image(node.client, name) for node in self._running_nodes())
+
+    def contents_of(self, tag: str) -> Contents:
+        """Return the content of the host's image that has got this tag, or else that of the nodes' images."""
+        source = self.tags.sources.get(tagged(tag))
+        if source is not None and not isinstance(source, Archive):
+            return (Content.of(source.attrs),)
+        contents = []
+        for node in self._running_nodes():
+            with contextlib.suppress(*api_errors()):  # the service's tasks report a missing image
+                contents.append(Content.of(node.client.api.inspect_image(tag)))
+        return tuple(contents)
 
     def wait(self, tags: Collection[str] | None = None) -> None:
         """Wait until the nodes have these images, or all. Raises BadImage."""
@@ -137,6 +160,7 @@ class StackImages:
             with contextlib.suppress(*api_errors(BadImage)):  # if those images are needed, they are loaded again
                 self.wait()
             nodes = self._running_nodes()
+            self._loaded = {tag: key for tag, key in self._loaded.items() if tag not in images}
             self._missed = {tag: image for tag, image in self._missed.items() if tag not in images}
             if len(nodes) < len(self._nodes):
                 self._missed |= images
@@ -148,8 +172,8 @@ class StackImages:
     def _tag_known(self, images: Mapping[str, Found], nodes: Sequence[Node]) -> dict[str, Found]:
         """Tag the images that the nodes have already, and return the others."""
         engines = [node.client for node in nodes]
-        tagged = tag_in_all(engines, {tag: self._name_in_nodes(image) for tag, image in images.items()})
-        return {tag: image for tag, image in images.items() if tag not in tagged}
+        known = tag_in_all(engines, {tag: self._name_in_nodes(image) for tag, image in images.items()})
+        return {tag: image for tag, image in images.items() if tag not in known}
 
     def _name_in_nodes(self, image: Found) -> str:
         """Return the ID or the tag that the image has if the nodes know it, perhaps from an earlier session."""

@@ -15,9 +15,10 @@ from pytest_swarm.analysis.audits.release.commits import Commits
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import Operation, Replacement
-from pytest_swarm.cluster.access import RunningLoad, SwarmNode
+from pytest_swarm.cluster.access import Goal, RunningLoad, SwarmNode
 from pytest_swarm.cluster.engines import Engine
 from pytest_swarm.cluster.faults.killed_nodes import KilledNodes
+from pytest_swarm.cluster.images.content import ResolvedImage
 from pytest_swarm.cluster.inspection_errors import NoSuchNode
 from pytest_swarm.cluster.logs.log_archive import LogArchive
 from pytest_swarm.cluster.orchestration_log import OrchestrationLog
@@ -358,11 +359,14 @@ class Swarm(abc.ABC):
         resolved = self._with_network_ids(options)
         return lambda current: with_options(current, resolved, {})
 
-    def _provide_image(self, image: str | Path) -> str:
+    def _provide_image(self, image: str | Path) -> ResolvedImage:
         """Return the name by which the nodes know an image. Those of an existing swarm pull it themselves."""
         if isinstance(image, Path):
             raise BadArgument("image can be a Path only on a local cluster: push the image, and pass its name")
-        return image
+        return ResolvedImage(image)
+
+    def _verify_image(self, goal: Goal) -> None:  # noqa: B027 - only a local cluster knows what a name stands for
+        """Raise InvalidRun unless the tasks of a service that has reached the goal run the intended content."""
 
     def _missing_image_advice(self, task_error: str) -> str:
         return "check the image's name, and that the nodes can pull it"

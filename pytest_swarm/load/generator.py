@@ -24,7 +24,8 @@ from pytest_swarm.load.locust_output import exit_reason
 from pytest_swarm.load.node_targets import NodeTargets, stale_targets_reason
 from pytest_swarm.load.overload import DECISION_SECONDS, LoadCapacity, Overload, assess
 from pytest_swarm.load.record_reader import RecordReader
-from pytest_swarm.runtime.errors import ExpectedError, SwarmError
+from pytest_swarm.runtime.errors import ExpectedError
+from pytest_swarm.runtime.errors import InvalidRun as InvalidRun
 from pytest_swarm.runtime.messages import Message, counted
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from swarm_loadgen.config import CONTROL_FILE, REQUESTS_FILE, SUMMARY_FILE, Config, UrlClients
@@ -43,10 +44,6 @@ _MIN_FREE_BYTES = 64 * 1024
 _KILLED_EXIT_CODES = (-signal.SIGKILL, 128 + signal.SIGKILL)
 """How a process and a container, respectively, report SIGKILL."""
 _RECENT_REQUESTS = 100
-
-
-class InvalidRun(SwarmError):
-    """The run proves nothing, whatever it counted; the message lists the reasons."""
 
 
 class Overloaded(InvalidRun):

@@ -18,6 +18,10 @@ class ExpectedError(SwarmError):
     """
 
 
+class InvalidRun(SwarmError):
+    """The run proves nothing, whatever it counted; the message lists the reasons."""
+
+
 def is_expected(info: Any) -> bool:
     """Whether pytest hides a module's frames for this `pytest.ExceptionInfo`."""
     return info is not None and isinstance(info.value, ExpectedError)

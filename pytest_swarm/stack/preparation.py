@@ -7,7 +7,7 @@ import dataclasses
 import secrets
 import time
 from collections.abc import Iterable, Mapping, MutableMapping
-from typing import Any, cast
+from typing import cast
 
 from pytest_swarm.analysis.audits.release.release import SameCode, SkippedMigration
 from pytest_swarm.cluster.compose.drafts import draft_body, from_draft
@@ -34,6 +34,7 @@ from pytest_swarm.runtime.nested import lookup
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from pytest_swarm.stack.members import planned_members, running_member
 from pytest_swarm.stack.migrations import plan_dormant
+from pytest_swarm.stack.project_images import bodies_in_nodes, tag_in_nodes
 from pytest_swarm.stack.release import Migration, Release, ServiceChange
 from pytest_swarm.stack.release_plan import (
     Member,
@@ -78,7 +79,8 @@ def prepare(
         new = {name: spec for name, spec in specs.items() if old.get(name) not in (spec, with_short_drain(spec))}
         for name, member in planned_members(next_plan).items():
             members[name] = _next_member(member, running.get(name))
-    new |= {name: with_image(new.get(name) or old[name], image) for name, image in new_images(request, members).items()}
+    for name, image in new_images(request, members).items():
+        new[name] = with_image(new.get(name) or old[name], tag_in_nodes(swarm, image))
     is_restart = bool(request.restart) and not new
     if is_restart:
         new = {name: _restarted(services[name], old[name]) for name in sorted(request.restart)}
@@ -238,7 +240,7 @@ def _mounts_of(spec: Spec) -> list[Spec]:
 
 def drafted_specs(swarm: Swarm, plan: StackPlan, names: Iterable[str], old: Mapping[str, Spec]) -> dict[str, Spec]:
     """Return the specifications that `docker stack deploy` gives these services, without deploying them."""
-    bodies: Mapping[str, Any] = plan.configuration["services"]
+    bodies = bodies_in_nodes(swarm, plan)
     drafts = {name: f"draft-{secrets.token_hex(3)}-{number}" for number, name in enumerate(names)}
     with contextlib.ExitStack() as cleanup:
         for draft in drafts.values():

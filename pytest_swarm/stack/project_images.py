@@ -19,12 +19,23 @@ from pytest_swarm.runtime.errors import is_expected
 __tracebackhide__ = is_expected
 
 
+def tag_in_nodes(swarm: Swarm, image: str) -> str:
+    """Return the tag of the content that was last loaded under this name."""
+    return swarm._stack_images.tags.in_nodes(image) if isinstance(swarm, HasStackImages) else image
+
+
+def bodies_in_nodes(swarm: Swarm, plan: StackPlan) -> dict[str, Body]:
+    """Return the plan's services with those tags."""
+    bodies = plan.configuration["services"]
+    return {name: {**body, "image": tag_in_nodes(swarm, body["image"])} for name, body in bodies.items()}
+
+
 def image_settings(swarm: Swarm, plan: StackPlan) -> dict[str, Body]:
     """Return the configuration of each service's image in the nodes, or on its way there."""
     from docker.errors import NotFound
 
     found = {}
-    for name, body in plan.configuration["services"].items():
+    for name, body in bodies_in_nodes(swarm, plan).items():
         pending = swarm._stack_images.pending_settings(body["image"]) if isinstance(swarm, HasStackImages) else None
         if pending is not None:
             found[name] = pending

@@ -7,7 +7,7 @@ import dataclasses
 import time
 from collections.abc import Callable, Collection, Iterator, Sequence
 
-from pytest_swarm.analysis.operation_kinds import OperationKind
+from pytest_swarm.analysis.operation_kinds import OperationKind, OperationOutcome
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.access import Goal, SwarmAccess
 from pytest_swarm.cluster.image_names import version_names
@@ -59,6 +59,9 @@ def recorded(
             ended = Operation.of(kind, started, finished, has_failed=has_failed, replacements=replaced, images=images)
             result.append(disturbance.noted_in(ended))
             swarm.operations += result
+    if result[0].outcome is OperationOutcome.COMPLETED:
+        for step in steps:
+            swarm._verify_image(Goal(step.service, step.image, is_rollback=kind is OperationKind.ROLLBACK))
 
 
 def roll_out(steps: Sequence[ServiceStep], hold: float, timeout: float, disturbance: Disturbance) -> None:

@@ -102,7 +102,7 @@ def on_new_cluster(config: DeploymentConfig, reporter: Reporter) -> Iterator[Dep
         resources.enter_context(noting_kept_clusters(session))
         booting = session_cluster(session, engine.name, host, node_image, images, reuse=options.reuse)
         cluster = resources.enter_context(booting)
-        cluster.given_images.update(images)
+        cluster._note_given(images)
         configure = functools.partial(reporter.configure, f"{find_file(config.files[0]).name}::{main}")
         series = Series(cluster, configure, reporter.checks_for, notes)
         resources.callback(series.close)

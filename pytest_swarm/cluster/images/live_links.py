@@ -42,7 +42,7 @@ def adopt(root: Path, shared: Path, image_ids: Sequence[str], load: Callable[[by
     own_ids = {}
     for image_id in image_ids:
         config = _config(shared, image_id)
-        layers = [_archive({"placeholder": diff_id.encode()}) for diff_id in config["rootfs"]["diff_ids"]]
+        layers = list(map(_placeholder, config["rootfs"]["diff_ids"]))
         config["rootfs"]["diff_ids"] = [f"sha256:{_digest(layer)}" for layer in layers]
         encoded = json.dumps(config).encode()
         files |= {_digest(content): content for content in (encoded, *layers)}
@@ -56,6 +56,15 @@ def adopt(root: Path, shared: Path, image_ids: Sequence[str], load: Callable[[by
                 shutil.rmtree(own)
                 own.symlink_to(target)
     return own_ids
+
+
+def placeholder_id(diff_id: str) -> str:
+    """Return the ID that a layer has in the nodes that adopt it."""
+    return f"sha256:{_digest(_placeholder(diff_id))}"
+
+
+def _placeholder(diff_id: str) -> bytes:
+    return _archive({"placeholder": diff_id.encode()})
 
 
 def _config(root: Path, image_id: str) -> Any:

@@ -12,7 +12,7 @@ from typing import Any, TypeVar, Unpack
 
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.load_settings.keywords import RequestOptions
-from pytest_swarm.analysis.operation_kinds import OperationKind
+from pytest_swarm.analysis.operation_kinds import OperationKind, OperationOutcome
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.analysis.task_lifetimes import Transition
 from pytest_swarm.cluster.access import Goal, SwarmAccess
@@ -216,6 +216,7 @@ class Service:
             BadArgument: Nothing is to change, a setting is invalid, or the arguments contradict each other.
             BadImage: The image cannot be built or loaded.
             OperationFailed: The swarm paused the update or rolled it back.
+            InvalidRun: A task runs other content than the image had at the call.
             DeadlineExceeded: The service has not converged in time.
 
         Examples:
@@ -239,7 +240,7 @@ class Service:
             raise BadArgument("update needs an image= or another setting, or force=True to replace the tasks unchanged")
         if not wait and (hold or during):
             raise BadArgument("hold= and during= need an update that waits: remove wait=False")
-        image = self.cluster._provide_image(image) if image else None
+        image, contents = self.cluster._provide_image(image) if image else (None, ())
         configure: Callable[[Spec], Spec] = dict
         replaces_all = force
         if options:
@@ -257,7 +258,7 @@ class Service:
             timeout = self._time_limit(change)
         # The image alone does not tell the old tasks from the new ones.
         superseded = [task["ID"] for task in self._submit(self.tasks)] if replaces_all else []
-        goal = Goal(self, image, superseded)
+        goal = Goal(self, image, superseded, contents=contents)
         if not wait and goal.replaces_tasks:
             return self._begin(OperationKind.UPDATE, change, goal, timeout)
         if not wait:
@@ -280,6 +281,7 @@ class Service:
         Raises:
             EngineRefused: The service has no previous specification.
             OperationFailed: The swarm paused the rollback.
+            InvalidRun: A task runs other content than before the change.
             DeadlineExceeded: The service has not converged in time.
 
         Examples:
@@ -303,9 +305,8 @@ class Service:
         if previous is not None and image == pinned_image_of(current["Spec"]):
             superseded = conditions.tasks_unlike(previous, current["Spec"], self._submit(self.tasks))
         apply = self._apply if wait else self._begin
-        if held is not None:
-            return apply(OperationKind.ROLLBACK, lambda _: held, Goal(self, image, superseded), timeout)
-        return apply(OperationKind.ROLLBACK, None, Goal(self, image, superseded, ROLLED_BACK), timeout)
+        goal = Goal(self, image, superseded, ROLLED_BACK if held is None else UPDATED, is_rollback=True)
+        return apply(OperationKind.ROLLBACK, None if held is None else lambda _: held, goal, timeout)
 
     def reconfigure(self, change: Callable[[Spec], Spec], *, timeout: Duration = CONVERGE_SECONDS) -> None:
         """Change any field of the service's specification, and do not wait for its tasks, unlike `update`.
@@ -463,10 +464,13 @@ class Service:
         """
         if timeout is None:
             timeout = longest_start(self._submit(self.inspect)["Spec"])
-        if (goal := self.unawaited_goal) and image is None and not superseded and ends is UPDATED:
+        goal = self.unawaited_goal if image is None and not superseded and ends is UPDATED else None
+        if goal:
             image, superseded, ends = goal.image, goal.superseded, goal.ends
         condition = Convergence(self, image, superseded, timeout, ends=ends, to_complete=to_complete)
         wait_for_service(self, condition, timeout)
+        if goal:
+            self.cluster._verify_image(goal)
 
     def longest_update(self) -> float:
         """Return how many seconds an update may take if clients never close their connections."""
@@ -546,6 +550,8 @@ class Service:
                 )
                 operation = disturbance.noted_in(ended)
                 self.cluster.operations.append(operation)
+        if goal.replaces_tasks and operation.outcome is OperationOutcome.COMPLETED:
+            self.cluster._verify_image(goal)
         return operation
 
     def _begin(

@@ -15,6 +15,7 @@ from pytest_swarm import BadImage
 from pytest_swarm.cluster import first_use, stack_images
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.cluster.first_use import ImagesOnFirstUse
+from pytest_swarm.cluster.image_tags import ImageTags, images_in_use
 from pytest_swarm.cluster.images.services import Archive
 from pytest_swarm.cluster.lifecycle.folder import changed_images, forget_name, record_images
 from pytest_swarm.cluster.stack_images import StackImages
@@ -41,6 +42,9 @@ class Engine:
             return image(content)
         raise ImageNotFound(name)
 
+    def inspect_image(self, name: str) -> Any:
+        return self.get(name).attrs
+
     def tag(self, source: str, repository: str, version: str) -> bool:
         assert not self.is_down
         if source in self.contents:
@@ -64,12 +68,17 @@ class Rig:
         """How many nodes have received each transfer at once."""
         self.given: set[str] = set()
         self.loads: list[Any] = []
+        self.in_use: set[str] = set()
         self.begin_session()
 
     def begin_session(self) -> None:
         plan: Any = SimpleNamespace(host=self.host, directory=self.folder, image="", shares_layers=False, unpacked=None)
-        self.loader = StackImages(plan, self.nodes, Progress(None))
+        self.tags = ImageTags(lambda: self.in_use)
+        self.loader = StackImages(plan, self.nodes, Progress(None), self.tags)
         self.images = ImagesOnFirstUse(plan, self.loader, Progress(None), self.given, self.loads)
+
+    def provide(self, name: str | Path) -> str:
+        return self.images.provide(name).name
 
     def in_nodes(self, name: str) -> list[str | None]:
         return [node.contents.get(name) for node in self.nodes]
@@ -106,7 +115,7 @@ def rig(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Rig:
 
 
 def test_a_local_image_is_loaded_once(rig: Rig) -> None:
-    assert [rig.images.provide("app:1") for _ in range(2)] == ["app:1"] * 2
+    assert [rig.provide("app:1") for _ in range(2)] == ["app:1"] * 2
 
     assert rig.in_nodes("app:1") == ["one", "one"]
     assert (rig.transfers, rig.pulls) == ([2], [])
@@ -115,35 +124,88 @@ def test_a_local_image_is_loaded_once(rig: Rig) -> None:
 def test_a_name_without_a_tag_means_latest(rig: Rig) -> None:
     rig.host.contents["app:latest"] = "newest"
 
-    assert rig.images.provide("app") == "app"
+    assert rig.provide("app") == "app"
     assert rig.in_nodes("app:latest") == ["newest", "newest"]
 
 
 @pytest.mark.parametrize("pinned", [f"app:1@{DIGEST}", f"app@{DIGEST}", DIGEST, "1" * 12])
 def test_a_pinned_image_gets_a_tag_of_its_own(rig: Rig, pinned: str) -> None:
     rig.host.contents[pinned] = "pinned"
-    rig.images.provide("app:1")
+    rig.provide("app:1")
 
-    assert rig.in_nodes(rig.images.provide(pinned)) == ["pinned", "pinned"]
+    assert rig.in_nodes(rig.provide(pinned)) == ["pinned", "pinned"]
     assert rig.in_nodes("app:1") == ["one", "one"]
 
 
 @pytest.mark.parametrize("is_new_session", [False, True])
 def test_a_rebuilt_image_replaces_the_old_one(rig: Rig, is_new_session: bool) -> None:
-    rig.images.provide("app:1")
+    rig.provide("app:1")
     rig.host.contents["app:1"] = "rebuilt"
     if is_new_session:
         rig.begin_session()
 
-    rig.images.provide("app:1")
+    rig.provide("app:1")
 
     assert rig.in_nodes("app:1") == ["rebuilt", "rebuilt"]
 
 
+@pytest.mark.parametrize("name", ["app", "app:latest"])
+def test_a_tag_keeps_its_content_while_a_service_refers_to_it(rig: Rig, name: str) -> None:
+    rig.host.contents["app:latest"] = "old"
+    rig.provide(name)
+    rig.in_use = {"app:latest"}
+    assert rig.provide(name) == name
+
+    rig.host.contents["app:latest"] = "rebuilt"
+    new, (content,) = rig.images.provide(name)
+
+    assert new.startswith("app:latest-")
+    assert content.layers == ("rebuilt",)
+    assert (rig.in_nodes("app:latest"), rig.in_nodes(new)) == (["old"] * 2, ["rebuilt"] * 2)
+    rig.in_use = {new}
+    assert rig.provide(name) == new
+    rig.in_use = set()
+    assert rig.provide(name) == name
+    assert rig.in_nodes("app:latest") == ["rebuilt"] * 2
+
+
+def test_a_service_can_be_updated_to_a_rebuild_of_its_stacks_image(rig: Rig) -> None:
+    rig.loader.begin({"app:1": "app:1"})
+    rig.loader.wait()
+    rig.in_use = {"app:1"}
+    rig.host.contents["app:1"] = "rebuilt"
+
+    assert rig.in_nodes(rig.provide("app:1")) == ["rebuilt"] * 2
+    assert rig.in_nodes("app:1") == ["one"] * 2
+
+
+def test_a_second_stack_leaves_the_first_ones_tag(rig: Rig) -> None:
+    rig.provide("app:1")
+    rig.in_use = {"app:1"}
+
+    _by_a_stack(rig)
+
+    assert rig.in_nodes("app:1") == ["one"] * 2
+    assert rig.in_nodes(rig.tags.in_nodes("app:1")) == ["chosen"] * 2
+    rig.in_use = set()
+    assert rig.provide("app:1") == "app:1"
+    assert rig.in_nodes("app:1") == ["chosen"] * 2
+
+
+def test_the_images_of_a_removed_service_are_not_in_use() -> None:
+    def template(name: str) -> dict[str, Any]:
+        return {"ContainerSpec": {"Image": name}}
+
+    web = {"ID": "web", "Spec": {"TaskTemplate": template("now")}, "PreviousSpec": {"TaskTemplate": template("app:2")}}
+    tasks = [{"ServiceID": "web", "Spec": template("app:1")}, {"ServiceID": "removed", "Spec": template("db:1")}]
+
+    assert images_in_use([web], tasks) == {"now:latest", "app:2", "app:1"}
+
+
 def test_a_reused_cluster_needs_no_transfer_of_an_unchanged_image(rig: Rig) -> None:
-    rig.images.provide("app:1")
+    rig.provide("app:1")
     rig.begin_session()
-    rig.images.provide("app:1")
+    rig.provide("app:1")
 
     assert rig.transfers == [2]
 
@@ -153,7 +215,7 @@ def test_the_fixture_of_a_later_session_restores_its_image(rig: Rig) -> None:
     rig.load(rig.nodes, listed)
     record_images(rig.folder, listed)
 
-    rig.images.provide("app:1")
+    rig.provide("app:1")
 
     assert rig.in_nodes("app:1") == ["one", "one"]
     assert changed_images(rig.folder, listed) == listed
@@ -172,7 +234,7 @@ def _by_a_stack(rig: Rig) -> None:
 
 
 def _by_a_command(rig: Rig) -> None:
-    rig.images.provide("app:1")
+    rig.provide("app:1")
     rig.load(rig.nodes, {"app:1": image("chosen")})
     forget_name(rig.folder, "app:1")
     rig.begin_session()
@@ -182,7 +244,7 @@ def _by_a_command(rig: Rig) -> None:
 def test_a_supplied_image_wins_over_the_local_one(rig: Rig, supply: Callable[[Rig], None]) -> None:
     supply(rig)
 
-    rig.images.provide("app:1")
+    rig.provide("app:1")
 
     assert rig.in_nodes("app:1") == ["chosen", "chosen"]
 
@@ -190,13 +252,13 @@ def test_a_supplied_image_wins_over_the_local_one(rig: Rig, supply: Callable[[Ri
 def test_an_image_that_the_engine_lacks_is_pulled(rig: Rig) -> None:
     rig.registry["db:1"] = "pulled"
 
-    rig.images.provide("db:1")
+    rig.provide("db:1")
 
     assert rig.in_nodes("db:1") == ["pulled", "pulled"]
 
 
 def test_a_missing_image_is_left_to_the_tasks_and_pulled_only_once(rig: Rig) -> None:
-    assert [rig.images.provide("app:9") for _ in range(2)] == ["app:9"] * 2
+    assert [rig.provide("app:9") for _ in range(2)] == ["app:9"] * 2
 
     assert (rig.pulls, rig.transfers) == (["app:9"], [])
     assert "app:9 is not in the local engine, and cannot be pulled (access denied)" in rig.images.advice(
@@ -206,9 +268,9 @@ def test_a_missing_image_is_left_to_the_tasks_and_pulled_only_once(rig: Rig) -> 
 
 
 def test_a_missing_image_may_be_built_later(rig: Rig) -> None:
-    rig.images.provide("app:9")
+    rig.provide("app:9")
     rig.host.contents["app:9"] = "late"
-    rig.images.provide("app:9")
+    rig.provide("app:9")
 
     assert rig.in_nodes("app:9") == ["late", "late"]
 
@@ -219,19 +281,19 @@ def test_without_compose_an_image_is_only_missing(rig: Rig, monkeypatch: pytest.
 
     monkeypatch.setattr(first_use, "pull", pull)
 
-    assert "install Docker Compose" in rig.images.advice(rig.images.provide("app:9"))
+    assert "install Docker Compose" in rig.images.advice(rig.provide("app:9"))
 
 
 @pytest.mark.parametrize("name", ["docker-swarm-test:3", "docker-swarm-test", "user:secret@app:1", "a b"])
 def test_neither_the_samples_name_nor_an_invalid_one_is_pulled(rig: Rig, name: str) -> None:
-    assert rig.images.provide(name) == name
+    assert rig.provide(name) == name
     assert rig.pulls == []
 
 
 def test_both_versions_of_the_sample_come_at_once(rig: Rig) -> None:
-    rig.images.provide("docker-swarm-test:1")
+    rig.provide("docker-swarm-test:1")
     assert rig.in_nodes("docker-swarm-test:2") == ["sample-2", "sample-2"]
-    rig.images.provide("docker-swarm-test:2")
+    rig.provide("docker-swarm-test:2")
 
     assert (rig.transfers, rig.pulls) == ([2], [])
 
@@ -240,7 +302,7 @@ def test_a_folder_gets_a_new_name_when_its_build_changes(rig: Rig, monkeypatch: 
     builds = iter(["first", "first", "second"])
     monkeypatch.setattr("pytest_swarm.cluster.images.services.build_image", lambda *_: image(next(builds)))
 
-    first, again, second = (rig.images.provide(rig.folder) for _ in range(3))
+    first, again, second = (rig.provide(rig.folder) for _ in range(3))
 
     assert first == again
     assert (rig.in_nodes(first), rig.in_nodes(second)) == (["first"] * 2, ["second"] * 2)
@@ -250,12 +312,12 @@ def test_a_folder_gets_a_new_name_when_its_build_changes(rig: Rig, monkeypatch: 
 def test_a_path_may_be_an_archive(rig: Rig) -> None:
     tarfile.open(rig.folder / "My App.tar", "w").close()
 
-    assert rig.in_nodes(rig.images.provide(rig.folder / "My App.tar")) == ["My App.tar"] * 2
+    assert rig.in_nodes(rig.provide(rig.folder / "My App.tar")) == ["My App.tar"] * 2
 
 
 def test_a_bad_path_is_not_blamed_on_the_fixture(rig: Rig) -> None:
     with pytest.raises(BadImage, match=r"^there is no .*absent"):
-        rig.images.provide(rig.folder / "absent")
+        rig.provide(rig.folder / "absent")
 
 
 def test_an_image_for_another_cpu_is_rejected(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -263,12 +325,12 @@ def test_an_image_for_another_cpu_is_rejected(rig: Rig, monkeypatch: pytest.Monk
     monkeypatch.setattr("pytest_swarm.cluster.images.architecture._architecture_of", lambda _: "arm64")
 
     with pytest.raises(BadImage, match=r"^the image app:1 is for arm64"):
-        rig.images.provide("app:1")
+        rig.provide("app:1")
 
 
 def test_a_node_that_is_down_gets_the_image_when_it_returns(rig: Rig) -> None:
     rig.nodes[0].is_down = True
-    rig.images.provide("app:1")
+    rig.provide("app:1")
     rig.loader.catch_up()  # another node has returned
     assert rig.in_nodes("app:1") == [None, "one"]
 
@@ -281,7 +343,7 @@ def test_a_node_that_is_down_gets_the_image_when_it_returns(rig: Rig) -> None:
 def test_under_a_load_the_nodes_take_turns(rig: Rig) -> None:
     rig.loads.append(SimpleNamespace(is_open_ended=True))
 
-    rig.images.provide("app:1")
+    rig.provide("app:1")
 
     assert rig.transfers == [1, 1]
 
@@ -290,9 +352,9 @@ def test_a_transfer_that_shortens_a_load_is_a_warning(rig: Rig) -> None:
     rig.loads.append(SimpleNamespace(is_open_ended=False))
 
     with pytest.warns(UserWarning, match="loading app:1 .* a load that ends by itself: list it in") as caught:
-        rig.images.provide("app:1")
+        rig.provide("app:1")
     rig.begin_session()
-    rig.images.provide("app:1")  # a tag takes no time
+    rig.provide("app:1")  # a tag takes no time
 
     assert caught[0].filename == __file__
 
@@ -301,4 +363,4 @@ def test_a_transfer_that_delays_a_step_is_a_warning(rig: Rig, monkeypatch: pytes
     monkeypatch.setattr(first_use, "is_taking_step", lambda: True)
 
     with pytest.warns(UserWarning, match="delayed a step of during="):
-        rig.images.provide("app:1")
+        rig.provide("app:1")

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from pytest_swarm.cluster import stack_images
+from pytest_swarm.cluster.image_tags import ImageTags
 from pytest_swarm.cluster.images.services import BadImage
 from pytest_swarm.cluster.stack_images import StackImages
 from pytest_swarm.runtime.progress import Progress
@@ -52,13 +53,16 @@ def rig(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> SimpleNamespace:
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     monkeypatch.setattr(stack_images, "save_images", lambda images, *_: images)
     monkeypatch.setattr(stack_images, "load_into_all", load)
-    images = SimpleNamespace(get=lambda name: SimpleNamespace(id=name, attrs={"Config": {"Cmd": [name]}}))
+    images = SimpleNamespace(get=lambda name: SimpleNamespace(id=name, attrs={"Config": {"Cmd": [name]}, "RootFS": {}}))
     plan: Any = SimpleNamespace(host=SimpleNamespace(images=images), shares_layers=True, unpacked=None)
     plan.directory = tmp_path
     nodes: Any = [FakeNode(), FakeNode()]
     progress = Progress(None)
     return SimpleNamespace(
-        images=StackImages(plan, nodes, progress), nodes=nodes, progress=progress, may_load_web=may_load_web
+        images=StackImages(plan, nodes, progress, ImageTags(set)),
+        nodes=nodes,
+        progress=progress,
+        may_load_web=may_load_web,
     )
 
 

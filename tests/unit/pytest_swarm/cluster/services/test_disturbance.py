@@ -11,6 +11,7 @@ import pytest
 from pytest_swarm import BadArgument, OperationFailed, Steps
 from pytest_swarm.analysis.phases import images_in_service
 from pytest_swarm.cluster.faults.fault import Fault, Kind
+from pytest_swarm.cluster.images.content import ResolvedImage
 from pytest_swarm.cluster.services.disturbance import is_taking_step
 from pytest_swarm.runtime import clock
 from pytest_swarm.stack import under_load
@@ -71,7 +72,7 @@ def test_each_image_is_provided_before_its_update_starts(memory, web, monkeypatc
 
     def provide(image):
         calls.append((clock.now(), is_taking_step()))
-        return f"shop:{image.name}"
+        return ResolvedImage(f"shop:{image.name}")
 
     monkeypatch.setattr(web.cluster, "_provide_image", provide)
 
@@ -80,6 +81,18 @@ def test_each_image_is_provided_before_its_update_starts(memory, web, monkeypatc
     assert [is_in_step for _, is_in_step in calls] == [False, True]
     assert calls[0][0] <= operation.started
     assert memory.api.wanted("web") == [("shop:3", "running")] * 2
+
+
+def test_each_change_that_has_converged_is_verified(web, monkeypatch):
+    verified = []
+    monkeypatch.setattr(web.cluster, "_verify_image", lambda goal: verified.append((goal.image, goal.is_rollback)))
+
+    web.update("shop:2")
+    web.rollback(wait=False)
+    web.wait_converged()
+    web.update("shop:2", during=lambda: web.update("shop:3"))
+
+    assert verified == [("shop:2", False), ("shop:1", True), ("shop:3", False)]
 
 
 def test_only_a_local_cluster_builds_a_folder(web):

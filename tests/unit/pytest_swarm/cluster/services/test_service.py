@@ -12,6 +12,7 @@ from docker.errors import APIError
 from requests import Response
 
 from pytest_swarm.analysis.phases import images_in_service
+from pytest_swarm.cluster.images.content import ResolvedImage
 from pytest_swarm.cluster.logs import task_logs
 from pytest_swarm.cluster.services import waits
 from pytest_swarm.cluster.services.conditions import OperationFailed
@@ -85,7 +86,8 @@ def service_of(manager: Manager, forgotten: list[Service] | None = None) -> Serv
     cluster: Any = SimpleNamespace(api=manager, operations=[], nodes=(), forget=forget, confidential=set())
     cluster.engine = SimpleNamespace(name="docker")
     cluster._no_quorum = lambda seconds: ""
-    cluster._provide_image = str
+    cluster._provide_image = ResolvedImage
+    cluster._verify_image = lambda goal: None
     deployment = Deployment(image="web:1", name="web", replicas=1, publish={}, publish_mode="ingress")
     service = Service(cluster, "service", deployment)
     service.stop_watching()
