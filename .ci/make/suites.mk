@@ -14,11 +14,11 @@ FIRST_SEED ?= $(shell date +%s)
 # The test files in the folders $(2) that use the marker $(1). Collecting the others would add seconds.
 MARKED = $(shell grep -rl --include='test_*.py' 'pytest.mark.$(1)' $(2) | sort)
 
-## Run the gate's cluster tests with Docker 28, under both orchestrators. Needs root.
+## Run the gate's cluster tests with Docker 28, under both orchestrators, and those with a registry. Needs root.
 # The host engine is a temporary one, beside the machine's, with the containerd image store. CI runs it once a week.
 clusters-current: environment
 	@SWARM_DOCKER_VERSION=$(CURRENT_DOCKER) SWARM_ENGINE=swarmd,docker .ci/with-private-engine $(CURRENT_DOCKER) \
-	  make --no-print-directory --keep-going $(GATE_CLUSTERS) clusters-stand-in clusters-own-docker
+	  make --no-print-directory --keep-going $(GATE_CLUSTERS) clusters-stand-in clusters-own-docker clusters-registry
 
 clusters-stand-in: WITHIN_REPORT := /stand-in
 clusters-stand-in: images
@@ -26,6 +26,10 @@ clusters-stand-in: images
 
 clusters-own-docker: environment
 	$(ON_CLUSTERS) --swarm-nodes=2 tests/cluster/test_own_docker.py
+
+clusters-registry: WITHIN_REPORT := /registry
+clusters-registry: images
+	$(CLUSTER) -m weekly tests/cluster/test_registry_images.py
 
 ## Run `pytest --swarm-nodes=4`: updates, scaling, DNS, leader failover and loss budgets.
 article: images
@@ -118,5 +122,5 @@ soak-lasting: images
 	$(CLUSTER) -m soak tests/benchmarks/test_lasting.py
 
 .PHONY: clusters-current article clusters-all clusters-core clusters-orchestrator clusters-release clusters-network \
-  clusters-limited clusters-stand-in clusters-own-docker search search-bugs mutation weekly soak soak-parts \
-  soak-updates soak-changes soak-faults soak-clusters soak-kernel soak-lasting
+  clusters-limited clusters-stand-in clusters-own-docker clusters-registry search search-bugs mutation weekly soak \
+  soak-parts soak-updates soak-changes soak-faults soak-clusters soak-kernel soak-lasting

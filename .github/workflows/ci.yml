@@ -188,11 +188,11 @@ jobs:
       - run: .venv/bin/pytest -m "weekly or soak" tests/unit/workloads
       - run: .venv/bin/pytest --swarm-nodes=1 tests/cluster/test_own_locustfile.py
 
-  # Docker 28 with the containerd image store on the host, and Docker 28 in the nodes.
+  # Docker 28 with the containerd image store on the host, Docker 28 in the nodes, and a registry on the loopback.
   current-docker:
     if: github.event_name == 'schedule'
     runs-on: ubuntu-latest
-    timeout-minutes: 40
+    timeout-minutes: 50
     steps:
       - uses: actions/checkout@v6
       - uses: actions/setup-python@v6
@@ -202,7 +202,7 @@ jobs:
       - run: sudo modprobe ip_vs
       - run: make environment PYTHON=python3.13
       - run: sudo make clusters-current
-        timeout-minutes: 30
+        timeout-minutes: 40
       - if: always()
         uses: actions/upload-artifact@v6
         with:

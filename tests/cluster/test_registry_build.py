@@ -8,7 +8,6 @@ import json
 import os
 import secrets
 import shutil
-import socket
 import subprocess
 import threading
 from collections.abc import Callable, Iterator
@@ -22,7 +21,7 @@ from pytest_swarm.cluster.images import debian_base, node
 from pytest_swarm.runtime.host.engine_client import connect_host
 from pytest_swarm.runtime.host.ownership import LABEL
 from pytest_swarm.runtime.host.short_lived import short_lived_container
-from tests.support.until import wait_until
+from tests.cluster.registry import running_registry, unpack_registry
 
 pytestmark = [pytest.mark.cluster, pytest.mark.weekly]
 
@@ -41,30 +40,14 @@ Build = Callable[[str], str]
 
 @pytest.fixture(scope="module")
 def program(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Debian's registry. It is only unpacked, because installing it would start a service."""
-    if not shutil.which("apt-get"):
-        pytest.skip("the registry is a Debian package, and apt-get is missing")
-    folder = tmp_path_factory.mktemp("registry")
-    script = "apt-get download docker-registry && dpkg-deb --extract docker-registry_*.deb ."
-    subprocess.run(["sh", "-c", script], cwd=folder, check=True, timeout=120)
-    return folder / "usr/bin/docker-registry"
+    return unpack_registry(tmp_path_factory.mktemp("registry"))
 
 
 @contextlib.contextmanager
 def registry(program: Path, folder: Path, **settings: object) -> Iterator[str]:
     """Run a registry, and yield the name that the base image has there."""
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        address = f"127.0.0.1:{free.getsockname()[1]}"
-    storage = {"filesystem": {"rootdirectory": str(folder / "storage")}}
-    config = folder / "registry.yml"
-    config.write_text(json.dumps({"version": "0.1", "storage": storage, "http": {"addr": address}, **settings}))
-    log = folder / "registry.log"
-    with log.open("w") as output, subprocess.Popen([program, "serve", config], stdout=output, stderr=output) as server:
-        try:
-            wait_until(lambda: "listening on" in log.read_text())
-            yield f"{address}/debian:trixie"
-        finally:
-            server.kill()
+    with running_registry(program, folder, **settings) as address:
+        yield f"{address}/debian:trixie"
 
 
 @pytest.fixture
