@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import hashlib
+import re
+from collections.abc import Collection
 from typing import Any
 
 import docker
@@ -37,6 +39,14 @@ def try_docker(host: docker.DockerClient, node_image: str, source: str, progress
             raise UnusableDocker(source, line)
         write_atomically(passed, line)
     return f"the nodes run {passed.read_text()} from {source}"
+
+
+def require_version(trial: str, engines: Collection[str], source: str) -> None:
+    """Raise UnusableDocker if the trial names too old a Docker. swarmd passes on requests in Docker 26's API."""
+    found = re.search(r"Docker v?(\d+)\.", trial)  # a build from source may have no version
+    if found and int(found[1]) < (20 if set(engines) == {"docker"} else 26):
+        oldest = "swarmd needs Docker 26 or newer, and Docker's swarm mode 20.10"
+        raise UnusableDocker(source, f"its version {found[1]} is too old; {oldest}")
 
 
 def version_label(host: docker.DockerClient, node_image: str, options: Options) -> str:

@@ -18,7 +18,7 @@ from docker.errors import APIError
 
 from pytest_swarm.cluster.images.node import ensure_node_image, ensure_service_images, node_run_options
 from pytest_swarm.cluster.images.own_docker import programs_from
-from pytest_swarm.cluster.lifecycle.docker_trial import try_docker
+from pytest_swarm.cluster.lifecycle.docker_trial import require_version, try_docker
 from pytest_swarm.options import DEFAULT_DOCKER, Options, docker_major
 from pytest_swarm.runtime.host.engine_client import DockerUnavailable, connect_host
 from pytest_swarm.runtime.host.entry_point import UsageError, run_command
@@ -54,7 +54,9 @@ def usable_node_image(
     for line in check_capabilities(client, image, options.engines):
         note(line)
     if source:
-        note(try_docker(client, image, source, progress))
+        trial = try_docker(client, image, source, progress)
+        require_version(trial, options.engines, source)
+        note(trial)
     return image
 
 
