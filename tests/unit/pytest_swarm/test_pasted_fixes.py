@@ -18,6 +18,7 @@ from pytest_swarm.analysis.causes.fixes import Fix, Form
 from pytest_swarm.analysis.causes.healthchecks import candidate_checks
 from pytest_swarm.analysis.causes.proxy_advice import _change_of_traefik
 from pytest_swarm.checks.shutdown.definition import ServiceDefinition
+from pytest_swarm.cluster.images.content import ResolvedImage
 from pytest_swarm.cluster.services.service_options import with_options
 from pytest_swarm.cluster.services.service_spec import service_spec
 from pytest_swarm.runtime.nested import lookup
@@ -48,7 +49,7 @@ KINDS = [
 
 @pytest.mark.parametrize(("fix", "field", "key", "value"), KINDS, ids=[kind[2] for kind in KINDS])
 def test_a_pasted_fix_sets_its_value(fix: Fix, field: str, key: str, value: object) -> None:
-    swarm = mock.MagicMock()
+    swarm = mock.MagicMock(_provide_image=ResolvedImage)
 
     Cluster.deploy(
         swarm, "app:1", name="web", publish={}, **keywords_in(fixes.render(fixes.for_service([fix], "", Form.DEPLOY)))

@@ -77,7 +77,7 @@ class Engine:
         return {"ID": identity, "Version": {"Index": 1}, "Spec": spec, "PreviousSpec": spec}
 
     def inspect_image(self, image: str) -> dict:
-        return {}
+        return {"RootFS": {}}
 
     def networks(self) -> list:
         return [{"Name": "web", "Id": "id", "Scope": "swarm"}]
