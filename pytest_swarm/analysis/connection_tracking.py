@@ -18,7 +18,7 @@ from swarm_loadgen.record import ClientRecord
 _LINE = re.compile(
     r"(?:\[(?P<time>[0-9.]+)\].*?)?\btcp +6 +(?P<seconds>\d+) .*?"
     r"\bsrc=(?P<client>\S+) dst=(?P<asked>\S+) sport=(?P<port>\d+) dport=(?P<asked_port>\d+).*?"
-    r"\bsrc=(?P<endpoint>\S+) dst="
+    r"\bsrc=(?P<endpoint>\S+) dst=(?P<source>\S+) sport=\d+ dport=(?P<source_port>\d+)"
 )
 _MAX_SKEW_SECONDS = 2.0  # between the times that a node and a client record for one connection, on a busy machine
 _UNANSWERED_SECONDS = 120  # the kernel's nf_conntrack_tcp_timeout_syn_sent
@@ -80,6 +80,12 @@ def parse_flow(line: str, node: str) -> Flow | None:
     """Parse a line of `conntrack -E -o timestamp`."""
     track = parse_track(line)
     return Flow(track.time, node, track.client_port, track.endpoint) if track and track.time is not None else None
+
+
+def origins_in(table: str) -> dict[str, str]:
+    """Parse `conntrack -L`; return each client's address and port, by those that its server sees after NAT."""
+    entries = filter(None, map(_LINE.search, table.splitlines()))
+    return {f"{each['source']}:{each['source_port']}": f"{each['client']}:{each['port']}" for each in entries}
 
 
 def last_attempts(table: str, now: float) -> dict[str, float]:

@@ -12,14 +12,34 @@ import functools
 import ipaddress
 from collections.abc import Iterator, Set
 
-from pytest_swarm.analysis.connection_tracking import parse_track
+from pytest_swarm.analysis.connection_tracking import origins_in, parse_track
 from pytest_swarm.analysis.tool_services import is_dashboard
 from pytest_swarm.cluster.inspection_errors import inspection_errors
+from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services.conditions import ApiObject, is_running, service_addresses, task_addresses
 from pytest_swarm.cluster.services.listening_ports import client_addresses, listening_ports
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.task_ports import connection_tables
 from pytest_swarm.cluster.swarm import Swarm
+
+# swarmd balances in the node's own namespace, and Docker in one for each network.
+_BALANCERS = (
+    "for each in /proc/self/ns/net /var/run/docker/netns/lb_*; do nsenter --net=$each conntrack -L -p tcp; done "
+    "2>/dev/null; echo ."
+)
+
+
+def balanced_clients(swarm: Swarm) -> dict[str, str]:
+    """Return the address and port of each recent client of a virtual IP, by those that its server sees.
+
+    The balancer replaces the address, and also the port if another task has lately used the same one.
+    """
+    origins: dict[str, str] = {}
+    for node in swarm.nodes:
+        if isinstance(node, Node) and not node.is_down:
+            with contextlib.suppress(*inspection_errors()):
+                origins |= origins_in(node.read_command(["sh", "-c", _BALANCERS]))
+    return origins
 
 
 def gets_requests(swarm: Swarm, service: Service) -> bool:

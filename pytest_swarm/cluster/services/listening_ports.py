@@ -39,18 +39,6 @@ def peers_at(tables: str, port: int) -> set[tuple[str, str]]:
     }
 
 
-def source_ports(tables: str) -> set[int]:
-    """Return the local port of each connection that the container has opened to another."""
-    ports = {int(port, 16) for port, peer in _ESTABLISHED.findall(tables) if not _LOOPBACK.fullmatch(peer)}
-    return ports - listening_ports(tables)
-
-
-def closed_source_ports(tables: str) -> set[int]:
-    """Return the same for the connections that it has closed, which the kernel keeps for a minute."""
-    ports = {int(port, 16) for port, peer, _ in _SOCKET.findall(tables) if not _LOOPBACK.fullmatch(peer)}
-    return ports - listening_ports(tables) - source_ports(tables)
-
-
 def loopback_ports(tables: str) -> set[int]:
     """Return the ports to which only the container itself can connect."""
     ports = {int(port, 16) for address, port, _ in _LISTENING.findall(tables) if address != _DOCKER_RESOLVER}

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import math
-from collections import defaultdict
 from collections.abc import Callable, Collection
 
 from pytest_swarm.analysis.audits.release.states import State
@@ -13,7 +12,7 @@ from pytest_swarm.checks.sweeps.jobs.brokers.probe.job import UNIDENTIFIED, Fate
 from pytest_swarm.checks.sweeps.jobs.brokers.watch import Brokers
 from pytest_swarm.checks.sweeps.jobs.ledger import Delivery, StackTask, Witnesses, deliveries_of
 from pytest_swarm.checks.sweeps.jobs.stack_tasks import ReleaseTasks
-from pytest_swarm.checks.sweeps.jobs.table_workers import Pause, copy_at, worker_at
+from pytest_swarm.checks.sweeps.jobs.table_workers import Pause, worker_at
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.runtime import clock
 from pytest_swarm.stack.release import Release
@@ -61,11 +60,7 @@ class JobWatch:
         self.consumers = {client: task for client in consumers if (task := tasks.clients[client])}
         if any(job.fingerprint for _, job in jobs):
             tasks.read_logs(self.broker_workers)
-        takers = defaultdict(set)
-        for _, job in jobs:
-            if job.consumer in self.consumers:
-                takers[job.queue].add(self.consumers[job.consumer].service)
-        jobs = [(broker, self._with_consumer(job, takers[job.queue])) for broker, job in jobs]
+        jobs = [(broker, self._with_consumer(job)) for broker, job in jobs]
         self.deliveries = list(map(self._with_stop, deliveries_of(jobs, self._witnesses)))
         return self.deliveries
 
@@ -89,15 +84,10 @@ class JobWatch:
         for pause in self._pauses:
             pause.ended = min(pause.ended, clock.now())
 
-    def _with_consumer(self, job: Job, takers: Collection[str]) -> Job:
-        """`takers` are the services that have been seen to take jobs from the job's queue."""
-        tasks = self._tasks.tasks.values()
-        worker = None
-        if job.consumer == UNIDENTIFIED:
-            worker = worker_at(job.taken, self.table_worker, tasks, self._pauses)
-        elif job.consumer and job.consumer not in self.consumers:
-            # Docker's balancer changes a client's port too, if another task has recently used the same one.
-            worker = copy_at(job.taken, takers, tasks, self._pauses)
+    def _with_consumer(self, job: Job) -> Job:
+        if job.consumer != UNIDENTIFIED:
+            return job
+        worker = worker_at(job.taken, self.table_worker, self._tasks.tasks.values(), self._pauses)
         if worker is None:
             return job
         self._tasks.clients[worker.id] = worker

@@ -13,10 +13,9 @@ from pytest_swarm.checks.sweeps.jobs.logged_jobs import Mention, mentions_in
 from pytest_swarm.cluster.inspection_errors import inspection_errors
 from pytest_swarm.cluster.logs.log_lines import parse_lines, split_lines
 from pytest_swarm.cluster.logs.task_logs import LogReader
+from pytest_swarm.cluster.services.callers import balanced_clients
 from pytest_swarm.cluster.services.conditions import ApiObject, is_live, parse_timestamp, state_of, task_addresses
-from pytest_swarm.cluster.services.listening_ports import closed_source_ports, source_ports
 from pytest_swarm.cluster.services.task_failures import changed_at
-from pytest_swarm.cluster.services.task_ports import socket_tables
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.host.engine_client import API_TIMEOUT_SECONDS
 from pytest_swarm.runtime.nested import lookup
@@ -37,7 +36,7 @@ class ReleaseTasks:
         self._swarm = release.swarm
         self._latest: dict[str, ApiObject] = {}
         self._addresses: dict[str, frozenset[str]] = defaultdict(frozenset)
-        self._by_port: dict[int, StackTask | None] = {}
+        self._origins: dict[str, str] = {}
         self._lookups: dict[str, list[float]] = defaultdict(list)
         self._began = clock.now()
         self._read_until: dict[str, float] = {}
@@ -72,13 +71,11 @@ class ReleaseTasks:
         for client in due:
             self._lookups[client].append(now)
         new = {client: moment for client, moment in producers.items() if client not in self.clients} | due
-        self.clients |= {client: self._by_address(client, moment) for client, moment in new.items()}
-        # Docker's balancer replaces a client's address, but keeps its port.
-        hidden = {client: int(port) for client in new if (port := client.rpartition(":")[2]).isdecimal()}
-        hidden = {client: port for client, port in hidden.items() if self.clients[client] is None}
-        closed = self._read_ports() if hidden.keys() & due.keys() else {}
-        for client, source in hidden.items():
-            self.clients[client] = self._by_port.get(source) or (closed.get(source) if client in due else None)
+        if any(self._by_address(client, moment) is None for client, moment in due.items()):
+            # An earlier entry stays, because the broker may name a connection only after it has ended.
+            self._origins |= balanced_clients(self._swarm)
+        for client, moment in new.items():
+            self.clients[client] = self._by_address(self._origins.get(client, client), moment)
 
     def _is_due(self, consumer: str, now: float) -> bool:
         """A task may connect before its node has reported it, so an unidentified consumer is looked up again."""
@@ -121,21 +118,6 @@ class ReleaseTasks:
             if host in self._addresses[key] and parse_timestamp(self._latest[key]["CreatedAt"]) <= moment <= task.ended:
                 return task
         return None
-
-    def _read_ports(self) -> dict[int, StackTask | None]:
-        """Update the owners of open connections, and return those of closed ones: a worker may connect for each job."""
-        opened = defaultdict(list)
-        closed = defaultdict(list)
-        for key, task in self.tasks.items():
-            if task.ended == math.inf:
-                tables = socket_tables(self._swarm, self._latest[key])
-                for port in source_ports(tables):
-                    opened[port].append(task)
-                for port in closed_source_ports(tables):
-                    closed[port].append(task)
-        # A task that has ended keeps its ports, because the broker may name its connections only now.
-        self._by_port |= {port: None if others else first for port, (first, *others) in opened.items()}
-        return {port: None if others or port in opened else first for port, (first, *others) in closed.items()}
 
 
 def _started_at(task: ApiObject) -> float:

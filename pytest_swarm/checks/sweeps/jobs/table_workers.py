@@ -1,4 +1,4 @@
-"""Infers who has taken a job whose client is unknown, as in a table, from the tasks that could run then. Pure."""
+"""Infers which task has taken a job from a table, from the tasks that could run at that time. Pure."""
 
 from __future__ import annotations
 
@@ -35,11 +35,3 @@ def worker_at(moment: float, service: str, tasks: Iterable[StackTask], pauses: S
         is_copy=bool(copies),
         ended=max(task.ended for task in copies or able),
     )
-
-
-def copy_at(
-    moment: float, takers: Collection[str], tasks: Collection[StackTask], pauses: Sequence[Pause]
-) -> StackTask | None:
-    """Return the private copy that was the only running task of the services that take a queue's jobs."""
-    able = [worker for service in takers if (worker := worker_at(moment, service, tasks, pauses))]
-    return able[0] if len(able) == 1 and able[0].is_copy and able[0] in tasks else None

@@ -19,7 +19,8 @@ PASS = "location / { proxy_pass http://app; }"
 
 
 def closed(client: str, server: str, port: int = 80) -> str:
-    return f"tcp      6 99 TIME_WAIT src={client} dst={server} sport=4000 dport={port} src={server} dst={client}\n"
+    reply = f"src={server} dst={client} sport={port} dport=4000"
+    return f"tcp      6 99 TIME_WAIT src={client} dst={server} sport=4000 dport={port} {reply}\n"
 
 
 LOAD = closed("10.9.0.1", NGINX)

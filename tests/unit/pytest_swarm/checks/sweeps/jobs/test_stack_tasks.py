@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from pytest_swarm.analysis.connection_tracking import origins_in
 from pytest_swarm.checks.sweeps.jobs import stack_tasks
 from pytest_swarm.checks.sweeps.jobs.brokers.probe.job import Fate, fingerprint
 from pytest_swarm.cluster.logs.log_lines import LogLine, with_timestamp
@@ -20,6 +21,7 @@ TASK = {
     "ID": "task",
     "ServiceID": "service",
     "Spec": {},
+    "NetworksAttachments": [{"Addresses": ["10.0.1.11/24"]}],
     "CreatedAt": "2027-01-01T00:00:00Z",
     "Status": {
         "State": "running",
@@ -113,15 +115,26 @@ def test_a_read_that_times_out_leaves_no_job_running(worker: Worker, monkeypatch
     assert worker.engine.open_responses == 0
 
 
-def socket_line(port: int, state: str) -> str:
-    return f"0: 0501000A:{port:04X} 0201000A:18EB {state} 00000000:00000000\n"
+def translated(port: int, seen_port: int, client: str = "10.0.1.11") -> dict[str, str]:
+    """Parse an entry of the balancer at 10.0.1.4 for a connection to Redis."""
+    return origins_in(
+        f"tcp      6 113 TIME_WAIT src={client} dst=10.0.1.2 sport={port} dport=6379 "
+        f"src=10.0.1.3 dst=10.0.1.4 sport=6379 dport={seen_port} [ASSURED] mark=0 use=1"
+    )
 
 
-def test_a_worker_that_connects_before_its_task_is_reported_is_found_later(
+def test_a_worker_is_found_although_the_balancer_has_changed_its_port(
     worker: Worker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    tables = iter(["", socket_line(40000, "01")])
-    monkeypatch.setattr(stack_tasks, "socket_tables", lambda *_: next(tables))
+    origins = translated(40000, 40000, client="10.0.1.99") | translated(40000, 8144)
+    monkeypatch.setattr(stack_tasks, "balanced_clients", lambda _: origins)
+
+    assert [worker.service_at(8144), worker.service_at(40000)] == ["worker", ""]
+
+
+def test_a_worker_that_the_first_read_misses_is_found_later(worker: Worker, monkeypatch: pytest.MonkeyPatch) -> None:
+    tables = iter([{}, translated(40000, 40000)])
+    monkeypatch.setattr(stack_tasks, "balanced_clients", lambda _: next(tables))
     monkeypatch.setattr(stack_tasks, "_LOOKUP_SECONDS", -1)
 
     assert [worker.service_at(40000) for _ in range(3)] == ["", "worker", "worker"]
@@ -129,26 +142,18 @@ def test_a_worker_that_connects_before_its_task_is_reported_is_found_later(
 
 def test_a_stranger_is_looked_up_only_a_few_times(worker: Worker, monkeypatch: pytest.MonkeyPatch) -> None:
     reads = []
-    monkeypatch.setattr(stack_tasks, "socket_tables", lambda *_: reads.append(1) or "")
+    monkeypatch.setattr(stack_tasks, "balanced_clients", lambda _: reads.append(1) or {})
     monkeypatch.setattr(stack_tasks, "_LOOKUP_SECONDS", -1)
 
     assert {worker.service_at(40000) for _ in range(20)} == {""}
-    assert len(reads) == 5
-
-
-def test_a_worker_that_connects_for_each_job_is_found_by_its_closed_socket(
-    worker: Worker, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(stack_tasks, "socket_tables", lambda *_: socket_line(40000, "06") + socket_line(40001, "06"))
-
-    assert worker.service_at(40000) == "worker"
     assert worker.service_at(40001, is_consumer=False) == ""
+    assert len(reads) == 5
 
 
 def test_a_connection_that_the_broker_names_late_keeps_its_task(
     worker: Worker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    tables = iter([socket_line(40000, "01") + socket_line(40001, "01"), ""])
-    monkeypatch.setattr(stack_tasks, "socket_tables", lambda *_: next(tables))
+    tables = iter([translated(40000, 40000) | translated(40001, 40001), {}])
+    monkeypatch.setattr(stack_tasks, "balanced_clients", lambda _: next(tables))
 
     assert [worker.service_at(40000), worker.service_at(40001)] == ["worker", "worker"]

@@ -15,7 +15,7 @@ from pytest_swarm.checks.sweeps.jobs.brokers.table_queues import (
     state_of,
 )
 from pytest_swarm.checks.sweeps.jobs.ledger import StackTask
-from pytest_swarm.checks.sweeps.jobs.table_workers import Pause, copy_at, worker_at
+from pytest_swarm.checks.sweeps.jobs.table_workers import Pause, worker_at
 
 ORDERS = [RequestSpan((second, second + 0.1), "POST") for second in range(100)]
 TRAFFIC = KnownRequests((0, 100), ORDERS)
@@ -158,15 +158,3 @@ def test_a_job_that_may_be_a_copys_ends_with_the_copy():
     either = worker_at(47, "worker", TASKS, PAUSES)
 
     assert (either.is_copy, either.ended) == (True, COPY.ended)
-
-
-def test_a_job_of_an_unknown_client_is_a_copys_only_if_no_other_task_could_take_it():
-    copy = StackTask("copy", "worker", "new", is_copy=True, started=10)
-    tasks = [StackTask("own", "worker", "new"), copy, StackTask("other", "mailer", "new")]
-    pauses = [Pause(["worker"], 20, 30)]
-
-    assert copy_at(25, ["worker"], tasks, pauses) is copy
-    assert copy_at(25, ["worker", "mailer"], tasks, pauses) is None
-    assert copy_at(25, [], tasks, pauses) is None
-    assert copy_at(15, ["worker"], tasks, pauses) is None
-    assert copy_at(5, ["worker"], tasks, pauses) is None
