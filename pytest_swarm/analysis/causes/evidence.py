@@ -50,14 +50,22 @@ def what_would_decide(loss: Loss, rivals: Sequence[Loss], *, has_fix: bool) -> R
 
 def state_at(loss: Loss, path: Sequence[Circumstances]) -> Iterator[Row]:
     """Describe each service on the path at the end of a request."""
-    for run in path:
+    logs = [[text for time, text in run.facts.log if _is_near(time, loss)] for run in path]
+    quotes = [relevant_line(lines, run.facts.redact) for run, lines in zip(path, logs, strict=True)]
+    # Beside an error, another service's last line would look like one too.
+    if not any(quotes):
+        quotes = [last_message(lines, run.facts.redact) for run, lines in zip(path, logs, strict=True)]
+    for run, quote in zip(path, quotes, strict=True):
         facts = run.facts
         recent = [task for task in run.tasks if task.since <= loss.ended <= task.finished + MAX_STARTUP_SECONDS]
         states = [f"task {task.slot} {_state(task, loss.ended)}" for task in recent[-_TASKS_SHOWN:]]
         yield "tasks", f"{facts.name}, at the first loss: {', '.join(states) or 'none running'}"
-        lines = [text for time, text in facts.log if -NEAR_SECONDS <= time - loss.ended <= _LOG_LAG_SECONDS]
-        if line := relevant_line(lines, facts.redact) or last_message(lines, facts.redact):
-            yield "log", f"{facts.name}: {without_request(line)}"
+        if quote:
+            yield "log", f"{facts.name}: {without_request(quote)}"
+
+
+def _is_near(logged: float, loss: Loss) -> bool:
+    return -NEAR_SECONDS <= logged - loss.ended <= _LOG_LAG_SECONDS
 
 
 def _state(task: TaskLifetime, moment: float) -> str:

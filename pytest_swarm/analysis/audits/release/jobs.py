@@ -127,5 +127,6 @@ class JobsAudit(_JobPart, frozen=True, kw_only=True):
             jobs = counted(sum(counts.enqueued for counts in own), "job")
             overdue = sum(counts.overdue for counts in own)
             return f"{overdue} of {jobs} from {queue} did not end on {' and '.join(workers)}"
-        runs = counted(failures + sum(counts.finished + counts.unknown for counts in own), "job")
+        unit = "job attempt" if any(counts.retried for counts in own) else "job"
+        runs = counted(failures + sum(counts.finished + counts.unknown for counts in own), unit)
         return f"{failures} of {runs} from {queue} failed on {' and '.join(workers)}"

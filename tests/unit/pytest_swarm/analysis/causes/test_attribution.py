@@ -169,6 +169,14 @@ def test_an_unknown_cause_shows_the_tasks_and_the_logs_of_that_moment() -> None:
     )
 
 
+def test_beside_an_error_no_ordinary_line_of_another_service_is_quoted() -> None:
+    access = {"log": [(27.0, '"GET / HTTP/1.1" 200 935')]}
+
+    (cause,) = causes_of(edge=access, api={"log": [(27.0, "IndexError: 12")]})
+
+    assert [text for label, text in cause.evidence if label == "log"] == ["api: IndexError: 12"]
+
+
 def test_one_loss_of_a_second_fault_is_found_among_many_of_the_first():
     errors = [(25.0 + number / 200, 500) for number in range(1000)]
     scene = {"requests": [*errors, (27.001, "reset")], "api": DOWN, "edge": STOPPING}

@@ -178,3 +178,10 @@ def test_a_worker_that_goes_on_taking_jobs_has_ignored_its_signal(taken, fate, w
 )
 def test_the_other_signal_is_tried_only_if_it_could_help(seen, signal):
     assert other_signal(stop_of(**seen)) == signal
+
+
+@pytest.mark.parametrize(("fate", "unit"), [("failed", "jobs"), ("retried", "job attempts")])
+def test_retries_are_counted_as_attempts_and_not_as_jobs(fate, unit):
+    audit = audit_of(ledger("old finished", "old finished", "new finished", f"new {fate}"), [])
+
+    assert audit.failures_of("mail", State.UPDATE) == f"1 of 2 {unit} from mail failed on new worker"
