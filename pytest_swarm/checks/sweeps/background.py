@@ -118,7 +118,7 @@ class BackgroundWork:
         own = [each for each in own if not (each.fate.is_failure and each.job.origin in finished)]
         self._counted.update(each.job.number for each in own if each.fate.is_failure)
         flaky = {each.job.queue for each in self.jobs.deliveries if each.state is State.OLD and each.fate.is_failure}
-        stuck = {each.job.number for each in unended.stuck(unended.overdue(self.jobs.deliveries, clock.now))}
+        stuck = {each.job.number for each in unended.stuck(self.jobs.overdue())}
         return list(rows.of_sweep(state, own, flaky, stuck))
 
     def needs_more_jobs(self, state: State, since: float, sweeps: int) -> bool:
@@ -151,7 +151,7 @@ class BackgroundWork:
         yield from self.queues.rows()
         others = [each for each in self.jobs.deliveries if each.job.number not in self._counted]
         others = [each for each in others if not _is_late_retry(each)]
-        overdue = {each.job.number for each in unended.overdue(self.jobs.deliveries, clock.now)}
+        overdue = {each.job.number for each in self.jobs.overdue()}
         yield from rows.of_others((each for each in others if not is_disturbed(*_span(each))), overdue)
         yield from rows.of_queues(self.jobs.deliveries)
         for name, stop in self.stops.items():
@@ -171,7 +171,7 @@ class BackgroundWork:
         if not self.jobs.deliveries:
             return None
         hanging = {(cell.state, cell.subject.name) for cell in cells if cell.symptom == UNFINISHED}
-        late = unended.overdue(self.jobs.deliveries, clock.now)
+        late = self.jobs.overdue()
         overdue = {each.job.number for each in late if (each.state, each.job.queue) in hanging}
         return audit_of(with_doubts(self.jobs.deliveries, erring), stops, self._accepted, overdue)
 

@@ -8,6 +8,7 @@ import math
 from collections.abc import Callable, Collection
 
 from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.checks.sweeps.jobs import unended
 from pytest_swarm.checks.sweeps.jobs.brokers.probe.job import UNIDENTIFIED, Fate, Job
 from pytest_swarm.checks.sweeps.jobs.brokers.watch import Brokers
 from pytest_swarm.checks.sweeps.jobs.ledger import Delivery, StackTask, Witnesses, deliveries_of
@@ -31,6 +32,7 @@ class JobWatch:
         self.table_worker = ""
         """The service that takes the jobs of the tables, if only one can."""
         self._pauses: list[Pause] = []
+        self._read_at = 0.0
         self.at_stops: dict[int, Fate] = {}
         """The fates that the worker stop tests have found, by job number."""
 
@@ -53,6 +55,7 @@ class JobWatch:
         tasks = self._tasks
         with contextlib.suppress(*api_errors()):  # a fault may keep the managers from responding
             tasks.refresh()
+        self._read_at = clock.now()
         jobs = self.brokers.jobs()
         consumers = {job.consumer: job.taken for _, job in jobs if job.consumer not in ("", UNIDENTIFIED)}
         consumers |= self.brokers.consumers()
@@ -63,6 +66,10 @@ class JobWatch:
         jobs = [(broker, self._with_consumer(job)) for broker, job in jobs]
         self.deliveries = list(map(self._with_stop, deliveries_of(jobs, self._witnesses)))
         return self.deliveries
+
+    def overdue(self) -> list[Delivery]:
+        """Return the jobs that should have ended by the latest read."""
+        return unended.overdue(self.deliveries, self._read_at)
 
     def add_copy(self, service_id: str, name: str) -> None:
         self._tasks.copies[service_id] = name

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.sweeps.jobs.brokers.probe.job import Fate
@@ -15,18 +15,23 @@ _LONG_SECONDS = 8.0
 _MARGIN = 2
 
 
-def overdue(deliveries: Sequence[Delivery], now: Callable[[], float]) -> list[Delivery]:
-    """Return the jobs that a worker has held, without ending them, for far longer than any job of their queue took."""
+def overdue(deliveries: Sequence[Delivery], read_at: float) -> list[Delivery]:
+    """Return the jobs that a worker has held, without ending them, for far longer than any job of their queue took.
+
+    `read_at` is when the brokers were read: a job that was open then may have ended since.
+    """
     found = []
     for own in _by_queue(deliveries).values():
-        control = [_held_seconds(each, now) for each in own if each.state is State.OLD]
+        control = [_held_seconds(each, read_at) for each in own if each.state is State.OLD]
         # The update may have cut the control's long jobs short, so their duration is not known.
         if max(control, default=math.inf) < _LONG_SECONDS:
-            longest = max((_held_seconds(each, now) for each in own if each.fate is Fate.FINISHED), default=math.inf)
+            longest = max(
+                (_held_seconds(each, read_at) for each in own if each.fate is Fate.FINISHED), default=math.inf
+            )
             limit = max(_LONG_SECONDS, _MARGIN * longest)
             # A worker that stops keeps its prefetched jobs until it exits.
             unended = [each for each in own if _is_unended(each) and (each.is_open or not each.state.is_step)]
-            found += [each for each in unended if _held_seconds(each, now) > limit]
+            found += [each for each in unended if _held_seconds(each, read_at) > limit]
     return found
 
 
@@ -69,8 +74,8 @@ def _is_unended(delivery: Delivery) -> bool:
     return delivery.fate is Fate.RETURNED or (delivery.is_open and delivery.fate is not Fate.LOST)
 
 
-def _held_seconds(delivery: Delivery, now: Callable[[], float]) -> float:
+def _held_seconds(delivery: Delivery, read_at: float) -> float:
     if not (delivery.ended or delivery.is_open):
         return 0.0
     worker_ended = delivery.worker.ended if delivery.worker else math.inf
-    return min(delivery.ended or now(), worker_ended) - delivery.job.taken
+    return min(delivery.ended or read_at, worker_ended) - delivery.job.taken

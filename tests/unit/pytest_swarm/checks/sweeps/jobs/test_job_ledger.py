@@ -185,3 +185,12 @@ def test_retries_are_counted_as_attempts_and_not_as_jobs(fate, unit):
     audit = audit_of(ledger("old finished", "old finished", "new finished", f"new {fate}"), [])
 
     assert audit.failures_of("mail", State.UPDATE) == f"1 of 2 {unit} from mail failed on new worker"
+
+
+@pytest.mark.parametrize(("taken", "fate"), [(48.5, "lost"), (40.0, "unknown")])
+def test_a_control_job_that_the_update_cuts_does_not_make_the_log_silent(taken, fate):
+    jobs = [Job(n, n, "mail", Fate.UNKNOWN, at, at, fingerprint=str(n)) for n, at in enumerate([1.0, taken])]
+    mentions = {"0": [Mention(3.0, "old", Fate.FINISHED)], "1": [Mention(taken, "old", Fate.RUNNING)]}
+    witnesses = Witnesses(TASKS, {}, mentions, lambda at: State.OLD if at < 49 else State.UPDATE)
+
+    assert deliveries_of([("redis", job) for job in jobs], witnesses)[-1].fate == fate
