@@ -16,8 +16,6 @@ SLOW_SECONDS = 0.1
 WAITED_SECONDS = 0.9
 """The time after the signal beyond which a server that cuts its requests counts as having waited for them."""
 INSTANT_SECONDS = 0.01
-_LATE_CLIENT = "late client"
-"""The probe's client that connects before the signal, and sends its request after it."""
 _DEPENDENCY = "dependency"
 _LAST_SECONDS = 1.0
 _CONNECT_SECONDS = 1.0
@@ -39,6 +37,9 @@ class FailedRequest(Struct, frozen=True):
     previous: float | None = None
     """When the previous request on its connection was sent."""
     client: str = ""
+    """The client's label in the chart."""
+    was_connected_early: bool = False
+    """Whether the client connected before the signal, and sent its first request after it."""
 
     @property
     def is_first_follow_up(self) -> bool:
@@ -311,7 +312,7 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
             return True
         if self.was_killed:
             # A connection that opens just as the listener closes may hang by chance, and no orchestrator sends one.
-            was_connected = failure.previous is not None or failure.client == _LATE_CLIENT
+            was_connected = failure.previous is not None or failure.was_connected_early
             return was_connected or self.is_near_exit(self.last_new)
         if self.latency < SLOW_SECONDS and self.suspensions and not self.has_paused:
             return False  # the suspensions show the same without a race

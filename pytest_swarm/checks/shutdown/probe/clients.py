@@ -43,6 +43,7 @@ class BusyClient(Client):
     def __init__(self, route: ProbeRoute, name: str, *, keeps_alive: bool) -> None:
         super().__init__(route, keeps_alive=keeps_alive)
         self.name = f"keep-alive {name}" if keeps_alive else name
+        self.was_connected_early = False
         self.runs: list[ClientStreak] = []
         self.rejected_since = math.inf
         """Since when every request on the current connection has got an error response."""
@@ -80,8 +81,8 @@ class BusyClients:
         """When the server got its signal."""
         self.released = math.inf
         """When the last suspension ends."""
-        self.failures: list[tuple[str, ProbeExchange]] = []
-        """The failed requests with their clients' names, except error responses to requests sent after the signal."""
+        self.failures: list[tuple[BusyClient, ProbeExchange]] = []
+        """The failed requests with their clients, except error responses to requests sent after the signal."""
         self.statuses: set[int] = set()
         self.lowest_latency = math.inf
         self.completed = 0
@@ -166,6 +167,7 @@ class BusyClients:
         client = BusyClient(self._route, name, keeps_alive=False)
         with contextlib.suppress(OSError):
             client.connect(_CONNECT_SECONDS)
+            client.was_connected_early = True
             self.clients.append(client)
             self._threads.append(threading.Thread(target=run, args=(client,), daemon=True))
             self._threads[-1].start()
@@ -188,7 +190,7 @@ class BusyClients:
                 exchange = client.send()
                 with self._lock:
                     if not exchange.is_complete:
-                        self.failures.append((client.name, exchange))
+                        self.failures.append((client, exchange))
                 break
         client.close()
 
@@ -235,4 +237,4 @@ class BusyClients:
             if exchange.sent > client.rejected_since + _TRAPPED_SECONDS:
                 self.trapped[client.name] = exchange.status
         elif len(self.failures) < _MAX_FAILURES:
-            self.failures.append((client.name, exchange))
+            self.failures.append((client, exchange))

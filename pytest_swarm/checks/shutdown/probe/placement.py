@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Iterable
 
 from pytest_swarm.checks.shutdown.probe.exchange import Client, ProbeRoute
-from pytest_swarm.checks.shutdown.probe.processes import NodeProcess, cpu_seconds, is_any_runnable
+from pytest_swarm.checks.shutdown.probe.processes import CopyRefused, NodeProcess, cpu_seconds, is_any_runnable
 from pytest_swarm.checks.shutdown.probe.suspensions import ConnectionUser, NotSuspended, Suspension, SuspensionMaker
 
 _FIRST_SECONDS = 3.0
@@ -138,9 +138,10 @@ class Suspender:
     def _open(self, open_suspension: Callable[[float], Suspension], timeout: float) -> Suspension | None:
         try:
             self.suspensions.append(open_suspension(timeout))
-        except (NotSuspended, OSError) as error:
-            if "pidfd_getfd" in str(error):
-                self.obstacle = error.args[1]
+        except CopyRefused as error:
+            self.obstacle = error.strerror
+            return None
+        except (NotSuspended, OSError):
             return None
         return self.suspensions[-1]
 

@@ -23,6 +23,10 @@ _CPU_FIELDS = slice(11, 15)
 """The times in user and kernel mode, including ended children, in /proc/PID/stat after the command."""
 
 
+class CopyRefused(OSError):
+    """The kernel does not let the probe copy a socket of another process."""
+
+
 @dataclasses.dataclass(frozen=True)
 class NodeProcess:
     """A process of a task. `pid` and `parent` are as the task sees them, and `node_pid` as the node does."""
@@ -141,7 +145,7 @@ def opened_process(pid: int) -> Iterator[int]:
 
 
 def copy_socket(processes: Iterable[NodeProcess], inode: int) -> socket.socket | None:
-    """Return a copy of the socket, if one of the processes has it. Raises OSError if the kernel refuses that."""
+    """Return a copy of the socket, if one of the processes has it. Raises CopyRefused and OSError."""
     for process in processes:
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):
             for descriptor, name in _open_files(process.node_pid):
@@ -155,7 +159,9 @@ def _copy_descriptor(pid: int, descriptor: int) -> socket.socket:
     with opened_process(pid) as process:
         copy = libc.syscall(_PIDFD_GETFD, process, descriptor, 0)
     if copy < 0:
-        raise OSError(ctypes.get_errno(), f"pidfd_getfd: {os.strerror(ctypes.get_errno())}")
+        code = ctypes.get_errno()
+        kind = ProcessLookupError if code == errno.ESRCH else CopyRefused  # an ended process refuses nothing
+        raise kind(code, f"pidfd_getfd: {os.strerror(code)}")
     # The server shares the blocking mode. Without a default timeout, Python leaves it as it is.
     return socket.socket(fileno=copy)
 

@@ -15,7 +15,7 @@ import time
 from typing import Any
 
 from pytest_swarm.checks.shutdown.probe.choice import Choice, Plan, lowest_latency, prefer_dependent, wait_until_serving
-from pytest_swarm.checks.shutdown.probe.clients import BusyClients
+from pytest_swarm.checks.shutdown.probe.clients import BusyClient, BusyClients
 from pytest_swarm.checks.shutdown.probe.dependencies import has_own_network
 from pytest_swarm.checks.shutdown.probe.exchange import NotTested, ProbeExchange
 from pytest_swarm.checks.shutdown.probe.pause import PauseWatch
@@ -285,7 +285,7 @@ def _traffic(clients: BusyClients) -> dict[str, Any]:
         for run in client.runs
     ]
     return {
-        "failures": [_failure(name, exchange, signalled) for name, exchange in clients.failures],
+        "failures": [_failure(client, exchange, signalled) for client, exchange in clients.failures],
         "runs": runs,
         "completed": clients.completed,
         "rejected": clients.rejected,
@@ -298,10 +298,11 @@ def _traffic(clients: BusyClients) -> dict[str, Any]:
     }
 
 
-def _failure(client: str, exchange: ProbeExchange, signalled: float) -> dict[str, Any]:
+def _failure(client: BusyClient, exchange: ProbeExchange, signalled: float) -> dict[str, Any]:
     was_seen = exchange.was_read and exchange.read_since < math.inf
     return {
-        "client": client,
+        "client": client.name,
+        "was_connected_early": client.was_connected_early,
         "sent": exchange.sent - signalled,
         "read": exchange.read_since - signalled if was_seen else None,
         "ended": exchange.ended - signalled,

@@ -148,9 +148,9 @@ def test_a_late_sample_does_not_make_a_pause_look_like_a_closed_listener() -> No
     assert clean(exit_seconds=1.5, last_listening=0.6, first_closed=1.5, failures=(at_the_end,)).abandoned == 0
 
 
-@pytest.mark.parametrize(("client", "abandoned"), [("late client", 1), ("client 1", 0)])
-def test_a_hanging_request_counts_only_on_a_connection_from_before_the_signal(client: str, abandoned: int) -> None:
-    hanging = FailedRequest(0.01, 0.02, 10.0, 0, False, client=client)
+@pytest.mark.parametrize(("is_early", "abandoned"), [(True, 1), (False, 0)])
+def test_a_hanging_request_counts_only_on_a_connection_from_before_the_signal(is_early: bool, abandoned: int) -> None:
+    hanging = FailedRequest(0.01, 0.02, 10.0, 0, False, was_connected_early=is_early)
 
     assert clean(was_killed=True, exit_seconds=10.0, failures=(hanging,)).abandoned == abandoned
 
