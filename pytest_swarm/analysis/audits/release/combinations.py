@@ -36,6 +36,12 @@ class Combination(enum.StrEnum):
         return self in (Combination.ALTERNATING_OLD, Combination.ALTERNATING_NEW)
 
     @property
+    def reads_on_old(self) -> bool:
+        """Whether the old version serves the reads."""
+        _, of_reads = self.choose("old", "new")
+        return of_reads == "old"
+
+    @property
     def is_split(self) -> bool:
         """Whether both versions get requests."""
         return len(set(self.choose("old", "new"))) > 1

@@ -135,7 +135,7 @@ class Intent:
         self._reviewed |= {(combination, name) for name in names}
         if combination not in (Combination.NEW, Combination.UPDATED):
             names = {name for name in names if SkewSymptom.test(name) not in self._tally.failures}
-        if not names or (pair.old is pair.new and combination.choose(*VersionAge)[1] is VersionAge.OLD):
+        if not names or (pair.old is pair.new and combination.reads_on_old):
             return
         if self._pair is None:  # --combinations has left out `new`
             self.run_on_new(pair)
@@ -189,7 +189,7 @@ class Intent:
         routes = {symptom: of_new[symptom] for symptom in unchanged if symptom.kind is SymptomKind.ROUTE}
         failing = set() if combination.alternates else new.having(Outcome.FAILED).intersection(names)
         alone: Mapping[str, Case | None]
-        if combination.choose(*VersionAge)[1] is VersionAge.OLD:
+        if combination.reads_on_old:
             own = old
             symptoms = found
             alone = self.outdated

@@ -58,7 +58,10 @@ def sample(reads: Iterable[Read]) -> list[Read]:
     routes: dict[str, dict[Request, Read]] = {}
     for read in sorted((read for read in reads if read.is_repeatable), key=lambda read: read.first_sent):
         routes.setdefault(read.name, {}).setdefault(read.request, read)
-    ranked = ([(own := [*of_route.values()]).pop(), *own][:_PER_ROUTE] for of_route in routes.values())
+    ranked = []
+    for of_route in routes.values():
+        *older, newest = of_route.values()
+        ranked.append([newest, *older][:_PER_ROUTE])
     return [read for rank in itertools.zip_longest(*ranked) for read in rank if read]
 
 
