@@ -10,6 +10,7 @@ from pytest_swarm.analysis.audits.release.experiments import Investigation
 from pytest_swarm.analysis.audits.release.observations import (
     CANNOT_START,
     CRASHED,
+    NOT_UPDATED,
     Aspect,
     Example,
     Subject,
@@ -18,7 +19,6 @@ from pytest_swarm.analysis.audits.release.observations import (
     gap,
 )
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.audits.release.sweeps import NOT_UPDATED
 from pytest_swarm.analysis.responses.changes import format_paths
 from pytest_swarm.checks.sweeps.call_graph import CallGraph
 from pytest_swarm.checks.sweeps.errors import sweep_errors

@@ -15,7 +15,7 @@ from pytest_swarm.analysis.audits.release.observations import Aspect
 from pytest_swarm.analysis.audits.release.schema import SchemaAudit
 from pytest_swarm.analysis.audits.release.services import ServicesAudit
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.audits.release.sweeps import NO_BUDGET, SweepAudit
+from pytest_swarm.analysis.audits.release.sweeps import SweepAudit
 from pytest_swarm.analysis.causes.exceptions import exception_kind
 from pytest_swarm.checks.schema.check import SchemaCheck
 from pytest_swarm.checks.shutdown.check import TURNED_OFF, ShutdownCheck
@@ -56,6 +56,7 @@ class SweepsCheck(Check):
         self._limits: list[str] = []
         self._release: Release | None = None
         self._sweeps: ReleaseSweeps | None = None
+        self._lacks_budget = False
         self._not_swept: str | None = None
         self._interruption: str | None = None
 
@@ -71,7 +72,7 @@ class SweepsCheck(Check):
 
     def on_state(self, release: Release, state: State) -> bool:
         if not self._is_wanted:
-            self._not_swept = NO_BUDGET if self._load.workload.sweep else None
+            self._lacks_budget = self._load.workload.sweep
             return False
         if self._release is None:
             self._release = release
@@ -136,6 +137,9 @@ class SweepsCheck(Check):
         """Return the sweeps' audit, or None if none was due."""
         if self._sweeps is not None:
             return self._sweeps.audit(list(dict.fromkeys(self._limits)), schema, self._observers.cpu.samples)
+        if self._lacks_budget:
+            reason = "the test has no loss budget: add one, such as loss_budget(lost=0)"
+            return SweepAudit(not_swept=reason, lacks_budget=True)
         if self._not_swept:
             return SweepAudit(not_swept=self._not_swept, interruption=self._interruption or "")
         if self._load.workload.assets:

@@ -4,9 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pytest_swarm.analysis.audits.release.observations import LOST, UNSERVED, UNSHARED, Aspect, Cell, Judgment, Visitor
+from pytest_swarm.analysis.audits.release.observations import (
+    LOST,
+    NOT_UPDATED,
+    UNSERVED,
+    UNSHARED,
+    Aspect,
+    Cell,
+    Judgment,
+    Visitor,
+)
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.audits.release.sweeps import NOT_UPDATED, STILL, SweepProblem
+from pytest_swarm.analysis.audits.release.sweeps import STILL, SweepProblem
 from pytest_swarm.analysis.causes.exceptions import error_ending
 from swarm_loadgen.sweep.messages import START
 

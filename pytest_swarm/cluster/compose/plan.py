@@ -45,6 +45,7 @@ from pytest_swarm.cluster.engines import PublishMode
 from pytest_swarm.runtime.messages import Detail
 from pytest_swarm.runtime.nested import lookup
 
+MOUNT_HINT = " (a second compose file can mount another one for the test)"
 _CREATED_ON_NODES = (Origin.NODE, Origin.EMPTY_FOLDER, Origin.EMPTY_FILE)
 _ONLY_OF_A_SWARM = word_set("endpoint_mode labels placement rollback_config update_config")
 """The keys of `deploy` that `docker compose up` ignores."""
@@ -358,7 +359,7 @@ def _mounts(configuration: Mapping[str, Any], left_out: Collection[Path]) -> tup
             notes.append(f"{what}: nodes have no {source}, so it is not mounted")
         mounts.setdefault(mount.path, mount)
     if missing:
-        missing[-1] += " (a second compose file can mount another one for the test)"
+        missing[-1] += MOUNT_HINT
     created = [str(mount.path) for mount in mounts.values() if mount.origin in (Origin.EMPTY_FOLDER, Origin.EMPTY_FILE)]
     notes += note("not on this machine, so created empty on the nodes: {}", created)
     names = sorted({folder.name for folder in left_out})

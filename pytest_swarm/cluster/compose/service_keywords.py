@@ -19,7 +19,7 @@ from pytest_swarm.cluster.compose.compose_files import Merged
 from pytest_swarm.cluster.compose.compose_program import normalize
 from pytest_swarm.cluster.compose.drafts import draft_body
 from pytest_swarm.cluster.compose.payloads import KINDS, digest_of
-from pytest_swarm.cluster.compose.plan import StackPlan, plan_stack
+from pytest_swarm.cluster.compose.plan import MOUNT_HINT, StackPlan, plan_stack
 from pytest_swarm.cluster.compose.provisioning import StackCluster, provide, run_stack_deploy
 from pytest_swarm.cluster.compose.translation import BadStack, Body, translate
 from pytest_swarm.cluster.services.one_shot import remove_service
@@ -85,7 +85,7 @@ def _plan(swarm: Swarm, spec: Spec, given: Mapping[str, Any], labels: Mapping[st
     pinnable = [] if has_constraints else [name]
     plan = plan_stack(_NAMESPACE, Merged(configuration, notes=tuple(notes)), "ingress", updated=pinnable)
     if plan.missing:
-        raise BadStack("; ".join(str(problem).partition(" (a second compose file")[0] for problem in plan.missing))
+        raise BadStack("; ".join(str(problem).removesuffix(MOUNT_HINT) for problem in plan.missing))
     return plan
 
 

@@ -44,7 +44,6 @@ _POLL_SECONDS = 0.2
 _LOG_LINES = 12
 _MAX_NAME_PREFIX = 48  # a service's name has at most 63 characters
 _SERVER_SECONDS = 5.0
-_STARTED_SERVER = 'the entrypoint ignores the command, and starts the server: end it with `exec "$@"`'
 _WAITING_STATES = ("new", "pending", "assigned", "accepted", "preparing")
 
 
@@ -60,10 +59,8 @@ class TaskExit:
     log: tuple[str, ...] = ()
     was_rejected: bool = False
     """Whether all tasks were rejected, so that none has started."""
-
-    @property
-    def is_server(self) -> bool:
-        return self.failure == _STARTED_SERVER
+    is_server: bool = False
+    """Whether the entrypoint has started the server instead of the command."""
 
     def explain(self, subject: str) -> str:
         reason = f"{subject}: {self.failure}"
@@ -120,12 +117,14 @@ def _attempt(swarm: Swarm, spec: Spec, timeout: float, stops_server: bool) -> Ta
         except api_errors(DeadlineExceeded) as error:
             return TaskExit(redact(f"the swarm did not accept it: {one_line(error)}"))
         subject = f"the copy of {spec['Name']}"
-        failure = _wait_for_exit(swarm, service_id, subject, timeout, stops_server and swarm.network is not None)
+        ended = _wait_for_exit(swarm, service_id, subject, timeout, stops_server and swarm.network is not None)
         keep_log(swarm, LoggedService(service_id, spec, "migration"))
-        if not failure:
-            return TaskExit()
+        if not ended.failure:
+            return ended
         lines = excerpt(last_lines(swarm.api, service_id, SEARCHED_LINES), _LOG_LINES, redact)
-        return TaskExit(redact.mask_known(failure), tuple(lines), _was_rejected(swarm, service_id))
+        return TaskExit(
+            redact.mask_known(ended.failure), tuple(lines), _was_rejected(swarm, service_id), ended.is_server
+        )
     finally:
         # By name: an interrupted request may have created the service.
         remove_service(swarm, name)
@@ -165,22 +164,24 @@ def _create(swarm: Swarm, spec: Spec) -> str:
         raise
 
 
-def _wait_for_exit(swarm: Swarm, service_id: str, subject: str, timeout: float, stops_server: bool) -> str:
+def _wait_for_exit(swarm: Swarm, service_id: str, subject: str, timeout: float, stops_server: bool) -> TaskExit:
     next_look = time.monotonic() + _SERVER_SECONDS
     placement = PlacementWatch(swarm, "it cannot be scheduled")
 
-    def poll(*, until_started: bool) -> Done[str] | NotYet:
+    def poll(*, until_started: bool) -> Done[TaskExit] | NotYet:
         nonlocal next_look
         try:
             tasks = swarm.api.tasks(filters={"service": service_id})
             placement.check(tasks)
             if until_started and any(state_of(task) not in _WAITING_STATES for task in tasks):
-                return Done("")
+                return Done(TaskExit())
             if stops_server and time.monotonic() > next_look:
                 next_look = time.monotonic() + _SERVER_SECONDS
                 if any(_runs_server(swarm, task) for task in tasks if state_of(task) == "running"):
-                    return Done(_STARTED_SERVER)
-            return exit_of(swarm.api.inspect_service(service_id), tasks)
+                    failure = 'the entrypoint ignores the command, and starts the server: end it with `exec "$@"`'
+                    return Done(TaskExit(failure, is_server=True))
+            outcome = exit_of(swarm.api.inspect_service(service_id), tasks)
+            return Done(TaskExit(outcome.value)) if isinstance(outcome, Done) else outcome
         except api_errors() as error:
             return NotYet(one_line(error))
 
@@ -193,7 +194,7 @@ def _wait_for_exit(swarm: Swarm, service_id: str, subject: str, timeout: float, 
             lambda: poll(until_started=False), what=f"{subject} to exit", timeout=timeout, interval=_POLL_SECONDS
         )
     except DeadlineExceeded as error:
-        return str(error)
+        return TaskExit(str(error))
 
 
 def _runs_server(swarm: Swarm, task: ApiObject) -> bool:

@@ -17,6 +17,8 @@ EMPTIED = "emptied"
 """The symptom of a table that has lost most of its rows, or has others in their place, and of a flushed store."""
 UNSHARED = "unshared"
 """The symptom of a folder outside any volume, in which only the new version writes files."""
+NOT_UPDATED = "the update did not complete"
+"""The symptom of a state that the release never reached. Like the others, it is an identifier in recordings."""
 CRASHED = "crashed"
 CANNOT_START = "cannot-start"
 _Count = Annotated[int, Meta(ge=0, le=10**9)]

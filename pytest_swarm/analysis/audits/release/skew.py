@@ -6,7 +6,7 @@ import enum
 from collections.abc import Collection, Mapping
 from typing import Annotated, Literal
 
-from msgspec import Meta, Struct
+from msgspec import UNSET, Meta, Struct, UnsetType
 
 from pytest_swarm.analysis.audits.base import Audit
 from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
@@ -14,7 +14,6 @@ from pytest_swarm.analysis.audits.release.proof import Exercised
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
 
-NOT_IN_RELEASE = "the release has no such services, or the recording no write"
 WHOLE_COMMAND = "the test command"
 """The test that stands for the command's exit status. It is the only test of a runner without JUnit XML."""
 _ERRORS_SHOWN = 3
@@ -166,6 +165,12 @@ class SkewAudit(Audit, frozen=True, kw_only=True):
     replay_reason: Annotated[str, Meta(description="Why the tests' requests were replayed.")] = ""
     combinations: tuple[Combination, ...] = ()
     untested: Annotated[dict[Combination, str], Meta(description="Why a combination was not run.")] = {}  # noqa: RUF012
+    inapplicable: (
+        Annotated[
+            tuple[Combination, ...], Meta(description="The untested ones that the release does not pass through.")
+        ]
+        | UnsetType
+    ) = UNSET
     problems: tuple[SkewProblem, ...] = ()
     tests: tuple[TestResult, ...] = ()
     test_failures: tuple[TestFailure, ...] = ()
@@ -211,11 +216,14 @@ class SkewAudit(Audit, frozen=True, kw_only=True):
         """Return why a run that would pass is unproven."""
         return [SkewCode.TEST_STOPPED_PASSING(test=test.name) for test in self.tests if test.is_unproven]
 
+    def skipped(self) -> set[Combination]:
+        """Return the combinations that the release passes through, and that were not run."""
+        return set(self.untested).difference(self.inapplicable or ())
+
     def has_old_accepted_new(self) -> bool:
         """Whether the old version got all that the new one issued. A session ends at its first failure."""
         failing = {combination for problem in self.problems for combination in problem.combinations}
-        skipped = {combination for combination, reason in self.untested.items() if reason != NOT_IN_RELEASE}
-        return _NEW_TO_OLD.isdisjoint(failing | skipped)
+        return _NEW_TO_OLD.isdisjoint(failing | self.skipped())
 
     def where(self, combination: Combination) -> str:
         return combination.describe(self.old, self.new)

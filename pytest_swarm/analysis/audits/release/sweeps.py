@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Annotated, Literal
 
-from msgspec import Meta, Struct, field
+from msgspec import UNSET, Meta, Struct, UnsetType, field
 
 from pytest_swarm.analysis.audits.base import Audit
 from pytest_swarm.analysis.audits.locustfile import TASK_ERRORS_KEY
@@ -34,8 +34,6 @@ from swarm_loadgen.sweep.messages import START
 SLOWER = "slower"
 STILL = "still"
 """The symptom of a table that has stopped gaining rows."""
-NOT_UPDATED = "the update did not complete"
-NO_BUDGET = "the test has no loss budget: add one, such as loss_budget(lost=0)"
 KEY_OF = {
     Aspect.SHAPE: "routes_changed",
     Aspect.LATENCY: "routes_slower",
@@ -234,6 +232,7 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
     """The results of running every task of a Locust file in every state of a release."""
 
     not_swept: Annotated[str, Meta(description="Why there are no results at all.")] = ""
+    lacks_budget: Annotated[bool, Meta(description="Present if only a budget was missing.")] | UnsetType = UNSET
     states: tuple[State, ...] = ()
     untested: Annotated[dict[State, str], Meta(description="Why a state was not swept.")] = field(default_factory=dict)
     mixes: dict[State, MixedServices] = field(default_factory=dict)
@@ -345,8 +344,8 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
         return [SweepFinding.SWEEPS_MISSING(reason=self.interruption)] if self.interruption else []
 
     def findings(self) -> Sequence[RunFinding]:
-        if self.not_swept == NO_BUDGET:
-            return [SweepFinding.SWEEP_LIMITED(limit=f"the Locust tasks were not swept, because {NO_BUDGET}")]
+        if self.lacks_budget:
+            return [SweepFinding.SWEEP_LIMITED(limit=f"the Locust tasks were not swept, because {self.not_swept}")]
         if self.not_swept:
             return [SweepFinding.NOT_SWEPT(reason=self.not_swept)]
         return [*self._warnings(), *self._gaps()]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Iterator, Sequence
 
-from msgspec import structs
+from msgspec import UNSET, structs
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome, worst
@@ -42,6 +42,8 @@ class Coverage:
     ran: list[Combination] = dataclasses.field(default_factory=list)
     reached: dict[Combination, bool] = dataclasses.field(default_factory=dict)
     untested: dict[Combination, str] = dataclasses.field(default_factory=dict)
+    inapplicable: set[Combination] = dataclasses.field(default_factory=set)
+    """Those of the untested combinations that the release does not pass through."""
     restart_failure: str = ""
     restart_untested: str = ""
     missing_assets: list[MissingAsset] = dataclasses.field(default_factory=list)
@@ -120,6 +122,7 @@ def _skew_audit(
         replay_reason=control.replay_reason,
         combinations=tuple(combinations),
         untested={combination: control.mask(reason) for combination, reason in coverage.untested.items()},
+        inapplicable=tuple(each for each in coverage.untested if each in coverage.inapplicable) or UNSET,
         problems=tuple(_problems(failures, rows, results, coverage, layout)),
         tests=results,
         test_failures=tuple(sorted(tests, key=lambda failure: combinations.index(failure.combination))),

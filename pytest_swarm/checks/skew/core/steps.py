@@ -8,7 +8,6 @@ from collections.abc import Callable, Sequence
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.combinations import OF_A_RELEASE, Combination, Outcome
-from pytest_swarm.analysis.audits.release.skew import NOT_IN_RELEASE
 from pytest_swarm.checks.skew.core.clients import OtherClients
 from pytest_swarm.checks.skew.core.control import SkewControl
 from pytest_swarm.checks.skew.core.evidence import VersionAge, without
@@ -126,7 +125,8 @@ class SkewRun:
             if name in self._control.combinations:
                 coverage.untested[name] = "--combinations leaves it out"
             elif name in self._choices.combinations != OF_A_RELEASE:
-                coverage.untested[name] = NOT_IN_RELEASE
+                coverage.untested[name] = "the release has no such services, or the recording no write"
+                coverage.inapplicable.add(name)
             return
         if self._is_stopped:
             coverage.untested[name] = "-x ended the check at its first problem"

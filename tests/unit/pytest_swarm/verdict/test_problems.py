@@ -40,6 +40,7 @@ from tests.unit.pytest_swarm.verdict.releases import (
     release,
     three_problems,
 )
+from tests.unit.pytest_swarm.verdicts import conclusion_of
 
 FLAGS = _parser().parse_args(["check", "compose.yml"]).dialect
 
@@ -175,6 +176,14 @@ def test_the_first_problem_and_its_fix_are_in_the_first_twelve_lines() -> None:
 
     assert "   fix      The fix of services." in lines[:12]
     assert max(len(each) for each in lines if not each.lstrip().startswith("accept.")) <= 100  # TOML cannot wrap
+
+
+@pytest.mark.parametrize(("inapplicable", "rollout"), [((), "partly tested"), ((Combination.OLD_WEB,), "safe")])
+def test_only_a_combination_that_the_release_passes_through_is_a_gap(inapplicable: tuple, rollout: str) -> None:
+    audits = checked()
+    skew = structs.replace(audits["skew"], untested={Combination.OLD_WEB: "some words"}, inapplicable=inapplicable)
+
+    assert conclusion_of(release(Audits(replay=audits["replay"], skew=skew))).safety["rollout"] == rollout
 
 
 def test_a_pass_takes_five_lines_and_names_its_limits() -> None:

@@ -4,6 +4,7 @@ import itertools
 import random
 
 import pytest
+from msgspec import structs
 
 from pytest_swarm.analysis.audits.release.schema import SchemaAudit, VanishedRows
 from pytest_swarm.analysis.audits.release.states import State
@@ -235,6 +236,8 @@ def test_a_test_without_a_budget_says_that_nothing_was_swept(stack):
 
     assert site.rollout == "partly tested"
     assert "no loss budget" in site.conclusion.notes[0]
+    reworded = structs.replace(site.audit, not_swept="some words")
+    assert [finding.code for finding in reworded.findings()] == ["sweep-limited"]
 
 
 def test_a_global_service_runs_both_versions_at_once(stack):

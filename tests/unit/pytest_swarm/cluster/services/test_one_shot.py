@@ -9,6 +9,7 @@ import pytest
 from docker.errors import APIError
 
 from pytest_swarm.cluster.logs import task_logs
+from pytest_swarm.cluster.services import one_shot
 from pytest_swarm.cluster.services.one_shot import TaskExit, is_command_ignored, run_once
 from tests.unit.pytest_swarm.memory_swarm import MemorySwarm
 
@@ -66,3 +67,18 @@ def test_only_a_rejected_task_is_retried_and_only_once(states: list[str], has_fa
 )
 def test_a_command_is_ignored_if_no_process_runs_it(entrypoint, processes, is_ignored) -> None:
     assert is_command_ignored(entrypoint.split(), ["alembic", "upgrade", "head"], processes) is is_ignored
+
+
+def test_a_started_server_is_recognised_although_a_secret_masks_the_message(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(one_shot, "_SERVER_SECONDS", -1.0)
+    monkeypatch.setattr(one_shot, "_runs_server", lambda *_: True)
+    with MemorySwarm() as swarm:
+        spec = swarm.add("web").inspect()["Spec"]
+        swarm.network = "network"
+        swarm.confidential.add("entrypoint")
+        swarm.api.next_states = ["running"]
+
+        ended = run_once(swarm, spec, 5, stops_server=True)
+
+    assert ended.is_server
+    assert "entrypoint" not in ended.failure

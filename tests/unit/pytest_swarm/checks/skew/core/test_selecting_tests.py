@@ -39,6 +39,13 @@ def test_combinations_that_are_left_out_are_named(check: Callable[..., Audits]) 
     assert check.backend.steps == ["start old", "migrate", "start new", "update"]
 
 
+def test_a_chosen_combination_that_the_release_lacks_is_no_gap(check: Callable[..., Audits]) -> None:
+    skew = check("", combinations=(Combination.OLD, Combination.NEW_WEB)).skew
+
+    assert skew.inapplicable == (Combination.NEW_WEB,)
+    assert skew.skipped() == skew.untested.keys() - {Combination.NEW_WEB}
+
+
 def long_visit(base_url: str) -> bool:
     return home_is_requested(base_url) and note_is_saved(base_url) and home_is_requested(base_url)
 
