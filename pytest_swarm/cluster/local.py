@@ -1,4 +1,4 @@
-"""A local cluster whose nodes are containers. It extends `Swarm` with deployments and fault injection."""
+"""A local cluster whose nodes are containers. It deploys services, and is reset between tests."""
 
 from __future__ import annotations
 
@@ -15,25 +15,15 @@ from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.cluster.access import Goal, SwarmNode
 from pytest_swarm.cluster.compose.service_keywords import Translation, translate_options
 from pytest_swarm.cluster.dns.watcher import DnsWatch
-from pytest_swarm.cluster.faults.fault import Fault
 from pytest_swarm.cluster.faults.faults import RECOVER_SECONDS, Faults
 from pytest_swarm.cluster.faults.methods import FaultMethods
 from pytest_swarm.cluster.faults.roles import Role, restore_roles, roles_in
-from pytest_swarm.cluster.first_use import ImagesOnFirstUse
-from pytest_swarm.cluster.image_check import ImageCheck
-from pytest_swarm.cluster.image_tags import ImageTags, images_in_use
-from pytest_swarm.cluster.images.content import ResolvedImage
-from pytest_swarm.cluster.images.distribution import Distribution
-from pytest_swarm.cluster.images.services import Archive, Found, Source, find_images, load_into_all, save_images
-from pytest_swarm.cluster.inspection_errors import NoSuchNode
-from pytest_swarm.cluster.leader import poll_leader
+from pytest_swarm.cluster.image_methods import ImageMethods
 from pytest_swarm.cluster.lifecycle.boot import Booted, BootPlan
 from pytest_swarm.cluster.lifecycle.created import CreatedResources
-from pytest_swarm.cluster.lifecycle.folder import record_names
 from pytest_swarm.cluster.lifecycle.unreachable import guard_addresses
+from pytest_swarm.cluster.manager_methods import ManagerMethods
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.cluster.orchestration_log import OrchestrationRecord
-from pytest_swarm.cluster.services.conditions import ApiObject, nodes_ready
 from pytest_swarm.cluster.services.exposed_ports import exposed_ports
 from pytest_swarm.cluster.services.service import CONVERGE_SECONDS, Service, removal_steps
 from pytest_swarm.cluster.services.service_options import (
@@ -45,19 +35,15 @@ from pytest_swarm.cluster.services.service_options import (
     with_options,
 )
 from pytest_swarm.cluster.services.service_spec import Deployment, EndpointMode, Replicas, ServiceMode, service_spec
-from pytest_swarm.cluster.services.submission import api_errors, create_from_spec, submit
+from pytest_swarm.cluster.services.submission import api_errors, create_from_spec
 from pytest_swarm.cluster.services.task_ports import DEFAULT_PORT, expected_port, observed_port
-from pytest_swarm.cluster.stack_images import StackImages
-from pytest_swarm.cluster.swarm import Swarm, Task, node_named, try_all
+from pytest_swarm.cluster.swarm import Task, node_named, try_all
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.arguments import Command, reads_arguments
 from pytest_swarm.runtime.errors import is_expected
-from pytest_swarm.runtime.host.folders import cache_directory
 from pytest_swarm.runtime.host.ownership import SERVICE_LABEL
-from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.values import Duration, unexpected
-from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
 if TYPE_CHECKING:
     import docker
@@ -76,7 +62,7 @@ def _read_name(name: str) -> str:
 
 
 @reads_arguments
-class Cluster(Swarm, FaultMethods):
+class Cluster(ImageMethods, ManagerMethods, FaultMethods):
     """A local swarm whose nodes are containers. Tests deploy services on it, update them and inject faults."""
 
     network: Network
@@ -84,8 +70,7 @@ class Cluster(Swarm, FaultMethods):
     """The nodes, managers first."""
 
     def __init__(self, plan: BootPlan, booted: Booted, progress: Progress) -> None:
-        super().__init__(progress)
-        self.host = plan.host
+        super().__init__(plan, booted.nodes, progress)
         self.owner = plan.owner
         self.directory = plan.directory
         self.engine = plan.engine
@@ -106,101 +91,14 @@ class Cluster(Swarm, FaultMethods):
         }
         """The roles that a reset restores: those before the last test, and at first those of the boot."""
         self._resources = CreatedResources(self.directory, lambda: self._before_test is not None)
-        self.given_images: set[str] = set()
-        """The images that the user supplied to the nodes."""
         self.network_names: dict[str, dict[str, str]] = {}
         """For each stack, the names that its file gives to networks, by their keys."""
-        self._stack_images = StackImages(plan, booted.nodes, progress, ImageTags(self._images_in_use))
-        self._first_use = ImagesOnFirstUse(plan, self._stack_images, progress, self.given_images, self.running_loads)
-        self._image_check = ImageCheck(self._stack_images.contents_of)
         self.faults.on_node_return = self._stack_images.catch_up
         self._link = booted.link
         self._until_closed = contextlib.ExitStack()
         self._until_closed.callback(self._stack_images.close)
         self._until_closed.callback(booted.close)
         self._until_closed.enter_context(guard_addresses(booted.network, booted.nodes))
-
-    @property
-    def api(self) -> Any:
-        """The low-level docker-py client of the first manager that no fault has cut off.
-
-        If that manager has been demoted, its requests go to the next one.
-        """
-        return self._manager_client.api
-
-    @functools.cached_property
-    def _manager_client(self) -> docker.DockerClient:
-        from pytest_swarm.cluster.manager_client import connect_managers
-
-        return connect_managers(self.faults)
-
-    def _manager(self) -> Node:
-        """Return a node in which a manager's commands can run."""
-        self._list_nodes()
-        return self.faults.usable_managers()[0]
-
-    def _list_nodes(self) -> list[ApiObject]:
-        nodes = submit(self.api.nodes, what="a lookup", timeout=CONVERGE_SECONDS, obstacle=self._no_quorum)
-        self.faults.roles.note_nodes(nodes)
-        return list(nodes)
-
-    @property
-    def leader(self) -> Node:
-        """The current leader. Raises DeadlineExceeded if there is none for 30 s."""
-        return self.wait_for_leader()
-
-    @property
-    def follower(self) -> Node:
-        """A running manager that is not the leader. Raises ValueError if there is none."""
-        leader = self.leader
-        self._list_nodes()
-        for node in self.faults.usable_managers():
-            if node is not leader and not node.is_down:
-                return node
-        raise NoSuchNode(f"there is no follower: {leader.name} is the only running manager")
-
-    def wait_for_leader(self, timeout: Duration = 30.0) -> Node:
-        """Wait until a manager that no fault has cut off reports a leader, and return that leader.
-
-        Args:
-            timeout: How long to wait (default: 30 s).
-
-        Raises:
-            DeadlineExceeded: There is still no leader.
-
-        Examples:
-            ```python
-            def test_another_manager_takes_over(swarm):
-                with swarm.kill_leader() as fault:
-                    assert swarm.wait_for_leader() is not fault.node
-            ```
-        """
-        return wait_until(self._find_leader, what="a leader", timeout=timeout, interval=0.02, obstacle=self._no_quorum)
-
-    def failover_seconds(self, fault: Fault, timeout: Duration = 30.0) -> float:
-        """Wait for a leader, and return the seconds since a fault began. Call it right after injecting the fault.
-
-        Only polling detects a failover, so a later call returns too long a time. The remaining managers never report a
-        leader that they cannot reach. Inside a load's `with` block, the budget key `failover` limits the result.
-
-        Args:
-            fault: The fault that took the leader away.
-            timeout: How long to wait (default: 30 s).
-
-        Raises:
-            DeadlineExceeded: There is still no leader.
-
-        Examples:
-            ```python
-            def test_failover(swarm):
-                with swarm.kill_leader() as fault:
-                    assert swarm.failover_seconds(fault) < 30
-            ```
-        """
-        self.wait_for_leader(timeout)
-        failover = OrchestrationRecord(fault.started, clock.now())
-        self.orchestration.records.append(failover)
-        return failover.finished - failover.started
 
     def node(self, name: str | SwarmNode) -> Node:
         """Return the node with this name.
@@ -238,74 +136,8 @@ class Cluster(Swarm, FaultMethods):
         """Return a docker-py client connected to a node's API."""
         return self.node(name).client
 
-    def wait_ready(self, timeout: Duration = 60.0) -> None:
-        """Wait until all nodes are Ready and all managers are reachable. Raises DeadlineExceeded."""
-        what = f"{len(self.nodes)} nodes to be Ready"
-        wait_until(self._all_ready, what=what, timeout=timeout, interval=0.05, obstacle=self.faults.readiness_obstacle)
-
-    def wait_answering(self, timeout: Duration = 30.0) -> None:
-        """Wait until every node that no fault keeps down responds, such as after a crash. Raises DeadlineExceeded."""
-        if isinstance(self._all_respond(), NotYet):
-            wait_until(self._all_respond, what="every node's API", timeout=timeout)
-            self.wait_for_leader(timeout)  # a restarted daemon has yet to rejoin the swarm
-
-    def load_images(self, images: Mapping[str, Source]) -> None:
-        """Load images into all nodes now, instead of at their first use, and under the names that you choose.
-
-        Args:
-            images: The source of each `"name:tag"`: the name of an image in the local engine, or the `Path` of a folder
-                with a Dockerfile, or of an archive from `docker export` or `docker save`.
-
-        Raises:
-            BadImage: A source cannot be found, built or loaded.
-
-        Examples:
-            ```python
-            from pathlib import Path
-
-
-            def test_a_build_starts(swarm):
-                swarm.load_images({"app:candidate": Path("v2")})
-                assert swarm.deploy("app:candidate", replicas=1).nodes()
-            ```
-        """
-        found = self._stack_images.tags.assign(find_images(images, self.host, self.progress))
-        self.load_archives(save_images(found, self.host, cache_directory(), self.progress))
-        self.given_images.update(images)
-        record_names(self.directory, found)
-
-    def _note_given(self, images: Mapping[str, Found]) -> None:
-        """Record the images that the nodes got at the start of the session."""
-        self.given_images.update(self._stack_images.tags.assign(images))
-
-    def _images_in_use(self) -> set[str]:
-        def look_up() -> set[str]:
-            return images_in_use(self.api.services(), self.api.tasks())
-
-        return submit(look_up, what="a lookup", timeout=CONVERGE_SECONDS, obstacle=self._no_quorum)
-
-    def _provide_image(self, image: str | Path) -> ResolvedImage:
-        return self._first_use.provide(image)
-
-    def _verify_image(self, goal: Goal) -> None:
-        self._image_check.verify(goal)
-
-    def _missing_image_advice(self, task_error: str) -> str:
-        return self._first_use.advice(task_error)
-
-    def _load_stack_images(self, images: Mapping[str, Source]) -> None:
-        self._stack_images.begin(images)
-        self._stack_images.wait()
-
-    def _distribution(self) -> Distribution:
-        return Distribution(self.host, [node.client for node in self.nodes], self.progress)
-
     def _new_labels(self) -> dict[str, str]:
         return self._resources.labels()
-
-    def load_archives(self, archives: Mapping[str, Archive]) -> None:
-        """Load image archives into all nodes in parallel. Raises BadImage for an archive without an image."""
-        load_into_all([node.client for node in self.nodes], archives)
 
     def deploy(
         self,
@@ -603,38 +435,6 @@ class Cluster(Swarm, FaultMethods):
         for fault in self.faults.active:
             fault.cancel_limit()  # its nodes may be gone by then
         self._until_closed.close()
-
-    def _no_quorum(self, seconds: float) -> str:
-        obstacle = self.faults.quorum_obstacle(seconds)
-        # The test may have changed the managers since the boot, as --force-new-cluster does.
-        return "" if obstacle and isinstance(self._find_leader(), Done) else obstacle
-
-    def _all_ready(self) -> Done[None] | NotYet:
-        try:
-            nodes = self.api.nodes()
-        except api_errors() as error:  # the manager's daemon may be restarting
-            return NotYet(one_line(error))
-        self.faults.roles.note_nodes(nodes)
-        # The test may have demoted some.
-        managers = min(self.managers, sum(node["Spec"]["Role"] == "manager" for node in nodes))
-        return nodes_ready(nodes, len(self.nodes), managers)
-
-    def _all_respond(self) -> Done[None] | NotYet:
-        from docker.errors import APIError
-
-        for node in self.nodes:
-            if not node.is_down:
-                try:
-                    node.client.api.nodes()
-                except APIError:
-                    continue  # an error status, such as a worker's, is a response too
-                except api_errors() as error:
-                    return NotYet(f"{node.name}: {error}")
-        return Done(None)
-
-    def _find_leader(self) -> Done[Node] | NotYet:
-        leader = poll_leader(self.faults, self.orchestration)
-        return Done(self.node(leader)) if leader else NotYet("no manager reports a leader")
 
 
 @contextlib.contextmanager

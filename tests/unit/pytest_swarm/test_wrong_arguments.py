@@ -113,7 +113,7 @@ def subjects(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, objec
     for name in (
         "cluster.services.service.wait_until",
         "cluster.services.waits.wait_until",
-        "cluster.local.wait_until",
+        "cluster.manager_methods.wait_until",
         "checks.shutdown.explicit._check_running_version",
     ):
         monkeypatch.setattr(f"pytest_swarm.{name}", accept)
