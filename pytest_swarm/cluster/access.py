@@ -12,11 +12,13 @@ from pytest_swarm.analysis.audits.release.release import ReleaseAudit
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.analysis.task_lifetimes import Transition
 from pytest_swarm.cluster.engines import Engine
 from pytest_swarm.cluster.faults.killed_nodes import KilledNodes
 from pytest_swarm.cluster.images.content import Contents, ResolvedImage
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services.conditions import UPDATED
+from pytest_swarm.cluster.services.observer import TaskObserver
 from pytest_swarm.cluster.services.service_options import Spec
 from pytest_swarm.runtime.progress import Progress
 
@@ -102,9 +104,14 @@ class ServiceAccess(Protocol):
     id: str
     name: str
     cluster: SwarmAccess
+    observer: TaskObserver
+    spec_before_hold: Spec | None
     has_hold_policy: bool
     rollouts_sent: int
     unawaited_goal: Goal | None
+
+    @property
+    def transitions(self) -> tuple[Transition, ...]: ...
 
     def inspect(self) -> dict[str, Any]: ...
 
@@ -120,7 +127,9 @@ class ServiceAccess(Protocol):
 
     def reconfigure(self, change: Callable[[Spec], Spec], *, timeout: float) -> None: ...
 
-    def _submit(self, request: Callable[[], T]) -> T: ...
+    def _submit(self, request: Callable[[], T], kind: str = ..., timeout: float = ...) -> T: ...
+
+    def _send(self, current: Spec, spec: Spec) -> None: ...
 
 
 class RunningLoad(Protocol):

@@ -3,35 +3,31 @@
 from __future__ import annotations
 
 import contextlib
-import copy
 import functools
-import time
 from collections.abc import Callable, Collection, Iterable
 from pathlib import Path
 from typing import Any, TypeVar, Unpack
 
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.load_settings.keywords import RequestOptions
-from pytest_swarm.analysis.operation_kinds import OperationKind, OperationOutcome
+from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.analysis.task_lifetimes import Transition
 from pytest_swarm.cluster.access import Goal, SwarmAccess
-from pytest_swarm.cluster.image_names import version_names
 from pytest_swarm.cluster.logs.task_logs import LogReader, last_lines, plain_log
 from pytest_swarm.cluster.services import conditions, service_spec
+from pytest_swarm.cluster.services.changes import SpecChange, submit_change
 from pytest_swarm.cluster.services.conditions import AT_REST, ROLLED_BACK, UPDATED, is_running
 from pytest_swarm.cluster.services.convergence import Convergence
 from pytest_swarm.cluster.services.disturbance import Disturbance, warn_of_missed_moment
-from pytest_swarm.cluster.services.drains import reporting_drains
-from pytest_swarm.cluster.services.hold import Hold
-from pytest_swarm.cluster.services.observer import TaskObserver, replacements
+from pytest_swarm.cluster.services.observer import TaskObserver
 from pytest_swarm.cluster.services.service_options import ServiceOptions, read_options
 from pytest_swarm.cluster.services.service_spec import Deployment, Replicas, Spec, pinned_image_of, with_image
 from pytest_swarm.cluster.services.steps import Steps
 from pytest_swarm.cluster.services.submission import api_errors, send_spec, submit
 from pytest_swarm.cluster.services.update_limits import keep_alive_hint, longest_drain, longest_start, longest_update
 from pytest_swarm.cluster.services.update_moments import Moment
-from pytest_swarm.cluster.services.waits import explaining_delays, wait_for_service
+from pytest_swarm.cluster.services.waits import wait_for_service
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import is_expected
@@ -259,15 +255,16 @@ class Service:
         # The image alone does not tell the old tasks from the new ones.
         superseded = [task["ID"] for task in self._submit(self.tasks)] if replaces_all else []
         goal = Goal(self, image, superseded, contents=contents)
+        update = SpecChange(OperationKind.UPDATE, change, goal, timeout)
         if not wait and goal.replaces_tasks:
-            return self._begin(OperationKind.UPDATE, change, goal, timeout)
+            return update.begin()
         if not wait:
-            return self._begin(OperationKind.CHANGE, change, goal, timeout, subject=f"of {', '.join(options)}")
+            return SpecChange(OperationKind.CHANGE, change, goal, timeout, f"of {', '.join(options)}").begin()
         with disturbance:
             if hold and (image or superseded):
-                operation = self._update_with_hold(change, goal, hold, timeout, disturbance)
+                operation = update.apply_with_hold(hold, disturbance)
             else:
-                operation = self._apply(OperationKind.UPDATE, change, goal, timeout, disturbance)
+                operation = update.apply(disturbance)
         warn_of_missed_moment(self.cluster, operation)
         return operation
 
@@ -304,9 +301,9 @@ class Service:
         superseded = []
         if previous is not None and image == pinned_image_of(current["Spec"]):
             superseded = conditions.tasks_unlike(previous, current["Spec"], self._submit(self.tasks))
-        apply = self._apply if wait else self._begin
         goal = Goal(self, image, superseded, ROLLED_BACK if held is None else UPDATED, is_rollback=True)
-        return apply(OperationKind.ROLLBACK, None if held is None else lambda _: held, goal, timeout)
+        rollback = SpecChange(OperationKind.ROLLBACK, None if held is None else lambda _: held, goal, timeout)
+        return rollback.apply() if wait else rollback.begin()
 
     def reconfigure(self, change: Callable[[Spec], Spec], *, timeout: Duration = CONVERGE_SECONDS) -> None:
         """Change any field of the service's specification, and do not wait for its tasks, unlike `update`.
@@ -323,13 +320,13 @@ class Service:
                 assert web.inspect()["Spec"]["UpdateConfig"]["FailureAction"] == "rollback"
             ```
         """
-        self._submit_change(change, timeout)
+        submit_change(self, change, timeout)
         self.unawaited_goal = None
 
     def put_back(self, spec: Spec, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
         """Restore an earlier specification in full, and wait until the service has converged."""
         goal = Goal(self, pinned_image_of(spec), ends=AT_REST)
-        return self._apply(OperationKind.RESTORE, lambda _: dict(spec), goal, timeout)
+        return SpecChange(OperationKind.RESTORE, lambda _: dict(spec), goal, timeout).apply()
 
     def take_back(self, before: Spec, changed: Spec, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
         """Revert the change from specification `before` to `changed`, keeping later changes by other clients.
@@ -337,9 +334,8 @@ class Service:
         Raises ChangedSince, and changes nothing, if another client has changed the same field.
         """
         goal = Goal(self, pinned_image_of(before), ends=AT_REST)
-        return self._apply(
-            OperationKind.RESTORE, lambda spec: service_spec.reverted(spec, before, changed), goal, timeout
-        )
+        revert = functools.partial(service_spec.reverted, before=before, changed=changed)
+        return SpecChange(OperationKind.RESTORE, revert, goal, timeout).apply()
 
     def scale(self, replicas: Replicas, *, wait: bool = True, timeout: Duration = CONVERGE_SECONDS) -> Operation:
         """Set the number of replicas, and wait until exactly that many are running.
@@ -371,8 +367,8 @@ class Service:
             raise BadArgument(f"only a replicated service can be scaled, and {self.name} is none")
         counts = f"{conditions.replicas_of(current)} to {replicas}"
         change = functools.partial(service_spec.with_replicas, replicas=replicas)
-        apply = self._apply if wait else self._begin
-        return apply(OperationKind.SCALE, change, Goal(self, None), timeout, subject=counts)
+        scaling = SpecChange(OperationKind.SCALE, change, Goal(self, None), timeout, counts)
+        return scaling.apply() if wait else scaling.begin()
 
     def check_shutdown(self, **request: Unpack[RequestOptions]) -> ShutdownAudit:
         """Stop a task while it has requests in flight, and return how many it abandoned, and why.
@@ -491,111 +487,6 @@ class Service:
         except api_errors():  # the caller's timeout message already reports this error
             return ""
         return keep_alive_hint(spec, longest_drain(self.transitions, since, clock.now()))
-
-    def _update_with_hold(
-        self, change: Callable[[Spec], Spec], goal: Goal, seconds: float, timeout: float, disturbance: Disturbance
-    ) -> Operation:
-        before: Spec = self.inspect()["Spec"]
-        hold = Hold(self, change, goal.image or pinned_image_of(before), goal.superseded)
-        if not hold.half:
-            raise BadArgument(f"hold needs two tasks or more, and {self.name} has {hold.tasks}: add replicas")
-
-        def hold_then_resume() -> None:
-            hold.wait_halfway(timeout)
-            time.sleep(seconds)
-            hold.resume(timeout)
-            self.spec_before_hold = before
-
-        return self._apply(
-            OperationKind.UPDATE, hold.begin(seconds + timeout), goal, timeout, disturbance, hold_then_resume
-        )
-
-    def _apply(
-        self,
-        kind: OperationKind,
-        change: Callable[[Spec], Spec] | None,
-        goal: Goal,
-        timeout: float,
-        disturbance: Disturbance | None = None,
-        after_submit: Callable[[], None] = lambda: None,
-        subject: str | None = None,
-    ) -> Operation:
-        """Submit a change, wait for convergence, and record the operation."""
-        disturbance = disturbance or Disturbance()
-        with self.observer.follow():
-            started = clock.now()
-            old_image = self._request(change, timeout)
-            if goal.replaces_tasks:
-                self.unawaited_goal = None
-            has_failed = True
-            try:
-                with reporting_drains([self]):
-                    with explaining_delays(self, started):
-                        after_submit()
-                    disturbance.wait_for([goal], started, timeout)
-                has_failed = disturbance.has_failed
-            finally:
-                # A failed operation is recorded too: it affected clients.
-                finished = clock.now()
-                replaced = replacements(self.transitions, started, finished)
-                images = () if goal.image is None else version_names(old_image, goal.image)
-                ended = Operation.of(
-                    kind,
-                    started,
-                    finished,
-                    subject=subject,
-                    has_failed=has_failed,
-                    replacements=replaced,
-                    images=images,
-                )
-                operation = disturbance.noted_in(ended)
-                self.cluster.operations.append(operation)
-        if goal.replaces_tasks and operation.outcome is OperationOutcome.COMPLETED:
-            self.cluster._verify_image(goal)
-        return operation
-
-    def _begin(
-        self,
-        kind: OperationKind,
-        change: Callable[[Spec], Spec] | None,
-        goal: Goal,
-        timeout: float,
-        *,
-        subject: str | None = None,
-    ) -> Operation:
-        """As `_apply`, without the wait."""
-        started = clock.now()
-        self._request(change, timeout)
-        if goal.replaces_tasks:
-            self.unawaited_goal = goal
-        operation = Operation.of(kind, started, started, subject=subject)
-        self.cluster.operations.append(operation)
-        return operation
-
-    def _request(self, change: Callable[[Spec], Spec] | None, timeout: float) -> str:
-        """Submit a change (None: the API's rollback), and return the image that the service had."""
-        self.spec_before_hold = None
-        return pinned_image_of(self._submit_change(change, timeout))
-
-    def _submit_change(self, change: Callable[[Spec], Spec] | None, timeout: float) -> Spec:
-        """Return the specification that the service had."""
-        old: Spec = {}
-
-        def attempt() -> bool:
-            nonlocal old
-            current = self.inspect()
-            # An attempt that failed may still have taken effect, and `change` may modify its argument.
-            old = old or copy.deepcopy(current["Spec"])
-            if change is None:
-                send_spec(self.cluster.api, self.id, current["Spec"], current["Version"]["Index"], rollback="previous")
-                return True
-            new = change(current["Spec"])
-            self._send(current, new)
-            return service_spec.replaces_tasks(old, new)
-
-        if self._submit(attempt, "change", timeout):
-            self.rollouts_sent += 1
-        return old
 
     def _submit(self, request: Callable[[], T], kind: str = "lookup", timeout: float = CONVERGE_SECONDS) -> T:
         what = f"the {kind} of service {self.name}"
