@@ -10,7 +10,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest_swarm
-from pytest_swarm.plugin import fixtures
+from pytest_swarm.plugin import fixtures, skew_fixtures
 from tests.manual.documents import Example
 
 OUTLINE = Path(__file__).with_name("api_outline.txt").read_text("utf-8")
@@ -22,9 +22,12 @@ LISTED_MEMBERS = [tuple(name.split(".")) for name in _LISTED if name.count(".") 
 """The name of each member, after that of its class."""
 
 
+@functools.cache
 def fixture_functions() -> dict[str, Callable[..., object]]:
     """Return the function of each public fixture, by name."""
-    names = re.findall(r"^@pytest\.fixture.*\ndef ([a-z]\w+)", inspect.getsource(fixtures), re.M)
+    names = re.findall(
+        r"^@pytest\.fixture.*\ndef ([a-z]\w+)", inspect.getsource(fixtures) + inspect.getsource(skew_fixtures), re.M
+    )
     return {name: inspect.unwrap(getattr(fixtures, name)) for name in names}
 
 

@@ -13,8 +13,7 @@ import griffe2md
 import jinja2
 
 import pytest_swarm
-from pytest_swarm.plugin import fixtures
-from tests.manual.api import ENTRY, LISTED_FIXTURES, OUTLINE
+from tests.manual.api import ENTRY, LISTED_FIXTURES, OUTLINE, fixture_functions
 
 _WIDTH = 100
 _EXAMPLE_HEADING = "**Examples:**"
@@ -103,7 +102,7 @@ def _environment() -> jinja2.Environment:
 def _find(name: str) -> griffe.Object:
     """Return a fixture, a class, or a member from the first base class that defines it."""
     if name in LISTED_FIXTURES:
-        return _module(fixtures.__name__).functions[name]
+        return _module(fixture_functions()[name].__module__).functions[name]
     owner, _, member = name.partition(".")
     bases = [base for base in getattr(pytest_swarm, owner).__mro__ if base.__module__.startswith("pytest_swarm.")]
     classes = (_module(base.__module__).classes[base.__name__] for base in bases)
