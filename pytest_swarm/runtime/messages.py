@@ -87,6 +87,12 @@ def counted(count: int, noun: str) -> str:
     return f"{count or 'no'} {noun}{'' if count == 1 else 's'}"
 
 
+def first_few(items: Iterable[object], most: int = 5) -> str:
+    """Return "a, b, c", or "a, b, c and 2 more"."""
+    texts = list(map(str, items))
+    return ", ".join(texts[:most]) + (f" and {len(texts) - most} more" if len(texts) > most else "")
+
+
 def nearest_name(word: str, known: Iterable[str], min_similarity: float = 0.7) -> str:
     """Return the known name that a misspelt word most likely means, or "" if none is similar."""
     by_lower_case = {name.lower(): name for name in known}

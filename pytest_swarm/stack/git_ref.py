@@ -23,7 +23,7 @@ from pytest_swarm.cluster.compose.export_view import VIEW_FILE, VIEW_KEY
 from pytest_swarm.cluster.compose.hooks import owner_of
 from pytest_swarm.cluster.compose.translation import BadStack, Body, note
 from pytest_swarm.runtime.host.folders import scratch_folder
-from pytest_swarm.runtime.messages import Message
+from pytest_swarm.runtime.messages import Message, first_few
 from pytest_swarm.stack import ignored_files
 from pytest_swarm.stack.builds import built_images
 from pytest_swarm.stack.changes import (
@@ -45,7 +45,6 @@ from pytest_swarm.stack.git_export import (
     listed_files,
     with_history,
 )
-from pytest_swarm.stack.ignored_files import first_of
 from pytest_swarm.stack.migrations import is_schema_change
 from pytest_swarm.stack.release_plan import NoChange, ReleaseRequest
 from pytest_swarm.stack.untested_files import untested_files
@@ -249,7 +248,9 @@ def built_versions(
         for file in borrowed:
             notes(f"{old.base.name} has no {file.name}, so that of the working tree applies to both versions")
         if pointers := lfs_pointers(new.working_tree):
-            notes(f"both versions have only LFS pointers for {first_of(pointers)}: run `git lfs pull` if they are used")
+            notes(
+                f"both versions have only LFS pointers for {first_few(pointers)}: run `git lfs pull` if they are used"
+            )
         vet(of_ref)
         old_files, old_merged = read(old)
         new_files, new_merged = read(new)
@@ -312,9 +313,9 @@ def _nothing_to_release(
         )
         doubt = Message.join("; ", filter(None, [doubt, built.merged.hint]))
     elif untested:
-        problem = f"no service that starts has the changes to {first_of(untested)}"
+        problem = f"no service that starts has the changes to {first_few(untested)}"
         doubt = Message.join(": ", [problem, _remedy(built, untested)])
-    notes = [f"no service that starts has the changes to {first_of(files)}"] if files else []
+    notes = [f"no service that starts has the changes to {first_few(files)}"] if files else []
     notes += note("not tested, because they replace no container: the changes to {}", changed)
     notes += note("not built from the repository, so compared by image name: {}", sorted(built.active.keys() - own))
     notes += note("not compared, because they do not start: {}", built.not_started())

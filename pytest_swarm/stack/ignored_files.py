@@ -11,11 +11,11 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from pytest_swarm.cluster.compose.mounts import DATA_SUFFIXES
+from pytest_swarm.runtime.messages import first_few
 from pytest_swarm.stack.file_kinds import HEAD_BYTES, is_build_output
 
 _MAX_SETTINGS_BYTES = 1_000_000
 _MAX_SETTINGS_FILES = 100
-_MAX_NAMED = 5
 _ENVIRONMENTS = frozenset([".venv", "venv", "node_modules"])
 """Ignored folders that the tests of any version need."""
 _BY_PRODUCTS = frozenset([".swarm", "swarm-report", "__pycache__"])
@@ -63,7 +63,7 @@ def copy_settings(working_tree: Path, names: Iterable[str], old: Path, new: Path
 
 def left_out_hint(names: Sequence[str]) -> str:
     remedy = "if it is needed, generate it in the Dockerfile, or build both versions yourself and name their images"
-    return f"a release from a git ref leaves out the ignored code in {first_of(names)}: {remedy}" if names else ""
+    return f"a release from a git ref leaves out the ignored code in {first_few(names)}: {remedy}" if names else ""
 
 
 def missed_data_hint(absent: Sequence[str], failure: str) -> str:
@@ -71,12 +71,7 @@ def missed_data_hint(absent: Sequence[str], failure: str) -> str:
     words = {word.rstrip(".") for word in re.findall(r"[\w.+@-]+", failure)}
     missed = [name for name in absent if Path(name).name in words]
     remedy = "if it is needed, fetch it in the Dockerfile, or build both versions yourself and name their images"
-    return f"a release from a git ref leaves out the ignored data in {first_of(missed)}: {remedy}" if missed else ""
-
-
-def first_of(names: Sequence[object]) -> str:
-    more = f" and {len(names) - _MAX_NAMED} more" if len(names) > _MAX_NAMED else ""
-    return ", ".join(map(str, names[:_MAX_NAMED])) + more
+    return f"a release from a git ref leaves out the ignored data in {first_few(missed)}: {remedy}" if missed else ""
 
 
 def link_environments(working_tree: Path, names: Iterable[str], root: Path) -> None:

@@ -21,6 +21,7 @@ from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.service_spec import (
     Spec,
     constraints_of,
+    mounts_of,
     pinned_image_of,
     with_forced_update,
     with_image,
@@ -121,7 +122,7 @@ def _restarted(service: Service, spec: Spec) -> Spec:
     """Return the specification that replaces the tasks. A single one stays on the node that has its data."""
     forced = with_forced_update(spec)
     template = forced["TaskTemplate"]
-    has_data = any(not mount.get("ReadOnly") for mount in _mounts_of(spec))
+    has_data = any(not mount.get("ReadOnly") for mount in mounts_of(spec))
     needs_spare_node = service.deployment.publish_mode == "host" and service.deployment.order == "start-first"
     is_single = lookup(spec, "Mode.Replicated.Replicas") == 1 and not needs_spare_node
     if has_data and is_single and not constraints_of(spec) and (node := node_of(service)):
@@ -170,7 +171,7 @@ def _same_code(
     """Every node of a local cluster has the images of both versions."""
 
     def version(spec: Spec) -> ServiceVersion:
-        mounts = {mount["Target"]: mount.get("Source") for mount in _mounts_of(spec)}
+        mounts = {mount["Target"]: mount.get("Source") for mount in mounts_of(spec)}
         return ServiceVersion(pinned_image_of(spec), with_image(spec, "image"), mounts)
 
     changes = {name: (version(old[name]), version(spec)) for name, spec in new.items() if name in old}
@@ -225,17 +226,13 @@ def _next_specs(
     """Return the specifications of the next plan's services. Its networks, secrets and configs are created too."""
     cluster = cast(StackCluster, swarm)  # only a local cluster has a plan
     # Copying a mount again would overwrite what the services have written there.
-    in_use = {mount.get("Source") for spec in old.values() for mount in _mounts_of(spec)} | set(map(str, plan.mounts))
+    in_use = {mount.get("Source") for spec in old.values() for mount in mounts_of(spec)} | set(map(str, plan.mounts))
     mounts = tuple(mount for mount in next_plan.mounts if str(mount) not in in_use)
     copies = {new: earlier for new, earlier in next_plan.earlier_copies.items() if new in mounts}
     missing = dataclasses.replace(next_plan, mounts=mounts, earlier_copies=copies)
     provide(cluster, missing, _homes(swarm, services, next_plan))
     share_written_files(cluster, missing, plan)
     return drafted_specs(swarm, next_plan, next_plan.configuration["services"], old)
-
-
-def _mounts_of(spec: Spec) -> list[Spec]:
-    return list(lookup(spec, "TaskTemplate.ContainerSpec.Mounts") or ())
 
 
 def drafted_specs(swarm: Swarm, plan: StackPlan, names: Iterable[str], old: Mapping[str, Spec]) -> dict[str, Spec]:

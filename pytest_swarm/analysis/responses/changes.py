@@ -16,7 +16,7 @@ from pytest_swarm.analysis.responses.differences import FACTOR, Difference, Diff
 from pytest_swarm.analysis.responses.json_values import changed_values, document_of
 from pytest_swarm.analysis.responses.rejections import with_rejections
 from pytest_swarm.analysis.responses.significance import is_significant
-from pytest_swarm.runtime.messages import counted
+from pytest_swarm.runtime.messages import counted, first_few
 from swarm_loadgen.ids import path_without_ids
 from swarm_loadgen.record import ACCEPTED, ANSWERED, HTTP_ERROR, ClientRecord
 
@@ -255,5 +255,4 @@ def _is_client_error(record: ClientRecord) -> bool:
 
 def format_paths(paths: Sequence[str]) -> str:
     """List the first paths, without their query strings."""
-    shown = ", ".join(path.partition("?")[0] for path in paths[:_PATHS_SHOWN])
-    return shown + (f" and {len(paths) - _PATHS_SHOWN} more" if len(paths) > _PATHS_SHOWN else "")
+    return first_few((path.partition("?")[0] for path in paths), _PATHS_SHOWN)

@@ -10,6 +10,7 @@ from enum import Enum
 from http import HTTPStatus
 from typing import NamedTuple
 
+from pytest_swarm.runtime.messages import first_few
 from swarm_loadgen import patterns
 from swarm_loadgen.record import ANSWERED, ERROR_PAGE, SIGNED_OUT, TYPES, ClientRecord, Shape
 
@@ -275,8 +276,7 @@ def _outermost(keys: Collection[str]) -> str:
 
 
 def quote_keys(keys: Sequence[str]) -> str:
-    more = f" and {len(keys) - _KEYS_SHOWN} more" if len(keys) > _KEYS_SHOWN else ""
-    return ", ".join(f'"{key}"' for key in keys[:_KEYS_SHOWN]) + more
+    return first_few((f'"{key}"' for key in keys), _KEYS_SHOWN)
 
 
 def _title(shape: Shape, baseline: ResponseBaseline) -> Difference | None:

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.locustfile import FailingTask
 from pytest_swarm.analysis.responses.significance import Share, has_risen
+from pytest_swarm.runtime.messages import first_few
 from swarm_loadgen.record import ACCEPTED, ANSWERED, ClientRecord
 from swarm_loadgen.user_file.accepted import route_of
 from swarm_loadgen.user_file.reports import TaskError
@@ -82,5 +83,4 @@ def _describe(record: ClientRecord, earlier: Sequence[ClientRecord]) -> str:
 
 
 def _first_keys(keys: Sequence[str]) -> str:
-    shown = ", ".join(f"`{key}`" for key in keys[:_KEYS_SHOWN])
-    return f"{shown} and {len(keys) - _KEYS_SHOWN} more" if len(keys) > _KEYS_SHOWN else shown
+    return first_few((f"`{key}`" for key in keys), _KEYS_SHOWN)

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import Any
 
+from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.analysis.causes.fixes import Fix, Form
 from pytest_swarm.checks.shutdown.processes import ObservedProcess
 
@@ -51,14 +52,10 @@ class ServiceDefinition:
         arguments = [] if self.container_spec.get("Args") else self.container_config.get("Cmd")
         return [*(self.container_config.get("Entrypoint") or ()), *(arguments or ())]
 
-    def with_entrypoint(self, argv: Sequence[str]) -> Fix:
-        """Return the service's setting that replaces `entrypoint`. It needs no new image."""
-        return Fix("entrypoint", tuple(argv))
-
     def with_command_edited(self, edit: Callable[[list[str]], list[str]]) -> Fix | None:
         """Return the service's setting with an edit of the command, or None if the edit changes nothing."""
         if (edited := edit(self.entrypoint)) != self.entrypoint:
-            return self.with_entrypoint(edited)
+            return fixes.entrypoint(edited)
         arguments = list(self.container_spec.get("Args") or ())
         return Fix("command", tuple(edit(arguments))) if edit(arguments) != arguments else None
 

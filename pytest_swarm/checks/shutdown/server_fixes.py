@@ -69,7 +69,7 @@ class ServerFixes:
         shell = stop.shell or (_BUSYBOX, "sh")
         sleep = f"{_BUSYBOX} sleep" if shell[0] == _BUSYBOX else "sleep"
         script = f"trap '{sleep} {seconds}; kill $!; wait $!; exit $?' TERM; \"$@\" & wait $!"
-        settings = [self.definition.with_entrypoint([*shell, "-c", script, "sh", *self.definition.entrypoint])]
+        settings = [fixes.entrypoint([*shell, "-c", script, "sh", *self.definition.entrypoint])]
         if not stop.shell:
             settings.insert(0, _ADD_SHELL)
         text = f"{repair} As a workaround, delay the signal; that saves only requests that end within {seconds} s:"

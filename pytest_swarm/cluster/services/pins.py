@@ -6,8 +6,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from pytest_swarm.cluster.services.service_spec import constraints_of, stack_of
-from pytest_swarm.runtime.nested import lookup
+from pytest_swarm.cluster.services.service_spec import constraints_of, mounts_of, stack_of
 
 VOLUME_PIN = "the-machine-with-"
 """Begins the name of each machine that keeps services with their volumes."""
@@ -77,7 +76,7 @@ def _activate(node: str) -> str:
 def _volumes_of(spec: Mapping[str, Any]) -> str:
     """Name the service's volumes, or else its writable folders."""
     stack = stack_of(spec)
-    mounts = [mount for mount in lookup(spec, "TaskTemplate.ContainerSpec.Mounts") or () if mount.get("Source")]
+    mounts = [mount for mount in mounts_of(spec) if mount.get("Source")]
     volumes = [mount["Source"].removeprefix(f"{stack}_") for mount in mounts if mount.get("Type") == "volume"]
     folders = [mount["Source"] for mount in mounts if not mount.get("ReadOnly")]
     return " and ".join(volumes or folders)

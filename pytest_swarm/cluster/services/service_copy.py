@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import Any
 
-from pytest_swarm.cluster.services.service_spec import Spec, update_policy
+from pytest_swarm.cluster.services.service_spec import Spec, mounts_of, update_policy
 
 COPY_LABEL = "pytest-swarm.replay-copy"
 _MAX_NAME_LENGTH = 63
@@ -46,9 +47,8 @@ def copy_spec(spec: Spec, suffix: str, node_id: str, labels: Mapping[str, str], 
     }
 
 
-def has_writable_volume(spec: Spec) -> bool:
-    mounts = spec["TaskTemplate"]["ContainerSpec"].get("Mounts") or ()
-    return any(mount.get("Type") != "tmpfs" and not mount.get("ReadOnly") for mount in mounts)
+def has_writable_volume(spec: Mapping[str, Any]) -> bool:
+    return any(mount.get("Type") != "tmpfs" and not mount.get("ReadOnly") for mount in mounts_of(spec))
 
 
 def has_overlap(spec: Spec) -> bool:

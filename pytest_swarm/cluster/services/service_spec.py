@@ -137,6 +137,10 @@ def stack_of(spec: Mapping[str, Any]) -> str:
     return str((spec.get("Labels") or {}).get(NAMESPACE_LABEL, ""))
 
 
+def mounts_of(spec: Mapping[str, Any]) -> list[Spec]:
+    return list(lookup(spec, "TaskTemplate.ContainerSpec.Mounts") or ())
+
+
 def image_of(spec: Mapping[str, Any]) -> str:
     """Return the image without the digest that an engine may have appended."""
     return pinned_image_of(spec).partition("@")[0]

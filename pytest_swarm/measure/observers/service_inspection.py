@@ -24,6 +24,7 @@ from pytest_swarm.analysis.task_lifetimes import DEFAULT_STOP_SIGNAL
 from pytest_swarm.cluster.image_names import tag_or_digest
 from pytest_swarm.cluster.services.conditions import is_running
 from pytest_swarm.cluster.services.listening_ports import listening_ports
+from pytest_swarm.cluster.services.service_copy import has_writable_volume
 from pytest_swarm.cluster.services.service_spec import (
     image_of,
     stack_of,
@@ -48,7 +49,6 @@ _CAUGHT_SIGNALS = re.compile(r"^SigCgt:\s*([0-9a-f]+)$", re.MULTILINE)
 
 def facts_from_spec(spec: Mapping[str, Any], engine: Engine, *, is_proxied: bool) -> ServiceFacts:
     """Return the facts that the specification alone provides."""
-    mounts = ((spec.get("TaskTemplate") or {}).get("ContainerSpec") or {}).get("Mounts") or ()
     endpoint = spec.get("EndpointSpec") or {}
     ports = endpoint.get("Ports") or [{}]
     labels = spec.get("Labels") or {}
@@ -65,7 +65,7 @@ def facts_from_spec(spec: Mapping[str, Any], engine: Engine, *, is_proxied: bool
         container_labels=lookup(spec, "TaskTemplate.ContainerSpec.Labels") or {},
         is_dnsrr=endpoint.get("Mode") == "dnsrr",
         awaits_listening=engine.name == "orchestrator" and labels.get("swarm.readiness") != "off",
-        shares_data=any(mount.get("Type") != "tmpfs" and not mount.get("ReadOnly") for mount in mounts),
+        shares_data=has_writable_volume(spec),
         has_host_ports=any(port.get("PublishMode") == "host" for port in ports),
     )
     return _with_healthcheck(facts, spec, {})

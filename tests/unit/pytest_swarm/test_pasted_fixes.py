@@ -35,7 +35,7 @@ KINDS = [
     (fixes.stop_grace_period(30), f"{CONTAINER}.StopGracePeriod", "stop_grace_period", "30s"),
     (fixes.start_first("update_config"), "UpdateConfig.Order", "deploy.update_config.order", "start-first"),
     (fixes.update_config("parallelism", 2), "UpdateConfig.Parallelism", "deploy.update_config.parallelism", 2),
-    (DEFINITION.with_entrypoint(SCRIPT), f"{CONTAINER}.Command", "entrypoint", SCRIPT),
+    (fixes.entrypoint(SCRIPT), f"{CONTAINER}.Command", "entrypoint", SCRIPT),
     (NEW_ARGUMENTS, f"{CONTAINER}.Args", "command", SCRIPT),
     (TRAEFIK, "Labels", "deploy.labels", {"traefik.docker.lbswarm": "true"}),
     (VIRTUAL_IP, "EndpointSpec.Mode", "deploy.endpoint_mode", "vip"),

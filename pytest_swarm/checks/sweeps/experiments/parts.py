@@ -11,9 +11,8 @@ from pytest_swarm.checks.sweeps.call_graph import CallGraph
 from pytest_swarm.cluster.services.callers import RecentConnections
 from pytest_swarm.cluster.services.conditions import has_run_once, is_running, parse_timestamp
 from pytest_swarm.cluster.services.service import Service
-from pytest_swarm.cluster.services.service_spec import Spec
+from pytest_swarm.cluster.services.service_spec import Spec, mounts_of
 from pytest_swarm.cluster.services.task_scripts import run_script
-from pytest_swarm.runtime.nested import lookup
 from pytest_swarm.stack.release import Release, new_spec_of
 
 _DERIVED_PORTS = frozenset({5672, 6379, 11211})
@@ -89,10 +88,6 @@ def with_unknown_stores(graph: CallGraph, applications: Collection[str]) -> Call
     foreign = {call.callee for call in graph.calls}.difference(applications)
     stores = {*graph.stores, *(name for name in foreign if name not in callers or name not in graph.copyable)}
     return dataclasses.replace(graph, stores=stores, copyable={*graph.copyable, *applications} - stores)
-
-
-def mounts_of(spec: Spec) -> list[Spec]:
-    return list(lookup(spec, "TaskTemplate.ContainerSpec.Mounts") or ())
 
 
 def _state_of(release: Release, service: Service, spec: Spec) -> Iterator[tuple[str, str]]:

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from pytest_swarm.analysis.audits.release.experiments import Part, PartKind
 from pytest_swarm.analysis.single_instances import STORE_PORTS
-from pytest_swarm.checks.sweeps.experiments.parts import StackParts, mounts_of
+from pytest_swarm.checks.sweeps.experiments.parts import StackParts
 from pytest_swarm.checks.sweeps.mixes import await_copy
 from pytest_swarm.cluster.lifecycle.leftovers import STACK_LABELS
 from pytest_swarm.cluster.local import Cluster
@@ -20,7 +20,7 @@ from pytest_swarm.cluster.services.conditions import ApiObject, is_live, is_runn
 from pytest_swarm.cluster.services.listening_ports import listening_ports
 from pytest_swarm.cluster.services.one_shot import run_once, with_command
 from pytest_swarm.cluster.services.service_copy import copy_spec
-from pytest_swarm.cluster.services.service_spec import Spec, with_container
+from pytest_swarm.cluster.services.service_spec import Spec, mounts_of, with_container
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.services.task_ports import connection_tables, socket_tables
 from pytest_swarm.measure.service_load import ServiceLoad
