@@ -52,12 +52,12 @@ class Experiment(Struct, frozen=True, omit_defaults=True):
     obstacle: Annotated[str, Meta(description="Why it has no result.")] = ""
     seconds: float = 0.0
 
-    def tally_of(self, key: FailureKey) -> Recurrence:
-        return next((tally for tally in self.tallies if tally.key == key), Recurrence(key))
+    def recurrence_of(self, key: FailureKey) -> Recurrence:
+        return next((each for each in self.tallies if each.key == key), Recurrence(key))
 
     def __str__(self) -> str:
         where = f"with fresh {', '.join(map(str, self.fresh))}" if self.fresh else "on the stack"
-        results = [f"{tally.key[1]} failed {tally.failures} of {tally.attempts} times" for tally in self.tallies]
+        results = [f"{each.key[1]} failed {each.failures} of {each.attempts} times" for each in self.tallies]
         results += [f"{name} failed only here" for name in self.side_effects]
         return f"{self.users}, {where}: {self.obstacle or '; '.join(results)}"
 

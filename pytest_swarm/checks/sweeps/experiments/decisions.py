@@ -65,24 +65,24 @@ class Inference(NamedTuple):
     after: Share = Share(0, 0)
 
 
-def tally_with(tally: Recurrence, rows: Sequence[Row]) -> Recurrence:
+def with_run(prior: Recurrence, rows: Sequence[Row]) -> Recurrence:
     """Add one run of the tasks."""
-    aspect, name, symptom = tally.key
+    aspect, name, symptom = prior.key
     own = [row for row in rows if (row.subject.aspect, row.subject.name) == (aspect, name)]
     if not own:
-        return tally
+        return prior
     related = [row for row in rows if row.subject.task == name] if aspect is Aspect.TASK else own
     has_recurred = any(row.failures and row.symptom == symptom for row in own)
     has_succeeded = not any(row.failures for row in related)
-    return Recurrence(tally.key, tally.attempts + 1, tally.failures + has_recurred, tally.successes + has_succeeded)
+    return Recurrence(prior.key, prior.attempts + 1, prior.failures + has_recurred, prior.successes + has_succeeded)
 
 
-def outcome_of(tally: Recurrence) -> Effect:
+def outcome_of(recurrence: Recurrence) -> Effect:
     """Apply the sweeps' test of rates. Another kind of failure is no cure."""
-    if log_ratio(tally.failures, tally.attempts) >= DECISIVE_LOG_RATIO:
+    if log_ratio(recurrence.failures, recurrence.attempts) >= DECISIVE_LOG_RATIO:
         return Effect.FAILS
-    has_ended = log_ratio(tally.attempts - tally.successes, tally.attempts) <= -DECISIVE_LOG_RATIO
-    return Effect.WORKS if has_ended and not tally.failures else Effect.UNCLEAR
+    has_ended = log_ratio(recurrence.attempts - recurrence.successes, recurrence.attempts) <= -DECISIVE_LOG_RATIO
+    return Effect.WORKS if has_ended and not recurrence.failures else Effect.UNCLEAR
 
 
 def next_set_up(questions: Iterable[Question], investigation: Investigation) -> SetUp | None:
@@ -185,7 +185,7 @@ class _Evidence:
 
     def _outcomes(self, set_up: SetUp) -> Iterable[Effect]:
         for experiment in self._runs(set_up):
-            outcome = outcome_of(experiment.tally_of(self._key))
+            outcome = outcome_of(experiment.recurrence_of(self._key))
             # A set-up that breaks other requests may cause this symptom too.
             is_broken = outcome is Effect.FAILS and set_up.level > _ONE_TASK.level and experiment.side_effects
             yield Effect.UNCLEAR if is_broken or experiment.obstacle else outcome
@@ -195,8 +195,8 @@ class _Evidence:
         return outcomes.pop() if len(outcomes) == 1 else Effect.UNCLEAR
 
     def _share(self, set_up: SetUp) -> Share:
-        tallies = [experiment.tally_of(self._key) for experiment in self._runs(set_up)]
-        return Share(sum(tally.failures for tally in tallies), sum(tally.attempts for tally in tallies))
+        recurrences = [experiment.recurrence_of(self._key) for experiment in self._runs(set_up)]
+        return Share(sum(each.failures for each in recurrences), sum(each.attempts for each in recurrences))
 
 
 def _set_up_of(experiment: Experiment) -> SetUp:
