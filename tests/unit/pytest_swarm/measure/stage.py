@@ -20,6 +20,7 @@ from pytest_swarm import LoadRun
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.checks.registry import checks_for
+from pytest_swarm.checks.shutdown.check import ShutdownCheck
 from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.cluster.faults.killed_nodes import KilledNodes
 from pytest_swarm.cluster.logs.log_archive import LogArchive
@@ -113,6 +114,10 @@ class Target:
         self._actions.append("stopped the control target")
 
 
+class Service(SimpleNamespace):
+    __hash__ = object.__hash__
+
+
 class Stage:
     """One load run among fakes; `actions` lists their calls in order."""
 
@@ -159,7 +164,7 @@ class Stage:
             node_ids=lambda: {"n1": "id1"},
             api=SimpleNamespace(services=list, nodes=list, events=lambda **_: (event for event in self.node_events)),
         )
-        service: Any = SimpleNamespace(
+        service: Any = Service(
             id="service",
             name="shop",
             published_ports=[8080],
@@ -183,7 +188,7 @@ class Stage:
         monkeypatch.setattr(pytest_swarm.measure.service_load, "FirstStart", lambda *args: self.tasks)
         config = MeasureConfig("test", results, budget or Budget(), expect_change=expect_change)
         workload = settings or LoadSettings(requests=1)
-        checks = [*checks_for(workload), *further_checks]
+        checks = [*checks_for(workload, ShutdownCheck(), defers_recovery=True), *further_checks]
         self.target = ServiceTarget(cluster, service, "load1", None, checks=checks)
         self.run = LoadRun(Measurement(self.target, workload, config, checks))
 
