@@ -1,0 +1,123 @@
+"""The check passes a load's faults, tasks and policies to the rules, and judges the recovery afterwards."""
+
+import dataclasses
+
+import pytest
+
+from pytest_swarm.analysis.audits.faults import Discrepancy, RecoveryAspect, RecoveryAudit
+from pytest_swarm.analysis.budget import SEARCH_BUDGET, Budget
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.analysis.operation_kinds import OperationKind
+from pytest_swarm.checks.faults.check import FaultsCheck, add_recovery
+from pytest_swarm.measure.result import Observation
+from pytest_swarm.verdict.problems import problems_of
+from tests.unit.pytest_swarm.measure.scripted_load import BEGAN, ScriptedLoad
+from tests.unit.pytest_swarm.rollouts import books, load_run
+
+
+@pytest.fixture
+def load(tmp_path, monkeypatch):
+    return ScriptedLoad(tmp_path, monkeypatch, "unexpected_losses=0")
+
+
+def counts(result):
+    audit = result.audits.expected_losses
+    return audit and (audit.expected, audit.unexpected)
+
+
+def isolate(load, node):
+    load.operate(OperationKind.FAULT, 10, 13, subject=f"{node} isolated", disrupted=(node,))
+
+
+@pytest.mark.parametrize(("node", "reason"), [("n1", "entry-node"), ("n2", "task-node")])
+def test_a_fault_explains_only_the_losses_during_it(load, node, reason):
+    load.lose(2, 11, 12)
+
+    result = load.measure(lambda: isolate(load, node))
+
+    assert counts(result) == ({reason: 2}, 1)
+    assert sum(problem.lost for problem in problems_of(result) if not problem.is_allowed) == 1
+
+
+@pytest.mark.parametrize(
+    ("lost", "has_fault", "expected"), [([11], True, ({"entry-node": 1}, 0)), ([11], False, None), ([], True, None)]
+)
+def test_without_the_key_only_losses_beside_a_fault_are_divided(load, lost, has_fault, expected):
+    load.budget = Budget.parse("lost=0")
+    load.lose(*lost)
+
+    assert counts(load.measure(lambda: has_fault and isolate(load, "n1"))) == expected
+
+
+@pytest.mark.parametrize(("parallelism", "expected"), [(2, ({"no-replicas": 2}, 0)), (1, ({}, 2))])
+def test_an_outage_is_expected_only_if_the_policy_allows_it(load, parallelism, expected):
+    load.spec["UpdateConfig"]["Parallelism"] = parallelism
+    load.lose(7, 8, fate="refused")
+
+    assert counts(load.measure(lambda: load.update(stops=(5, 5), starts=(9, 9)))) == expected
+
+
+def test_a_policy_that_keeps_a_replica_allows_no_outage_after_a_drain(load):
+    def change():
+        load.update(stops=(2, 6), starts=(4, 8))
+        load.end_tasks(21, "shutdown", "new1", "new2")
+
+    load.lose(23, fate="refused")
+
+    assert counts(load.measure(change)) == ({}, 1)
+
+
+@pytest.mark.parametrize("state", ["failed", "complete"])
+def test_a_crash_explains_the_losses_since_its_node_saw_it(load, state):
+    load.lose(2, 8)
+
+    assert counts(load.measure(lambda: load.end_tasks(20, state, "old1", reported=9))) == ({"crash": 1}, 1)
+
+
+@pytest.mark.parametrize(("nodes", "expected"), [(("n1", "n2"), ({}, 1)), (("n2",), ({"task-node": 1}, 0))])
+def test_a_lost_node_does_not_excuse_replicas_that_were_pinned_to_it(load, nodes, expected):
+    def change():
+        load.operate(OperationKind.FAULT, 10, 13, subject="n2 killed", disrupted=("n2",), killed=("n2",))
+        load.end_tasks(12, "shutdown", "old1", "old2")
+
+    load.nodes = nodes
+    load.placement = {1: "n2", 2: "n2"}
+    load.spec["TaskTemplate"]["Placement"] = {"Constraints": ["node.hostname == n2"]}
+    load.lose(11)
+
+    result = load.measure(change)
+
+    assert counts(result) == expected
+    outages = [(each.service, each.replicas, each.until - BEGAN) for each in result.audits.expected_losses.outages]
+    assert outages == [("shop", 2, 24.5)] * expected[1]
+
+
+@pytest.mark.parametrize(
+    ("budget", "count", "verdicts"),
+    [
+        (Budget.parse("unrecovered=1"), 2, [(1, 2)]),
+        (Budget.parse("unrecovered=1"), None, [(1, 0)]),
+        (SEARCH_BUDGET, 1, [(0, 1)]),
+        (SEARCH_BUDGET, 0, []),
+        (Budget.parse("lost=0"), 1, []),
+    ],
+)
+def test_the_recovery_is_judged_by_a_named_or_an_exceeded_implied_limit(budget, count, verdicts):
+    discrepancy = Discrepancy(aspect=RecoveryAspect.DNS, message="")
+    audit = None if count is None else RecoveryAudit(seconds=1, discrepancies=(discrepancy,) * count)
+    run = load_run(books(10)[0], [])
+    run = dataclasses.replace(run, config=dataclasses.replace(run.config, budget=budget))
+
+    result = add_recovery(run, audit)
+
+    earlier, *added = result.verdicts
+    assert [(each.key, each.allowed, each.seen) for each in added] == [("unrecovered", *each) for each in verdicts]
+    assert (earlier.key, result.audits.recovery) == ("lost", audit)
+
+
+@pytest.mark.parametrize(("defers", "deferred"), [(True, ("abandoned", "unrecovered")), (False, ("abandoned",))])
+def test_only_a_front_end_that_checks_the_recovery_defers_its_key(defers, deferred):
+    observed = Observation(LoadSettings(), books(10)[0], (), None, deferred_keys=("abandoned",))
+    check = FaultsCheck(defers_recovery=True) if defers else FaultsCheck()
+
+    assert check.before_verdict(observed, None).deferred_keys == deferred
