@@ -9,7 +9,8 @@ import pytest
 
 from pytest_swarm.analysis.connection_tracking import TaskPlace
 from pytest_swarm.analysis.findings import Code
-from pytest_swarm.analysis.guards import Control, Expectations, LoadOutput, blind_spots, verdict, violations
+from pytest_swarm.analysis.guards import Control, Expectations, LoadOutput, blind_spots, not_judged, verdict, violations
+from pytest_swarm.analysis.kinds import NOT_JUDGED
 from pytest_swarm.analysis.ledger import ClientRecord, Ledger, ServerEvent, balance
 from pytest_swarm.analysis.phases import Operation, split_into_phases
 from tests.unit.pytest_swarm.books import finished, received, record
@@ -104,6 +105,12 @@ def test_a_version_whose_requests_were_all_lost_is_a_loss_not_a_gap() -> None:
     assert _violations(records, versions=3) == []
 
 
+def test_some_losses_do_not_excuse_a_version_that_never_responded() -> None:
+    records = [*GOOD, record(4, "refused", at=10.0)]
+
+    assert _violations(records, versions=3) == ["expected responses from 3 versions, saw: 1, 2"]
+
+
 def test_one_of_three_versions_that_never_responded() -> None:
     assert _violations(GOOD, versions=3) == ["expected responses from 3 versions, saw: 1, 2"]
 
@@ -165,6 +172,14 @@ def test_the_last_lines_of_a_dead_node_need_not_be_in_the_log() -> None:
 
     assert gaps(GOOD) == []  # the second ended half a second after the node did
     assert gaps([GOOD[0], record(2, at=6.0), GOOD[2]]) == [
+        "1 of 3 successful requests are missing from the service's log"
+    ]
+
+
+def test_a_fault_that_kills_no_node_loses_no_log_lines() -> None:
+    phases = split_into_phases(0.0, 12.0, [UPDATE, Operation("n1 paused", 3.5, 8.5, is_fault=True)])
+
+    assert violated(balance(GOOD, [finished(1), finished(3)], phases, 3), expectations(3, 0, 0, CLEAN)) == [
         "1 of 3 successful requests are missing from the service's log"
     ]
 
@@ -310,3 +325,66 @@ def test_a_new_version_that_lost_everything_until_its_rollback_is_not_missing() 
     assert violated(release(0.2, lost=range(7, 13)), expectations(1, 2, 0, CLEAN)) == []
     (missing,) = violations(release(0.2, lost=range(7, 9)), expectations(1, 2, 0, CLEAN))
     assert missing.kind is Code.VERSION_MISSING
+
+
+@pytest.mark.parametrize(("ended_early", "code"), [(True, Code.USERS_ENDED_EARLY), (False, Code.USERS_MISSED_PHASE)])
+def test_a_locust_file_that_misses_a_phase_and_fails(ended_early: bool, code: Code) -> None:
+    output = LoadOutput([], 0, 0, CLEAN, ("HttpUser",), exit_code=3, errors=("f.py:4",), ended_early=ended_early)
+    ledger = balance(GOOD[:2], [], PHASES, 2)
+
+    failure, missed = violations(ledger, Expectations(2, 0, output))
+
+    assert "ended with exit code 3" in str(failure)
+    assert missed.kind is code
+    assert noted(ledger, Expectations(2, 0, output))[0].endswith("f.py:4")
+
+
+@pytest.mark.parametrize(
+    ("fate", "seconds", "is_evidence"), [("timed-out", 3.0, True), ("timed-out", 1.0, False), ("reset", 3.0, False)]
+)
+def test_only_a_request_that_hangs_into_a_phase_is_evidence_of_it(fate: str, seconds: float, is_evidence: bool) -> None:
+    records = [*GOOD[:2], record(3, fate, at=6.0, seconds=seconds)]
+
+    assert _violations(records, versions=0) == ([] if is_evidence else [f"no request in phase 'after': {TOO_SHORT}"])
+
+
+@pytest.mark.parametrize(
+    ("operations", "name"),
+    [
+        ([Operation("migration", 2.0, 3.0)], "migration"),
+        ([Operation("update", 1.5, 2.0), Operation("rollback", 3.0, 3.5)], "between update and rollback"),
+    ],
+)
+def test_a_request_that_only_touches_a_span_of_one_second_does_not_cover_it(operations: list, name: str) -> None:
+    records = [record(number, at=at) for number, at in enumerate((1.0, 3.0, 9.0))]
+
+    ledger = balance(records, [], split_into_phases(0.0, 12.0, operations), 3)
+
+    assert violated(ledger, expectations(3, 0, 0, CLEAN)) == [f"no request in phase {name!r}: {TOO_SHORT}"]
+
+
+@pytest.mark.parametrize(
+    ("status", "denied", "reasons"),
+    [
+        (429, range(1, 6), []),
+        (429, range(1, 7), [Code.MOSTLY_NOT_JUDGED]),
+        (429, [9], []),
+        (429, [8, 9], [Code.MOSTLY_NOT_JUDGED]),
+        (400, [4], [Code.ROUTE_NOT_JUDGED]),
+        (400, [0, 4], []),
+        (302, [0, 4], [Code.ROUTE_NOT_JUDGED]),
+    ],
+    ids=["half", "most", "half of the end", "the end", "new", "rejected before too", "redirected before too"],
+)
+def test_which_denials_leave_a_run_unproven(status: int, denied: Sequence[int], reasons: list[Code]) -> None:
+    records = [
+        dataclasses.replace(
+            record(n, at=n, seconds=0.1), **{"error": NOT_JUDGED, "status": status} if n in denied else {}
+        )
+        for n in range(10)
+    ]
+
+    caveat, *others = not_judged(balance(records, [], PHASES, 10))
+
+    assert f"denied (first: GET /, {status})" in str(caveat)
+    assert [each.kind for each in others] == reasons

@@ -56,6 +56,11 @@ RELEASES = {
         ["events went from 1000 rows to 800"],
     ),
     "archive without a key": ("", "CREATE TABLE people AS SELECT * FROM users; DELETE FROM users", []),
+    "emptied while another table grows": (
+        "",
+        f"DELETE FROM users; INSERT INTO events SELECT 2, n, n FROM {THOUSAND} WHERE n < 40",
+        ["users went from 20 rows to 0"],
+    ),
     "without a key": ("", "DELETE FROM tags", ["tags went from 2 rows to 0"]),
     "far more than usual": ("DELETE FROM users WHERE id = 1", "DELETE FROM users", ["users went from 19 rows to 0"]),
     "as usual": ("DELETE FROM users WHERE id = 1", "DELETE FROM users WHERE id IN (2, 3)", []),
