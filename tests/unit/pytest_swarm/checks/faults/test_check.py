@@ -57,6 +57,14 @@ def test_an_outage_is_expected_only_if_the_policy_allows_it(load, parallelism, e
     assert counts(load.measure(lambda: load.update(stops=(5, 5), starts=(9, 9)))) == expected
 
 
+def test_an_allowed_outage_does_not_excuse_a_request_that_a_stop_has_cut(load):
+    load.spec["UpdateConfig"]["Parallelism"] = 2
+    load.lose(4, fate="closed-early", finished=BEGAN + 5, finished_monotonic=1, sent=BEGAN + 4)
+    load.lose(7, fate="refused")
+
+    assert counts(load.measure(lambda: load.update(stops=(5, 5), starts=(9, 9)))) == ({"no-replicas": 1}, 1)
+
+
 def test_a_policy_that_keeps_a_replica_allows_no_outage_after_a_drain(load):
     def change():
         load.update(stops=(2, 6), starts=(4, 8))
@@ -88,8 +96,10 @@ def test_a_lost_node_does_not_excuse_replicas_that_were_pinned_to_it(load, nodes
     result = load.measure(change)
 
     assert counts(result) == expected
-    outages = [(each.service, each.replicas, each.until - BEGAN) for each in result.audits.expected_losses.outages]
-    assert outages == [("shop", 2, 24.5)] * expected[1]
+    outages = [
+        (each.service, each.node, each.disturbance, each.until) for each in result.audits.expected_losses.outages
+    ]
+    assert outages == [("shop", "n2", "n2 killed", BEGAN + 24.5)] * expected[1]
 
 
 @pytest.mark.parametrize(

@@ -5,10 +5,11 @@ import pytest
 from pytest_swarm.checks.faults import discrepancies
 from pytest_swarm.checks.faults.discrepancies import WantedService
 from pytest_swarm.cluster.services.listening_ports import peers_at
-from pytest_swarm.cluster.services.service_spec import version_of_tasks
+from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL, version_of_tasks
 
 HEALED = 1_000_000_000
 BEFORE = "2001-01-01T00:00:00Z"
+AT_HEALING = "2001-09-09T01:46:40Z"
 AFTER = "2002-01-01T00:00:00Z"
 
 
@@ -38,6 +39,10 @@ def messages(found):
     return [discrepancy.message for discrepancy in found]
 
 
+def kinds(found):
+    return [(discrepancy.aspect, discrepancy.is_surplus) for discrepancy in found]
+
+
 WELL = web(task(1), task(2), task(2, "failed", "shutdown"))
 
 
@@ -51,11 +56,30 @@ WELL = web(task(1), task(2), task(2, "failed", "shutdown"))
         (web(task(1)), ["web has 1 running task in 1 slot, instead of 2"]),
         (web(task(1), task(1)), ["web has 2 running tasks in 1 slot, instead of 2"]),
         (web(task(1), task(2, "assigned")), ["web.2 on n2: wanted, but only assigned"]),
+        (web(task(1), task(2, "ready", "ready")), ["web.2 on n2: wanted, but only ready"]),
+        (web(task(1), task(2, desired="ready")), ["web.2 on n2: wanted, but only running"]),
+        (web(task(1), mode={"Global": {}}), []),
+        (web(task(1), task(1), mode={"Global": {}}), ["web has 2 running tasks in 1 slot, instead of 1"]),
         (web(task(1), task(2), task(2, desired="shutdown")), ["web.2 on n2: withdrawn, but still running"]),
     ],
 )
 def test_tasks(wanted, expected):
     assert messages(discrepancies.of_tasks(wanted)) == expected
+    assert all(each.aspect == "tasks" for each in discrepancies.of_tasks(wanted))
+
+
+@pytest.mark.parametrize(("slots", "more"), [((3, 2, 1), ""), ((4, 3, 2, 1), " and 1 more")])
+def test_three_tasks_are_named(slots, more):
+    assert web().named(map(task, slots)) == f"web.1 on n1, web.2 on n2, web.3 on no node{more}"
+    assert web().named([task(0)]) == "web.global on no node"
+
+
+def test_only_a_withdrawn_task_or_a_container_too_many_is_a_surplus():
+    withdrawn = web(task(1), task(2, "assigned"), task(2, desired="shutdown"))
+
+    assert kinds(discrepancies.of_tasks(withdrawn)) == [("tasks", False), ("tasks", True)]
+    assert kinds(discrepancies.of_containers(WELL, "n2", ["orphan"])) == [("containers", False), ("containers", True)]
+    assert kinds(discrepancies.of_dns(WELL, "n1", ["10.0.0.9"])) == [("dns", False), ("dns", False)]
 
 
 def test_a_global_service_needs_a_task_on_each_active_node():
@@ -64,6 +88,9 @@ def test_a_global_service_needs_a_task_on_each_active_node():
     assert messages(discrepancies.of_global_tasks(wanted, ["n1"])) == []
     assert messages(discrepancies.of_global_tasks(wanted, ["n1", "n2"])) == ["the global service web has no task on n2"]
 
+    wanted.service["Spec"]["TaskTemplate"]["Placement"] = {"Constraints": ["node.role == manager"]}
+    assert messages(discrepancies.of_global_tasks(wanted, ["n1", "n2"])) == []
+
 
 @pytest.mark.parametrize(
     ("second", "is_excused"),
@@ -71,7 +98,11 @@ def test_a_global_service_needs_a_task_on_each_active_node():
         (task(2, "assigned"), False),
         (task(2, "failed", "shutdown"), False),
         (task(2, "failed", "shutdown", created=AFTER), True),
+        (task(2, "complete", "shutdown", created=AFTER), True),
+        (task(2, "failed", "shutdown", created=AT_HEALING), False),
         (task(2, "starting", image="app:broken"), True),
+        (task(2, "ready", "ready", image="app:broken"), True),
+        (task(2, "failed", "shutdown", image="app:broken"), False),
         (task(2, "pending", error="no suitable node (scheduling constraints not satisfied on 2 nodes)"), True),
     ],
 )
@@ -102,6 +133,7 @@ def test_dns():
     [
         ((4, 4), []),
         ((8, 0), ["port 80 of n1 sends no connection to web.2 on n2"]),
+        ((4, 3), ["at port 80 of n1, 1 of 8 connections reached no task"]),
         ((3, 3), ["at port 80 of n1, 2 of 8 connections reached no task"]),
     ],
 )
@@ -146,6 +178,11 @@ KILLED = task(2, "failed", "shutdown", created=AFTER)
         ({"Condition": "none"}, [task(2, "complete", "shutdown", created=AFTER)], None),
         ({"Condition": "none"}, [task(2, "failed", "shutdown")], None),
         ({"Condition": "any"}, [KILLED], None),
+        ({"Condition": "none", "MaxAttempts": 2}, [KILLED], "condition: none"),
+        ({"Condition": "none"}, [task(2, "failed", "shutdown", created=AT_HEALING)], "condition: none"),
+        ({"Condition": "none"}, [KILLED, task(2, "ready", "ready")], None),
+        ({"Condition": "none"}, [KILLED, task(3)], None),
+        ({"Condition": "none"}, [task(2, "failed", created=AFTER)], "condition: none"),
     ],
 )
 def test_an_empty_slot_names_its_restart_policy(policy, tasks, setting):
@@ -155,6 +192,19 @@ def test_an_empty_slot_names_its_restart_policy(policy, tasks, setting):
     found = discrepancies.of_restart_policy(wanted, HEALED)
 
     assert messages(found) == [f"web has 1 of 2 replicas, and its restart_policy has {setting}"] * bool(setting)
+
+
+@pytest.mark.parametrize(
+    ("fields", "services"), [({}, ["web"]), ({"state": "updating"}, []), ({"mode": {"Global": {}}}, [])]
+)
+def test_an_empty_slot_of_a_settled_replicated_service_names_it_as_its_stack_does(fields, services):
+    wanted = web(KILLED, **fields)
+    wanted.service["Spec"] |= {"Name": "shop_web", "Labels": {NAMESPACE_LABEL: "shop"}}
+    wanted.service["Spec"]["TaskTemplate"]["RestartPolicy"] = {"Condition": "none"}
+
+    found = discrepancies.of_restart_policy(wanted, HEALED)
+
+    assert [(each.aspect, each.service) for each in found] == [("tasks", name) for name in services]
 
 
 @pytest.mark.parametrize(

@@ -18,8 +18,9 @@ from tests.unit.pytest_swarm.books import record
 PHASE = Phase("update", 0, 1000)
 
 
-def request(at, fate="refused", *, node="n1", task=None):
-    sent = dataclasses.replace(record(int(at * 10), fate, at=at, seconds=0.1), target=f"{node}.address:8080")
+def request(at, fate="refused", *, node="n1", task=None, seconds=0.1, scheme=""):
+    sent = record(int(at * 10), fate, at=at, seconds=seconds)
+    sent = dataclasses.replace(sent, target=f"{scheme}{node}.address:8080")
     place = task and TaskPlace(f"web.1.{task}", "", "", frozenset(), 0)
     return Entry(sent, fate, PHASE, PHASE, (), (), led_to=place)
 
@@ -145,6 +146,77 @@ def test_a_returned_node_explains_losses_until_the_entry_node_reaches_its_task(a
     remote = request(35, "answered", node="n1", task="far")
 
     assert reason(request(at), fault("n4"), tasks=[task("far", "n4")], others=[*local, remote]) == expected
+
+
+def responses(*times, node="n1", task=None):
+    return [request(time, "answered", node=node, task=task, seconds=0) for time in times]
+
+
+FAR = task("far", "n4")
+CRASHED = task("crashed", "n3", finished=30, has_failed=True)
+LOCAL = responses(21, 22, 23, 24, 25, node="n4", task="far")
+"""The node n4 routes again from second 21 on, and reaches its own task."""
+UNSTEADY = [request(at, "refused" if at in (24, 29) else "answered", node="n4") for at in range(20, 35)]
+NOT_FROM_FAR = [*responses(25, task="steady"), request(26, task="far")]
+
+
+@pytest.mark.parametrize(
+    ("operations", "harmed", "others", "period"),
+    [
+        pytest.param([fault("n4")], FAR, [], (10, 23), id="no request to the node"),
+        pytest.param([fault("n4")], FAR, responses(20, 21, 22, 23, 24, node="n4"), (10, 20), id="routes at once"),
+        pytest.param([fault("n4")], FAR, UNSTEADY, (10, 30), id="four successes are too few"),
+        pytest.param([fault("n4")], FAR, LOCAL, (10, 81), id="never reached again"),
+        pytest.param([fault("n4")], task("far", "n4", stop_requested=40), LOCAL, (10, 43), id="withdrawn"),
+        pytest.param([fault("n4")], FAR, LOCAL + responses(11, 30, 35, task="far"), (10, 30), id="reached again"),
+        pytest.param([fault("n4")], FAR, LOCAL + NOT_FROM_FAR + responses(30, task="far"), (10, 30), id="only by it"),
+        pytest.param([fault("n4")], task("new", "n4", 23), [], (10, 23), id="started at the end"),
+        pytest.param([fault("n4")], task("old", "n4", 0, 10), [], (10, 23), id="stopped at the start"),
+        pytest.param([fault("n4", kills=True)], task("dead", "n4", 10, 30), [], (10, 33), id="killed as it started"),
+        pytest.param(
+            [fault("n4", kills=True)], FAR, responses(12, node="n2", task="far"), (10, 83), id="never dropped"
+        ),
+        pytest.param([], CRASHED, responses(20, task="crashed"), (27, 33), id="crashed after a silence"),
+        pytest.param([], CRASHED, responses(29.5, task="crashed"), (29, 33), id="crashed after a response"),
+        pytest.param([], dataclasses.replace(CRASHED, exited=25), responses(24.5, task="crashed"), (24, 33), id="exit"),
+    ],
+)
+def test_the_period_of_expected_losses(operations, harmed, others, period):
+    since, until = period
+    losses = [request(at, seconds=0) for at in (since - 0.3, since, until, until + 0.3)]
+
+    reasons = [reason(lost, *operations, tasks=[harmed, STEADY], others=others) for lost in losses]
+
+    assert list(map(bool, reasons)) == [False, True, True, False]
+
+
+def test_an_allowed_outage_has_a_margin_of_one_second():
+    assert [bool(reason(request(at), outages=[(5, 9)])) for at in (3.9, 4, 10, 10.1)] == [False, True, True, False]
+
+
+@pytest.mark.parametrize("harmed", [task("old", "n4", 0, 9), task("new", "n4", 24)])
+def test_a_fault_does_not_harm_a_task_of_another_time(harmed):
+    assert reason(request(15), fault("n4"), tasks=[harmed, STEADY]) is None
+
+
+def test_the_target_of_a_locust_file_is_a_url():
+    assert reason(request(15, node="n4", scheme="http://"), fault("n4")) == "entry-node"
+
+
+@pytest.mark.parametrize(("at", "responded", "expected"), [(27.5, [], "crash"), (28, [], None), (27.5, [27.5], None)])
+def test_a_hidden_crash_needs_a_loss_after_the_last_response_and_before_the_stop(at, responded, expected):
+    ended = dataclasses.replace(task("ended", "n3", finished=30, stop_requested=29), exit_code=1)
+    lost = request(at, task="ended", seconds=0)
+
+    assert reason(lost, tasks=[ended, STEADY], others=responses(*responded, task="ended")) == expected
+
+
+def test_an_empty_slot_explains_losses_only_while_no_other_task_serves():
+    tasks = [task("old", "n4", 10, 23), task("next", "n1", 42), task("brief", "n2", 27, 35, slot=2)]
+
+    reasons = [reason(request(at), fault("n4"), tasks=tasks) for at in (29.9, 30, 33.9, 34, 44.9, 45)]
+
+    assert list(map(bool, reasons)) == [True, False, False, True, True, False]
 
 
 @pytest.mark.parametrize(

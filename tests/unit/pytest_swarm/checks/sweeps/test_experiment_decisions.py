@@ -118,6 +118,7 @@ def after(history, all_parts=PARTS):
         ("0 blocked", False, SetUp(2)),
         ("0 fails", False, SetUp(2)),
         ("0 fails, 2 fails", False, SetUp(3)),
+        ("0 fails, 2 blocked", False, SetUp(3)),
         ("0 fails, 2 fails, 3 fails", False, None),
         ("0 fails, 2 fails, 3 works", False, SetUp(2)),
         ("0 fails, 2 fails, 3 works, 2 fails", False, None),
