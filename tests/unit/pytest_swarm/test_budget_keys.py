@@ -5,6 +5,7 @@ A new key needs a function with `@fails`. That gets a scripted load, and returns
 
 import contextlib
 import dataclasses
+import itertools
 import json
 import threading
 from collections import Counter
@@ -13,9 +14,9 @@ from unittest import mock
 
 import pytest
 
+from pytest_swarm import Cluster, DnsWatch, Fault
 from pytest_swarm.analysis import budget
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.orchestration import DnsCounts
 from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
 from pytest_swarm.analysis.audits.release.skew import SkewAudit, TestResult
 from pytest_swarm.analysis.audits.release.statements import FailedStatement
@@ -31,6 +32,7 @@ from pytest_swarm.checks.skew.compose import sql_check
 from pytest_swarm.checks.skew.sql.judge import SqlBaseline
 from pytest_swarm.checks.skew.sql.recording import SqlRecording
 from pytest_swarm.checks.skew.sql.shapes import Shape
+from pytest_swarm.cluster.dns.ledger import check_responses
 from pytest_swarm.cluster.orchestration_log import OrchestrationRecord
 from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.load import user_file
@@ -69,16 +71,12 @@ def fails(**measured):
     return register
 
 
-def lose_each_class(load):
-    seconds = iter(range(1, 22))
-    for count, fate in enumerate(LOST_CLASSES, 1):
-        load.lose(*(next(seconds) for _ in range(count)), fate=fate)
-
-
 @fails(http_error=1, refused=2, reset=3, closed_early=4, truncated=5, timed_out=6)
 @fails(lost=21, ratio=0.7, seconds_with_loss=21, longest_gap=22)
 def lost_requests(load):
-    lose_each_class(load)
+    seconds = iter(range(1, 22))
+    for count, fate in enumerate(LOST_CLASSES, 1):
+        load.lose(*itertools.islice(seconds, count), fate=fate)
     return load.measure()
 
 
@@ -135,7 +133,7 @@ def node_without_dns_after_a_fault(load):
     load.measure()
     cluster = HealedCluster(load.patch)
     check = RecoveryAfterTest(None, cluster, lambda: [load.run], lambda: load.budget, ("", 0))
-    load.patch.setattr(cluster, "dns", cluster.dns | {"n2": []})
+    cluster.dns["n2"] = []
     cluster.operations.append(FAULT)
     return after_test(load, check)
 
@@ -167,11 +165,25 @@ def after_test(load, check):
     return load.run.result
 
 
-@fails(dns_wrong=1, dns_stale=2, dns_incomplete=3, dns_gaps=4, failover=7)
-def dns_watch_and_failover(load):
-    counts = DnsCounts(name="shop", queries=90, changes=2, ttl_seconds=1, wrong=1, stale=2, incomplete=3, gaps=4)
-    records = [OrchestrationRecord(BEGAN, BEGAN + 20, counts), OrchestrationRecord(BEGAN + 1, BEGAN + 8)]
-    return load.measure(lambda: load.cluster.orchestration.records.extend(records))
+@fails(dns_wrong=1, dns_stale=2, dns_incomplete=3, dns_gaps=4)
+def bad_dns_responses(load):
+    ledger = dataclasses.replace(
+        check_responses([], []), wrong_answers=1, stale_answers=2, incomplete_answers=3, gaps=4
+    )
+    record = OrchestrationRecord(BEGAN, BEGAN + 20, DnsWatch._counts(Fake(name="shop", samples=(), ledger=ledger)))
+    return load.measure(lambda: load.cluster.orchestration.records.append(record))
+
+
+@fails(failover=7)
+def slow_election(load):
+    def wait_for_leader(_):
+        load.now = 8
+
+    def kill_leader():
+        load.cluster.wait_for_leader = wait_for_leader
+        Cluster.failover_seconds(load.cluster, mock.Mock(Fault, started=BEGAN + 1))
+
+    return load.measure(kill_leader)
 
 
 @fails(writes_lost=1, writes_late=2, writes_duplicated=3)

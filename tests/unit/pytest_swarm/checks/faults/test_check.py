@@ -65,7 +65,7 @@ def test_an_allowed_outage_does_not_excuse_a_request_that_a_stop_has_cut(load):
     assert counts(load.measure(lambda: load.update(stops=(5, 5), starts=(9, 9)))) == ({"no-replicas": 1}, 1)
 
 
-def test_a_policy_that_keeps_a_replica_allows_no_outage_after_a_drain(load):
+def test_a_policy_that_keeps_a_replica_allows_no_outage(load):
     def change():
         load.update(stops=(2, 6), starts=(4, 8))
         load.end_tasks(21, "shutdown", "new1", "new2")
