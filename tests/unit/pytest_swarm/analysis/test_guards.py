@@ -323,7 +323,7 @@ def test_a_release_with_its_rollback_is_two_updates() -> None:
 
 def test_a_new_version_that_lost_everything_until_its_rollback_is_not_missing() -> None:
     assert violated(release(0.2, lost=range(7, 13)), expectations(1, 2, 0, CLEAN)) == []
-    (missing,) = violations(release(0.2, lost=range(7, 9)), expectations(1, 2, 0, CLEAN))
+    (missing,) = violations(release(0.2, lost=range(10, 13)), expectations(1, 2, 0, CLEAN))
     assert missing.kind is Code.VERSION_MISSING
 
 

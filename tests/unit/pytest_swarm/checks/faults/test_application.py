@@ -1,5 +1,6 @@
 """The trials after a recovery, and the search for their cure, on a scripted stack: proxy -> web -> api -> db."""
 
+import dataclasses
 from types import SimpleNamespace as Fake
 from unittest import mock
 
@@ -64,6 +65,7 @@ class Stack:
         )
         patch.setattr(application, "RecentConnections", lambda cluster: cluster is self.cluster and connections)
         patch.setattr(application, "ServiceLoad", self.new_load)
+        patch.setattr(application, "_TRIAL_SECONDS", 1)
         patch.setattr(application, "time", Fake(monotonic=lambda: self.now, sleep=self._sleep))
 
     def _sleep(self, seconds):
@@ -83,7 +85,7 @@ def stack(monkeypatch, tmp_path):
     return Stack(monkeypatch, tmp_path)
 
 
-@pytest.mark.parametrize(("seconds", "cure"), [(0, Cure.NOT_NEEDED), (19, Cure.NOT_NEEDED), (22, Cure.RESTART)])
+@pytest.mark.parametrize(("seconds", "cure"), [(0, Cure.NOT_NEEDED), (20, Cure.NOT_NEEDED), (21, Cure.RESTART)])
 def test_requests_may_fail_for_twenty_seconds(stack, seconds, cure):
     stack.fail_while(lambda: stack.now < seconds)
 
@@ -167,8 +169,18 @@ def test_a_trial_that_cannot_run_is_no_error_of_the_test(error):
     assert issubclass(error, check_errors())
 
 
-def test_a_trial_is_a_short_load_of_new_users_that_leaves_no_files(stack):
-    stack.settings = parse_settings({"path": "/cart", "requests": 900, "websocket": "/ws", "stream": "/events"})
+def test_a_folder_that_is_left_or_gone_does_not_prevent_a_trial(stack):
+    folder = stack.config.results.with_name("load1-recovery")
+    folder.mkdir()
+    stack.generator.stop = folder.rmdir
+
+    assert stack.check().cure is Cure.NOT_NEEDED
+
+
+@pytest.mark.parametrize("limit", [{"requests": 900}, {"duration": 60, "rate": 5}])
+def test_a_trial_is_a_short_load_of_new_users_that_leaves_no_files(stack, limit):
+    stack.settings = parse_settings({"path": "/cart", **limit, "websocket": "/ws", "stream": "/events"})
+    stack.settings = dataclasses.replace(stack.settings, first_source_port=40000)
     stack.generator.mock_add_spec(UserFileGenerator)
 
     stack.check()
@@ -177,7 +189,8 @@ def test_a_trial_is_a_short_load_of_new_users_that_leaves_no_files(stack):
     assert (cluster, measured.name, entrance.name) == (stack.cluster, "web", "proxy")
     workload = keywords["workload"]
     assert (workload.path, workload.is_open_ended, workload.websocket, workload.stream) == ("/cart", True, "", "")
-    assert keywords["run_id"].startswith(keywords["config"].name + "-")
+    assert workload.first_source_port is None
+    assert keywords["run_id"].startswith(f"{keywords['config'].name}-")
     assert keywords["config"].results == stack.config.results.with_name("load1-recovery")
     assert [call[0] for call in stack.generator.method_calls] == ["begin", "measure_baseline", "drain", "stop"]
     assert not keywords["config"].results.exists()

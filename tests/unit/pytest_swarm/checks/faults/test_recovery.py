@@ -11,7 +11,7 @@ from pytest_swarm.checks.faults.recovery import check_recovery, first_disturbanc
 from pytest_swarm.cluster.services.service_spec import version_of_tasks
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 from tests.unit.pytest_swarm.checks.faults.healed_cluster import FAULT, HealedCluster, attached
-from tests.unit.pytest_swarm.checks.faults.test_discrepancies import AFTER, HEALED, template
+from tests.unit.pytest_swarm.checks.faults.test_discrepancies import AFTER, HEALED, template, web
 
 UPDATE = Operation.of(OperationKind.UPDATE, HEALED - 9, HEALED + 1)
 DRAIN = Operation.of(OperationKind.DRAIN, HEALED - 7, HEALED - 6, subject="n2")
@@ -169,6 +169,20 @@ def test_one_service_does_not_end_the_check_of_the_next(cluster, name, tasks, di
     cluster.dns["n2"] = []
 
     assert len(found(cluster)[0]) == discrepancies
+
+
+@pytest.mark.parametrize("condition", ["none", "any"])
+def test_the_tasks_of_a_later_service_add_to_the_discrepancies(cluster, condition):
+    tasks = [attached(1), attached(2, "failed", "shutdown") | {"Status": {"State": "failed", "Timestamp": AFTER}}]
+    other = web().service | {"ID": "other"}
+    other["Spec"]["TaskTemplate"]["RestartPolicy"] = {"Condition": condition}
+    cluster.services.append(Fake(id="other", tasks=lambda: tasks, transitions=(), is_declared_one_shot=False))
+    cluster.api.services = lambda: [cluster.web, other]
+    cluster.dns["n2"] = []
+
+    discrepancies, _ = found(cluster)
+
+    assert [each.partition(":")[0] for each in discrepancies[:2]] == ["dns", "tasks"]
 
 
 def test_a_version_that_crashes_by_itself_is_not_checked(cluster):
