@@ -21,6 +21,14 @@ class Part:
     plugins: Sequence[str] = ()
 
 
+def _with_own_tests(package: str, *modules: str) -> Part:
+    """A module's tests are in the file of its name, and may continue in one with the suffix `_limits`."""
+    return Part(
+        modules=[f"pytest_swarm/{package}/{name}.py" for name in modules],
+        tests=[f"{_UNIT}/{package}/test_{name}{suffix}.py" for name in modules for suffix in ("", "_limits")],
+    )
+
+
 PARTS = {
     "ledger": Part(
         modules=["pytest_swarm/analysis/ledger.py"],
@@ -61,4 +69,16 @@ PARTS = {
         ],
         tests=[f"{_UNIT}/checks/policy/test_*.py"],
     ),
+    "guards": Part(
+        modules=["pytest_swarm/analysis/guards.py"],
+        tests=[f"{_UNIT}/analysis/test_guards.py", f"{_UNIT}/analysis/responses/test_denials.py"],
+    ),
+    "rows": _with_own_tests("checks/schema", "row_history"),
+    "experiments": Part(
+        modules=["pytest_swarm/checks/sweeps/experiments/decisions.py"],
+        tests=[f"{_UNIT}/checks/sweeps/test_experiment_decisions.py"],
+    ),
+    "faults": _with_own_tests("checks/faults", "check", "expected_losses", "redundancy"),
+    "recovery": _with_own_tests("checks/faults", "application", "discrepancies", "lasting_failures", "recovery"),
+    "shutdown": _with_own_tests("checks/shutdown", "check", "confirmation", "observation"),
 }
