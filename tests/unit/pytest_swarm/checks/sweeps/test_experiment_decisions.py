@@ -19,7 +19,7 @@ from pytest_swarm.checks.sweeps.experiments.decisions import (
     conclude,
     next_set_up,
     outcome_of,
-    tally_with,
+    with_run,
 )
 from pytest_swarm.checks.sweeps.experiments.parts import with_unknown_stores
 from pytest_swarm.stack.copy_specs import host_entries
@@ -199,7 +199,7 @@ OF_TASK = Aspect.TASK, "browse", "KeyError"
     ids=["not requested", "recurred", "another symptom", "worked", "the task's request failed", "the task worked"],
 )
 def test_what_one_run_adds_to_a_tally(key, rows, counts):
-    assert tally_with(Recurrence(key, 5, 2, 1), rows) == Recurrence(key, *counts)
+    assert with_run(Recurrence(key, 5, 2, 1), rows) == Recurrence(key, *counts)
 
 
 def test_a_program_of_others_is_a_store_unless_it_passes_requests_on():
