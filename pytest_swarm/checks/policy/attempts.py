@@ -9,9 +9,9 @@ import math
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
+from pytest_swarm.checks.policy.evidence import Evidence
 from pytest_swarm.checks.policy.history import Revision
-from pytest_swarm.checks.policy.rollouts import Rollout, SlotUpdate
-from pytest_swarm.checks.policy.tasks import TaskLife
+from pytest_swarm.checks.policy.replacements import SlotUpdate
 
 _ROUNDING_SECONDS = 0.001
 
@@ -33,8 +33,6 @@ class UpdateAttempt:
     updates: Sequence[SlotUpdate]
     is_return: bool
     """Whether the service has had this version before, so that there may be nothing to roll back to."""
-    is_resumed: bool
-    """Whether it follows another attempt with its version, whose tasks may still be starting."""
 
     @property
     def version(self) -> str:
@@ -49,24 +47,17 @@ class UpdateAttempt:
         return self.following.time if self.following else math.inf
 
 
-def attempts_of(rollouts: Sequence[Rollout], slots: Sequence[Sequence[TaskLife]]) -> Iterator[UpdateAttempt]:
-    failure_polls = sorted(task.failure.latest for tasks in slots for task in tasks if task.failure)
-    earlier_versions: set[str] = set()
-    for rollout, next_rollout in itertools.zip_longest(rollouts, rollouts[1:]):
-        groups = _split(rollout.revisions, failure_polls)
-        followers = [*(group[0] for group in groups[1:]), next_rollout.revisions[0] if next_rollout else None]
-        for revisions, following in zip(groups, followers, strict=True):
-            own = {id(revision) for revision in revisions}
-            if any(revision.state for revision in revisions):
-                yield UpdateAttempt(
-                    revisions=revisions,
-                    following=following,
-                    action=_action(revisions, following),
-                    updates=[update for update in rollout.updates if id(update.revision) in own],
-                    is_return=revisions[0].version in earlier_versions,
-                    is_resumed=revisions is not groups[0],
-                )
-        earlier_versions.add(rollout.revisions[0].version)
+def attempts_of(evidence: Evidence) -> Iterator[UpdateAttempt]:
+    failure_polls = sorted(task.failure.latest for task in evidence.tasks if task.failure)
+    groups = _split(evidence.history.revisions, failure_polls)
+    left_versions: set[str] = set()
+    for own, following in zip(groups, [*(group[0] for group in groups[1:]), None], strict=True):
+        version = own[0].version
+        if any(revision.state for revision in own):
+            action = _action(own, following)
+            yield UpdateAttempt(own, following, action, evidence.updates_in(own), is_return=version in left_versions)
+        if following is not None and following.version != version:
+            left_versions.add(version)
 
 
 def _split(revisions: Sequence[Revision], failure_polls: Sequence[float]) -> list[list[Revision]]:
@@ -77,7 +68,7 @@ def _split(revisions: Sequence[Revision], failure_polls: Sequence[float]) -> lis
         has_failure = bisect.bisect_left(failure_polls, since) < bisect.bisect_right(failure_polls, later.time)
         may_have_paused = earlier.is_paused or (later.is_in_progress and has_failure)
         is_requested = later.request != earlier.request and not later.is_automatic_rollback_after(earlier)
-        begins = later.is_in_progress and not earlier.is_in_progress
+        begins = later.version != earlier.version or (later.is_in_progress and not earlier.is_in_progress)
         if begins or (may_have_paused and is_requested):
             groups.append([])
         groups[-1].append(later)

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from pytest_swarm.analysis.audits.policy import PolicyRule, TaskEvent
 from pytest_swarm.checks.policy.history import Revision
 from pytest_swarm.checks.policy.moments import Moment
-from pytest_swarm.checks.policy.rollouts import SlotUpdate
+from pytest_swarm.checks.policy.replacements import SlotUpdate
 from pytest_swarm.checks.policy.tasks import TaskLife
 
 
@@ -29,11 +29,9 @@ def setting_of(revision: Revision, name: str) -> str:
     return f"the rollback's {name}" if revision.is_rollback else name
 
 
-def early_replacement(
-    rule: PolicyRule, message: str, update: SlotUpdate, events: Sequence[TaskEvent], earlier: SlotUpdate
-) -> Breach:
-    """Return the breach of a replacement that began too early."""
-    return Breach(rule, message, update.began.latest, events, earlier.began.latest, update, stops_task=True)
+def too_early(rule: PolicyRule, message: str, update: SlotUpdate, events: Sequence[TaskEvent], since: Moment) -> Breach:
+    """Return the breach of a replacement that should not have begun yet."""
+    return Breach(rule, message, update.began.latest, events, since.latest, update, stops_task=True)
 
 
 def task_event(moment: Moment, task: TaskLife, subject: str, verb: str) -> TaskEvent:

@@ -7,9 +7,10 @@ from collections.abc import Sequence
 from pytest_swarm.analysis.audits.policy import PolicyRule, PolicyViolation, ServicePolicy
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.checks.policy.breaches import Breach
-from pytest_swarm.checks.policy.history import History, with_unseen_policies
+from pytest_swarm.checks.policy.evidence import Evidence
+from pytest_swarm.checks.policy.history import History, around, with_unseen_policies
 from pytest_swarm.checks.policy.moments import BLIND_SECONDS, CERTAINLY, POSSIBLY
-from pytest_swarm.checks.policy.rollouts import Revisions, SlotUpdate, rollouts_of
+from pytest_swarm.checks.policy.replacements import SlotUpdate, updates_of
 from pytest_swarm.checks.policy.rules import breaches_of, overlaps
 from pytest_swarm.checks.policy.serving import serving_counts
 from pytest_swarm.checks.policy.tasks import lives_by_slot
@@ -21,30 +22,30 @@ def check_history(history: History, operations: Sequence[Operation]) -> ServiceP
     """Return the violations, the rules that the history cannot decide, and the serving tasks."""
     history = with_unseen_policies(history)
     slots = lives_by_slot(history, operations)
-    rollouts, unknown = rollouts_of(history, slots)
-    updates = [update for rollout in rollouts for update in rollout.updates]
-    breaches = breaches_of(history, operations, slots, rollouts, CERTAINLY)
-    doubtful = {breach.rule for breach in breaches_of(history, operations, slots, rollouts, POSSIBLY)}
-    if unknown or (history.revisions[-1].is_in_progress and history.unobserved_seconds > BLIND_SECONDS):
+    replacements = [update for tasks in slots for update in updates_of(history, tasks)]
+    updates = [update for update in replacements if update.new.origin]
+    evidence = Evidence(history, [each for each in operations if each.is_fault], slots, updates)
+    breaches = breaches_of(evidence, CERTAINLY)
+    doubtful = {breach.rule for breach in breaches_of(evidence, POSSIBLY)}
+    has_unseen_end = history.revisions[-1].is_in_progress and history.unobserved_seconds > BLIND_SECONDS
+    if has_unseen_end or updates != replacements:
         doubtful = set(PolicyRule) - {PolicyRule.HEALTH}
     broken = {breach.rule for breach in breaches}
     withdrawals = {update.old.id: update.old.withdrawn for update in updates if update.old.withdrawn.has_come}
     unseen = {task: when.earliest for task, when in withdrawals.items() if when.latest - when.earliest > BLIND_SECONDS}
-    serving = serving_counts((task for tasks in slots for task in tasks), _first_count(history), unseen)
+    serving = serving_counts(evidence.tasks, _first_count(history), unseen)
     fewest = min(serving, key=lambda count: count.tasks)
-    replicas = Revisions(history.revisions).at(fewest.since).replicas
-    may_start_early = (each for each in updates if each.revision.allows_early_start)
+    replicas = around(history.revisions, fewest.since)[-1].replicas
+    early = [each for each in updates if each.revision.allows_early_start and overlaps(each, CERTAINLY)]
     return ServicePolicy(
         service=history.service,
-        replacements=len(updates) + unknown,
+        replacements=len(replacements),
         fewest_serving=fewest.tasks,
         replicas=serving[0].tasks if replicas is None else replicas,
         violations=tuple(_violation(breach, operations) for breach in breaches[:_MAX_VIOLATIONS]),
         violation_count=len(breaches),
         untested=tuple(rule for rule in PolicyRule if rule in doubtful - broken),
-        early_starts=sum(
-            each.revision.policy.order == "stop-first" and overlaps(each, CERTAINLY) for each in may_start_early
-        ),
+        early_starts=sum(each.revision.policy.order == "stop-first" for each in early),
         full_name=history.full_name,
         serving=tuple(serving),
         minimum=_minimum(history, updates, serving[0].tasks),

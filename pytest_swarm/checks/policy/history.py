@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import bisect
 import dataclasses
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
 from pytest_swarm.analysis.task_lifetimes import Transition
+from pytest_swarm.checks.policy.conduct import Conduct, conduct_of
 from pytest_swarm.checks.policy.moments import Moment
 from pytest_swarm.cluster.services.service_spec import UpdatePolicy, fingerprint, update_policy, version_of_tasks
 from pytest_swarm.runtime.nested import lookup
@@ -27,8 +29,6 @@ class Revision:
     """The state of the last update, such as `updating` or `rollback_completed`."""
     request: str = ""
     """Changes whenever a client changes the service, or an update begins."""
-    update_started: str = ""
-    """When the last update began, as the swarm reports it."""
     surroundings: str = ""
     """The fingerprint of the ports and the placement, whose change replaces a task with one of the same version."""
     spec: str = ""
@@ -99,15 +99,30 @@ class History:
     """The service's name in the swarm."""
     is_swarmd: bool = False
 
+    @property
+    def conduct(self) -> Conduct:
+        return conduct_of(is_swarmd=self.is_swarmd)
+
+
+def between(revisions: Sequence[Revision], since: float, until: float) -> Sequence[Revision]:
+    """Return the revisions that may have been in force from the poll before `since` until that of `until`."""
+    first = max(bisect.bisect_left(revisions, since, key=lambda each: each.time) - 1, 0)
+    return revisions[first : max(bisect.bisect_right(revisions, until, key=lambda each: each.time), first + 1)]
+
+
+def around(revisions: Sequence[Revision], time: float) -> Sequence[Revision]:
+    """Return the revision before the poll at this time, followed by any that the poll has shown."""
+    return between(revisions, time, time)
+
 
 def with_unseen_policies(history: History) -> History:
-    """Add each new policy that caused a rollback before a poll showed it. `swarmd` keeps it in the restored spec."""
+    """Add each new policy that caused a rollback before a poll showed it, if the restored spec has kept it."""
     revisions: list[Revision] = []
     by_version: dict[str, UpdatePolicy | None] = {}
     has_changed = False
     for revision in history.revisions:
         last = revisions[-1] if revisions else revision
-        if history.is_swarmd and revision.is_automatic_rollback_after(last):
+        if history.conduct.keeps_policy_in_rollback and revision.is_automatic_rollback_after(last):
             policy = revision.update_policy
             # The rollback restores the earlier version's policy, unless a client has changed it during the update.
             expected = last.policy if has_changed else by_version.get(revision.version, policy)
@@ -126,6 +141,7 @@ def revision_of(service: Mapping[str, Any], time: float, read: float, *, is_swar
     state = status.get("State") or ""
     config = spec.get("RollbackConfig" if state.startswith("rollback") else "UpdateConfig")
     previous = service.get("PreviousSpec")
+    is_early_start_off = (spec.get("Labels") or {}).get("swarm.early-start") == "off"
     previous_configs = [previous.get("UpdateConfig"), previous.get("RollbackConfig")] if previous else []
     return Revision(
         time=time,
@@ -135,12 +151,11 @@ def revision_of(service: Mapping[str, Any], time: float, read: float, *, is_swar
         replicas=lookup(spec, "Mode.Replicated.Replicas"),
         state=state,
         request=fingerprint([spec, status.get("StartedAt")]),
-        update_started=status.get("StartedAt") or "",
         spec=fingerprint(spec),
         previous_spec=fingerprint(previous) if previous else "",
         previous_version=version_of_tasks(previous["TaskTemplate"]) if previous else "",
         previous_policies=tuple(update_policy({"UpdateConfig": each}) for each in previous_configs),
         update_policy=update_policy(spec),
         surroundings=fingerprint([spec.get("EndpointSpec"), spec["TaskTemplate"].get("Placement")]),
-        allows_early_start=is_swarmd and (spec.get("Labels") or {}).get("swarm.early-start") != "off",
+        allows_early_start=conduct_of(is_swarmd=is_swarmd).starts_early and not is_early_start_off,
     )

@@ -1,4 +1,4 @@
-"""Times that polls have narrowed down to an interval, and the two ways to compare them. Pure."""
+"""Times that polls have narrowed down to an interval, and the two ways to read them. Pure."""
 
 from __future__ import annotations
 
@@ -30,20 +30,24 @@ def first_of(*moments: Moment) -> Moment:
     return Moment(min(moment.earliest for moment in moments), min(moment.latest for moment in moments))
 
 
-class Precedence(NamedTuple):
-    """Decides whether one moment came before another, from its time as the first and as the second of two."""
+class Reading(NamedTuple):
+    """Resolves what the polls leave open, either for the orchestrator or against it."""
 
     first: Callable[[Moment], float]
     second: Callable[[Moment], float]
+    """The time of a moment as the first and as the second of two."""
+    despite: Callable[[bool], bool]
+    """Whether a finding stands, given whether another possibility would keep the rule."""
 
     def is_before(self, one: Moment, other: Moment) -> bool:
         return one.has_come and self.first(one) < self.second(other)
 
 
-CERTAINLY = Precedence(lambda moment: moment.latest, lambda moment: moment.earliest)
-"""A rule finds its violations with this."""
-POSSIBLY = Precedence(
+CERTAINLY = Reading(lambda moment: moment.latest, lambda moment: moment.earliest, lambda has_doubt: not has_doubt)
+"""Finds what every possibility breaks, which is a violation."""
+POSSIBLY = Reading(
     lambda moment: min(moment.earliest + BLIND_SECONDS, moment.latest),
     lambda moment: max(moment.latest - BLIND_SECONDS, moment.earliest) if moment.has_come else moment.earliest,
+    lambda _: True,
 )
-"""A rule also finds the violations that a time without polls may hide."""
+"""Finds what some possibility breaks, which is untested."""

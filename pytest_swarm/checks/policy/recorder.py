@@ -8,6 +8,7 @@ import math
 from collections.abc import Collection, Sequence
 
 from pytest_swarm.analysis.task_lifetimes import Transition
+from pytest_swarm.checks.policy.conduct import conduct_of
 from pytest_swarm.checks.policy.history import History, revision_of
 from pytest_swarm.checks.policy.moments import Moment
 from pytest_swarm.cluster.inspection_errors import inspection_errors
@@ -44,12 +45,13 @@ class HistoryRecorder:
     def on_tasks(self, tasks: Sequence[ApiObject]) -> None:
         transitions = self._observer.transitions
         new = transitions[self._seen :]
-        if not self._is_swarmd and has_local_network(self._swarm):
+        conduct = conduct_of(is_swarmd=self._is_swarmd)
+        if conduct.may_skip_healthcheck and has_local_network(self._swarm):
             self._note_health(tasks, {each.task for each in new if each.state == each.desired == "running"})
         polled = self._observer.polled
-        for task in tasks:
+        for task in tasks if conduct.has_readiness_timeout else ():
             # A rollback may stop such a task before the next poll.
-            if self._is_swarmd and state_of(task) in ("starting", "shutdown") and task["Status"].get("Err"):
+            if state_of(task) in ("starting", "shutdown") and task["Status"].get("Err"):
                 self._timed_out.setdefault(task["ID"], Moment(self._last_read, polled))
         with contextlib.suppress(*engine_errors()):  # the next poll tries again
             if new or self._revisions[-1].is_in_progress:

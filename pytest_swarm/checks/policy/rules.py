@@ -3,154 +3,122 @@
 Docker's documentation states them in two places: the fields of `UpdateConfig` and `RollbackConfig` in the reference of
 the Engine API (version 1.45), and the steps in the tutorial "Apply rolling updates to a service".
 
-A time is known only within an interval, so each rule takes a `Precedence`, which decides whether one moment came before
-another.
+Each rule takes a `Reading`, which resolves what the polls leave open.
 """
 
 from __future__ import annotations
 
-import bisect
 import heapq
 import itertools
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.policy import PolicyRule
-from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.checks.policy.breaches import (
     Breach,
-    early_replacement,
     end_event,
     report_event,
     setting_of,
     start_event,
     task_event,
+    too_early,
     withdrawal_event,
 )
-from pytest_swarm.checks.policy.failures import failure_breaches
-from pytest_swarm.checks.policy.history import History, Revision
-from pytest_swarm.checks.policy.moments import CERTAINLY, REACTION_SECONDS, Moment, Precedence, first_of
-from pytest_swarm.checks.policy.rollouts import Revisions, Rollout, SlotUpdate
-from pytest_swarm.checks.policy.tasks import TaskLife
-from pytest_swarm.cluster.services.service_spec import UpdatePolicy
+from pytest_swarm.checks.policy.evidence import Evidence
+from pytest_swarm.checks.policy.failures import failure_action
+from pytest_swarm.checks.policy.history import Revision, between
+from pytest_swarm.checks.policy.moments import REACTION_SECONDS, Moment, Reading, first_of
+from pytest_swarm.checks.policy.replacements import SlotUpdate
 from pytest_swarm.runtime.messages import counted
 
 _SLOTS_SHOWN = 3
 
 
-def breaches_of(
-    history: History,
-    operations: Sequence[Operation],
-    slots: Sequence[Sequence[TaskLife]],
-    rollouts: Sequence[Rollout],
-    precedence: Precedence,
-) -> list[Breach]:
+def breaches_of(evidence: Evidence, reading: Reading) -> list[Breach]:
     """Return what breaks the rules, in the order of time."""
-    found = list(_parallelism(rollouts, precedence))
-    found += failure_breaches(history, operations, slots, rollouts, precedence)
-    for rollout in rollouts:
-        found += _delay(rollout, precedence)
-        found += _order(history, rollout, precedence)
-        found += _once(history, rollout)
-    found += _completion(history, slots, rollouts, precedence)
-    found += _health(slots)
-    distinct: dict[object, Breach] = {}
-    for breach in found:
-        distinct.setdefault(breach.culprit, breach)
-    return sorted(distinct.values(), key=lambda breach: breach.time)
+    by_culprit: dict[object, Breach] = {}
+    for rule in (_parallelism, failure_action, _delay, _order, _once, _completion, _health):
+        for breach in rule(evidence, reading):
+            by_culprit.setdefault(breach.culprit, breach)
+    return sorted(by_culprit.values(), key=lambda breach: breach.time)
 
 
-def _parallelism(rollouts: Sequence[Rollout], precedence: Precedence) -> Iterator[Breach]:
+def _parallelism(evidence: Evidence, reading: Reading) -> Iterator[Breach]:
     """Find the slots whose replacement began while `Parallelism` others were in progress, even of an earlier update.
 
     The API: "Maximum number of tasks to be updated in one iteration (0 means unlimited parallelism)."
     """
-    limits = {update: update.parallelism for rollout in rollouts for update in rollout.updates}
-    for update, others, count in _crowded(limits, precedence, 0.0):
-        setting = f"{setting_of(update.revision, 'parallelism')} is {limits[update]}"
+    for update, others, count in _crowded(evidence.updates, reading, 0.0):
+        setting = f"{setting_of(update.revision, 'parallelism')} is {update.parallelism}"
         message = f"{setting}, but {count + 1} slots were replaced at once"
         events = [*map(start_event, others), start_event(update), *map(end_event, others)]
-        yield early_replacement(PolicyRule.PARALLELISM, message, update, events, others[0])
+        yield too_early(PolicyRule.PARALLELISM, message, update, events, others[0].began)
 
 
-def _delay(rollout: Rollout, precedence: Precedence) -> Iterator[Breach]:
+def _delay(evidence: Evidence, reading: Reading) -> Iterator[Breach]:
     """Find the slots whose replacement began within `Delay` of an earlier one.
 
     The tutorial: "If the update to a task returns RUNNING, wait for the specified delay period then start the next
     task." With a parallelism of n, Docker has n workers, each of which waits on its own.
     """
-    # A client that changes the policy, as `hold` does, ends the wait.
-    by_policy: dict[tuple[UpdatePolicy, int], dict[SlotUpdate, int]] = defaultdict(dict)
-    restarts = _starts_of_later_updates(rollout)
-    for update in rollout.updates:
-        if len(update.policies) == 1 and update.revision.policy.delay_seconds:
-            number = bisect.bisect_right(restarts, update.revision.time)
-            by_policy[update.revision.policy, number][update] = update.revision.policy.parallelism
-    for (policy, _), limits in by_policy.items():
-        for update, others, _ in _crowded(limits, precedence, policy.delay_seconds):
+    # Another update owes no delay, and a client that changes the policy, as `hold` does, ends the wait.
+    for period in evidence.periods(lambda each: (each.version, each.surroundings, each.policy)):
+        delay = period[0].policy.delay_seconds
+        updates = [update for update in evidence.updates_in(period) if delay and len(update.policies) == 1]
+        for update, others, _ in _crowded(updates, reading, delay):
             waited = max(update.began.latest - others[0].ended.latest, 0.0)
-            setting = f"{setting_of(update.revision, 'delay')} is {policy.delay_seconds:g} s"
+            setting = f"{setting_of(update.revision, 'delay')} is {delay:g} s"
             message = f"{setting}, but the next slot began after {waited:.1f} s"
-            yield early_replacement(
-                PolicyRule.DELAY, message, update, [*map(end_event, others), start_event(update)], others[0]
-            )
-
-
-def _starts_of_later_updates(rollout: Rollout) -> list[float]:
-    """Return when new ports or a new placement began another update of this version, which owes no delay."""
-    return [
-        later.time
-        for earlier, later in itertools.pairwise(rollout.revisions)
-        if later.update_started != earlier.update_started and later.surroundings != earlier.surroundings
-    ]
+            events = [*map(end_event, others), start_event(update)]
+            yield too_early(PolicyRule.DELAY, message, update, events, others[0].began)
 
 
 def _crowded(
-    limits: dict[SlotUpdate, int], precedence: Precedence, delay: float
+    updates: Sequence[SlotUpdate], reading: Reading, delay: float
 ) -> Iterator[tuple[SlotUpdate, list[SlotUpdate], int]]:
     """Yield each replacement that exceeds its limit, with a few of those in progress, and the number of their slots."""
     in_progress: list[tuple[float, int, SlotUpdate]] = []
     by_slot = Counter[str]()  # a second update may begin another replacement in the same slot
-    for number, update in enumerate(sorted(limits, key=lambda update: precedence.first(update.began))):
-        began = precedence.first(update.began)
+    for number, update in enumerate(sorted(updates, key=lambda update: reading.first(update.began))):
+        began = reading.first(update.began)
         while in_progress and in_progress[0][0] <= began:
             _, _, ended = heapq.heappop(in_progress)
-            by_slot[ended.slot] -= 1
-            if not by_slot[ended.slot]:
-                del by_slot[ended.slot]
-        if update.slot not in by_slot and 0 < limits[update] <= len(by_slot):
+            by_slot[ended.old.slot] -= 1
+            if not by_slot[ended.old.slot]:
+                del by_slot[ended.old.slot]
+        if update.old.slot not in by_slot and 0 < update.parallelism <= len(by_slot):
             yield update, [other for _, _, other in in_progress[:_SLOTS_SHOWN]], len(by_slot)
-        by_slot[update.slot] += 1
-        until = precedence.second(update.ended)
+        by_slot[update.old.slot] += 1
+        until = reading.second(update.ended)
         if update.last is update.new and update.new.has_served and not update.new.timed_out.has_come:
             # The delay lets a new task prove itself, so it ends with that task.
-            until = max(until, min(until + delay, precedence.second(update.new.left)))
+            until = max(until, min(until + delay, reading.second(update.new.left)))
         heapq.heappush(in_progress, (until, number, update))
 
 
-def _order(history: History, rollout: Rollout, precedence: Precedence) -> Iterator[Breach]:
+def _order(evidence: Evidence, reading: Reading) -> Iterator[Breach]:
     """Find the slots whose two tasks did not follow `Order`.
 
     The API: "Either the old task is shut down before the new task is started, or the new task is started before the
     old task is shut down." A task with a healthcheck has started only when it runs.
     """
-    revisions = Revisions(history.revisions)
-    for update in rollout.updates:
+    for update in evidence.updates:
         order = update.revision.policy.order
         created = update.new.created.latest
         decided = update.old.withdrawn if order == "start-first" else update.new.started
-        later = [each.policy for each in revisions.between(created, decided.latest) if each.time >= created]
+        meanwhile = between(evidence.history.revisions, created, decided.latest)
         # A later change may have another order, which applies to the slot from then on.
-        if all(policy.order == order for policy in (*update.policies, *later)):
-            yield from _start_first(update, precedence) if order == "start-first" else _stop_first(update, precedence)
+        policies = update.policies | {each.policy for each in meanwhile if each.time >= created}
+        if all(policy.order == order for policy in policies):
+            yield from _start_first(update, reading) if order == "start-first" else _stop_first(update, reading)
 
 
-def _start_first(update: SlotUpdate, precedence: Precedence) -> Iterator[Breach]:
+def _start_first(update: SlotUpdate, reading: Reading) -> Iterator[Breach]:
     old = update.old
     replaced = first_of(*(task.earliest_run for task in update.later))
     # A task that has only just begun to run may have been withdrawn while it was still starting.
     was_serving = old.running.latest + REACTION_SECONDS < old.withdrawn.latest
-    if old.was_stopped_by_update and was_serving and precedence.is_before(old.withdrawn, replaced):
+    if old.was_stopped_by_update and was_serving and reading.is_before(old.withdrawn, replaced):
         setting = setting_of(update.revision, "order")
         message = f"{setting} is start-first, but the old task was stopped before the new one ran"
         events = [withdrawal_event(old), end_event(update)]
@@ -158,11 +126,11 @@ def _start_first(update: SlotUpdate, precedence: Precedence) -> Iterator[Breach]
         yield Breach(PolicyRule.ORDER, message, time, events, update.began.latest, (update, "order"), stops_task=True)
 
 
-def _stop_first(update: SlotUpdate, precedence: Precedence) -> Iterator[Breach]:
+def _stop_first(update: SlotUpdate, reading: Reading) -> Iterator[Breach]:
     old = update.old
     new = update.new
-    is_draining = not precedence.is_before(new.started, old.withdrawn)
-    if overlaps(update, precedence) and not (update.revision.allows_early_start and is_draining):
+    is_draining = not reading.is_before(new.started, old.withdrawn)
+    if overlaps(update, reading) and not (update.revision.allows_early_start and is_draining):
         setting = setting_of(update.revision, "order")
         message = f"{setting} is stop-first, but the new task started before the old one had exited"
         events = [
@@ -172,50 +140,44 @@ def _stop_first(update: SlotUpdate, precedence: Precedence) -> Iterator[Breach]:
         yield Breach(PolicyRule.ORDER, message, new.started.latest, events, update.began.latest, (update, "order"))
 
 
-def overlaps(update: SlotUpdate, precedence: Precedence) -> bool:
+def overlaps(update: SlotUpdate, reading: Reading) -> bool:
     """Whether the new task started while the old one was running. No orchestrator waits for a dead node."""
     old = update.old
     started = update.new.started
     if old.was_excused_by(started.latest):
         return False
     is_reported = old.ended.has_come and old.killed > old.ended.latest
-    return precedence.is_before(started, old.ended if is_reported else old.withdrawn)
+    return reading.is_before(started, old.ended if is_reported else old.withdrawn)
 
 
-def _once(history: History, rollout: Rollout) -> Iterator[Breach]:
+def _once(evidence: Evidence, _: Reading) -> Iterator[Breach]:
     """Find the slots that one update or rollback replaced twice.
 
     The tutorial lists the steps of a slot once.
     """
-    first = rollout.revisions[0]
-    if first is history.revisions[0] and first.is_in_progress:  # the load may have missed a change of the placement
-        return
-    revisions = Revisions(history.revisions)
-    for update in rollout.updates:
-        old = update.old
-        if old.version != update.new.version or old.created.latest < first.time:
-            continue
-        meanwhile = revisions.between(old.created.latest, update.new.created.latest)
-        if len({revision.surroundings for revision in meanwhile}) == 1:
-            message = f"the task of {update.slot} was replaced twice"
-            events = [task_event(old.running, old, "the first new task", "ran"), start_event(update)]
+    revisions = evidence.history.revisions
+    periods = evidence.periods(lambda each: each.version)
+    # The load may have missed a change of the placement during an update that it has joined.
+    for period in periods[1:] if revisions[0].is_in_progress else periods:
+        for update in evidence.updates_in(period):
+            old = update.old
             since = old.created.latest
-            yield Breach(
-                PolicyRule.ONCE, message, update.began.latest, events, since, (update, "once"), stops_task=True
-            )
+            surroundings = {each.surroundings for each in between(revisions, since, update.new.created.latest)}
+            if old.version == update.new.version and since >= period[0].time and len(surroundings) == 1:
+                message = f"the task of {old.slot} was replaced twice"
+                events = [task_event(old.running, old, "the first new task", "ran"), start_event(update)]
+                yield too_early(PolicyRule.ONCE, message, update, events, old.created)._replace(culprit=old)
 
 
-def _completion(
-    history: History, slots: Sequence[Sequence[TaskLife]], rollouts: Sequence[Rollout], precedence: Precedence
-) -> Iterator[Breach]:
+def _completion(evidence: Evidence, reading: Reading) -> Iterator[Breach]:
     """Find the reports of completion at which a slot was still being replaced, or the wrong tasks served.
 
     The API has the state `completed` in `UpdateStatus`. The tutorial then lists only tasks of the new version.
     """
-    updates = [update for rollout in rollouts for update in rollout.updates]
-    # A tolerated failure leaves its slot as it is. On `swarmd`, it does so only once the restart policy has given up.
-    may_stay = precedence is CERTAINLY or not history.is_swarmd
-    failed_slots = {task.slot for tasks in slots for task in tasks if task.has_failed and may_stay}
+    history = evidence.history
+    # A tolerated failure leaves its slot as it is. Whether the restart policy has given up on it is unknown.
+    must_retry = history.conduct.retries_failed_slots and reading.despite(True)
+    failed_slots = {task.slot for task in evidence.tasks if task.has_failed and not must_retry}
     resumed = {earlier.time for earlier, later in itertools.pairwise(history.revisions) if _resumes(earlier, later)}
     for earlier, revision in itertools.pairwise(history.revisions):
         is_same_report = (earlier.state, earlier.request) == (revision.state, revision.request)
@@ -225,18 +187,13 @@ def _completion(
         now = Moment(revision.time, max(revision.time, revision.read) + REACTION_SECONDS)
         unfinished = [
             each
-            for each in updates
-            if each.began.latest <= revision.time and precedence.is_before(now, each.ended)
+            for each in evidence.updates
+            if each.began.latest <= revision.time and reading.is_before(now, each.ended)
             if each.old.was_stopped_by_update or not each.old.was_excused_by(now.latest)
             if each.last.version == revision.version or each.last.id not in history.skipped
         ]
-        serving = [
-            task
-            for tasks in slots
-            for task in tasks
-            if task.running.latest <= revision.time and precedence.is_before(now, task.left)
-            if not task.was_excused_by(now.latest)
-        ]
+        ran = [task for task in evidence.tasks if task.running.latest <= revision.time]
+        serving = [task for task in ran if reading.is_before(now, task.left) and not task.was_excused_by(now.latest)]
         outdated = [task for task in serving if task.version != revision.version and task.slot not in failed_slots]
         outdated = [task for task in outdated if task.id not in history.skipped]
         if unfinished:
@@ -262,12 +219,12 @@ def _resumes(earlier: Revision, later: Revision) -> bool:
     return is_unasked and later.time - earlier.time <= REACTION_SECONDS
 
 
-def _health(slots: Sequence[Sequence[TaskLife]]) -> Iterator[Breach]:
+def _health(evidence: Evidence, _: Reading) -> Iterator[Breach]:
     """Find the tasks that the swarm counted as running before their healthcheck had passed.
 
     The other rules depend on this one: an update goes on when a task runs.
     """
-    for task in (task for tasks in slots for task in tasks if task.reported_early.has_come):
+    for task in (task for task in evidence.tasks if task.reported_early.has_come):
         message = f"the task of {task.slot} counted as running before it was healthy"
         events = [
             task_event(task.started, task, "the task", "started"),

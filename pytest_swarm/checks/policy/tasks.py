@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.analysis.task_lifetimes import Transition
-from pytest_swarm.checks.policy.history import History
+from pytest_swarm.checks.policy.history import History, Revision, around
 from pytest_swarm.checks.policy.moments import BLIND_SECONDS, Moment, first_of
 
 _ENDED = frozenset({"complete", "shutdown", "failed", "rejected", "remove", "orphaned", "removed"})
@@ -26,6 +26,8 @@ class TaskLife:
     slot: str
     """Such as `slot 2`, or for a global service `node n2`."""
     version: str
+    origin: Sequence[Revision]
+    """The revisions that may have created it, oldest first. It has none if no poll has shown its version."""
     created: Moment
     started: Moment
     """When its container started. With a healthcheck, that is before it runs."""
@@ -35,6 +37,7 @@ class TaskLife:
     ended: Moment
     has_failed: bool
     """Whether it exited or was rejected by itself."""
+    was_rejected: bool
     run_seconds: float
     """How long it ran by its node's clock, which no late report distorts; infinity if that is unknown."""
     timed_out: Moment
@@ -56,7 +59,7 @@ class TaskLife:
     @property
     def earliest_run(self) -> Moment:
         """When it began to run, or may have: a task can run and crash between two polls."""
-        if self.has_failed and not self.running.has_come:
+        if self.has_failed and not (self.running.has_come or self.was_rejected):
             return self.ended
         return self.running
 
@@ -72,13 +75,10 @@ class TaskLife:
             return self.timed_out
         return self.ended if self.has_failed else None
 
-    def was_lost_by(self, time: float) -> bool:
-        """Whether the task had crashed or died with its node at this time."""
-        return self.killed <= time or (self.has_failed and self.ended.earliest <= time)
-
     def was_excused_by(self, time: float) -> bool:
-        """Whether the task had another reason to leave than an update at this time."""
-        return self.was_lost_by(time) or min(self.removed, self.evicted) <= time
+        """Whether a restart, a move or a scaling was due at this time, so that the task left without an update."""
+        crashed = self.ended.earliest if self.has_failed else math.inf
+        return min(crashed, self.killed, self.evicted, self.removed) <= time
 
     @property
     def was_stopped_by_update(self) -> bool:
@@ -135,12 +135,14 @@ def _life_of(
         id=last.task,
         slot=f"slot {last.slot}" if last.slot else f"node {node}",
         version=last.version,
+        origin=[each for each in around(history.revisions, transitions[0].time) if each.version == last.version],
         created=Moment(created.earliest, transitions[0].time),
         started=_start(start, created) if start else never,
         running=running,
         withdrawn=_polled(withdrawal) if withdrawal else never,
         ended=ended,
         has_failed=end is not None and end.state in _FAILED and not was_told_first and killed == math.inf,
+        was_rejected=end is not None and end.state == "rejected",
         run_seconds=end.reported - run.reported if run and run.reported and end and end.reported else math.inf,
         timed_out=timed_out if timed_out.latest < running.latest else never,
         removed=_polled(removal).earliest if removal else math.inf,

@@ -83,10 +83,18 @@ def test_only_a_fault_during_the_task_s_life_excuses_swarmd(started, finished, f
 
 
 @pytest.mark.parametrize(
-    ("name", "created", "found"), [("b2", 10.0, BROKEN), ("a2", 12.0, []), ("b2", 9.0, []), ("b2", 30.0, [])]
+    ("name", "created", "ran", "found"),
+    [("b2", 10.0, 30.0, BROKEN), ("a2", 12.0, None, []), ("b2", 9.0, 30.0, []), ("b2", 30.0, None, [])],
 )
-def test_swarmd_monitors_the_new_version_s_tasks_that_began_during_the_update(name, created, found):
-    observed = history(failing(name, created, 35.0), revisions=[revision(30.0, "b", "completed")])
+def test_swarmd_monitors_the_new_version_s_tasks_that_began_during_the_update(name, created, ran, found):
+    observed = history(failing(name, created, 34.0, ran=ran), revisions=[revision(30.0, "b", "completed")])
+
+    assert findings(observed, **SWARMD) == found
+
+
+@pytest.mark.parametrize(("replaced", "found"), [([old("a1", 10.0)], ["completion", *BROKEN]), ([], UNTESTED)])
+def test_only_a_replacement_is_certainly_monitored_if_it_is_still_starting_at_the_completion(replaced, found):
+    observed = history(*replaced, failing("b1", 10.0, 35.0), revisions=[revision(30.0, "b", "completed")])
 
     assert findings(observed, **SWARMD) == found
 
@@ -107,6 +115,12 @@ def test_a_rollback_is_not_a_pause():
     rollback = revision(20.0, "a", "rollback_started", "back", is_automatic=True)
 
     assert findings(history(*FAILED, revisions=[rollback])) == BROKEN
+
+
+def test_a_wrong_action_is_wrong_even_if_the_failure_may_not_count():
+    observed = history(*FAILED, revisions=[revision(20.2, "b", "paused", **ROLLBACK)], **ROLLBACK)
+
+    assert findings(observed, kill("n3", 15.0), **SWARMD) == BROKEN
 
 
 def test_the_action_may_be_that_from_before_a_change():
@@ -207,6 +221,19 @@ def test_a_new_policy_may_justify_a_pause_but_a_rollback_s_own_policy_justifies_
     assert findings(history(*FAILED, revisions=[action], failure_action="continue")) == found
 
 
+def test_no_number_of_failures_exceeds_a_ratio_of_one():
+    failures = failing("b1", 2.0, 29.0), failing("b2", 2.0, 29.0)
+
+    assert findings(paused_at_30(*failures, max_failure_ratio=1.0)) == BROKEN
+
+
+@pytest.mark.parametrize(("engine", "ran", "found"), [(SWARMD, 15.0, BROKEN), (SWARMD, 5.0, []), ({}, 15.0, [])])
+def test_only_swarmd_counts_the_slot_of_a_new_task_that_was_starting_before_the_update(engine, ran, found):
+    tasks = new("b2", 2.0, 3.0, ran), failing("b3", 12.0, 29.0)
+
+    assert findings(paused_at_30(*tasks, max_failure_ratio=0.5, order="start-first"), **engine) == found
+
+
 SECOND_SLOT = {
     "outdated": ([old("a2")], BROKEN),
     "already new": ([old("b2")], []),
@@ -216,6 +243,7 @@ SECOND_SLOT = {
         [failing("a2", 1.0, 5.0), task("a2'", (5.0, "running"), (20.0, "running/remove"))],
         [],
     ),
+    "scaled away without a live task": ([failing("a2", 1.0, 15.0)], []),
     "scaled away and back": ([task("b2", (-60.0, "running"), (5.0, "running/remove")), new("a2", 7.0, 8.0)], BROKEN),
 }
 

@@ -27,7 +27,7 @@ def test_a_crash_ends_the_service_before_the_task_is_withdrawn():
 
     assert life.left == life.failure == Moment(14.8, 15.0)
     assert life.run_seconds == 3.0
-    assert (life.was_lost_by(14.7), life.was_lost_by(14.8)) == (False, True)
+    assert (life.was_excused_by(14.7), life.was_excused_by(14.8)) == (False, True)
 
 
 @pytest.mark.parametrize("state", ["complete", "failed", "rejected", "shutdown", "remove", "orphaned", "removed"])
@@ -69,7 +69,7 @@ def test_a_task_dies_only_with_a_node_that_was_down_during_its_life(started, fin
     life = life_of(CRASHED, kill("n1", started, finished))
 
     assert (life.killed, life.has_failed) == ((started, False) if is_killed else (math.inf, True))
-    assert life.was_lost_by(started) or not is_killed
+    assert life.was_excused_by(started) or not is_killed
 
 
 @pytest.mark.parametrize(("finished", "killed"), [(9.0, math.inf), (9.8, 5.0)])

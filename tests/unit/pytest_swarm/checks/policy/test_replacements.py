@@ -5,8 +5,9 @@ import math
 
 import pytest
 
+from pytest_swarm.checks.policy.history import around
 from pytest_swarm.checks.policy.moments import Moment
-from pytest_swarm.checks.policy.rollouts import Revisions, rollouts_of
+from pytest_swarm.checks.policy.replacements import updates_of
 from pytest_swarm.checks.policy.tasks import lives_by_slot
 from tests.unit.pytest_swarm.checks.policy.histories import POLICY, history, new, old, revision, task
 
@@ -15,13 +16,9 @@ WITHDRAWN = (14.0, "starting/shutdown")
 FAILED = (13.0, "failed/shutdown")
 
 
-def rollouts_in(observed, **fields):
-    observed = dataclasses.replace(observed, **fields)
-    return rollouts_of(observed, lives_by_slot(observed, ()))
-
-
 def updates_in(observed, **fields):
-    return [update for rollout in rollouts_in(observed, **fields)[0] for update in rollout.updates]
+    observed = dataclasses.replace(observed, **fields)
+    return [update for tasks in lives_by_slot(observed, ()) for update in updates_of(observed, tasks)]
 
 
 REPLACEMENTS = {
@@ -54,6 +51,10 @@ REPLACEMENTS = {
         [("b1", "b1", 10.0, 12.0), ("c1", "c1", 14.0, 25.0)],
     ),
     "withdrawn as it starts": ([old("a1"), task("b1", (10.0, "assigned"), WITHDRAWN)], []),
+    "a rejected task takes no slot over": (
+        [old("a1", 14.0), task("b1", (10.0, "assigned"), (14.0, "rejected/shutdown")), new("c1", 14.0, 15.0, 25.0)],
+        [("b1", "b1", 14.0, 14.0), ("c1", "c1", 14.0, 25.0)],
+    ),
     "the slot was empty": ([old("a1", 5.0), new("b1", 10.0, 11.0, 20.0)], []),
     "the old task crashed first": ([task("a1", (-60.0, "running"), (11.0, "failed")), new("b1", 10.0, 11.0)], []),
 }
@@ -64,6 +65,15 @@ def test_a_replacement_has_its_first_and_last_new_task_and_its_period(tasks, exp
     updates = updates_in(history(*tasks, revisions=[SECOND]))
 
     assert [(each.new.id, each.last.id, each.began.latest, each.ended.latest) for each in updates] == expected
+
+
+@pytest.mark.parametrize(
+    ("state", "request_id", "count"), [("completed", "second", 1), ("completed", "first", 0), ("", "second", 0)]
+)
+def test_only_an_update_replaces_a_task_with_its_own_version_even_between_two_polls(state, request_id, count):
+    revisions = [revision(12.0, "b", "completed"), revision(20.0, "b", state, request_id)]
+
+    assert len(updates_in(history(old("b1", 20.0), new("b1'", 20.0, 21.0), revisions=revisions))) == count
 
 
 def test_a_readiness_timeout_ends_a_replacement():
@@ -91,9 +101,9 @@ def test_replacements_by_an_unknown_version_are_counted_and_hide_no_other():
     unknown = new("x1", 10.0, 11.0, 12.0, (14.0, "running/shutdown"))
     tasks = old("a1", 10.0), unknown, new("b1", 14.0, 15.0), old("a2", 10.0), new("x2", 10.0, 11.0)
 
-    rollouts, count = rollouts_in(history(*tasks))
+    found = [(update.new.id, len(update.new.origin)) for update in updates_in(history(*tasks))]
 
-    assert ([[update.new.id for update in rollout.updates] for rollout in rollouts], count) == ([[], ["b1"]], 2)
+    assert found == [("x1", 0), ("b1", 1), ("x2", 0)]
 
 
 @pytest.mark.parametrize(("before", "after", "limit"), [(1, 2, 2), (3, 2, 3), (0, 2, 0)])
@@ -126,6 +136,5 @@ def test_a_replacement_that_began_before_any_poll_showed_its_update_has_that_upd
 @pytest.mark.parametrize("time", [-1.0, 5.0])
 def test_the_first_revision_applies_until_the_second(time):
     first, second = history().revisions
-    revisions = Revisions([first, second])
 
-    assert (revisions.at(time), revisions.between(time, time)) == (first, [first])
+    assert around([first, second], time) == [first]

@@ -1,13 +1,12 @@
-"""Finds which tasks an update or a rollback replaced, and groups these replacements by their version. Pure."""
+"""Finds which tasks an update or a rollback replaced, and the policies that may apply to each. Pure."""
 
 from __future__ import annotations
 
-import bisect
 import dataclasses
 import itertools
 from collections.abc import Iterator, Sequence
 
-from pytest_swarm.checks.policy.history import History, Revision
+from pytest_swarm.checks.policy.history import History, Revision, around, between
 from pytest_swarm.checks.policy.moments import CERTAINLY, REACTION_SECONDS, Moment, first_of
 from pytest_swarm.checks.policy.tasks import TaskLife
 from pytest_swarm.cluster.services.service_spec import UpdatePolicy
@@ -25,85 +24,38 @@ class SlotUpdate:
     """The task that ended it. It is not `new` if a later update has superseded that."""
     later: Sequence[TaskLife]
     """All tasks of the slot from `new` on."""
-    revision: Revision
-    """The service when its new task was created."""
-    policies: frozenset[UpdatePolicy] = frozenset()
-    """The policies of its version from the poll before that until it began. It may follow any of them."""
+    policies: frozenset[UpdatePolicy]
+    """The policies of its version from the origin of `new` until it began. It may follow any of them."""
+
+    @property
+    def revision(self) -> Revision:
+        return self.new.origin[-1]
 
     @property
     def parallelism(self) -> int:
         limits = {policy.parallelism for policy in self.policies}
         return 0 if 0 in limits else max(limits)
 
-    @property
-    def slot(self) -> str:
-        return self.old.slot
 
-
-@dataclasses.dataclass
-class Rollout:
-    """The time in which a service asked for one version: an update or a rollback, with any scaling during it."""
-
-    revisions: Sequence[Revision]
-    updates: list[SlotUpdate] = dataclasses.field(default_factory=list)
-
-
-class Revisions:
-    """Looks up the revisions of a service by time."""
-
-    def __init__(self, revisions: Sequence[Revision]) -> None:
-        self._revisions = revisions
-        self._times = [revision.time for revision in revisions]
-
-    def at(self, time: float) -> Revision:
-        """Return the revision that was read together with the poll of the tasks at this time, or before it."""
-        return self._revisions[max(bisect.bisect_right(self._times, time) - 1, 0)]
-
-    def before(self, time: float) -> Revision:
-        return self._revisions[max(bisect.bisect_left(self._times, time) - 1, 0)]
-
-    def between(self, since: float, until: float) -> Sequence[Revision]:
-        """Return the revisions that may have been in force from the poll before `since` until that of `until`."""
-        first = max(bisect.bisect_left(self._times, since) - 1, 0)
-        return self._revisions[first : max(bisect.bisect_right(self._times, until), first + 1)]
-
-
-def rollouts_of(history: History, slots: Sequence[Sequence[TaskLife]]) -> tuple[list[Rollout], int]:
-    """Return the rollouts, and the number of replacements whose policy no poll of the service has shown."""
-    revisions = Revisions(history.revisions)
-    rollouts = [Rollout(list(own)) for _, own in itertools.groupby(history.revisions, lambda each: each.version)]
-    by_revision = {id(revision): rollout for rollout in rollouts for revision in rollout.revisions}
-    unknown = 0
-    for tasks in slots:
-        for update in _slot_updates(tasks, revisions):
-            seen = update.new.created.latest
-            candidates = revisions.between(seen, seen)
-            is_updating = any(each.is_in_progress for each in candidates)
-            if seen < history.began or (update.new.version == update.old.version and not is_updating):
-                continue
-            if update.revision.version != update.new.version:
-                unknown += 1
-                continue
-            own = (each for each in revisions.between(seen, update.began.latest) if each.version == update.new.version)
-            skipped = candidates[-1].skipped_policies(candidates[0], update.new.version)
-            policies = frozenset([update.revision.policy, *(each.policy for each in own), *skipped])
-            by_revision[id(update.revision)].updates.append(dataclasses.replace(update, policies=policies))
-    return rollouts, unknown
-
-
-def _slot_updates(tasks: Sequence[TaskLife], revisions: Revisions) -> Iterator[SlotUpdate]:
-    """Yield the first attempt of each version to replace the slot's serving task. Later ones are restarts."""
+def updates_of(history: History, tasks: Sequence[TaskLife]) -> Iterator[SlotUpdate]:
+    """Yield the first attempt of each version to replace a slot's serving task. Later ones are restarts."""
     old = None
     latest: SlotUpdate | None = None
     for number, task in enumerate(tasks):
-        if old is not None and _was_replaced(old, task) and not (latest and _repeats(latest, old, task)):
-            seen = task.created.latest
-            revision = revisions.at(seen) if revisions.at(seen).version == task.version else revisions.before(seen)
-            if update := _slot_update(old, tasks[number:], revision):
-                latest = update
+        is_new = old is not None and _was_replaced(old, task) and not (latest and _repeats(latest, old, task))
+        if old is not None and is_new and (update := _slot_update(history, old, tasks[number:])):
+            latest = update
+            if task.created.latest >= history.began and _was_asked_for(history, update):
                 yield update
         if _has_taken_over(old, task):
             old = task
+
+
+def _was_asked_for(history: History, update: SlotUpdate) -> bool:
+    """Without an update, a task of the same version has moved for a reason that no poll has shown."""
+    shown = around(history.revisions, update.new.created.latest)
+    has_begun = shown[-1].state != "" and shown[-1].request != shown[0].request
+    return update.new.version != update.old.version or has_begun or any(each.is_in_progress for each in shown)
 
 
 def _has_taken_over(old: TaskLife | None, task: TaskLife) -> bool:
@@ -116,7 +68,7 @@ def _has_taken_over(old: TaskLife | None, task: TaskLife) -> bool:
     if task.running.has_come and task.killed <= task.running.latest:
         return old.withdrawn.has_come and old.withdrawn.earliest <= task.running.latest + REACTION_SECONDS
     # It may have run, replaced the old one and crashed, all between two polls.
-    return task.has_failed and not task.running.has_come and old.withdrawn.latest == task.ended.latest
+    return task.earliest_run.has_come and not task.running.has_come and old.withdrawn.latest == task.ended.latest
 
 
 def _was_replaced(old: TaskLife, new: TaskLife) -> bool:
@@ -146,7 +98,7 @@ def _passes_on(old: TaskLife, task: TaskLife, following: TaskLife) -> bool:
     return has_begun and _is_superseded(task) and seen <= task.withdrawn.latest and not is_move
 
 
-def _slot_update(old: TaskLife, later: Sequence[TaskLife], revision: Revision) -> SlotUpdate | None:
+def _slot_update(history: History, old: TaskLife, later: Sequence[TaskLife]) -> SlotUpdate | None:
     """Return None if the new task was only prepared."""
     new = last = later[0]
     started = new.started
@@ -171,4 +123,8 @@ def _slot_update(old: TaskLife, later: Sequence[TaskLife], revision: Revision) -
     was_in_time = began.latest < ended.latest or ran_while_wanted or last.has_failed
     if not (began.has_come and was_in_time):
         return None
-    return SlotUpdate(old, new, began, ended, last, later, revision)
+    meanwhile = between(history.revisions, new.created.latest, began.latest)
+    shown = around(history.revisions, new.created.latest)
+    policies = [each.policy for each in (*new.origin, *meanwhile) if each.version == new.version]
+    skipped = shown[-1].skipped_policies(shown[0], new.version)
+    return SlotUpdate(old, new, began, ended, last, later, frozenset([*policies, *skipped]))
