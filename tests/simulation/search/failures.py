@@ -4,10 +4,15 @@ import math
 from collections.abc import Iterator, Mapping, Sequence
 
 from orchestrator.model.service import FailureAction, UpdateOrder, UpdateState
-from tests.simulation.search.pace import COMMIT_SECONDS, replacements_of
+from tests.simulation.search.pace import replacements_of
 from tests.simulation.search.truth import Change, TrueTask, TrueUpdate, Truth, Violation
 
 REACTION_SECONDS = 0.5
+"""How long the leader may take to act on a failure."""
+COMMIT_SECONDS = 0.15
+"""An action that never came has no time of decision. Whatever follows a failure this soon may have overtaken it."""
+DETECTION_SECONDS = 0.15
+"""An agent measures a task's lifetime, and may differ by this much from the container's own."""
 
 Restarts = Mapping[str, Sequence[float]]
 """By node ID: when its daemon was killed."""
@@ -52,30 +57,28 @@ def _lifetime(task: TrueTask) -> float:
 
 def _justified(truth: Truth, update: TrueUpdate, action: Change) -> Iterator[Violation]:
     now = action.time
-    decided = now - COMMIT_SECONDS
-    policies = {update.policy_at(decided), update.policy_at(now)}
+    policy = update.policy_at(action.decided)
     # The managers date a task by its reports, which an outage delays.
     failing = [
         task
         for task in truth.tasks.values()
         if task.version == update.version
         and _reported(task) < math.inf
-        and (task.left if task.has_failed else math.inf) >= update.began - COMMIT_SECONDS
-        and min(_lifetime(task), task.ended - task.running) <= max(each.monitor for each in policies) + COMMIT_SECONDS
+        and (task.left if task.has_failed else math.inf) >= update.changes[0].decided
+        and min(_lifetime(task), task.ended - task.running) <= policy.monitor + DETECTION_SECONDS
     ]
     failing.sort(key=_reported)
-    failed = [task for task in failing if _reported(task) <= now]
-    # The rollback's own commit may restore a slot that a constraint has just removed.
-    slots = min(map(truth.slots_at, (decided, math.nextafter(now, 0), now)), key=len)
+    failed = [task for task in failing if _reported(task) <= action.decided]
+    slots = truth.slots_at(action.decided)
     untouched = {task.slot for task in truth.serving_at(update.began) if task.version == update.version}
 
     def calls_for_it(tasks: list[TrueTask]) -> bool:
         count = len({task.slot for task in tasks})
         total = max(len(slots - untouched), 1)
         # The slot whose old task stop-first keeps can never be tried, so it counts as failed.
-        is_kept = any(each.order is UpdateOrder.STOP_FIRST for each in policies) and 0 < count == total - 1
-        halting = [each for each in policies if each.failure_action is not FailureAction.CONTINUE]
-        return any((count + is_kept) / total > each.max_failure_ratio for each in halting)
+        is_kept = policy.order is UpdateOrder.STOP_FIRST and 0 < count == total - 1
+        is_halting = policy.failure_action is not FailureAction.CONTINUE
+        return is_halting and (count + is_kept) / total > policy.max_failure_ratio
 
     seconds = update.end_of(action) - now if action.is_paused else math.inf
     if not calls_for_it(failed):
@@ -85,14 +88,10 @@ def _justified(truth: Truth, update: TrueUpdate, action: Change) -> Iterator[Vio
         yield Violation("failure_action", f"{action.state} after {len(failed)} failures in {len(slots)} slots", early)
     elif not calls_for_it([task for task in failed if task.unready <= now or not task.died_with_node]):
         yield Violation("node fault", f"{action.state}, because a task died with its node")
-    actions = {each.failure_action for each in policies}
-    if (
-        not _is_rollback(update, action)
-        and actions == {FailureAction.ROLLBACK}
-        and _version_before(update) != update.version
-    ):
+    must_roll_back = policy.failure_action is FailureAction.ROLLBACK
+    if must_roll_back and not _is_rollback(update, action) and _version_before(update) != update.version:
         yield Violation("failure_action", "paused instead of rolling back", seconds)
-    if _is_rollback(update, action) and FailureAction.ROLLBACK not in actions:
+    if _is_rollback(update, action) and not must_roll_back:
         yield Violation("failure_action", "rolled back instead of pausing")
 
 
@@ -144,7 +143,7 @@ def _required(
         if late > REACTION_SECONDS:
             yield Violation("failure_action", f"no {policy.failure_action} after the failure of {fatal}", late)
         for each in replacements_of(truth):
-            if now + COMMIT_SECONDS < each.new.created < update.until:
+            if now < each.new.creation_decided and each.new.created < update.until:
                 yield Violation("failure_action", f"{each.new} began after the failure of {fatal}")
         return
 
@@ -160,16 +159,15 @@ def _certain_failures(truth: Truth, update: TrueUpdate, restarts: Restarts) -> I
         if task.version != update.version or not update.began <= task.created < completed or task.died_with_node:
             continue
         was_moved = task.evicted <= reported if task.has_failed else task.evicted < math.inf
-        if was_moved and task.withdrawn <= reported + COMMIT_SECONDS:
+        if was_moved and task.withdrawal_decided <= reported:
             continue  # its move was decided before the report, so its replacement is monitored instead
         is_first_attempt = any(each.new is task and not each.is_retry for each in replacements)
         is_monitored = reported <= completed or task.running <= completed or is_first_attempt
         if reported >= min(update.until, forgotten) or not is_monitored:
             continue
-        policies = {update.policy_at(task.created), update.policy_at(reported)}
-        policies |= {update.policy_at(each.time) for each in update.changes if task.created <= each.time <= reported}
+        policies = truth.policies_between(task.created, reported)
         if any(each.failure_action is FailureAction.CONTINUE for each in policies):
             continue
         was_watched = not any(task.created <= time <= reported for time in restarts.get(task.task.node_id, ()))
-        if was_watched and _lifetime(task) < min(each.monitor for each in policies) - COMMIT_SECONDS:
+        if was_watched and _lifetime(task) < min(each.monitor for each in policies) - DETECTION_SECONDS:
             yield task

@@ -7,8 +7,6 @@ from typing import NamedTuple
 from orchestrator.model.service import UpdateOrder, UpdateState
 from tests.simulation.search.truth import Change, TrueTask, Truth, Violation
 
-COMMIT_SECONDS = 0.15
-"""A decision is committed at most this long after the state that it has read."""
 YOUNG_SECONDS = 1.4
 
 
@@ -68,31 +66,27 @@ def _end(old: TrueTask, new: TrueTask, successors: list[TrueTask]) -> float:
     """A slot stays in replacement if a later version takes over from a task that is still starting."""
     ended = min(new.running, new.unready, new.left)
     heirs = [task for task in successors if new.created < task.created <= new.withdrawn]
-    if heirs and ended == new.withdrawn and not _leaves_anyway(new, ended) and old.left <= ended:
+    is_superseded = ended == new.withdrawn < min(new.evicted, new.removed, new.ended)
+    if heirs and is_superseded and old.left <= ended:
         return _end(old, heirs[0], successors)
     return ended
 
 
 def _parallelism_and_delay(truth: Truth, own: Replacement, replacements: list[Replacement]) -> Iterator[Violation]:
-    # The leader took this task for one that was still starting, and replacing such a task costs no replica.
-    if _stopped_by_update(own.old) <= own.old.running + COMMIT_SECONDS:
-        return
-    update = truth.update_at(own.new.created)
-    policy = update.policy_at(own.new.created)
-    limits = {
-        update.policy_at(time).parallelism for time in (own.new.created - COMMIT_SECONDS, own.new.created, own.began)
-    }
-    limits |= {
-        update.policy_at(each.time).parallelism for each in update.changes if own.new.created < each.time < own.began
-    }
+    if own.old.was_withdrawn_as_starting:
+        return  # replacing such a task costs no replica
+    update = truth.update_at(own.new.creation_decided)
+    policy = update.policy_at(own.new.creation_decided)
+    limits = {each.parallelism for each in truth.policies_between(own.new.creation_decided, own.began)}
     limit = 0 if 0 in limits else max(limits)
     earlier = [each for each in replacements if each.began <= own.began and each.old.slot != own.old.slot]
 
     def delayed(each: Replacement) -> float:
-        is_same = truth.update_at(each.new.created) is update and update.policy_at(each.new.created) == policy
+        decided = each.new.creation_decided
+        is_same = truth.update_at(decided) is update and update.policy_at(decided) == policy
         if not is_same or each.new.running != each.ended:
             return each.ended
-        return min(each.ended + policy.delay, each.new.left) - COMMIT_SECONDS
+        return min(each.new.task.running_since + policy.delay, each.new.left)
 
     for name, end_of in (("parallelism", lambda each: each.ended), ("delay", delayed)):
         ends = {each.old.slot: end_of(each) for each in earlier if end_of(each) > own.began}
@@ -105,16 +99,13 @@ def _parallelism_and_delay(truth: Truth, own: Replacement, replacements: list[Re
 
 def _order(truth: Truth, own: Replacement) -> Iterator[Violation]:
     old, new = own.old, own.new
-    order = truth.policy_at(new.created).order
     stopped = _stopped_by_update(old)
-    if order is UpdateOrder.START_FIRST and old.running + COMMIT_SECONDS < stopped <= new.left and stopped < math.inf:
+    if stopped <= new.left and stopped < math.inf and not old.was_withdrawn_as_starting:
         # A superseded update may have left two serving tasks in the slot, and either may stay.
         others = [task for task in truth.in_slot(old.slot) if task.created > old.created or task.serves_at(stopped)]
         served = min(task.running for task in others)
-        if (
-            stopped < served
-            and truth.policy_at(stopped - COMMIT_SECONDS).order is truth.policy_at(stopped).order is order
-        ):
+        orders = {truth.policy_at(time).order for time in (new.creation_decided, old.withdrawal_decided)}
+        if stopped < served and orders == {UpdateOrder.START_FIRST}:
             # The checker cannot tell a task that has only just begun to serve from one that is still starting.
             name = "order" if stopped - old.running > YOUNG_SECONDS else "order of a young task"
             yield Violation(name, f"{old} was withdrawn before {new} ran", min(served, new.left) - stopped)
@@ -129,10 +120,7 @@ def _overlaps(truth: Truth, own: Replacement) -> bool:
     started = own.new.container.started_at
     if started >= min(own.old.container.exited_at, own.old.container.failed_at) or _leaves_anyway(own.old, started):
         return False
-    orders = {truth.policy_at(time).order for time in (own.new.created, own.began, started)}
-    orders.add(truth.update_at(own.new.created).policy_at(own.new.created - COMMIT_SECONDS).order)
-    changes = (change for update in truth.updates for change in update.changes)
-    orders |= {truth.policy_at(change.time).order for change in changes if own.new.created <= change.time <= started}
+    orders = {policy.order for policy in truth.policies_between(own.new.creation_decided, started)}
     return orders == {UpdateOrder.STOP_FIRST} and started < own.old.lost
 
 
@@ -167,20 +155,15 @@ def _last_serving(truth: Truth, own: Replacement) -> Iterator[Violation]:
     stopped = _stopped_by_update(own.old)
     if stopped == math.inf or any(truth.serving_at(stopped)):
         return
-    if any(
-        stopped - COMMIT_SECONDS <= task.left <= stopped and _leaves_anyway(task, stopped)
-        for task in truth.tasks.values()
-    ):
+    decided = own.old.withdrawal_decided
+    if any(decided <= task.left <= stopped and _leaves_anyway(task, stopped) for task in truth.tasks.values()):
         return
     placed = [
         task
         for task in truth.tasks.values()
         if task.slot != own.old.slot and task.created <= stopped < task.left and task.container.started_at < math.inf
     ]
-    if any(
-        task.container.started_at < stopped + 5 and not truth.is_unavailable(task.task.node_id, stopped)
-        for task in placed
-    ):
+    if any(task.container.started_at < stopped + 5 and task.node.at(decided).accepts_tasks for task in placed):
         yield Violation("last serving task", f"{own.old} was withdrawn while no other task served")
 
 
@@ -196,16 +179,16 @@ def _completion(truth: Truth, replacements: list[Replacement]) -> Iterator[Viola
             # A task of the new version may crash while it is being moved or restored. Its slot has then failed.
             has_slot_failed = each.old.version == change.version and each.old.container.failed_at <= now
             is_due = not (has_slot_failed or _leaves_anyway(each.old, min(now, each.old.left)))
-            if each.began <= now < each.ended and is_due and not _is_skipped(truth, each.new, change):
+            if each.began <= now < each.ended and is_due and not _is_skipped(each.new, change):
                 yield Violation("completion", f"completed while {each.new} was starting", min(each.ended, until) - now)
         for task in truth.serving_at(now):
-            if task.version != change.version and not _is_skipped(truth, task, change):
+            if task.version != change.version and not _is_skipped(task, change):
                 yield Violation("completion", f"completed while {task} served", min(task.left, until) - now)
 
 
-def _is_skipped(truth: Truth, task: TrueTask, completion: Change) -> bool:
+def _is_skipped(task: TrueTask, completion: Change) -> bool:
     """Whether a global service's outdated task is on a node that accepts no tasks. It is replaced later."""
-    is_unavailable = not task.task.slot and truth.is_unavailable(task.task.node_id, completion.time - COMMIT_SECONDS)
+    is_unavailable = not task.task.slot and not task.node.at(completion.decided).accepts_tasks
     return is_unavailable and task.version != completion.version
 
 
@@ -214,18 +197,14 @@ def _moves(truth: Truth) -> Iterator[Violation]:
     for old in truth.tasks.values():
         if not (old.task.slot and old.running < old.evicted <= old.withdrawn < min(old.ended, old.removed)):
             continue
-        if old.withdrawn <= old.running + COMMIT_SECONDS:
-            continue  # the leader took it for a task that was still starting
+        if old.was_withdrawn_as_starting or not old.node.at(old.withdrawal_decided).evicts:
+            continue  # the leader withdrew it for another reason
         spec = truth.spec_at(old.evicted)
         if old.lost <= old.withdrawn or spec.task.placement.max_replicas or spec.task.placement.constraints:
             continue
         later = [task for task in truth.in_slot(old.slot) if task.created > old.created]
-        created = max((task.created for task in later if task.created <= old.withdrawn), default=0)
-        decided = [time for time in (created - COMMIT_SECONDS, created) if time > old.evicted]
-        if not all(truth.is_unavailable(old.task.node_id, time) for time in decided):
-            continue  # its node was active again, so an update has replaced it
-        if old.withdrawn - old.evicted < COMMIT_SECONDS and any(task.created < old.evicted for task in later):
-            continue  # an update had already decided to withdraw it
-        has_room = not all(truth.is_unavailable(node, old.withdrawn) for node in truth.cluster.agents)
-        if not spec.task.container.mounts and has_room and not any(task.running <= old.withdrawn for task in later):
+        has_room = any(node.at(old.withdrawal_decided).accepts_tasks for node in truth.nodes.values())
+        is_replaced = any(task.running <= old.withdrawn for task in later)
+        has_stand_in = any(task.serves_at(old.withdrawn) for task in truth.in_slot(old.slot))
+        if has_room and not (spec.task.container.mounts or is_replaced or has_stand_in):
             yield Violation("move", f"{old} left its node before its replacement ran")

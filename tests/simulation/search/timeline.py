@@ -16,9 +16,8 @@ def timeline(truth: Truth) -> str:
         lines.append(
             f"{change.time - origin:8.2f} {'user' if change.is_by_user else 'swarm'}: {wanted}: {change.state}"
         )
-    for time, nodes in truth.unavailable:
-        if time > origin:
-            lines.append(f"{time - origin:8.2f} unavailable: {sorted(nodes)}")
+    for name, node in truth.nodes.items():
+        lines += [f"{time - origin:8.2f} {name}: {status}" for time, status in node.statuses.items() if time > origin]
     for task in list(truth.tasks.values())[:_MAX_TASKS]:
         times = sorted((time, name) for name, time in _times(task).items() if time < math.inf)
         events = ", ".join(f"{name} {time - origin:.2f}" for time, name in times)
