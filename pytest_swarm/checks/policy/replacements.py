@@ -123,8 +123,8 @@ def _slot_update(history: History, old: TaskLife, later: Sequence[TaskLife]) -> 
     was_in_time = began.latest < ended.latest or ran_while_wanted or last.has_failed
     if not (began.has_come and was_in_time):
         return None
-    meanwhile = between(history.revisions, new.created.latest, began.latest)
+    meanwhile = [each for each in between(history.revisions, new.created.latest, began.latest) if each.is_in_progress]
     shown = around(history.revisions, new.created.latest)
-    policies = [each.policy for each in (*new.origin, *meanwhile) if each.version == new.version]
+    policies = [each.policy for each in (*new.origin[-1:], *meanwhile) if each.version == new.version]
     skipped = shown[-1].skipped_policies(shown[0], new.version)
     return SlotUpdate(old, new, began, ended, last, later, frozenset([*policies, *skipped]))

@@ -79,7 +79,8 @@ def _crowded(
     """Yield each replacement that exceeds its limit, with a few of those in progress, and the number of their slots."""
     in_progress: list[tuple[float, int, SlotUpdate]] = []
     by_slot = Counter[str]()  # a second update may begin another replacement in the same slot
-    for number, update in enumerate(sorted(updates, key=lambda update: reading.first(update.began))):
+    in_order = sorted(updates, key=lambda update: (reading.first(update.began), update.revision.time))
+    for number, update in enumerate(in_order):
         began = reading.first(update.began)
         while in_progress and in_progress[0][0] <= began:
             _, _, ended = heapq.heappop(in_progress)

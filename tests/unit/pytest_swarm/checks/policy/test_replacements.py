@@ -115,6 +115,14 @@ def test_a_replacement_may_follow_the_more_lenient_of_two_policies(before, after
     assert update.parallelism == limit
 
 
+def test_a_replacement_does_not_follow_the_policy_of_a_paused_update():
+    revisions = [revision(15.0, "b", "paused", parallelism=3), revision(20.0, "b", request="resumed")]
+
+    (update,) = updates_in(history(old("a1", 20.0), new("b1", 20.0, 21.0), revisions=revisions))
+
+    assert update.parallelism == 1
+
+
 def test_a_replacement_may_follow_a_policy_that_no_poll_has_shown():
     unseen = (dataclasses.replace(POLICY, parallelism=3),)
     third = dataclasses.replace(SECOND, spec="third", previous_version="b", previous_policies=unseen)

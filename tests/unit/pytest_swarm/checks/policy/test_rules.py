@@ -22,6 +22,13 @@ def test_a_slot_is_in_progress_until_the_last_of_its_replacements_ends():
     assert findings(history(*first, old("a2"), new("c2", 19.0, 20.0), revisions=[second], **policy)) == ["parallelism"]
 
 
+def test_of_two_slots_that_begin_in_one_poll_that_of_the_earlier_update_is_first():
+    second = revision(14.0, "c", request="second", parallelism=2)
+    tasks = old("a1", 14.0), new("c1", 14.0, 15.0), old("a2", 14.0), new("b2", 12.0, 15.0)
+
+    assert findings(history(*tasks, revisions=[second])) == []
+
+
 def test_a_prepared_slot_may_begin_as_soon_as_the_delay_is_removed():
     tasks = *FIRST, old("a2", 23.0), new("b2", 21.0, 24.0)
 
