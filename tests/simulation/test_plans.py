@@ -594,6 +594,8 @@ MISLED_BY_A_BUG = {
     "a task's eviction is seen a poll after its failure": 500208,
     "a task runs after its node has returned": 500483,
     "a new task starts beside an old one whose node is declared down only later": 502122,
+    "a task that crashed unreported is superseded": 501190,
+    "a task crashes after a premature completion and a change of the policy": 503160,
 }
 """The seeds about whose planted bug the checker and the truth once disagreed."""
 

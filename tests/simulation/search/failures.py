@@ -151,7 +151,7 @@ def _required(
 def _certain_failures(truth: Truth, update: TrueUpdate, restarts: Restarts) -> Iterator[TrueTask]:
     """The failures that count under any reading of the manual."""
     completed = next((change.time for change in update.changes if not change.is_active), math.inf)
-    # Once an update has completed, a change of the service ends it for good.
+    # Once an update has completed, a change of the service ends the wait for late reports.
     forgotten = next((each.time for each in update.changes if each.is_by_user and each.time > completed), math.inf)
     replacements = replacements_of(truth)
     for task in truth.tasks.values():
@@ -163,7 +163,8 @@ def _certain_failures(truth: Truth, update: TrueUpdate, restarts: Restarts) -> I
             continue  # its move was decided before the report, so its replacement is monitored instead
         is_first_attempt = any(each.new is task and not each.is_retry for each in replacements)
         is_monitored = reported <= completed or task.running <= completed or is_first_attempt
-        if reported >= min(update.until, forgotten) or not is_monitored:
+        is_late_report = task.container.failed_at < forgotten <= reported
+        if reported >= update.until or is_late_report or not is_monitored:
             continue
         policies = truth.policies_between(task.created, reported)
         if any(each.failure_action is FailureAction.CONTINUE for each in policies):
