@@ -9,7 +9,7 @@ import math
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from pytest_swarm.checks.policy.evidence import Evidence
+from pytest_swarm.checks.policy.evidence import TaskEvidence
 from pytest_swarm.checks.policy.history import Revision
 from pytest_swarm.checks.policy.replacements import SlotUpdate
 
@@ -47,7 +47,7 @@ class UpdateAttempt:
         return self.following.time if self.following else math.inf
 
 
-def attempts_of(evidence: Evidence) -> Iterator[UpdateAttempt]:
+def attempts_of(evidence: TaskEvidence) -> Iterator[UpdateAttempt]:
     failure_polls = sorted(task.failure.latest for task in evidence.tasks if task.failure)
     groups = _split(evidence.history.revisions, failure_polls)
     left_versions: set[str] = set()

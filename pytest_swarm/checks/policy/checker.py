@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pytest_swarm.analysis.audits.policy import PolicyRule, PolicyViolation, ServicePolicy
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.checks.policy.breaches import Breach
-from pytest_swarm.checks.policy.evidence import Evidence
+from pytest_swarm.checks.policy.evidence import TaskEvidence
 from pytest_swarm.checks.policy.history import History, around, with_unseen_policies
 from pytest_swarm.checks.policy.moments import BLIND_SECONDS, CERTAINLY, POSSIBLY
 from pytest_swarm.checks.policy.replacements import SlotUpdate, updates_of
@@ -24,7 +24,7 @@ def check_history(history: History, operations: Sequence[Operation]) -> ServiceP
     slots = lives_by_slot(history, operations)
     replacements = [update for tasks in slots for update in updates_of(history, tasks)]
     updates = [update for update in replacements if update.new.origin]
-    evidence = Evidence(history, [each for each in operations if each.is_fault], slots, updates)
+    evidence = TaskEvidence(history, [each for each in operations if each.is_fault], slots, updates)
     breaches = breaches_of(evidence, CERTAINLY)
     doubtful = {breach.rule for breach in breaches_of(evidence, POSSIBLY)}
     has_unseen_end = history.revisions[-1].is_in_progress and history.unobserved_seconds > BLIND_SECONDS

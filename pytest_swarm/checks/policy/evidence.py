@@ -12,7 +12,7 @@ from pytest_swarm.checks.policy.replacements import SlotUpdate
 from pytest_swarm.checks.policy.tasks import TaskLife
 
 
-class Evidence(NamedTuple):
+class TaskEvidence(NamedTuple):
     history: History
     faults: Sequence[Operation]
     slots: Sequence[Sequence[TaskLife]]

@@ -30,7 +30,7 @@ def first_of(*moments: Moment) -> Moment:
     return Moment(min(moment.earliest for moment in moments), min(moment.latest for moment in moments))
 
 
-class Reading(NamedTuple):
+class PollReading(NamedTuple):
     """Resolves what the polls leave open, either for the orchestrator or against it."""
 
     first: Callable[[Moment], float]
@@ -43,9 +43,9 @@ class Reading(NamedTuple):
         return one.has_come and self.first(one) < self.second(other)
 
 
-CERTAINLY = Reading(lambda moment: moment.latest, lambda moment: moment.earliest, lambda has_doubt: not has_doubt)
+CERTAINLY = PollReading(lambda moment: moment.latest, lambda moment: moment.earliest, lambda has_doubt: not has_doubt)
 """Finds what every possibility breaks, which is a violation."""
-POSSIBLY = Reading(
+POSSIBLY = PollReading(
     lambda moment: min(moment.earliest + BLIND_SECONDS, moment.latest),
     lambda moment: max(moment.latest - BLIND_SECONDS, moment.earliest) if moment.has_come else moment.earliest,
     lambda _: True,

@@ -3,7 +3,7 @@
 Docker's documentation states them in two places: the fields of `UpdateConfig` and `RollbackConfig` in the reference of
 the Engine API (version 1.45), and the steps in the tutorial "Apply rolling updates to a service".
 
-Each rule takes a `Reading`, which resolves what the polls leave open.
+Each rule takes a `PollReading`, which resolves what the polls leave open.
 """
 
 from __future__ import annotations
@@ -24,17 +24,17 @@ from pytest_swarm.checks.policy.breaches import (
     too_early,
     withdrawal_event,
 )
-from pytest_swarm.checks.policy.evidence import Evidence
+from pytest_swarm.checks.policy.evidence import TaskEvidence
 from pytest_swarm.checks.policy.failures import failure_action
 from pytest_swarm.checks.policy.history import Revision, between
-from pytest_swarm.checks.policy.moments import REACTION_SECONDS, Moment, Reading, first_of
+from pytest_swarm.checks.policy.moments import REACTION_SECONDS, Moment, PollReading, first_of
 from pytest_swarm.checks.policy.replacements import SlotUpdate
 from pytest_swarm.runtime.messages import counted
 
 _SLOTS_SHOWN = 3
 
 
-def breaches_of(evidence: Evidence, reading: Reading) -> list[Breach]:
+def breaches_of(evidence: TaskEvidence, reading: PollReading) -> list[Breach]:
     """Return what breaks the rules, in the order of time."""
     by_culprit: dict[object, Breach] = {}
     for rule in (_parallelism, failure_action, _delay, _order, _once, _completion, _health):
@@ -43,7 +43,7 @@ def breaches_of(evidence: Evidence, reading: Reading) -> list[Breach]:
     return sorted(by_culprit.values(), key=lambda breach: breach.time)
 
 
-def _parallelism(evidence: Evidence, reading: Reading) -> Iterator[Breach]:
+def _parallelism(evidence: TaskEvidence, reading: PollReading) -> Iterator[Breach]:
     """Find the slots whose replacement began while `Parallelism` others were in progress, even of an earlier update.
 
     The API: "Maximum number of tasks to be updated in one iteration (0 means unlimited parallelism)."
@@ -55,7 +55,7 @@ def _parallelism(evidence: Evidence, reading: Reading) -> Iterator[Breach]:
         yield too_early(PolicyRule.PARALLELISM, message, update, events, others[0].began)
 
 
-def _delay(evidence: Evidence, reading: Reading) -> Iterator[Breach]:
+def _delay(evidence: TaskEvidence, reading: PollReading) -> Iterator[Breach]:
     """Find the slots whose replacement began within `Delay` of an earlier one.
 
     The tutorial: "If the update to a task returns RUNNING, wait for the specified delay period then start the next
@@ -74,7 +74,7 @@ def _delay(evidence: Evidence, reading: Reading) -> Iterator[Breach]:
 
 
 def _crowded(
-    updates: Sequence[SlotUpdate], reading: Reading, delay: float
+    updates: Sequence[SlotUpdate], reading: PollReading, delay: float
 ) -> Iterator[tuple[SlotUpdate, list[SlotUpdate], int]]:
     """Yield each replacement that exceeds its limit, with a few of those in progress, and the number of their slots."""
     in_progress: list[tuple[float, int, SlotUpdate]] = []
@@ -97,7 +97,7 @@ def _crowded(
         heapq.heappush(in_progress, (until, number, update))
 
 
-def _order(evidence: Evidence, reading: Reading) -> Iterator[Breach]:
+def _order(evidence: TaskEvidence, reading: PollReading) -> Iterator[Breach]:
     """Find the slots whose two tasks did not follow `Order`.
 
     The API: "Either the old task is shut down before the new task is started, or the new task is started before the
@@ -114,7 +114,7 @@ def _order(evidence: Evidence, reading: Reading) -> Iterator[Breach]:
             yield from _start_first(update, reading) if order == "start-first" else _stop_first(update, reading)
 
 
-def _start_first(update: SlotUpdate, reading: Reading) -> Iterator[Breach]:
+def _start_first(update: SlotUpdate, reading: PollReading) -> Iterator[Breach]:
     old = update.old
     replaced = first_of(*(task.earliest_run for task in update.later))
     # A task that has only just begun to run may have been withdrawn while it was still starting.
@@ -127,7 +127,7 @@ def _start_first(update: SlotUpdate, reading: Reading) -> Iterator[Breach]:
         yield Breach(PolicyRule.ORDER, message, time, events, update.began.latest, (update, "order"), stops_task=True)
 
 
-def _stop_first(update: SlotUpdate, reading: Reading) -> Iterator[Breach]:
+def _stop_first(update: SlotUpdate, reading: PollReading) -> Iterator[Breach]:
     old = update.old
     new = update.new
     is_draining = not reading.is_before(new.started, old.withdrawn)
@@ -141,7 +141,7 @@ def _stop_first(update: SlotUpdate, reading: Reading) -> Iterator[Breach]:
         yield Breach(PolicyRule.ORDER, message, new.started.latest, events, update.began.latest, (update, "order"))
 
 
-def overlaps(update: SlotUpdate, reading: Reading) -> bool:
+def overlaps(update: SlotUpdate, reading: PollReading) -> bool:
     """Whether the new task started while the old one was running. No orchestrator waits for a dead node."""
     old = update.old
     started = update.new.started
@@ -151,7 +151,7 @@ def overlaps(update: SlotUpdate, reading: Reading) -> bool:
     return reading.is_before(started, old.ended if is_reported else old.withdrawn)
 
 
-def _once(evidence: Evidence, _: Reading) -> Iterator[Breach]:
+def _once(evidence: TaskEvidence, _: PollReading) -> Iterator[Breach]:
     """Find the slots that one update or rollback replaced twice.
 
     The tutorial lists the steps of a slot once.
@@ -170,7 +170,7 @@ def _once(evidence: Evidence, _: Reading) -> Iterator[Breach]:
                 yield too_early(PolicyRule.ONCE, message, update, events, old.created)._replace(culprit=old)
 
 
-def _completion(evidence: Evidence, reading: Reading) -> Iterator[Breach]:
+def _completion(evidence: TaskEvidence, reading: PollReading) -> Iterator[Breach]:
     """Find the reports of completion at which a slot was still being replaced, or the wrong tasks served.
 
     The API has the state `completed` in `UpdateStatus`. The tutorial then lists only tasks of the new version.
@@ -220,7 +220,7 @@ def _resumes(earlier: Revision, later: Revision) -> bool:
     return is_unasked and later.time - earlier.time <= REACTION_SECONDS
 
 
-def _health(evidence: Evidence, _: Reading) -> Iterator[Breach]:
+def _health(evidence: TaskEvidence, _: PollReading) -> Iterator[Breach]:
     """Find the tasks that the swarm counted as running before their healthcheck had passed.
 
     The other rules depend on this one: an update goes on when a task runs.

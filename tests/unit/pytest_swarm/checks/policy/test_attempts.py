@@ -5,7 +5,7 @@ import math
 import pytest
 
 from pytest_swarm.checks.policy.attempts import attempts_of
-from pytest_swarm.checks.policy.evidence import Evidence
+from pytest_swarm.checks.policy.evidence import TaskEvidence
 from pytest_swarm.checks.policy.tasks import lives_by_slot
 from tests.unit.pytest_swarm.checks.policy.histories import history, new, old, revision
 
@@ -15,7 +15,7 @@ PAUSED = revision(22.0, "b", "paused")
 def attempts_with(*revisions):
     """The update begins at 10 s, and its first task fails at 20 s."""
     observed = history(old("a1", 10.0), new("b1", 10.0, 11.0, None, (20.0, "failed/shutdown")), revisions=revisions)
-    return list(attempts_of(Evidence(observed, (), lives_by_slot(observed, ()), ())))
+    return list(attempts_of(TaskEvidence(observed, (), lives_by_slot(observed, ()), ())))
 
 
 @pytest.mark.parametrize(
