@@ -68,7 +68,7 @@ clusters-limited: images
 search: environment
 	.venv/bin/python -m tests.simulation.search --first $(FIRST_SEED) --count $(SEEDS)
 
-## Plant a bug in each of SEEDS new plans, and fail if the policy checker misjudges one. It still misjudges some.
+## Plant a bug in each of SEEDS new plans, and fail if the policy checker accuses falsely, or misses more than is published.
 search-bugs: environment
 	.venv/bin/python -m tests.simulation.search --first $(FIRST_SEED) --count $(SEEDS) --bugs
 

@@ -161,7 +161,7 @@ jobs:
       - if: always()
         run: git diff pytest_swarm/cluster/images/locked_versions.txt
 
-  # This search usually finds a violation that the policy checker misses. In `make weekly`, it would hide new failures.
+  # Unlike `make weekly`, this judges only the policy checker.
   planted-bugs:
     if: github.event_name == 'schedule'
     runs-on: ubuntu-latest

@@ -18,9 +18,7 @@ from pytest_swarm.plans.shrinking import shrink
 from tests.simulation.search.bugs import BUGS
 from tests.simulation.search.run import Outcome, PlannedHistory, run_plan
 from tests.simulation.search.timeline import timeline
-
-MAX_UNTESTED = 0.05
-"""The share of the histories in which the checker may leave a rule untested."""
+from tests.simulation.search.verdict import reasons_to_fail
 
 
 def bug_of(seed: int, has_bugs: bool) -> Callable | None:
@@ -53,24 +51,30 @@ def main() -> int:
         for seed, outcome in outcomes.items():
             for name in {finding.name for finding in outcome.findings}:
                 seeds_by_name[name].append(seed)
-        plans = pool.map(shrunk, [failed[0] for failed in seeds_by_name.values()], seeds_by_name, repeat(options.bugs))
-        for (name, failed), plan in zip(seeds_by_name.items(), plans, strict=True):
-            history = PlannedHistory(plan, failed[0], bug_of(failed[0], options.bugs))
-            finding = next(each for each in history.run().findings if each.name == name)
-            print(f"{name}, with {len(failed)} of the seeds, such as {failed[:8]}: {finding.message}")
-            print(f"  shrunk: {as_code(plan)}")
+        reasons = list(reasons_to_fail(outcomes.values()))
+        for name, failed in seeds_by_name.items():
+            print(f"{name}, with {len(failed)} of the seeds, such as {failed[:8]}")
             arguments = f"--first {failed[0]} --count 1 --timeline{' --bugs' if options.bugs else ''}"
             print(f"  repeat: python -m tests.simulation.search {arguments}")
+        # Shrinking can take minutes, which a tolerated miss is not worth.
+        names = list(seeds_by_name) if reasons or options.timeline else []
+        first_seeds = [seeds_by_name[name][0] for name in names]
+        plans = pool.map(shrunk, first_seeds, names, repeat(options.bugs))
+        for name, seed, plan in zip(names, first_seeds, plans, strict=True):
+            history = PlannedHistory(plan, seed, bug_of(seed, options.bugs))
+            finding = next(each for each in history.run().findings if each.name == name)
+            print(f"{name}: {finding.message}\n  shrunk: {as_code(plan)}")
             if options.timeline:
                 print(timeline(history.truth))
     failures = sum(bool(outcome.findings) for outcome in outcomes.values())
     untested = [seed for seed, outcome in outcomes.items() if outcome.policy.untested]
     replacements = sum(outcome.policy.replacements for outcome in outcomes.values())
-    print(f"seeds {seeds[0]} to {seeds[-1]}: {failures} failed, in {replacements} replacements")
+    print(f"seeds {seeds[0]} to {seeds[-1]}: {failures} have a finding, in {replacements} replacements")
     if options.bugs:
         print(f"{sum(bool(outcome.policy.violations) for outcome in outcomes.values())} have a violation")
     print(f"{len(untested)} have an untested rule, such as {untested[:8]}")
-    return 1 if failures or (len(seeds) >= 500 and len(untested) > MAX_UNTESTED * len(seeds)) else 0
+    print(f"failed: {'; '.join(reasons)}" if reasons else "passed")
+    return 1 if reasons else 0
 
 
 if __name__ == "__main__":

@@ -42,9 +42,13 @@ class Outcome(NamedTuple):
     """What the orchestrator has broken."""
     policy: ServicePolicy
     """What the checker has made of its polls."""
-    contradictions: list[Violation]
-    """Where the two disagree."""
+    false_accusations: list[Violation]
+    misses: list[Violation]
     has_bug: bool
+
+    @property
+    def contradictions(self) -> list[Violation]:
+        return [*self.false_accusations, *self.misses]
 
     @property
     def findings(self) -> list[Violation]:
@@ -52,11 +56,13 @@ class Outcome(NamedTuple):
         return self.contradictions if self.has_bug else [*self.violations, *self.contradictions]
 
 
-def _contradictions(violations: list[Violation], policy: ServicePolicy, poll_seconds: float) -> Iterator[Violation]:
+def _false_accusations(violations: list[Violation], policy: ServicePolicy) -> list[Violation]:
     broken = {violation.name for violation in violations}
-    for accusation in policy.violations:
-        if accusation.rule not in broken:
-            yield Violation(f"checker: false {accusation.rule}", accusation.message)
+    false = (each for each in policy.violations if each.rule not in broken)
+    return [Violation(f"checker: false {each.rule}", each.message) for each in false]
+
+
+def _misses(violations: list[Violation], policy: ServicePolicy, poll_seconds: float) -> Iterator[Violation]:
     # The checker reports a replacement once, under the first rule that it breaks.
     for violation in () if policy.violations else violations:
         is_visible = violation.seconds > 2 * poll_seconds + (
@@ -100,7 +106,7 @@ class PlannedHistory:
                 self._violations.append(Violation("exception", traceback.format_exc(limit=-3)))
             (policy,) = self.watch.policies()
         if self._commits > MAX_COMMITS:  # too many tasks to judge
-            return Outcome(self._violations, policy, [], has_bug=self._bug is not None)
+            return Outcome(self._violations, policy, [], [], has_bug=self._bug is not None)
         steps = self._steps
         violations = [
             *self._violations,
@@ -110,8 +116,10 @@ class PlannedHistory:
         ]
         violations = list(dict.fromkeys(violations))
         poll_seconds = BLIND_SECONDS if steps.elections else POLL_SECONDS
-        contradictions = list(_contradictions(violations, policy, poll_seconds))
-        return Outcome(violations, policy, contradictions, has_bug=self._bug is not None)
+        misses = list(_misses(violations, policy, poll_seconds))
+        return Outcome(
+            violations, policy, _false_accusations(violations, policy), misses, has_bug=self._bug is not None
+        )
 
     @property
     def _is_updating(self) -> bool:
