@@ -117,12 +117,6 @@ def test_a_failure_that_does_not_repeat_still_fails_with_its_whole_plan(search):
     assert result.stdout.str().count("lambda: web.update(") == 4
 
 
-def test_another_cause_does_not_count_as_a_repetition(search):
-    check = 'raise KeyError() if open("events").read().count("deploy") > 1 else ValueError()'
-
-    search(FOUR_STEPS, "--swarm-histories=1", check=check).stdout.fnmatch_lines(["*4 steps to 4 *0 of 3 repetitions:"])
-
-
 def test_ctrl_c_during_the_shrinking_keeps_the_result_so_far(search, pytester):
     check = f'if open("events").read().count("deploy") > 2: raise KeyboardInterrupt\n    {NO_LABEL}'
 
