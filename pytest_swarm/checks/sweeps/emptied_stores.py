@@ -43,8 +43,11 @@ class EmptiedStores:
         for name, reading in self._read().items():
             last = self._last.get(name, reading)
             is_flushed = reading.flushes > last.flushes and name not in self._in_normal_use
-            if is_flushed or (reading.task != last.task and not reading.is_durable):
-                example = Example(f"was emptied {_STEP_BEFORE[state].description}")
+            is_restarted = reading.task != last.task and not reading.is_durable
+            if is_flushed or is_restarted:
+                # A release updates its stores before its migration, with no sweep in between.
+                when = "by its restart" if is_restarted else _STEP_BEFORE[state].description
+                example = Example(f"was emptied {when}")
                 yield failure(state, Subject(Aspect.STORE, name), EMPTIED, example, Weight.HINT)
 
 

@@ -7,6 +7,7 @@ import pytest
 from pytest_swarm.analysis.audits.release.experiments import Part, PartKind
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.sweeps import after_load
+from pytest_swarm.checks.sweeps.emptied_stores import EmptiedStores, StoreReading
 from pytest_swarm.checks.sweeps.experiments import investigator
 from pytest_swarm.cli.main import main
 from pytest_swarm.measure.recording_file import save_recording
@@ -219,6 +220,14 @@ def test_an_emptied_cache_alone_is_a_note(stack):
 
     assert (site.rollout, site.conclusion.warnings) == ("safe", ())
     assert "cache was emptied during the migration" in site.conclusion.notes
+
+
+def test_a_store_that_restarts_before_the_migration_is_not_emptied_by_it():
+    tasks = iter(["first", "second"])
+    stores = EmptiedStores(lambda: {"cache": StoreReading(next(tasks), 0, is_durable=False)})
+    stores.after_sweep(State.OLD)
+
+    assert [row.example.text for row in stores.before_sweep(State.MIGRATED)] == ["was emptied by its restart"]
 
 
 def test_a_migration_that_damages_something_unseen_gets_no_fix(stack):
