@@ -11,7 +11,7 @@ import math
 import re
 from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from swarm_loadgen.record import ClientRecord
 
@@ -82,10 +82,16 @@ def parse_flow(line: str, node: str) -> Flow | None:
     return Flow(track.time, node, track.client_port, track.endpoint) if track and track.time is not None else None
 
 
-def origins_in(table: str) -> dict[str, str]:
-    """Parse `conntrack -L`; return each client's address and port, by those that its server sees after NAT."""
-    entries = filter(None, map(_LINE.search, table.splitlines()))
-    return {f"{each['source']}:{each['source_port']}": f"{each['client']}:{each['port']}" for each in entries}
+def origins_in(table: str, servers: Collection[str]) -> dict[str, str]:
+    """Parse `conntrack -L`; return the address and port of these servers' clients, by those that they see after NAT.
+
+    NAT keeps a port unique only for each server, so one that two of them see for different clients is left out.
+    """
+    origins = defaultdict(set)
+    for entry in filter(None, map(_LINE.search, table.splitlines())):
+        if entry["endpoint"] in servers:
+            origins[f"{entry['source']}:{entry['source_port']}"].add(f"{entry['client']}:{entry['port']}")
+    return {seen: clients.pop() for seen, clients in origins.items() if len(clients) == 1}
 
 
 def last_attempts(table: str, now: float) -> dict[str, float]:

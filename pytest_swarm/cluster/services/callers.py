@@ -29,8 +29,8 @@ _BALANCERS = (
 )
 
 
-def balanced_clients(swarm: Swarm) -> dict[str, str]:
-    """Return the address and port of each recent client of a virtual IP, by those that its server sees.
+def balanced_clients(swarm: Swarm, servers: Set[str]) -> dict[str, str]:
+    """Return the address and port of each recent client of the tasks at these addresses, by those that they see.
 
     The balancer replaces the address, and also the port if another task has lately used the same one.
     """
@@ -38,7 +38,7 @@ def balanced_clients(swarm: Swarm) -> dict[str, str]:
     for node in swarm.nodes:
         if isinstance(node, Node) and not node.is_down:
             with contextlib.suppress(*inspection_errors()):
-                origins |= origins_in(node.read_command(["sh", "-c", _BALANCERS]))
+                origins |= origins_in(node.read_command(["sh", "-c", _BALANCERS]), servers)
     return origins
 
 

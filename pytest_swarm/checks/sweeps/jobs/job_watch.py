@@ -59,7 +59,8 @@ class JobWatch:
         jobs = self.brokers.jobs()
         consumers = {job.consumer: job.taken for _, job in jobs if job.consumer not in ("", UNIDENTIFIED)}
         consumers |= self.brokers.consumers()
-        tasks.identify(consumers, {job.producer: job.enqueued for _, job in jobs if job.producer})
+        producers = {job.producer: job.enqueued for _, job in jobs if job.producer}
+        tasks.identify(consumers, producers, self.brokers.services)
         self.consumers = {client: task for client in consumers if (task := tasks.clients[client])}
         if any(job.fingerprint for _, job in jobs):
             tasks.read_logs(self.broker_workers)

@@ -6,7 +6,7 @@ import contextlib
 import math
 import time
 from collections import defaultdict
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Set
 
 from pytest_swarm.checks.sweeps.jobs.ledger import StackTask
 from pytest_swarm.checks.sweeps.jobs.logged_jobs import Mention, mentions_in
@@ -64,16 +64,18 @@ class ReleaseTasks:
             self.tasks[key].ended = min(self.tasks[key].ended, clock.now())
         self._latest |= current
 
-    def identify(self, consumers: Mapping[str, float], producers: Mapping[str, float]) -> None:
-        """Add these clients, each with a time at which it was connected."""
+    def identify(self, consumers: Mapping[str, float], producers: Mapping[str, float], brokers: Set[str]) -> None:
+        """Add these clients of the services in `brokers`, each with a time at which it was connected."""
         now = time.monotonic()
         due = {client: moment for client, moment in consumers.items() if self._is_due(client, now)}
         for client in due:
             self._lookups[client].append(now)
         new = {client: moment for client, moment in producers.items() if client not in self.clients} | due
         if any(self._by_address(client, moment) is None for client, moment in due.items()):
+            own = [key for key, task in self.tasks.items() if task.service in brokers]
+            servers = {address for key in own for address in self._addresses[key]}
             # An earlier entry stays, because the broker may name a connection only after it has ended.
-            self._origins |= balanced_clients(self._swarm)
+            self._origins |= balanced_clients(self._swarm, servers)
         for client, moment in new.items():
             self.clients[client] = self._by_address(self._origins.get(client, client), moment)
 

@@ -68,6 +68,11 @@ class Brokers:
             self._note(service, problem)
         return self._problems
 
+    @property
+    def services(self) -> set[str]:
+        """The services that have run a broker."""
+        return {probe.container.service for probe in self._probes}
+
     def begin_period(self) -> None:
         """Watch the brokers' current containers, and forget what has happened to their queues."""
         with self._reading(_ANY_SERVICE):

@@ -309,6 +309,7 @@ class Site:
         brokers = Fake(problems=self.unread, pushing={}, begin_period=nothing, withhold_jobs=nothing, close=nothing)
         brokers.queues = lambda **_: self.queues(self.live)
         brokers.flushes = dict
+        brokers.services = {"redis"}
         brokers.jobs = self.enqueued.copy
         brokers.tables = Fake(start=nothing, is_searching=False, names=[], undecided=[], unfollowed=[])
         brokers.consumers = lambda: {"old": 0.0}

@@ -19,7 +19,7 @@ def test_a_job_that_was_open_at_the_last_read_does_not_become_overdue_afterwards
         ("redis", Job(1, 1, "mail", Fate.FINISHED, 1.0, 1.0, 2.0)),
         ("redis", Job(2, 2, "mail", Fate.RUNNING, 20.0, 20.0, consumer="new")),
     ]
-    brokers = SimpleNamespace(jobs=lambda: jobs, consumers=dict)
+    brokers = SimpleNamespace(jobs=lambda: jobs, consumers=dict, services=set())
     watch = job_watch.JobWatch(None, brokers, lambda moment: State.OLD if moment < 10 else State.NEW)
 
     clock.now.return_value = 21.0

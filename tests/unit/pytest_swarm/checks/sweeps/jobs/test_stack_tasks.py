@@ -72,7 +72,7 @@ class Worker:
     def service_at(self, port: int, *, is_consumer: bool = True) -> str:
         """Return the service of a client whose address a balancer has replaced."""
         clients = {f"10.0.1.4:{port}": BEGAN}
-        self._tasks.identify(clients if is_consumer else {}, clients)
+        self._tasks.identify(clients if is_consumer else {}, clients, {"worker"})
         task = self._tasks.clients[f"10.0.1.4:{port}"]
         return task.service if task else ""
 
@@ -115,26 +115,37 @@ def test_a_read_that_times_out_leaves_no_job_running(worker: Worker, monkeypatch
     assert worker.engine.open_responses == 0
 
 
-def translated(port: int, seen_port: int, client: str = "10.0.1.11") -> dict[str, str]:
-    """Parse an entry of the balancer at 10.0.1.4 for a connection to Redis."""
-    return origins_in(
+def entry(port: int, seen_port: int, client: str = "10.0.1.11", server: str = "10.0.1.3") -> str:
+    """Return a line of the balancer at 10.0.1.4."""
+    return (
         f"tcp      6 113 TIME_WAIT src={client} dst=10.0.1.2 sport={port} dport=6379 "
-        f"src=10.0.1.3 dst=10.0.1.4 sport=6379 dport={seen_port} [ASSURED] mark=0 use=1"
+        f"src={server} dst=10.0.1.4 sport=6379 dport={seen_port} [ASSURED] mark=0 use=1\n"
     )
+
+
+def translated(port: int, seen_port: int, client: str = "10.0.1.11") -> dict[str, str]:
+    return origins_in(entry(port, seen_port, client), {"10.0.1.3"})
+
+
+def test_a_client_of_another_server_with_the_same_port_is_not_taken_for_the_worker() -> None:
+    table = entry(40000, 40000) + entry(40000, 40000, client="10.0.1.16", server="10.0.1.10")
+
+    assert origins_in(table, {"10.0.1.3"}) == {"10.0.1.4:40000": "10.0.1.11:40000"}
+    assert origins_in(table, {"10.0.1.3", "10.0.1.10"}) == {}
 
 
 def test_a_worker_is_found_although_the_balancer_has_changed_its_port(
     worker: Worker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     origins = translated(40000, 40000, client="10.0.1.99") | translated(40000, 8144)
-    monkeypatch.setattr(stack_tasks, "balanced_clients", lambda _: origins)
+    monkeypatch.setattr(stack_tasks, "balanced_clients", lambda *_: origins)
 
     assert [worker.service_at(8144), worker.service_at(40000)] == ["worker", ""]
 
 
 def test_a_worker_that_the_first_read_misses_is_found_later(worker: Worker, monkeypatch: pytest.MonkeyPatch) -> None:
     tables = iter([{}, translated(40000, 40000)])
-    monkeypatch.setattr(stack_tasks, "balanced_clients", lambda _: next(tables))
+    monkeypatch.setattr(stack_tasks, "balanced_clients", lambda *_: next(tables))
     monkeypatch.setattr(stack_tasks, "_LOOKUP_SECONDS", -1)
 
     assert [worker.service_at(40000) for _ in range(3)] == ["", "worker", "worker"]
@@ -142,7 +153,7 @@ def test_a_worker_that_the_first_read_misses_is_found_later(worker: Worker, monk
 
 def test_a_stranger_is_looked_up_only_a_few_times(worker: Worker, monkeypatch: pytest.MonkeyPatch) -> None:
     reads = []
-    monkeypatch.setattr(stack_tasks, "balanced_clients", lambda _: reads.append(1) or {})
+    monkeypatch.setattr(stack_tasks, "balanced_clients", lambda *_: reads.append(1) or {})
     monkeypatch.setattr(stack_tasks, "_LOOKUP_SECONDS", -1)
 
     assert {worker.service_at(40000) for _ in range(20)} == {""}
@@ -154,6 +165,6 @@ def test_a_connection_that_the_broker_names_late_keeps_its_task(
     worker: Worker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     tables = iter([translated(40000, 40000) | translated(40001, 40001), {}])
-    monkeypatch.setattr(stack_tasks, "balanced_clients", lambda _: next(tables))
+    monkeypatch.setattr(stack_tasks, "balanced_clients", lambda *_: next(tables))
 
     assert [worker.service_at(40000), worker.service_at(40001)] == ["worker", "worker"]
