@@ -100,7 +100,7 @@ class LogCollector:
         self._events: dict[ServerEvent, None] = {}
         self._tails: dict[str, LogTail] = {}
         self._streams: dict[str, _LogStream] = {}
-        self._streamed: set[str] = set()
+        self._has_streamed = False
         self._complete: set[str] = set()
         self._problems: dict[str, str] = {}
         self._watchers: list[threading.Thread] = []
@@ -203,12 +203,12 @@ class LogCollector:
         ]
 
     def _start_stream(self, container: _TaskContainer) -> None:
-        with self._recording_errors(container.log_name):
+        with self._recording_errors(container.log_name, may_be_gone=self._has_streamed):
             log = container.open_log(follow=1)
             name = f"service-log-{container.task}"
             thread = threading.Thread(target=self._read_stream, args=(container, log), name=name, daemon=True)
             with self._lock:
-                self._streamed.add(container.id)
+                self._has_streamed = True
                 self._streams[container.id] = _LogStream(container, log, thread)
                 thread.start()
 
@@ -222,9 +222,7 @@ class LogCollector:
         with self._lock:
             if container.id in self._complete:
                 return
-            was_streamed = container.id in self._streamed
-        # If the container was removed in the meantime, its stream has read the log.
-        with self._recording_errors(container.log_name, may_be_gone=was_streamed):
+        with self._recording_errors(container.log_name, may_be_gone=self._has_streamed):
             self._read(container, container.open_log())
             if container.state in _ENDED:
                 with self._lock:
@@ -242,7 +240,11 @@ class LogCollector:
 
     @contextlib.contextmanager
     def _recording_errors(self, source: str, *, may_be_gone: bool = False) -> Iterator[None]:
-        """Record an engine error as the source's problem; a successful read clears the problem."""
+        """Record an engine error as the source's problem; a successful read clears the problem.
+
+        A container `may_be_gone` once any log has been streamed. Either its own was, or it has lived for less than a
+        poll, and the other logs show whether its requests are missing.
+        """
         from docker.errors import APIError, NotFound
 
         errors: tuple[type[Exception], ...] = (DeadlineExceeded, *engine_errors())

@@ -291,6 +291,17 @@ def test_a_container_that_was_gone_before_its_log_was_read_is_reported() -> None
     assert collector.problems == ("the log of task web on n1: NotFound: no such container",)
 
 
+@pytest.mark.parametrize("state", ["running", "exited"])
+def test_a_task_that_a_scaling_removes_at_once_does_not_make_the_log_unreadable(state: str) -> None:
+    first, second = Engine(Container("a")), Engine(Container("b", state=state))
+    second.refusals = [NotFound("no such container")] * 1000
+    collector = collector_of(first, second)
+    collector.start()
+    collector.finish()
+
+    assert collector.problems == ()
+
+
 def test_a_log_that_was_cut_off_is_reported() -> None:
     engine = Engine(Container("a", state="exited"))
     engine.refusals = [DeadlineExceeded("it did not end")] * 1000
