@@ -132,6 +132,7 @@ class LossInspection:
             form=form,
             is_for_compose_up=swarm.stack_facts[service.deployment.stack].is_for_compose_up,
             stops=watched.stops,
+            killed_tasks=frozenset(each.killed_task for each in swarm.operations if each.killed_task in watched.stops),
             log=watched.log,
             redact=OutputFilter(watched.spec, self._secrets | _secrets_in_commands(watched)),
             is_measured=watched is self._measured,

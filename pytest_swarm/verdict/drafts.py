@@ -98,6 +98,8 @@ class Draft:
     evidence: list[Evidence] = dataclasses.field(default_factory=list)
     logged: list[LoggedLine] = dataclasses.field(default_factory=list)
     losses: list[Entry] = dataclasses.field(default_factory=list)
+    hidden_by: Sequence[Entry] = ()
+    """The losses of a caller, if its service would have lost the same requests."""
     routes: set[FailedRoute] = dataclasses.field(default_factory=set)
     steps: set[Step] = dataclasses.field(default_factory=set)
     keys: set[str] = dataclasses.field(default_factory=set)

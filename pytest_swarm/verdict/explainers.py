@@ -72,20 +72,22 @@ class ChangedResponsesExplainer(Explainer):
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         unreported = [change for change in run.ledger.changes if not _is_reported_by_sweeps(run, change)]
-        changes = tuple(change for change in unreported if not _shortage_during(run, change))
+        changes = tuple(change for change in unreported if not _other_reason_for(run, change))
         yield from map(Section.WARNING, dataclasses.replace(run.ledger, changes=changes).change_lines())
         for change in run.ledger.changes:
-            if shortage := _shortage_during(run, change):
-                reason = f"the machine was short of CPU ({shortage})"
+            if reason := _other_reason_for(run, change):
                 yield Section.NOTE(f"the latency was not judged, because {reason}: {change}")
 
 
-def _shortage_during(run: Measured, change: Change) -> str | None:
-    """Return the machine's shortage of CPU while responses were slower, if any: that delays any version."""
+def _other_reason_for(run: Measured, change: Change) -> str | None:
+    """Return what would have delayed the responses of any version, if they became slower."""
     if run.service is None or change.difference.code is not DifferenceCode.SLOWER:
         return None
+    if any(operation.is_fault for operation in run.operations):
+        return "the test injected a fault"
     ended = max(entry.record.finished for entry in run.ledger.entries)
-    return describe_shortage(run.service.cpu_samples, [(change.first, ended)])
+    shortage = describe_shortage(run.service.cpu_samples, [(change.first, ended)])
+    return f"the machine was short of CPU ({shortage})" if shortage else None
 
 
 def _is_reported_by_sweeps(run: Measured, change: Change) -> bool:

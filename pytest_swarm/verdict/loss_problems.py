@@ -113,6 +113,7 @@ def _of_finding(finding: LossCause) -> Iterator[Draft]:
     for hidden in finding.hidden:
         draft = _draft_with_fix(hidden)
         draft.add("when", f"while {finding.service or 'its caller'} lost requests, which are counted there")
+        draft.hidden_by = finding.losses
         draft.steps = {Step.ROLLOUT}
         yield draft
 

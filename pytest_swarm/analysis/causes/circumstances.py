@@ -56,6 +56,12 @@ class Circumstances:
         return max((operation.finished for operation in operations_in(self.ledger.phases)), default=-math.inf)
 
     @functools.cached_property
+    def nodes_disrupted_since(self) -> float:
+        """When a fault first hit a node. The swarm's network may drop packets long after that fault has ended."""
+        faults = [operation for operation in operations_in(self.ledger.phases) if operation.disrupted]
+        return min((fault.started for fault in faults), default=math.inf)
+
+    @functools.cached_property
     def migrates_at_start(self) -> bool:
         """Whether the schema changed in an update that had no migration step."""
         operations = operations_in(self.ledger.phases)
@@ -315,6 +321,10 @@ class Loss:
         """The new tasks that had not yet served this route."""
         new = [task for task in self.possible_tasks if self.run.is_starting(task, self.ended)]
         return [task for task in new if self.began < self.run.served_since.get((task, self.route), math.inf)]
+
+    @property
+    def follows_a_node_fault(self) -> bool:
+        return self.run.nodes_disrupted_since <= self.ended
 
     @property
     def follows_an_exit(self) -> bool:

@@ -162,6 +162,8 @@ class ServiceFacts:
     """Whether the requests carry a session."""
     stops: Mapping[str, TaskFacts] = dataclasses.field(default_factory=dict)
     """The tasks that ran during the load, by id."""
+    killed_tasks: frozenset[str] = frozenset()
+    """The ids of those that the test has killed."""
     stale_addresses: Sequence[StaleAddress] = ()
     """The stopped tasks of this service to which a caller kept connecting."""
     is_measured: bool = True

@@ -85,7 +85,7 @@ class Path:
         if loss.skew_cause in VAGUE_CAUSES:
             return Suspect(loss.skew_cause, loss)
         met_a_change = any(loss.began - NEAR_SECONDS <= at <= loss.ended + NEAR_SECONDS for at in self._main.changes)
-        is_own = not (loss.operations or loss.is_from_proxy or met_a_change)
+        is_own = not (loss.operations or loss.is_from_proxy or met_a_change or loss.follows_a_node_fault)
         return Suspect(Cause.OWN_FAILURE if is_own else Cause.UNEXPLAINED, loss)
 
     def _losses(self, entry: Entry) -> list[Loss]:

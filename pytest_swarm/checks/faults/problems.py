@@ -94,6 +94,7 @@ class FaultsExplainer(Explainer):
             drafts = list(self._without_expected(drafts))
         for outage in run.audits.expected_losses.outages if run.audits.expected_losses else ():
             drafts = _with_outage(drafts, outage)
+        drafts = _without_orphans(drafts)
         recovery = run.audits.recovery
         if recovery is None or not any(verdict.key == UNRECOVERED_KEY for verdict in run.broken):
             return drafts
@@ -139,6 +140,23 @@ def _take_losses(own: Draft, drafts: Sequence[Draft], is_own: Callable[[Draft, E
         else:
             kept.append(draft)
     return kept
+
+
+def _without_orphans(drafts: Sequence[Draft]) -> list[Draft]:
+    """Leave out the causes that lay behind losses for which the faults now account."""
+    remaining = {
+        entry.record.request_id
+        for draft in drafts
+        if not isinstance(draft.cause.kind, FaultProblem)
+        for entry in draft.losses
+    }
+
+    def is_orphan(draft: Draft) -> bool:
+        if not draft.hidden_by or draft.losses or draft.keys or draft.has_failed_step:
+            return False
+        return remaining.isdisjoint(entry.record.request_id for entry in draft.hidden_by)
+
+    return [draft for draft in drafts if not is_orphan(draft)]
 
 
 def _with_outage(drafts: list[Draft], outage: NodeOutage) -> list[Draft]:

@@ -65,7 +65,7 @@ _MENTIONS_COLUMN = re.compile(r"\b(?:column|field)\b", re.IGNORECASE)
 
 class SchemaFinding(FindingKind):
     SCHEMA_NOT_COMPARED = Severity.NOTE, "the schema of {service} was not compared: {reason}"
-    MIGRATION_NOT_WATCHED = Severity.NOTE, "the migration was not fully checked in {service}: {reason}"
+    MIGRATION_NOT_WATCHED = Severity.NOTE, "the database {service} was not fully checked: {reason}"
     ROWS_VANISHED = Severity.CAVEAT, "rows vanished during the migration: {tables}"
     ROWS_LOST = Severity.CAVEAT, "the release has lost rows during the {step}: {tables}; check that this is intended"
     ROWS_STRANDED = (

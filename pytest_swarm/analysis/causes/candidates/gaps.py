@@ -20,9 +20,8 @@ def crashes(run: Circumstances) -> Iterator[Candidate]:
         if task.has_failed:
             since = task.finished - _CRASH_LAG_SECONDS
             until = task.finished + NEAR_SECONDS
-            yield Candidate(
-                Cause.OWN_FAILURE, Symptom.FAILURE, since, until, basis=Basis.OBSERVATION, refuted_by=[is_of_a_version]
-            )
+            cause = _cause_of_crash(run, task)
+            yield Candidate(cause, Symptom.FAILURE, since, until, basis=Basis.OBSERVATION, refuted_by=[is_of_a_version])
 
 
 def gaps(run: Circumstances) -> Iterator[Candidate]:
@@ -48,7 +47,7 @@ def no_task_left(run: Circumstances) -> Iterator[Candidate]:
         return
     cause = Cause.NO_TASK_LEFT
     if last.has_failed:
-        cause = Cause.OWN_FAILURE
+        cause = _cause_of_crash(run, last)
     elif run.facts.is_removed and run.facts.is_proxied:
         cause = Cause.PROXY
     since = last.left_service - last.near
@@ -70,9 +69,13 @@ def _is_in_front(run: Circumstances) -> bool:
     return run.facts.is_entrance and not run.facts.is_measured
 
 
+def _cause_of_crash(run: Circumstances, task: TaskLifetime) -> Cause:
+    return Cause.TASK_KILLED if task.task in run.facts.killed_tasks else Cause.OWN_FAILURE
+
+
 def _cause_of_gap(run: Circumstances, last: TaskLifetime) -> Cause:
     if last.has_failed:
-        return Cause.OWN_FAILURE
+        return _cause_of_crash(run, last)
     if _is_in_front(run):
         return Cause.PROXY_DOWN
     return Cause.ONE_REPLICA if run.facts.replicas == 1 else Cause.ALL_REPLICAS

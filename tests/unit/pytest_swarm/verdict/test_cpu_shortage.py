@@ -108,3 +108,14 @@ def test_a_route_that_is_slower_during_a_shortage_is_only_a_note(
     assert any(str(change) in warning for warning in conclusion.warnings) == is_warning
     assert any(str(change) in note and "short of CPU" in note for note in conclusion.notes) != is_warning
     assert run.ledger.changed == 20
+
+
+def test_a_route_that_is_slower_after_a_fault_is_only_a_note() -> None:
+    change = Change("/tickets", Difference(DifferenceCode.SLOWER), count=20, first=40.0, is_lasting=False)
+    operations = [Operation("update", 20.0, 40.0), Operation("task of db killed", 39.0, 39.0, is_fault=True)]
+    run = load_run(replace(slow_run([]).ledger, changes=(change,)), operations)
+
+    conclusion = conclusion_of(run)
+
+    assert not conclusion.warnings
+    assert f"the latency was not judged, because the test injected a fault: {change}" in conclusion.notes

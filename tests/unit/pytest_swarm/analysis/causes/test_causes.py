@@ -152,6 +152,17 @@ def test_a_connection_timeout_at_a_task_in_service_is_a_full_backlog(task: str, 
     assert ("listen backlog" in finding.advice) == is_backlog
 
 
+@pytest.mark.parametrize(("disrupted", "cause"), [((), Cause.BACKLOG_FULL), (("n1",), Cause.UNEXPLAINED)])
+def test_a_connection_timeout_after_the_fault_of_a_node_is_not_blamed_on_the_service(disrupted, cause) -> None:
+    fault = Operation("n1 isolated", 5.0, 10.0, is_fault=True, disrupted=disrupted)
+    loss = dataclasses.replace(record(1, "timed-out", at=30.0, seconds=5.0), stage="connect")
+    ledger = balance([loss], [], split_into_phases(0.0, 50.0, [fault]), 1)
+
+    (finding,) = find_causes(ledger, [OTHER], TWO)
+
+    assert finding.cause is cause
+
+
 def test_losses_are_grouped_not_listed() -> None:
     records = [dataclasses.replace(lost("refused", 27.0, "connect"), request_id=f"run-{n:06d}") for n in range(1, 21)]
     ledger = balance(records, [], split_into_phases(0.0, 61.0, [UPDATE]), 20)

@@ -6,10 +6,13 @@ import pytest
 
 from pytest_swarm.analysis.audits.faults import Discrepancy, RecoveryAspect, RecoveryAudit
 from pytest_swarm.analysis.budget import SEARCH_BUDGET, Budget
+from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.checks.faults.check import FaultsCheck, add_recovery
+from pytest_swarm.checks.faults.problems import FaultsExplainer
 from pytest_swarm.measure.result import Observation
+from pytest_swarm.verdict.cause_drafts import draft_of_cause
 from pytest_swarm.verdict.problems import problems_of
 from tests.unit.pytest_swarm.measure.scripted_load import BEGAN, ScriptedLoad
 from tests.unit.pytest_swarm.rollouts import books, load_run
@@ -80,6 +83,29 @@ def test_a_crash_explains_the_losses_since_its_node_saw_it(load, state):
     load.lose(2, 8)
 
     assert counts(load.measure(lambda: load.end_tasks(20, state, "old1", reported=9))) == ({"crash": 1}, 1)
+
+
+@pytest.mark.parametrize(("killed", "code"), [("old1", "task-killed"), ("", "service-failure")])
+def test_a_task_that_the_test_kills_without_waiting_has_not_failed_by_itself(load, killed, code):
+    def change():
+        load.operate(OperationKind.FAULT, 8, 8, subject="task of shop killed", killed_task=killed)
+        load.end_tasks(10, "failed", "old1")
+
+    load.budget = Budget.parse("lost=0")
+    load.lose(9)
+
+    assert [problem.code for problem in problems_of(load.measure(change))] == [code]
+
+
+@pytest.mark.parametrize(("lost", "codes"), [([11], []), ([2, 11], ["unknown", "all-replicas-stopped"])])
+def test_a_cause_behind_expected_losses_goes_with_them(load, lost, codes):
+    load.lose(*lost)
+    result = load.measure(lambda: isolate(load, "n1"))
+    (explainer,) = [each for each in result.explainers if isinstance(each, FaultsExplainer)]
+    at_caller, behind = draft_of_cause(Cause.UNEXPLAINED), draft_of_cause(Cause.ALL_REPLICAS)
+    at_caller.losses = behind.hidden_by = list(result.ledger.losses)
+
+    assert [draft.code for draft in explainer.diagnose(result, [at_caller, behind])] == codes
 
 
 @pytest.mark.parametrize(("nodes", "expected"), [(("n1", "n2"), ({}, 1)), (("n2",), ({"task-node": 1}, 0))])
