@@ -59,8 +59,7 @@ class FaultProblem(ProblemKind):
     )
     REPLICAS_TOGETHER = (
         Rank.RELEASE,
-        "All {outage.replicas} replicas of {subject} stop with the node {outage.node}, because {outage.confined_by} "
-        "keeps them there",
+        "All replicas of {subject} stop with the node {outage.node}, because {outage.confined_by} keeps them there",
         "Let the replicas run on several nodes: loosen the constraint, and keep shared data outside a node's volume. "
         "If several of your own nodes match the constraint, give the test more of them.",
     )

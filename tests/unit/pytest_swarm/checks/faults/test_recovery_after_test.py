@@ -205,7 +205,7 @@ def test_a_surplus_task_names_the_setting_with_which_it_only_warns(stack):
         (
             3,
             "the volume files",
-            "All 3 replicas of web stop with the node n3, because the volume files keeps them there",
+            "All replicas of web stop with the node n3, because the volume files keeps them there",
         ),
         (1, "the volume files", "The service web is down while n3 is drained, because the volume files keeps it there"),
         (1, "", "The service web had no task after the test drained n3"),
