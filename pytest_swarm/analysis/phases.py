@@ -15,6 +15,8 @@ AFTER = "after"
 
 SETTLING_SECONDS = 5.0
 """The assumed time until a new task listens, if no log shows when it first served a request."""
+LONGEST_AFTERMATH_SECONDS = 60.0
+"""A fault explains nothing for longer than this after its end."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -101,6 +103,10 @@ class Operation:
     def is_disturbance(self) -> bool:
         """Whether it is a fault or a drain, which stop tasks outside any update."""
         return self.is_fault or self.kind is OperationKind.DRAIN
+
+    def may_affect(self, since: float, until: float) -> bool:
+        """Whether this period overlaps the fault of a node, or the time in which routes may still be wrong."""
+        return bool(self.disrupted) and self.started <= until and since <= self.finished + LONGEST_AFTERMATH_SECONDS
 
     @property
     def outcome(self) -> OperationOutcome:

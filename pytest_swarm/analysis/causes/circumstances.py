@@ -56,10 +56,8 @@ class Circumstances:
         return max((operation.finished for operation in operations_in(self.ledger.phases)), default=-math.inf)
 
     @functools.cached_property
-    def nodes_disrupted_since(self) -> float:
-        """When a fault first hit a node. The swarm's network may drop packets long after that fault has ended."""
-        faults = [operation for operation in operations_in(self.ledger.phases) if operation.disrupted]
-        return min((fault.started for fault in faults), default=math.inf)
+    def node_faults(self) -> list[Operation]:
+        return [operation for operation in operations_in(self.ledger.phases) if operation.disrupted]
 
     @functools.cached_property
     def migrates_at_start(self) -> bool:
@@ -324,7 +322,7 @@ class Loss:
 
     @property
     def follows_a_node_fault(self) -> bool:
-        return self.run.nodes_disrupted_since <= self.ended
+        return any(fault.may_affect(self.began, self.ended) for fault in self.run.node_faults)
 
     @property
     def follows_an_exit(self) -> bool:

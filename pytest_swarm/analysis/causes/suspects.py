@@ -82,10 +82,12 @@ class Path:
     def unexplained(self, entry: Entry) -> Suspect:
         """Without a candidate, a loss is the service's own failure if nothing changed at that time."""
         loss = Loss(entry, self._main)
+        if loss.follows_a_node_fault:
+            return Suspect(Cause.UNEXPLAINED, loss)
         if loss.skew_cause in VAGUE_CAUSES:
             return Suspect(loss.skew_cause, loss)
         met_a_change = any(loss.began - NEAR_SECONDS <= at <= loss.ended + NEAR_SECONDS for at in self._main.changes)
-        is_own = not (loss.operations or loss.is_from_proxy or met_a_change or loss.follows_a_node_fault)
+        is_own = not (loss.operations or loss.is_from_proxy or met_a_change)
         return Suspect(Cause.OWN_FAILURE if is_own else Cause.UNEXPLAINED, loss)
 
     def _losses(self, entry: Entry) -> list[Loss]:

@@ -15,7 +15,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from pytest_swarm.analysis.audits.faults import LossReason
 from pytest_swarm.analysis.causes.advice import START_CAUSES, STOP_CAUSES, Cause
 from pytest_swarm.analysis.entry import Entry
-from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.analysis.phases import LONGEST_AFTERMATH_SECONDS, Operation
 from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS, TaskLifetime
 from swarm_loadgen.record import ClientRecord
 
@@ -25,8 +25,6 @@ _EXIT_REPORT_SECONDS = 3.0
 """How late a node may date an exit: the engine first waits up to 2 s for the container's streams."""
 _LONGEST_SILENCE_SECONDS = 10.0
 """A task's last response dates its crash, unless it had no requests for longer than this."""
-LONGEST_AFTERMATH_SECONDS = 60.0
-"""A fault explains nothing for longer than this after its end."""
 _SUCCESSES_IN_A_ROW = 5
 """A node that has returned may reach its own task before it reaches the others."""
 

@@ -94,6 +94,8 @@ class FaultsExplainer(Explainer):
         for outage in run.audits.expected_losses.outages if run.audits.expected_losses else ():
             drafts = _with_outage(drafts, outage)
         drafts = _without_orphans(drafts)
+        for draft in drafts:
+            _add_preceding_fault(draft, run)
         recovery = run.audits.recovery
         if recovery is None or not any(verdict.key == UNRECOVERED_KEY for verdict in run.broken):
             return drafts
@@ -156,6 +158,15 @@ def _without_orphans(drafts: Sequence[Draft]) -> list[Draft]:
         return remaining.isdisjoint(entry.record.request_id for entry in draft.hidden_by)
 
     return [draft for draft in drafts if not is_orphan(draft)]
+
+
+def _add_preceding_fault(draft: Draft, run: Measured) -> None:
+    if not draft.losses or draft.code in OF_FAULTS or isinstance(draft.cause.kind, FaultProblem):
+        return
+    first = min(entry.record.scheduled for entry in draft.losses)
+    ended = [fault for fault in run.operations if fault.finished < first and fault.may_affect(first, first)]
+    if last := max(ended, key=lambda fault: fault.finished, default=None):
+        draft.add("fault", f'"{last.label}" had ended {first - last.finished:.0f} s before the first of these losses')
 
 
 def _with_outage(drafts: list[Draft], outage: NodeOutage) -> list[Draft]:

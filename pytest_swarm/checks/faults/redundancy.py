@@ -8,9 +8,9 @@ from typing import NamedTuple
 
 from pytest_swarm.analysis.audits.faults import NodeOutage
 from pytest_swarm.analysis.operation_kinds import OperationKind
-from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.analysis.phases import LONGEST_AFTERMATH_SECONDS, Operation
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
-from pytest_swarm.checks.faults.expected_losses import LONGEST_AFTERMATH_SECONDS, ROUTING_SECONDS, PlacedTask
+from pytest_swarm.checks.faults.expected_losses import ROUTING_SECONDS, PlacedTask
 
 _DRAIN_SECONDS = 5.0
 """How soon a drain withdraws its node's tasks."""

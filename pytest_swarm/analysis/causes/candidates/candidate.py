@@ -51,7 +51,13 @@ class Candidate:
             return False
         if self.task and loss.logging_tasks and self.task.task not in loss.logging_tasks:
             return False
+        if self._is_a_guess(loss, symptoms) and loss.follows_a_node_fault:
+            return False  # a wrong route between two nodes produces any timing and any pattern
         return not any_holds(self.refuted_by, loss)
+
+    def _is_a_guess(self, loss: Loss, symptoms: Symptom) -> bool:
+        is_at_its_task = bool(self.task and loss.known_tasks)
+        return self.basis < Basis.OBSERVATION and not is_at_its_task and symptoms != Symptom.REJECTION
 
 
 def is_of_a_version(loss: Loss) -> bool:

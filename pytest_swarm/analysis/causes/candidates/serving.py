@@ -93,8 +93,7 @@ def idle_timeout(run: Circumstances) -> Iterator[Candidate]:
 def full_backlog(run: Circumstances) -> Iterator[Candidate]:
     """A task that is not listening refuses at once, so only a listening one lets a connection attempt time out."""
     if not run.facts.is_proxied:
-        refuted_by = [_may_be_at_a_stopped_task, lambda loss: loss.follows_a_node_fault]
-        yield Candidate(Cause.BACKLOG_FULL, Symptom.UNREACHABLE, refuted_by=refuted_by)
+        yield Candidate(Cause.BACKLOG_FULL, Symptom.UNREACHABLE, refuted_by=[_may_be_at_a_stopped_task])
 
 
 def hanging_routes(run: Circumstances) -> Iterator[Candidate]:

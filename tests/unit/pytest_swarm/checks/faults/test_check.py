@@ -157,3 +157,16 @@ def test_only_a_front_end_that_checks_the_recovery_defers_its_key(defers, deferr
     check = FaultsCheck(defers_recovery=True) if defers else FaultsCheck()
 
     assert check.before_verdict(observed, None).deferred_keys == deferred
+
+
+def test_errors_after_the_fault_of_a_node_are_not_blamed_on_a_version(load):
+    def change():
+        load.update(stops=(2, 22), starts=(4, 23))
+        isolate(load, "n2")
+
+    load.lose(*range(18, 22), fate="http-error")
+
+    (problem,) = problems_of(load.measure(change))
+
+    assert problem.code == "unknown"
+    assert '"n2 isolated" had ended 5 s before the first of these losses' in str(problem.evidence)
