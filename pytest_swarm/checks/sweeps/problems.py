@@ -251,8 +251,12 @@ def _missing_assets(audit: SweepAudit) -> str:
 
 def _of_problem(problem: SweepProblem, audit: SweepAudit) -> Draft:
     draft = draft_of_audited(problem)
-    # A span repeats a mix of servers and workers.
-    mixes = [audit.mixes.get(state) for state in problem.states if not state.is_span]
+    draft.is_of_workers = not problem.failures and all(error.is_of_job for error in problem.errors)
+    # A span repeats a mix of servers and workers. So does a mix of servers in which only jobs fail.
+    states = [state for state in problem.states if not state.is_span]
+    if draft.is_of_workers and not problem.crashes:
+        states = [state for state in states if not state.mixes_servers]
+    mixes = [audit.mixes.get(state) for state in states]
     if problem.cause == CODES[SkewCause.SERVICES] and mixes and all(mix and mix.subjects for mix in mixes):
         draft.title = _title_of_mixes(list(filter(None, mixes)))
     if problem.result:
@@ -280,7 +284,6 @@ def _of_problem(problem: SweepProblem, audit: SweepAudit) -> Draft:
     draft.keys = {TASK_ERRORS_KEY if failure.location else "routes_failed" for failure in failures}
     if problem.errors:
         draft.keys.add("errors_logged")
-    draft.is_of_workers = not failures and all(error.is_of_job for error in problem.errors)
     jobs = audit.jobs
     for cell in problem.jobs:
         draft.add("fails", jobs.failures_of(cell.subject.name, cell.state) if jobs else cell.what)

@@ -9,6 +9,7 @@ from pytest_swarm.analysis.audits.release.schema import SchemaAudit
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import (
     GrowingQueue,
+    MixedServices,
     ServiceError,
     SweepAudit,
     SweepProblem,
@@ -105,6 +106,21 @@ def test_each_symptom_fails_unless_its_key_allows_it(fields, key):
     assert [limit.key for limit in run.broken] == [key]
     assert len(verdict_of(run, KEYWORDS)[1]) == 1
     assert swept(budget=f"lost=0,{key}=1", **fields).status == "passed"
+
+
+@pytest.mark.parametrize(("failures", "blames_proxy"), [((), False), ((GRANTS,), True)])
+def test_a_failed_job_is_no_failure_of_the_servers_that_sent_it(failures, blames_proxy):
+    mixes = {
+        State.OLD_WEB: MixedServices(("worker",), ("app",), is_subject_new=True),
+        State.OLD_CALLEES: MixedServices(("nginx",), ("app",), is_subject_new=True),
+    }
+    error = ServiceError(service="worker", version="new", line="TypeError", states=tuple(mixes), is_of_job=True)
+    found = SweepProblem(cause="services", message="", fix="", states=tuple(mixes), failures=failures, errors=(error,))
+
+    (only,) = verdict_of(swept(problems=(found,), mixes=mixes), KEYWORDS)[1]
+
+    assert only.title.startswith("The new worker fails with the old app")
+    assert ("nginx fails" in only.title) == blames_proxy
 
 
 def test_a_missing_asset_is_a_warning_by_default():
