@@ -112,6 +112,8 @@ class Draft:
     """Whether it made the update or the rollback fail, which no budget allows."""
     is_of_workers: bool = False
     """Whether only workers show it, so that it explains no lost request without a common exception."""
+    rests_on_timing: bool = False
+    """Whether only the times and statuses of its losses suggest its cause."""
     has_crashed_copy: bool = False
     """Whether a service's copy exited during a sweep."""
     known_changes: Sequence[SchemaChange] | None = None
@@ -176,6 +178,8 @@ def join_by_exception(drafts: Sequence[Draft]) -> list[Draft]:
     for draft in drafts:
         same = [fault for fault in faults if _traces(draft, ()) & _traces(fault, ())]
         if homes := [fault for fault in same if _says_less(draft, fault)]:
+            if draft.rank is not Rank.RELEASE:
+                draft.evidence = []  # its first loss, and its tasks at that time, are not those of the fault
             homes[0].absorb(draft)
         else:
             kept.append(draft)
@@ -185,7 +189,7 @@ def join_by_exception(drafts: Sequence[Draft]) -> list[Draft]:
 def _says_less(draft: Draft, fault: Draft) -> bool:
     if draft.cause.kind is SkewCause.NEW_VERSION:  # it says only which version fails
         return fault.age == "new" and fault.cause.kind is not SkewCause.NEW_VERSION
-    return draft.code in _WITHOUT_A_CAUSE
+    return draft.code in _WITHOUT_A_CAUSE or draft.rests_on_timing
 
 
 def _home_of(draft: Draft, earlier: Collection[Draft], changes: Sequence[SchemaChange]) -> Draft | None:

@@ -124,6 +124,7 @@ def _draft_with_fix(finding: LossCause) -> Draft:
     draft.fixes = finding.settings
     draft.service = finding.full_name
     draft.preexisting = finding.preexisting
+    draft.rests_on_timing = finding.rests_on_timing
     draft.logged_failures = finding.logged_failures
     draft.title = Message("{finding.statement}", finding=finding)
     rivals = tuple((rival.cause, rival.service) for rival in finding.alternatives)

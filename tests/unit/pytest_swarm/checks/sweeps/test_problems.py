@@ -1,5 +1,7 @@
 """What the sweeps contribute to a verdict and to its budget."""
 
+import dataclasses
+
 import pytest
 from msgspec import structs
 
@@ -175,6 +177,19 @@ def test_losses_without_a_cause_belong_to_the_problem_with_their_exception(cause
     run = logged(swept((cause, range(160, 170)), problems=(found,)), line, "shop:2")
 
     assert [each.lost for each in verdict_of(run, KEYWORDS)[1]] == lost
+
+
+@pytest.mark.parametrize(("rests_on_timing", "lost"), [(True, [10]), (False, [0, 10])])
+def test_a_shared_exception_outweighs_a_cause_that_only_timing_suggests(rests_on_timing, lost):
+    found = problem("new-version", State.NEW, structs.replace(GRANTS, route="GET /"), version="new", line="KeyError: a")
+    run = logged(swept((Cause.HEALTHY_TOO_EARLY, range(160, 170)), problems=(found,)), "KeyError: a", "shop:2")
+    evidence = (("tasks", "task 2 starting for 3.5 s"),)
+    cause = dataclasses.replace(run.causes[0], rests_on_timing=rests_on_timing, evidence=evidence)
+
+    problems = verdict_of(dataclasses.replace(run, causes=(cause,)), KEYWORDS)[1]
+
+    assert [each.lost for each in problems] == lost
+    assert not any("starting" in each.text for each in problems[0].evidence)
 
 
 @pytest.mark.parametrize(
