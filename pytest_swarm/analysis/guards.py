@@ -18,7 +18,7 @@ from swarm_loadgen.record import ANSWERED, TIMED_OUT, UNSENT, ClientRecord
 from swarm_loadgen.user_file.reports import Read, TaskError
 
 PAUSE_SECONDS = 1.0
-"""A pause between two operations, or a migration, must contain a request if it lasts this long."""
+"""A pause between two operations, or an operation that stops no task, must contain a request if it lasts this long."""
 _LAST_LOST = 3  # the requests before a rollback that show whether the new version served any
 
 
@@ -212,6 +212,11 @@ def _shows(entry: Entry, phase: str) -> bool:
     return entry.phase.name == phase or (entry.request_class == TIMED_OUT and entry.ended_in.name == phase)
 
 
+def _stops_no_task(operation: Operation) -> bool:
+    """The requests after such an operation show what it broke."""
+    return operation.kind is OperationKind.MIGRATION or operation.had_no_tasks
+
+
 def _empty_phases(ledger: Ledger) -> list[str]:
     edges = [phase for phase in ledger.phases if phase.name in (BEFORE, AFTER)]
     empty = [phase.name for phase in edges if not any(_shows(entry, phase.name) for entry in ledger.entries)]
@@ -221,12 +226,7 @@ def _empty_phases(ledger: Ledger) -> list[str]:
         for phase in ledger.phases
         if not phase.operations and phase not in edges and phase.finished - phase.started >= PAUSE_SECONDS
     ]
-    # A migration replaces no task, and the requests after it show what it broke.
-    measured = [
-        operation
-        for operation in operations
-        if operation.kind is not OperationKind.MIGRATION or operation.seconds >= PAUSE_SECONDS
-    ]
+    measured = [each for each in operations if not _stops_no_task(each) or each.seconds >= PAUSE_SECONDS]
     spans: list[Operation | Phase] = [*measured, *pauses]
     records = [entry.record for entry in ledger.entries]
     # A request may outlast an operation, and so overlap it without starting in it.

@@ -38,6 +38,7 @@ class _Details(TypedDict, total=False):
     stranded: tuple[str, ...]
     disrupted: tuple[str, ...]
     killed_task: str
+    had_no_tasks: bool
 
 
 @dataclasses.dataclass(frozen=True)
@@ -72,6 +73,8 @@ class Operation:
     """The nodes whose traffic a fault may have interrupted. Of a partition, those on its smaller side."""
     killed_task: str = dataclasses.field(default="", compare=False)
     """The ID of the task whose container a fault killed."""
+    had_no_tasks: bool = dataclasses.field(default=False, compare=False)
+    """Whether a drain found its node empty."""
 
     def __post_init__(self) -> None:
         # Older recordings, and tests that record their own operations, give a name instead of a kind.

@@ -80,7 +80,8 @@ class RouteHistory:
     def _has_vanished(self, times: Sequence[float], period: _Settled) -> bool:
         count = bisect.bisect_left(times, period.until)
         last = times[count - 1]
-        if last < self._began:
+        # The next change may end a period before any user has sent a request.
+        if last < self._began and period.until == math.inf:
             return True
         until_last = bisect.bisect_right(self._times, last)
         after_last = bisect.bisect_left(self._times, period.until) - until_last

@@ -35,7 +35,7 @@ from pytest_swarm.runtime.errors import ExpectedError, is_expected
 from pytest_swarm.runtime.nested import lookup
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.values import BadArgument, Duration, invalid, short_repr, wrong_type
-from pytest_swarm.runtime.waiting import wait_until
+from pytest_swarm.runtime.waiting import Done, wait_until
 
 if TYPE_CHECKING:
     from docker.models.networks import Network
@@ -248,7 +248,9 @@ class Swarm(abc.ABC):
         with self._in_progress(OperationKind.DRAIN, name) as started:
             node_id = self._set_availability(name, "drain", timeout)
             has_failed = True
+            had_no_tasks = False
             try:
+                had_no_tasks = isinstance(node_is_empty(self.api.tasks(), node_id), Done)
                 what = f"the drain of node {name}"
                 wait_until(lambda: node_is_empty(self.api.tasks(), node_id), what=what, timeout=timeout)
                 if reactivate:
@@ -260,7 +262,13 @@ class Swarm(abc.ABC):
                 # A failed drain is recorded too: it affected clients.
                 names = tuple(service.name for service in self._services if service.id in stranded)
                 operation = Operation.of(
-                    OperationKind.DRAIN, started, clock.now(), subject=name, has_failed=has_failed, stranded=names
+                    OperationKind.DRAIN,
+                    started,
+                    clock.now(),
+                    subject=name,
+                    has_failed=has_failed,
+                    stranded=names,
+                    had_no_tasks=had_no_tasks,
                 )
                 self.operations.append(operation)
         return operation

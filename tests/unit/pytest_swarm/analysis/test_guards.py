@@ -317,6 +317,18 @@ def test_only_a_long_migration_must_contain_a_request() -> None:
     assert "migration" in missed
 
 
+@pytest.mark.parametrize(
+    ("had_no_tasks", "seconds", "is_missed"), [(True, 0.05, False), (False, 0.05, True), (True, 1.0, True)]
+)
+def test_a_short_drain_of_an_empty_node_needs_no_request(had_no_tasks: bool, seconds: float, is_missed: bool) -> None:
+    drain = Operation("drain n1", 5.0, 5.0 + seconds, had_no_tasks=had_no_tasks)
+    ledger = balance(GOOD, [], split_into_phases(0.0, 12.0, [drain]), len(GOOD))
+
+    messages = violated(ledger, expectations(1, 0, 0, CLEAN))
+
+    assert messages == ([f"no request in phase 'drain n1': {TOO_SHORT}"] if is_missed else [])
+
+
 def test_a_release_with_its_rollback_is_two_updates() -> None:
     assert release(0.2).verdict() == "0 of 18 lost in 2 updates"
 

@@ -183,6 +183,21 @@ def test_routes_that_the_new_version_never_served_are_named() -> None:
     assert (audit.vanished_routes, audit.start_routes) == (("GET /pay",), ("GET /login",))
 
 
+def test_no_route_has_vanished_between_two_changes_without_a_pause() -> None:
+    drains = (Operation("drain n1", 5.01, 5.02), Operation("drain n2", 5.03, 10.0))
+
+    assert judge(traffic(), operations=drains).audits.locustfile.vanished_routes == ()
+
+
+def test_a_route_that_only_the_rollback_brings_back_has_vanished() -> None:
+    operations = (Operation("update", 5.0, 6.0), Operation("rollback", 9.0, 10.0))
+    payments = [each for each in traffic(path="/pay") if not 5.0 <= each.scheduled < 10.0]
+
+    audit = judge([*traffic(), *payments], operations=operations).audits.locustfile
+
+    assert audit.vanished_routes == ("GET /pay",)
+
+
 def test_latency_limits_leave_out_the_start_of_users() -> None:
     logins = [request(0, seconds=0.9), request(8, seconds=0.9, in_start=True)]
 
