@@ -11,7 +11,9 @@ import socket
 import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
-from pytest_swarm.cluster.compose.translation import Body
+from pytest_swarm.cluster.compose.translation import BadStack, Body
+
+_TAKEN = "another server has port {0.port} of {0.service}, so the tests could write to it: stop it, or use --run-in"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -20,6 +22,8 @@ class Published:
     target: int
     port: int
     addresses: tuple[str, ...] = ("127.0.0.1", "::1")
+    host_ip: str = ""
+    """The address in the Compose file. Tests may use it, but only `addresses` are served."""
 
 
 def published_in(services: Mapping[str, Body]) -> list[Published]:
@@ -32,8 +36,30 @@ def published_in(services: Mapping[str, Body]) -> list[Published]:
             if port.isdecimal() and int(port) and entry.get("protocol", "tcp") == "tcp":
                 is_own = address.startswith("127.") and address != "127.0.0.1"
                 addresses = (address,) if is_own else Published.addresses
-                found[port, addresses] = Published(name, entry["target"], int(port), addresses)
+                found[port, addresses] = Published(name, entry["target"], int(port), addresses, address)
     return list(found.values())
+
+
+def require_free(ports: Iterable[Published]) -> None:
+    """Raise BadStack if another server has one of the ports: the tests would write to it."""
+    for port in ports:
+        if any(_is_taken(address, port.port) for address in (*port.addresses, port.host_ip) if address):
+            raise BadStack(_TAKEN.format(port))
+
+
+def _is_taken(address: str, port: int) -> bool:
+    try:
+        _listen(address, port).close()
+    except PermissionError:  # for a privileged port, this error hides whether it is in use
+        with contextlib.suppress(OSError), socket.create_connection((address, port), timeout=1):
+            return True
+    except OSError as error:
+        return error.errno == errno.EADDRINUSE
+    return False
+
+
+def _listen(address: str, port: int) -> socket.socket:
+    return socket.create_server((address, port), family=socket.AF_INET6 if ":" in address else socket.AF_INET)
 
 
 @contextlib.contextmanager
@@ -61,11 +87,12 @@ def listening(
     with contextlib.ExitStack() as resources:
         wanted = [(port, address) for port in ports for address in port.addresses]
         for port, address in wanted:
-            family = socket.AF_INET6 if ":" in address else socket.AF_INET
             try:
-                listener = resources.enter_context(socket.create_server((address, port.port), family=family))
+                listener = resources.enter_context(_listen(address, port.port))
             except OSError as error:
-                if family == socket.AF_INET or error.errno == errno.EADDRINUSE:  # the machine may have no IPv6
+                if error.errno == errno.EADDRINUSE:
+                    raise BadStack(_TAKEN.format(port)) from None
+                if ":" not in address:  # the machine may have no IPv6
                     warn(_warning(port, error))
             else:
                 listener.setblocking(False)
@@ -84,7 +111,5 @@ def listening(
 
 def _warning(port: Published, error: OSError) -> str:
     name = f"port {port.port} of {port.service}"
-    if error.errno == errno.EADDRINUSE:
-        return f"{name} is taken, so tests that use it may reach that server instead: stop it, or use --run-in"
     reason = os.strerror(error.errno or 0).lower()
     return f"{name} cannot be opened ({reason}), so tests that use it miss this stack: use $BASE_URL or --run-in"

@@ -12,7 +12,7 @@ from pytest_swarm.checks.skew.compose.compose_guard import guarding_compose
 from pytest_swarm.checks.skew.compose.containers import Template
 from pytest_swarm.checks.skew.compose.entrance import Entrance
 from pytest_swarm.checks.skew.compose.gateway import start_gateway
-from pytest_swarm.checks.skew.compose.published_ports import Published, listening, published_in
+from pytest_swarm.checks.skew.compose.published_ports import Published, listening, published_in, require_free
 from pytest_swarm.checks.skew.compose.stack import ComposeStack
 from pytest_swarm.checks.skew.compose.suite_container import SuiteContainer
 from pytest_swarm.checks.skew.compose.tunnel import ReverseTunnel, Tunnel
@@ -61,6 +61,8 @@ class SuiteRunner:
     def _on_host(self, suite: Suite, base_url: str) -> SuiteRun:
         stack = self._stack
         entrance = self._entrance
+        for version in (stack.project.before, stack.project.after):
+            require_free(published_in(version.model["services"]))
         services = (stack.project.after if suite.is_new else stack.project.before).model["services"]
         ports = published_in({name: body for name, body in services.items() if name in stack.live})
         routed = [

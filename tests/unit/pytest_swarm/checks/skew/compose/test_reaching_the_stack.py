@@ -7,11 +7,15 @@ import os
 import shlex
 import socket
 from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from pytest_swarm.checks.skew.compose.compose_guard import guarding_compose
-from pytest_swarm.checks.skew.compose.published_ports import Published, listening
+from pytest_swarm.checks.skew.compose.published_ports import Published, listening, published_in, require_free
+from pytest_swarm.checks.skew.compose.suite_runner import SuiteRunner
 from pytest_swarm.checks.skew.replay.origins import Origins
 from pytest_swarm.checks.skew.replay.suite import Suite, run_suite
 from pytest_swarm.cluster.compose.compose_program import compose_command
@@ -76,13 +80,66 @@ def test_other_docker_commands_run(calls: Path) -> None:
     assert calls.read_text() == "4 compose version\n4 run compose up\n"
 
 
+def publishing(server: socket.socket, **entry: str) -> dict[str, Any]:
+    return {"db": {"ports": [{"target": 5432, "published": str(server.getsockname()[1]), **entry}]}}
+
+
 @pytest.mark.integration
-def test_a_taken_port_is_reported_before_the_tests_start() -> None:
-    warnings: list[str] = []
+@pytest.mark.parametrize(
+    ("address", "entry", "is_taken"),
+    [
+        ("127.0.0.1", {}, True),
+        ("0.0.0.0", {"host_ip": "127.0.0.1"}, True),
+        ("::1", {"host_ip": "127.0.0.1"}, True),
+        ("::", {}, True),
+        ("127.0.0.2", {"host_ip": "127.0.0.2"}, True),
+        ("127.0.0.2", {}, False),
+        ("127.0.0.1", {"host_ip": "127.0.0.2"}, False),
+        ("127.0.0.1", {"protocol": "udp"}, False),
+    ],
+)
+def test_a_port_is_taken_if_the_tests_would_reach_another_server(
+    address: str, entry: dict[str, str], is_taken: bool
+) -> None:
+    try:
+        server = socket.create_server((address, 0), family=socket.AF_INET6 if ":" in address else socket.AF_INET)
+    except OSError:
+        pytest.skip(f"this machine lacks {address}")
+
+    with server, pytest.raises(BadStack, match="stop it, or use --run-in") if is_taken else contextlib.nullcontext():
+        require_free(published_in(publishing(server, **entry)))
+
+
+@pytest.mark.integration
+def test_a_server_on_a_privileged_port_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        ports = published_in(publishing(server))
+        monkeypatch.setattr(socket, "create_server", Mock(side_effect=PermissionError))
+        with pytest.raises(BadStack):
+            require_free(ports)
+
+    require_free(ports)
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("version", ["before", "after"])
+def test_no_test_runs_if_a_port_of_either_version_is_taken(version: str, tmp_path: Path) -> None:
+    stack = Mock(live={})
+    stack.project.before = stack.project.after = SimpleNamespace(model={"services": {}}, all_services={})
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        setattr(stack.project, version, SimpleNamespace(model={"services": publishing(server)}, all_services={}))
+        with contextlib.closing(SuiteRunner(stack, None, "", print)) as runner, pytest.raises(BadStack, match="of db"):
+            runner.run(Suite("touch ran", tmp_path), "")
+
+    assert not (tmp_path / "ran").exists()
+
+
+@pytest.mark.integration
+def test_a_port_that_is_taken_after_the_check_is_an_error_too() -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = Published("db", 5432, taken.getsockname()[1])
-        with listening([port], lambda *_: None, warnings.append):
-            assert f"port {port.port} of db is taken" in warnings[0]
+        with pytest.raises(BadStack, match=f"port {port.port} of db"), listening([port], lambda *_: None, print):
+            pass
 
 
 @pytest.mark.parametrize(("host", "is_own"), [("web", True), ("localhost:8000", True), ("shop.example", False)])
