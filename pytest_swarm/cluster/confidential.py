@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import itertools
+import re
 import shlex
 from collections.abc import Collection, Mapping
 from typing import Any
 
-from pytest_swarm.runtime.secret_values import secret_values
+from pytest_swarm.runtime.secret_values import secret_arguments, secret_values
 from swarm_loadgen.masking import Mask
 
 _MIN_WORDS = 2
 _NESTED_SHELLS = 2
+_OPTION = re.compile(r"-[^=]+")
 
 
 def _words(argument: str) -> list[str]:
@@ -28,17 +30,18 @@ def _words(argument: str) -> list[str]:
 
 
 def secrets_in_spec(spec: Mapping[str, Any]) -> list[str]:
-    """Return the secrets in the environment and the command of a service."""
+    """Return the secrets in the environment, the command and the healthcheck of a service."""
     container = _container_of(spec)
     argv = [*(container.get("Command") or ()), *(container.get("Args") or ())]
+    argv += (container.get("Healthcheck") or {}).get("Test") or ()
     inner = argv
     for _ in range(_NESTED_SHELLS):
         inner = [word for argument in inner for word in _words(argument)]
         argv = [*argv, "", *inner]
     pairs = [word.partition("=")[::2] for word in (*(container.get("Env") or ()), *argv)]
     pairs += [("", argument) for argument in argv]
-    pairs += [(option, value) for option, value in itertools.pairwise(argv) if option.startswith("--")]
-    return list(secret_values(pairs))
+    pairs += [(option, value) for option, value in itertools.pairwise(argv) if _OPTION.fullmatch(option)]
+    return [*secret_values(pairs), *secret_arguments(argv)]
 
 
 def _container_of(spec: Mapping[str, Any]) -> Mapping[str, Any]:

@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any
 
 from pytest_swarm.runtime.host.ownership import LABEL
-from pytest_swarm.runtime.secret_values import secret_values
+from pytest_swarm.runtime.secret_values import argument_value, secret_values
 from swarm_loadgen.masking import Mask
 
 REDACTED = "***"
@@ -125,8 +125,5 @@ def _redact_command(words: list[str], *, has_program: bool) -> list[str]:
 
 
 def _redact_argument(word: str) -> str:
-    name, sign, _ = word.partition("=")
-    if re.fullmatch(r"--[\w-]+", name):
-        return f"{name}={REDACTED}" if sign else name
-    # A short option may have its value attached: mysql -psecret.
-    return word if re.fullmatch(r"-\w", word) else REDACTED
+    value = argument_value(word)
+    return word.removesuffix(value) + REDACTED if value else word

@@ -3,13 +3,22 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from urllib.parse import unquote, unquote_plus
 
+from swarm_loadgen.ids import is_ordinary
 from swarm_loadgen.masking import is_secret_name, request_values, secret_forms
 
 _URL_PASSWORD = re.compile(r"://[^\s/@:]*:([^\s/@]+)@")
-_ORDINARY_VALUE = re.compile(r"[A-Z]?[a-z]{1,12}|[A-Z]{1,12}|\d{1,5}|127\.0\.0\.1|0\.0\.0\.0|(?i:utf-?8)")
+_ORDINARY_VALUE = re.compile(
+    r"[A-Z]?[a-z]{1,12}|[A-Z]{1,12}|\d{1,5}|v?\d{1,4}(?:\.\d{1,3}){1,2}|127\.0\.0\.1|0\.0\.0\.0|(?i:utf-?8)"
+)
+_OPTION_NAME = re.compile(r"--[\w-]+(?:=|\Z)|-\w\Z")  # a short option may have its value attached: mysql -psecret
+_HARMLESS_ARGUMENT = re.compile(r"(?:[\w.-]+=)?[\d.:]{1,6}[A-Za-z]{0,3}|-X.+|(?:python|pip|php|apache|pm)\d[a-z-]*")
+"""A quantity, an option of the JVM, or a program with a digit in its name."""
+_WORD_WITH_DIGIT = re.compile(r"(?=.*\d)[^./:]+")  # unlike a file or an address
+_PASSWORD_ARGUMENT = re.compile(r"-[apPw] (?![\d.:]+\Z)[^-/$][^/]*|(?:-u|--user) [^:]+:\D.*")
+"""An option and its value, which may be a password even if it is a plain word."""
 _MAYBE_SECRET = re.compile(r"licen[cs]e|pepper|seed|sign|hmac|crypt|cipher|phrase|code", re.IGNORECASE)
 _SETTING = re.compile(r"[=:]\s*(.+)")
 _ASSIGNMENT = re.compile(
@@ -36,6 +45,25 @@ def private_values(variables: Iterable[tuple[str, str]]) -> Iterator[str]:
     for name, value in variables:
         if is_secret_name(name) or _MAYBE_SECRET.search(name) or not _ORDINARY_VALUE.fullmatch(value):
             yield from (value, *value.splitlines(), *secret_values([(name, value)]))
+
+
+def argument_value(word: str) -> str:
+    """Return the part of an argument that may be a secret: all but the name of an option."""
+    name = _OPTION_NAME.match(word)
+    return word[name.end() :] if name else word
+
+
+def secret_arguments(argv: Sequence[str]) -> Iterator[str]:
+    """Yield the values that an archive hides in a command, except those that a reader needs, such as file names."""
+    is_mysql = any("mysql" in word or "mariadb" in word for word in argv)
+    for program, option, word in zip(["", *argv], argv, argv[1:], strict=False):
+        value = argument_value(word)
+        is_password = program != "mkdir" and _PASSWORD_ARGUMENT.fullmatch(f"{option} {word}")
+        is_attached = is_mysql and word.startswith("-p")
+        is_plain = is_ordinary(value) and not _WORD_WITH_DIGIT.fullmatch(value)
+        is_script = len(value.split()) > 1  # the caller also passes its words
+        if is_password or is_attached or not (is_plain or is_script or _HARMLESS_ARGUMENT.fullmatch(value)):
+            yield value
 
 
 def values_in_file(content: bytes) -> Iterator[str]:

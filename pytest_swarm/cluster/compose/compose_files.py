@@ -36,6 +36,7 @@ from pytest_swarm.cluster.compose.translation import (
 from pytest_swarm.runtime.env_values import values_of
 from pytest_swarm.runtime.secret_values import private_values, secret_values
 from swarm_loadgen.masking import Mask, printable
+from swarm_loadgen.value_index import MIN_LENGTH
 
 __all__ = ["BadStack", "Merged", "find_file", "resolve"]
 
@@ -70,7 +71,7 @@ class Merged:
     hint: str = ""
     """A possible reason for a missing image or file."""
     confidential: tuple[str, ...] = dataclasses.field(default=(), repr=False)
-    """Values that no message may show: those from `.env` and `env_file`, and those of variables that look secret."""
+    """Values that no message may show: those from the shell, `.env` and `env_file`, and those that look secret."""
     depends_on: Mapping[str, Dependencies] = dataclasses.field(default_factory=dict)
     awaited: frozenset[str] = frozenset()
     """The services whose completion another service waits for."""
@@ -109,7 +110,6 @@ def resolve(files: Sequence[Path], progress: Callable[[str], None], *, needs_dot
     """
     compose = _Compose(compose_command(progress), files)
     referenced = _referenced(files)
-    from_shell = _secrets_in_shell(referenced)
     with _masking(compose, files):
         model, warnings = compose.read(needs_dotenv=needs_dotenv)
     whole = compose.read_all_profiles()
@@ -133,7 +133,7 @@ def resolve(files: Sequence[Path], progress: Callable[[str], None], *, needs_dot
     # A prebuilt image may contain the project's `.env` too.
     in_files = dict.fromkeys([*values_of(files[0].parent / ".env"), *readable_values(model)])
     confidential = (
-        *from_shell,
+        *_secrets_in_shell(referenced | _inherited([services, configuration]), services),
         *private_values(values.items()),
         *_confidential_environment(model, declared),
         *in_files,
@@ -208,8 +208,18 @@ def _referenced(files: Sequence[Path]) -> set[str]:
     return {name for file in files for name in _VARIABLE.findall(_read_text(file).replace("$$", ""))}
 
 
-def _secrets_in_shell(names: Collection[str]) -> list[str]:
-    return list(secret_values((name, os.environ.get(name, "")) for name in sorted(names)))
+def _inherited(settings: object) -> set[str]:
+    """Find the shell's variables by value, because Compose does not say which ones an included file has used."""
+    text = json.dumps(settings)
+    return {name for name, value in os.environ.items() if len(value) >= MIN_LENGTH and json.dumps(value)[1:-1] in text}
+
+
+def _secrets_in_shell(names: Collection[str], services: Mapping[str, Body]) -> list[str]:
+    """As for `.env`, but a part of a service's name or image stays readable, and so does a path such as $HOME."""
+    public = " ".join(f"{name} {body.get('image', '')}" for name, body in services.items())
+    variables = {name: value for name in sorted(names) if (value := os.environ.get(name, "")) not in public}
+    paths = {value for value in variables.values() if os.path.isabs(value) and os.path.exists(value)}
+    return list(private_values((name, value) for name, value in variables.items() if value not in paths))
 
 
 @contextlib.contextmanager
@@ -220,7 +230,7 @@ def _masking(compose: _Compose, files: Sequence[Path]) -> Iterator[None]:
         yield
     except BadStack as error:
         paths = " ".join(map(str, files))
-        hidden = _secrets_in_shell(referenced)
+        hidden = _secrets_in_shell(referenced, {})
         with contextlib.suppress(BadStack):  # `.env` itself may be unreadable
             hidden += compose.dotenv_values({}, referenced).values()
         mask = Mask.of(" ".join(secret.split()) for secret in hidden if secret not in paths)

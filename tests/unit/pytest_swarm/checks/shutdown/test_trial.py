@@ -131,7 +131,7 @@ def test_an_unconfirmed_finding_is_no_pass(checked: Check) -> None:
 
 
 def test_secrets_in_the_commands_of_processes_are_masked(checked: Check) -> None:
-    processes = tree("npm start", "node server.js --db-password of$the-script of$the-image")
+    processes = tree("npm start", "node server.js --db-password of$the-script of$the-image -a the-word")
 
     audit, _ = checked(cut(processes), cut(processes), clean(processes))
 

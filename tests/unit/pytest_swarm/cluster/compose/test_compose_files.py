@@ -398,6 +398,40 @@ def test_the_values_that_messages_must_mask(tmp_path: Path, monkeypatch: pytest.
 
 
 @pytest.mark.integration
+@pytest.mark.parametrize("is_included", [False, True])
+@pytest.mark.parametrize(
+    "setting",
+    [
+        "environment: {A: 'ann/${LOGIN}'}",
+        "environment: [LOGIN]",
+        "command: 'serve ${LOGIN}'",
+        "build: {context: ., args: [LOGIN]}",
+    ],
+)
+def test_values_from_the_shell_are_confidential(
+    setting: str, is_included: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("LOGIN", "Winter-Lake-26")
+    monkeypatch.setenv("UNUSED", "Summer-Lake-27")
+    text = f"services: {{web: {{image: w, {setting}}}}}"
+    (tmp_path / "web.yml").write_text(text)
+
+    found = merged(tmp_path, "include: [web.yml]" if is_included else text)
+
+    assert set(found.confidential) == {"Winter-Lake-26"}
+
+
+@pytest.mark.integration
+def test_harmless_values_from_the_shell_stay_readable(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    variables = {"TAG": "pr-12-9f8e7d6", "PORT": "8080", "RELEASE": "v1.4.2", "STAGE": "staging", "PWD": str(tmp_path)}
+    for name, value in variables.items():
+        monkeypatch.setenv(name, value)
+    settings = "image: 'w:${TAG}', environment: [TAG, PORT, RELEASE, STAGE, HOME], working_dir: '${PWD}'"
+
+    assert merged(tmp_path, f"services: {{web: {{{settings}}}}}").confidential == ()
+
+
+@pytest.mark.integration
 def test_values_that_only_the_application_reads_are_confidential(tmp_path: Path) -> None:
     (tmp_path / "app").mkdir()
     (tmp_path / ".env").write_text("export MAIL=teapot7 # of Ann\nKEY='first\nsecond'\n")
