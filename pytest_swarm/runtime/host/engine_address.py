@@ -50,6 +50,10 @@ class EngineAddress:
     context: str = ""
     setting: str = "DOCKER_HOST"
 
+    @property
+    def origin(self) -> str:
+        return f"the Docker context {self.context}" if self.context else self.setting
+
 
 @dataclasses.dataclass(frozen=True)
 class EngineEndpoint:

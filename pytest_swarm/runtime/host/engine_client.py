@@ -66,7 +66,7 @@ def connect_host() -> docker.DockerClient:
         raise DockerUnavailable(_explain(address, error)) from None
     allow_slow_transfers(client.api)
     tolerate_failing_helpers(client.api)
-    if problem := _incompatibility(version, address.url) or _swarm_in_context(client, address):
+    if problem := _incompatibility(version, address.url) or remote_swarm_problem(client, address):
         client.close()
         raise DockerUnavailable(problem)
     return client
@@ -117,15 +117,16 @@ def _root_cause(error: BaseException) -> str:
     return one_line(next((cause for cause in causes if getattr(cause, "explanation", None)), causes[-1]))
 
 
-def _swarm_in_context(client: docker.DockerClient, address: EngineAddress) -> str:
-    """A context that was selected for a deploy must not lead to a test cluster on a production machine."""
-    if not address.context or address.url.startswith("unix://"):
-        return ""
-    if client.info()["Swarm"]["LocalNodeState"] == "inactive":
+def remote_swarm_problem(client: docker.DockerClient, address: EngineAddress) -> str:
+    """Return why an engine must not host tests, or "". An address that is left from a deploy may lead to production.
+
+    A loopback port counts as remote, because it may be a tunnel.
+    """
+    if address.url.startswith("unix://") or client.info()["Swarm"]["LocalNodeState"] == "inactive":
         return ""
     return (
-        f"the Docker context {address.context} is a node of a swarm, so no test cluster is booted there: set "
-        "DOCKER_CONTEXT=default for this machine's engine, or DOCKER_HOST to use that node anyway"
+        f"{address.origin} is a node of a remote swarm, which may be production: set DOCKER_HOST to a local socket or "
+        "to an engine that is in no swarm; to test that swarm itself, pass --swarm-host to pytest or check"
     )
 
 
@@ -227,8 +228,7 @@ def _explain(address: EngineAddress, error: DockerUnavailable) -> str:
     url = address.url
     problem = f"cannot connect to the Docker Engine at {url}"
     if url.startswith("ssh://") or not (is_missing or is_refused or _is_denied(causes)):
-        setting = f"the Docker context {address.context}" if address.context else address.setting
-        return f"{error}; check {setting}, and that the engine is running"
+        return f"{error}; check {address.origin}, and that the engine is running"
     if _is_denied(causes):
         return f"permission denied for the Docker Engine at {url}: join the docker group and log in again, or use root"
     if address.context:

@@ -22,8 +22,9 @@ from pytest_swarm.cluster.logs.log_files import LogSource
 from pytest_swarm.cluster.services.conditions import parse_timestamp
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.engine_variables import pinned_environment
-from pytest_swarm.runtime.host.engine_address import current_context, engine_address
-from pytest_swarm.runtime.host.engine_client import allow_slow_transfers, engine_errors
+from pytest_swarm.runtime.errors import ExpectedError
+from pytest_swarm.runtime.host.engine_address import EngineAddress, current_context, engine_address
+from pytest_swarm.runtime.host.engine_client import allow_slow_transfers, engine_errors, remote_swarm_problem
 from pytest_swarm.runtime.host.ownership import LABEL, Owner, OwnerState, owner_state
 from pytest_swarm.runtime.one_line import failure_line
 from pytest_swarm.runtime.progress import Progress
@@ -120,6 +121,8 @@ def connected() -> Iterator[ComposeEngine]:
     except NoSwarm as error:
         raise NoSwarm(f"{error}; start the Docker Engine, or correct DOCKER_HOST or the Docker context") from None
     with contextlib.closing(client):
+        if problem := remote_swarm_problem(client, EngineAddress(endpoint.url, context)):
+            raise ExpectedError(problem)
         allow_slow_transfers(client.api)
         yield ComposeEngine(client, environment)
 

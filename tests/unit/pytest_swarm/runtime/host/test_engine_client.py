@@ -156,7 +156,28 @@ def test_a_remote_context_is_used_unless_it_is_in_a_swarm(monkeypatch: pytest.Mo
 
     engine.swarm_state = "active"
 
-    assert refusal().startswith("the Docker context production is a node of a swarm, so no test cluster is booted")
+    assert refusal().startswith("the Docker context production is a node of a remote swarm")
+
+
+@pytest.mark.parametrize("state", ["active", "pending", "locked", "error"])
+@pytest.mark.parametrize("url", ["tcp://127.0.0.1:2375", "ssh://127.0.0.1"])
+def test_a_node_of_a_remote_swarm_is_refused(monkeypatch: pytest.MonkeyPatch, url: str, state: str) -> None:
+    monkeypatch.setenv("DOCKER_HOST", url)
+    engine = install(Engine(), monkeypatch)
+    assert connect_host() is engine
+
+    engine.swarm_state = state
+
+    assert refusal().startswith("DOCKER_HOST is a node of a remote swarm")
+    assert engine.closed
+
+
+def test_a_local_engine_may_be_in_a_swarm(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/docker.sock")
+    engine = install(Engine(), monkeypatch)
+    engine.swarm_state = "active"
+
+    assert connect_host() is engine
 
 
 @pytest.mark.parametrize(
@@ -246,7 +267,7 @@ def test_the_reaper_of_the_user_s_own_containers_stays(monkeypatch: pytest.Monke
     [
         ("", "active", False),
         ("tcp://127.0.0.1:2375", "inactive", False),
-        ("tcp://127.0.0.1:2375", "active", True),
+        ("unix:///var/run/docker.sock", "active", True),
         (f"unix://{tempfile.gettempdir()}/swarm-0badcafe-x/n1/docker.sock", "inactive", True),
     ],
 )
