@@ -338,6 +338,7 @@ def _save(chunks: Iterable[bytes], targets: Sequence[Path], cache: Path) -> None
     # Stage and rename, so that an incomplete file is never mistaken for a complete one.
     with staging_folder(Owner.current(), cache) as draft:
         partial = draft / "images.tar"
+        partial.touch(0o600)  # private even in a cache folder that belongs to another user
         with partial.open("wb") as file:
             file.writelines(chunks)
         for number, target in enumerate(targets):

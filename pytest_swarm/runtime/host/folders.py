@@ -33,9 +33,11 @@ def cache_path() -> Path:
 
 
 def cache_directory() -> Path:
-    """Return the cache folder, creating it if necessary."""
+    """Return the cache folder, creating it if necessary. It is private, because images may contain secrets."""
     directory = cache_path()
     directory.mkdir(parents=True, exist_ok=True)
+    with contextlib.suppress(PermissionError):  # it belongs to another user, as a CI's cache volume may
+        directory.chmod(0o700)
     return directory
 
 
