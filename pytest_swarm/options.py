@@ -98,6 +98,13 @@ def stored_engine(name: str) -> str:
     return "orchestrator" if name == "swarmd" else name
 
 
+def _ports(text: str) -> tuple[int, ...]:
+    parts = [part.strip() for part in text.split(",")]
+    if not all(part.isdecimal() and 0 < int(part) < 2**16 for part in parts):
+        raise ValueError("expected ports from 1 to 65535, separated by commas")
+    return tuple(sorted(set(map(int, parts))))
+
+
 def _engines(text: str) -> tuple[str, ...]:
     names = tuple(stored_engine(name.strip()) for name in text.split(","))
     if not set(names) <= set(ENGINES) or len(set(names)) < len(names):
@@ -167,6 +174,9 @@ class Options:
     )
     docker_from: str | None = _option(
         None, str, "PATH|IMAGE", "folder, archive or local image with your own Docker for the nodes", group="cluster"
+    )
+    allow_host_port: tuple[int, ...] = _option(
+        (), _ports, "PORT,...", "ports of the host that tasks may connect to, as for a mock server", group="cluster"
     )
     keep: Keep = _option(
         "never",

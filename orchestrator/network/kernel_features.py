@@ -61,16 +61,16 @@ COMMON = (
     Feature("nftables", "NF_TABLES_INET", _rule("accept", family="inet")),
     Feature("addrtype", "NETFILTER_XT_MATCH_ADDRTYPE", _isolated("iptables -A INPUT -m addrtype --dst-type LOCAL")),
     Feature("conntrack", "NETFILTER_XT_MATCH_CONNTRACK", _isolated("iptables -A INPUT -m conntrack --ctstate DNAT")),
+    Feature("ct", "NFT_CT", _rule("ct state new ct mark set 1")),
+    Feature("reject", "NFT_REJECT", _rule("tcp dport 1 reject with tcp reset")),
 )
-"""What the engine, overlay networks and the plugin's network faults need under either orchestrator."""
+"""What the engine, overlay networks and the plugin's own rules need under either orchestrator."""
 FEATURES = (
     *COMMON,
     Feature("connmark", "NETFILTER_XT_CONNMARK", _isolated("iptables -A INPUT -m connmark --mark 1")),
-    Feature("ct", "NFT_CT", _rule("ct state new ct mark set 1")),
     Feature("ctnetlink", "NF_CT_NETLINK", partial(asyncio.to_thread, Conntrack().flows, MARK, MARK_MASK)),
     Feature("dnat", "NFT_NAT", _rule("tcp dport 1 jump {\ndnat to 127.0.0.1\n}", "nat hook output")),
     Feature("masquerade", "NFT_MASQ", _rule("masquerade", "nat hook postrouting")),
-    Feature("reject", "NFT_REJECT", _rule("tcp dport 1 reject with tcp reset")),
     Feature("netdev", "NF_TABLES_NETDEV", _rule("accept", "filter hook ingress devices = { lo }", "netdev")),
     NUMGEN,
     FIB,

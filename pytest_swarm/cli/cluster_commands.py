@@ -47,6 +47,7 @@ def add_cluster_commands(parent: Commands) -> None:
     add_engine_option(create)
     add_option(create, "docker_version")
     add_option(create, "docker_from")
+    add_option(create, "allow_host_port")
     create.add_argument("--bare", action="store_true", help="boot the nodes, but do not run `swarm init`")
     create.set_defaults(run=_create)
 
@@ -111,7 +112,8 @@ def _create(host: docker.DockerClient, options: argparse.Namespace, progress: Pr
     samples = ensure_service_images(host, progress=progress)
     archives = as_archives(samples, host, cache_directory(), progress)
     version = version_label(host, image, chosen)
-    spec = persistent.ClusterSpec(options.name, options.engine, options.nodes, managers, image, version)
+    ports = chosen.allow_host_port
+    spec = persistent.ClusterSpec(options.name, options.engine, options.nodes, managers, image, version, ports)
     found = persistent.create(host, spec, archives, progress, is_bare=options.bare)
     progress.clear()
     sys.stderr.writelines(f"note: {note}\n" for note in notes)

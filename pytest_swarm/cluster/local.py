@@ -42,6 +42,7 @@ from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.arguments import Command, reads_arguments
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.host.ownership import SERVICE_LABEL
+from pytest_swarm.runtime.host.subnets import ipv4_pool
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.values import Duration, unexpected
 
@@ -80,6 +81,9 @@ class Cluster(ImageMethods, ManagerMethods, FaultMethods):
         self._before_test: tuple[Service, ...] | None = None
         """During a test, the services that outlive it."""
         self.network = booted.network
+        self.host_address: str = ipv4_pool(booted.network.attrs)["Gateway"]
+        """The address at which tasks reach the engine's machine, on the ports of --swarm-allow-host-port."""
+        self._host_ports = plan.host_ports
         self.boot_times = booted.times
         self.docker_version = booted.docker_version
         self.booted_at = clock.now()

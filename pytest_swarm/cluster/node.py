@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.cluster.engines import API_SOCKET, Engine
+from pytest_swarm.cluster.host_firewall import host_firewall
 from pytest_swarm.cluster.images.shared_programs import program_mounts
 from pytest_swarm.cluster.images.unpacked import VOLUME_MOUNT, Unpacked
 from pytest_swarm.cluster.lifecycle.link import SOCKET_NAME as SOCKET_NAME
@@ -18,6 +19,7 @@ from pytest_swarm.runtime.aliases import with_aliases
 from pytest_swarm.runtime.host.containers import define_container, without_reaper
 from pytest_swarm.runtime.host.engine_client import API_MOUNT, connect_node
 from pytest_swarm.runtime.host.ownership import Owner
+from pytest_swarm.runtime.host.subnets import ipv4_pool
 from pytest_swarm.runtime.waiting import Done, NotYet
 
 if TYPE_CHECKING:
@@ -47,6 +49,7 @@ class BootPlan:
     unpacked: Unpacked | None = None  # images to preload into the nodes' engines
     shares_layers: bool = False
     """Whether every node sees the first one's STORAGE at FIRST_STORAGE, to use the layers that it has unpacked."""
+    host_ports: Sequence[int] = ()  # the ports of the engine's machine that the cluster may connect to
 
 
 @dataclasses.dataclass(frozen=True)
@@ -192,6 +195,9 @@ def _define_node(plan: NodePlan) -> DockerContainer:
     container.with_name(cluster.owner.name_of(plan.name))
     container.with_env("SWARM_ENGINE", cluster.engine.name)
     container.with_env(cluster.engine.socket_variable, API_SOCKET)
+    container.with_env("SWARM_FIREWALL", host_firewall(plan.network.attrs, cluster.host_ports))
+    if cluster.host_ports:
+        container.with_env("SWARM_HOST_GATEWAY", ipv4_pool(plan.network.attrs)["Gateway"])
     if cluster.engine.has_stand_in:
         container.with_env("SWARM_BALANCER", "nftables")
     # Hosts load br_netfilter only on demand, a node cannot, and Docker 28 would refuse to create docker_gwbridge.

@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeGuard
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.cluster.host_firewall import host_firewall
 from pytest_swarm.cluster.images.locust import GENERATOR, GENERATOR_MOUNT, LOCUST_MOUNT, generator_files
 from pytest_swarm.cluster.images.shared_programs import program_mounts
 from pytest_swarm.cluster.lifecycle.link import BROKEN, LOADS_MOUNT, LinkStall, loads_mount
@@ -386,9 +387,12 @@ def _write_config(files: Path, config: Config, confidential: Collection[str]) ->
 def _python_container(cluster: Cluster, name: str, command: Sequence[str], **options: Any) -> Any:
     options |= {"name": cluster.owner.name_of(name), "labels": cluster.owner.labels, "network": cluster.network.name}
     options["mounts"] = [*options.get("mounts", ()), *program_mounts(cluster.host, cluster.image)]
+    # A Locust file may name a database too. Bash keeps the variables whose names other shells would drop.
+    firewall = host_firewall(cluster.network.attrs, cluster._host_ports)
+    options["entrypoint"] = ["bash", "-c", '/usr/sbin/nft "$1" && exec python3 "${@:2}"', "bash", firewall]
     # An interrupted request would still create the container, and leak it.
     with defer_interrupts():
-        return cluster.host.containers.create(cluster.image, list(command), entrypoint=["python3"], **options)
+        return cluster.host.containers.create(cluster.image, list(command), cap_add=["NET_ADMIN"], **options)
 
 
 def _remove(container: Any) -> None:

@@ -61,9 +61,8 @@ def session_cluster(
     # Each worker of pytest-xdist has a cluster of its own.
     worker = os.environ.get("PYTEST_XDIST_WORKER")
     name = f"{reuse}-{worker}" if reuse and worker else reuse or ""
-    spec = ClusterSpec(
-        name, engine, options.nodes, options.managers, node_image, version_label(host, node_image, options)
-    )
+    version = version_label(host, node_image, options)
+    spec = ClusterSpec(name, engine, options.nodes, options.managers, node_image, version, options.allow_host_port)
 
     def is_kept() -> bool:
         return bool(name) or session.wants_to_keep_cluster()

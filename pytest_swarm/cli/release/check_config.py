@@ -139,7 +139,7 @@ def _deployment(args: argparse.Namespace) -> tuple[DeploymentConfig, Options]:
     options = options_from(args, engines=(args.engine,), host=args.swarm_host)
     flags = {"--reuse": options.reuse, "--docker-version": args.docker_version, "--start-timeout": args.start_timeout}
     flags |= {"--seed": args.seed, "--profile": args.profile, "--without": args.without}
-    flags |= {"--docker-from": options.docker_from}
+    flags |= {"--docker-from": options.docker_from, "--allow-host-port": options.allow_host_port}
     if options.is_existing and (given := next(iter([*files, *filter(flags.get, flags)]), None)):
         raise UsageError(f"{given} applies to a new cluster, but an existing swarm is named, too: remove one of them")
     if not files and not options.is_existing:

@@ -28,7 +28,7 @@ from pytest_swarm.measure.result import ChangeOutcome, Result
 from pytest_swarm.measure.series import Series
 from pytest_swarm.measure.service_target import ServiceTarget
 from pytest_swarm.options import Options
-from pytest_swarm.runtime.host.engine_client import connect_host, docker_host_warning, host_route_warning
+from pytest_swarm.runtime.host.engine_client import connect_host, docker_host_warning
 from pytest_swarm.runtime.messages import Message
 from pytest_swarm.session.clusters import session_cluster
 from pytest_swarm.session.comparison import match_baseline
@@ -97,7 +97,7 @@ def on_new_cluster(config: DeploymentConfig, reporter: Reporter) -> Iterator[Dep
         entrance, port = planned_entrance(project, config.workload, config.through)
         needs, _ = with_new_images(project.plans.needs, project.request, project.plan)
         images = find_images(image_sources(host, needs, progress, progress.note), host, progress)
-        notes(*project.plans.notes, host_route_warning(host.version()["ApiVersion"]))
+        notes(*project.plans.notes)
 
         resources.enter_context(noting_kept_clusters(session))
         booting = session_cluster(session, engine.name, host, node_image, images, reuse=options.reuse)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -39,6 +39,7 @@ class ClusterSpec:
     managers: int
     image: str
     docker_version: str = DEFAULT_DOCKER
+    host_ports: Sequence[int] = ()
 
     @property
     def labels(self) -> dict[str, str]:
@@ -46,18 +47,22 @@ class ClusterSpec:
         fields = dataclasses.asdict(self)
         if self.docker_version == DEFAULT_DOCKER:
             del fields["docker_version"]  # earlier releases cannot read a label with this field
+        if not self.host_ports:
+            del fields["host_ports"]
         return {REUSE_LABEL: json.dumps(fields, sort_keys=True)} if self.name else {}
 
     def plan(self, host: docker.DockerClient, owner: Owner, directory: Path, **options: Any) -> BootPlan:
         engine = engine_on(self.engine, host, self.image)
         names = node_names(self.nodes)
+        options["host_ports"] = self.host_ports
         return BootPlan(host, owner, directory, self.image, engine, names, self.managers, self.labels, **options)
 
     def differences(self, other: ClusterSpec) -> list[str]:
         ours = dataclasses.asdict(self)
         theirs = dataclasses.asdict(other)
-        ours["Docker"] = ours.pop("docker_version")
-        theirs["Docker"] = theirs.pop("docker_version")
+        for fields in (ours, theirs):
+            fields["Docker"] = fields.pop("docker_version")
+            fields["allowed host ports"] = ",".join(map(str, fields.pop("host_ports"))) or "none"
         if self.docker_version != other.docker_version:
             del ours["image"]  # it differs as a consequence
         return [f"{field} {theirs[field]} instead of {ours[field]}" for field in ours if theirs[field] != ours[field]]

@@ -138,16 +138,6 @@ def docker_host_warning(client: docker.DockerClient) -> str:
     return f"DOCKER_HOST is a swarm, but the tests boot a new cluster; to test that swarm, add --swarm-host={address}"
 
 
-def host_route_warning(api_version: str) -> str:
-    """Before Docker 25 (API 1.44), an internal network has a default route, which leads to the host's addresses."""
-    if tuple(map(int, api_version.split("."))) >= (1, 44):
-        return ""
-    return (
-        "before Docker 25, a cluster's containers can reach servers on this machine: make sure that the stack names "
-        "no real database, or upgrade Docker"
-    )
-
-
 def connect_node(path: Path) -> docker.DockerClient:
     """Connect to a node's API. Raises OSError or docker.errors.DockerException until the API is up."""
     import docker

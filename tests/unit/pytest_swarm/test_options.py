@@ -56,6 +56,17 @@ def test_the_nodes_can_run_an_own_docker() -> None:
     assert settle({}, {}, {"swarm_docker_from": "docker:29-dind"}).docker_from == "docker:29-dind"
 
 
+def test_ports_of_the_host_can_be_allowed() -> None:
+    assert settle().allow_host_port == ()
+    assert settle({"swarm_allow_host_port": "9000, 8025,9000"}).allow_host_port == (8025, 9000)
+
+
+@pytest.mark.parametrize("ports", ["0", "65536", "80,", "80-90", "http"])
+def test_a_port_of_the_host_must_be_a_number_in_range(ports: str) -> None:
+    with pytest.raises(pytest.UsageError, match="expected ports from 1 to 65535, separated by commas"):
+        settle({"swarm_allow_host_port": ports})
+
+
 def test_a_folder_is_a_path() -> None:
     assert settle({"swarm_report_dir": "out"}).report_dir == Path("out")
 

@@ -127,7 +127,9 @@ def subjects(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, objec
     plan = SimpleNamespace(host=host, owner=owner, directory=tmp_path, engine=Orchestrator(), image="", managers=1)
     plan.unpacked = None
     plan.shares_layers = False
-    booted = SimpleNamespace(nodes=(OfflineNode(),), network=None, times=None, docker_version="")
+    plan.host_ports = ()
+    network = SimpleNamespace(attrs={"IPAM": {"Config": [{"Gateway": "127.0.0.1"}]}})
+    booted = SimpleNamespace(nodes=(OfflineNode(),), network=network, times=None, docker_version="")
     booted.link, booted.close = None, None
     monkeypatch.setattr("pytest_swarm.cluster.local.guard_addresses", lambda *_: contextlib.nullcontext())
     cluster = Cluster(plan, booted, Progress(None))

@@ -5,6 +5,8 @@
 #   SWARM_ENGINE=orchestrator  (default) `swarmd` listens on SWARM_SOCKET, the inner engine on SWARM_ENGINE_SOCKET
 #   SWARM_ENGINE=docker        only the engine runs, on SWARM_SOCKET: Docker's swarm mode, the baseline for comparisons
 #   SWARM_BALANCER=nftables    with Docker's swarm mode, also run the stand-in for IPVS (pytest_swarm/cluster/balancer)
+#   SWARM_FIREWALL             an nft script, applied at each start before any task can run
+#   SWARM_HOST_GATEWAY         the address that `host-gateway` stands for, instead of the node's own
 #
 # `swarmd` writes to the container's log, and the engine to /var/log/dockerd.log.
 #
@@ -144,7 +146,7 @@ start_dockerd() {
   DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1 HTTP_PROXY=$refusing_proxy HTTPS_PROXY=$refusing_proxy \
     NO_PROXY="127.0.0.0/8,$(local_subnets)" dockerd --host "unix://$socket" --containerd "$containerd_socket" \
     --data-root /var/lib/docker --storage-driver overlay2 --shutdown-timeout 3 "${live_restore[@]}" \
-    >>"$engine_log" 2>&1 3<&- 4<&- &
+    ${SWARM_HOST_GATEWAY:+"--host-gateway-ip=$SWARM_HOST_GATEWAY"} >>"$engine_log" 2>&1 3<&- 4<&- &
 }
 
 start_swarmd() {
@@ -227,6 +229,7 @@ stop_node() {
 trap stop_node TERM INT
 # Docker 29 starts containers with a soft limit of 1,024 open files. The services of a real node raise theirs.
 [ "$(ulimit -Sn)" != 1024 ] || ulimit -Sn "$(ulimit -Hn)"
+[ -z "${SWARM_FIREWALL:-}" ] || nft "$SWARM_FIREWALL" || exit 1
 make_writable
 delegate_cgroups
 printf '127.0.0.1 %s\n' "${registries[@]}" >>/etc/hosts

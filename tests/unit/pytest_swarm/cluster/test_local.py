@@ -48,6 +48,7 @@ class Bench(Cluster):
             image="node:1",
             managers=1,
             unpacked=None,
+            host_ports=(),
         )
         node: Any = SimpleNamespace(name="n1", client=client, is_down=False)
         network: Any = SimpleNamespace(attrs={"IPAM": {"Config": [{"Gateway": "127.0.0.1"}]}})

@@ -75,6 +75,14 @@ def test_another_docker_version_is_named_instead_of_its_image() -> None:
     assert find(host(labels_of(other)), other) is not None
 
 
+def test_a_cluster_must_allow_the_same_host_ports() -> None:
+    other = dataclasses.replace(WANTED, host_ports=(8025, 9000))
+
+    with pytest.raises(CannotReuse, match=r"^the cluster dev has allowed host ports 8025,9000 instead of none: "):
+        find(host(labels_of(other)), WANTED)
+    assert find(host(labels_of(other)), other) is not None
+
+
 def test_the_label_of_the_default_docker_version_is_that_of_earlier_releases() -> None:
     label = '{"engine": "orchestrator", "image": "node:1", "managers": 3, "name": "dev", "nodes": 4}'
 

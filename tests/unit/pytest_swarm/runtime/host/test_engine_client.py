@@ -21,7 +21,7 @@ from testcontainers.core.labels import LABEL_SESSION_ID, create_labels
 from pytest_swarm.compat import removed
 from pytest_swarm.runtime.host import engine_client
 from pytest_swarm.runtime.host.engine_address import EngineAddress, EngineEndpoint
-from pytest_swarm.runtime.host.engine_client import DockerUnavailable, connect_host, host_route_warning
+from pytest_swarm.runtime.host.engine_client import DockerUnavailable, connect_host
 from pytest_swarm.runtime.host.transport import ClosingAdapter
 from tests.unit.pytest_swarm.fake_engine import engine_at
 
@@ -280,7 +280,3 @@ def test_a_swarm_in_docker_host_gets_a_warning(
     note = engine_client.docker_host_warning(client)
 
     assert note.endswith(f"to test that swarm, add --swarm-host={address}") if is_noted else not note
-
-
-def test_only_engines_whose_internal_networks_reach_the_host_get_a_warning() -> None:
-    assert [bool(host_route_warning(each)) for each in ("1.41", "1.43", "1.44", "1.100")] == [True, True, False, False]
