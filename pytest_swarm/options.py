@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
-from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.analysis.budget import ANY, HIDDEN_KEY, Budget
 from pytest_swarm.runtime.values import BadArgument, read_seconds
 
 if TYPE_CHECKING:
@@ -160,8 +160,8 @@ class Options:
         ENGINES[:1],
         _engines,
         "NAME,...",
-        "orchestrator that runs the cluster: swarmd, docker (Docker's swarm mode), or both",
-        "swarmd",
+        "orchestrator that you deploy with: swarmd, docker (Docker's swarm mode), or both",
+        "swarmd, which also fails for losses that only Docker would have",
         name="engine",
     )
     docker_version: str = _option(
@@ -193,11 +193,11 @@ class Options:
         600.0, _seconds, "DURATION", "time limit for shrinking each cause that a search finds; 0 turns that off", "10m"
     )
     search_fail_on: str = _option(
-        "any",
+        "harm",
         _fail_on,
         "WHAT",
-        "what fails a search: any finding, or only harm to users; the orchestrator's other faults are then warnings",
-        "any",
+        "what fails a search: harm to users, or any finding, which includes the orchestrator's harmless faults",
+        "harm",
     )
     search_time: float = _option(
         0.0, _seconds, "DURATION", "time after pytest's start from which searches skip their histories", "no limit"
@@ -207,12 +207,13 @@ class Options:
         Budget(),
         Budget.parse,
         "KEY=LIMIT,...",
-        "limits that each run must stay within, such as lost=0,p99=2s,longest_gap=500ms,downtime.db=10s",
+        "further limits and accepted harm, such as p99=2s,downtime.db=10s,rows_lost.sessions=any",
         group="report",
     )
     fail_unproven: bool = _option(
-        False, boolean, "", "fail a test whose load did not test the change; by default, the test only warns"
+        True, boolean, "", "fail a test whose load did not test the change; with the value false, it only warns", "true"
     )
+    skip_without_docker: bool = _option(False, boolean, "", "skip the cluster tests if no Docker Engine is available")
     no_shutdown_check: bool = _option(
         False, boolean, "", "do not stop a task of the new version under load to test its graceful shutdown"
     )
@@ -242,12 +243,19 @@ class Options:
     )
     nodes_given: bool = False
     """Whether the user chose `nodes`."""
+    engine_given: bool = False
+    """Whether the user chose `engines`."""
     existing_by: str = ""
     """The flag, variable or ini key that named the existing swarm."""
 
     @property
     def seeds(self) -> range:
         return range(self.first_seed, self.first_seed + self.histories)
+
+    @property
+    def budget(self) -> Budget:
+        """`loss_budget`, in which a user who has chosen the orchestrator accepts what only another one would lose."""
+        return self.loss_budget.with_defaults({HIDDEN_KEY: ANY}) if self.engine_given else self.loss_budget
 
     @property
     def is_existing(self) -> bool:
@@ -290,4 +298,10 @@ def build_options(values: Mapping[str, Any], origins: Mapping[str, str], prefix:
     if options.context and options.host:
         raise ValueError(f"{origins['context']} and {origins['host']} name two swarms: remove one of them")
     existing_by = origins.get("context") or origins.get("host") or ""
-    return dataclasses.replace(options, managers=managers, nodes_given="nodes" in values, existing_by=existing_by)
+    return dataclasses.replace(
+        options,
+        managers=managers,
+        nodes_given="nodes" in values,
+        engine_given="engines" in values,
+        existing_by=existing_by,
+    )

@@ -26,7 +26,7 @@ jobs:
         with:
           python-version: "3.13"
       - run: make setup PYTHON=python3.13
-      - run: .venv/bin/pytest --swarm-nodes=4 --swarm-fail-unproven --swarm-report-dir=swarm-report
+      - run: .venv/bin/pytest --swarm-nodes=4 --swarm-report-dir=swarm-report
         timeout-minutes: 15
       - if: always()
         uses: actions/upload-artifact@v6

@@ -7,7 +7,7 @@
 #         plugin: git+https://github.com/OWNER/REPO@REF
 #         tests: tests/rollout
 #         engine: docker # your production orchestrator
-#         loss-budget: lost=0,abandoned=0,p99=2s
+#         loss-budget: p99=2s
 #
 # To log in, build or write .env first, use the action in .github/actions/gate instead. This file repeats its steps,
 # because it cannot know where that action is. A test keeps the two equal.
@@ -33,9 +33,9 @@ on:
         type: string
         default: ""
       loss-budget:
-        description: Loss budget for each load, such as lost=0,downtime.db=10s; a test's marker overrides the keys that it names
+        description: Further limits and accepted harm, such as p99=2s,downtime.db=10s; a test's marker overrides the keys that it names
         type: string
-        default: lost=0,p99=2s
+        default: ""
       fail-unproven:
         description: Fail a test whose load did not test the change, such as an update that replaced no task
         type: boolean
@@ -49,9 +49,9 @@ on:
         type: string
         default: "1"
       engine:
-        description: "Orchestrator that runs the cluster: docker (Docker's swarm mode) or swarmd"
+        description: "Orchestrator that you deploy with: docker or swarmd (default swarmd, which then also fails for losses that only Docker would have)"
         type: string
-        default: swarmd
+        default: ""
       baseline:
         description: Name of the baseline that the default branch saves; pull requests are compared with it (default none)
         type: string

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
-from pytest_swarm.analysis.budget import SEARCH_BUDGET, Budget
+from pytest_swarm.analysis.budget import ANY, UNEXPECTED_KEY, UNRECOVERED_KEY, VIOLATIONS_KEY, Budget, downtime_key
 from pytest_swarm.bench.images import OwnImages
 from pytest_swarm.bench.scenarios import Scenario, obstacle
 from pytest_swarm.options import Options
@@ -15,6 +15,8 @@ _STARTING = (
     "A disturbance comes while a replacement is starting. If a scenario changes the leader, the new image may get "
     "healthy before the election ends."
 )
+_OF_A_HISTORY = {VIOLATIONS_KEY: 0, UNRECOVERED_KEY: 0, downtime_key("web"): ANY}
+"""A random scenario judges the orchestrator, which is not to blame for an outage that the drawn policy allows."""
 _BETWEEN_BATCHES = "The new image has no HEALTHCHECK, so a disturbance comes during a delay between two batches."
 
 
@@ -63,8 +65,9 @@ class Plan:
         return "bench::" if self.images is None else f"bench::{self.images.repository}::"
 
     def budget_for(self, scenario: Scenario) -> Budget:
-        own = Budget({key: limit for key, limit in self.options.loss_budget.limits.items() if scenario.measures(key)})
-        return own if scenario.plan is None else own.over(SEARCH_BUDGET)
+        """A scenario provokes losses in order to compare them, so only the named limits apply to it."""
+        own = {key: limit for key, limit in self.options.loss_budget.limits.items() if scenario.measures(key)}
+        return Budget(own, defaults={}) if scenario.plan is None else Budget({UNEXPECTED_KEY: 0, **own}, _OF_A_HISTORY)
 
     def obstacles(self) -> Iterator[str]:
         """Yield what must change before the benchmark can run."""

@@ -15,8 +15,8 @@ from pytest_swarm.runtime.values import parse_seconds
 
 T = TypeVar("T")
 Commands: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"
-_DEFAULTS = {"report_dir": "swarm-report", "loss_budget": "lost=0"}
-"""A command always writes a report, and has a budget."""
+_DEFAULTS = {"report_dir": "swarm-report"}
+"""A command always writes a report."""
 _BASELINE_NAMES = ("save", "compare")
 """The options that name a baseline. The commands accept any non-empty name; pytest requires a `plain_name`."""
 
@@ -72,8 +72,8 @@ def _engine(text: str) -> str:
 
 def add_engine_option(command: argparse._ActionsContainer) -> None:
     """Add --engine for a command that boots one cluster."""
-    text = "orchestrator that runs the cluster (default: %(default)s)"
-    command.add_argument("--engine", type=_engine, default="swarmd", metavar="swarmd|docker", help=text)
+    text = "orchestrator that runs the cluster (default: swarmd)"
+    command.add_argument("--engine", type=_engine, metavar="swarmd|docker", help=text)
 
 
 def add_options(command: argparse._ActionsContainer, group: str) -> None:

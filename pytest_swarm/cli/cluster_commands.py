@@ -107,13 +107,13 @@ def _create(host: docker.DockerClient, options: argparse.Namespace, progress: Pr
             f"--managers is {managers}, but there are only {options.nodes} nodes: raise --nodes or lower --managers"
         )
     notes: list[str] = []
-    chosen = options_from(options, engines=(options.engine,))
+    chosen = options_from(options, engines=options.engine and (options.engine,))
     image = usable_node_image(host, progress, chosen, notes.append)
     samples = ensure_service_images(host, progress=progress)
     archives = as_archives(samples, host, cache_directory(), progress)
     version = version_label(host, image, chosen)
     ports = chosen.allow_host_port
-    spec = persistent.ClusterSpec(options.name, options.engine, options.nodes, managers, image, version, ports)
+    spec = persistent.ClusterSpec(options.name, chosen.engines[0], options.nodes, managers, image, version, ports)
     found = persistent.create(host, spec, archives, progress, is_bare=options.bare)
     progress.clear()
     sys.stderr.writelines(f"note: {note}\n" for note in notes)

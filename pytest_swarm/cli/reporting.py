@@ -77,7 +77,7 @@ class Reporter:
 
     def configure(self, scenario: str, name: str = "load1") -> MeasureConfig:
         self._results = results_directory(self._report_dir, scenario, name)
-        budget = self.session.options.loss_budget
+        budget = self.session.options.budget
         return MeasureConfig(scenario, self._results, budget, name, names=self.names, explainers=(DeployExplainer(),))
 
     def checks_for(self, workload: LoadSettings) -> list[Check]:

@@ -126,6 +126,7 @@ class Swarm(abc.ABC):
         """By the name of the stack."""
         self.compared_commits: list[Commits] = []
         """Those of each stack from a git ref so far, also if its deploy has failed."""
+        self.refusals: list[str] = []  # of the releases outside a load
         self.accepted_downtime: frozenset[str] = frozenset()
         """The services whose downtime the running test accepts, so that a deploy need not warn of it."""
         self.running_loads: list[RunningLoad] = []

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Sequence
 
-from pytest_swarm.analysis.causes.hidden_losses import HiddenLoss, hidden_loss, safeguards_used
+from pytest_swarm.analysis.causes.hidden_losses import HiddenLoss, Safeguards, hidden_loss, safeguards_used
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.load.launcher import has_local_network
@@ -29,8 +28,9 @@ def hidden_losses(
     changed = [service for service in services if service.new.tasks]
     used = {each: safeguards_used(each.new.tasks, each.service.transitions, each.stops, operations) for each in changed}
     for service, safeguards in used.items():
-        if safeguards.drained_replicas and service.name in load.config.budget.downtimes:
-            used[service] = dataclasses.replace(safeguards, drained_replicas=0)
+        is_restart = safeguards.drained_replicas or safeguards.overruled
+        if is_restart and service.name in load.config.budget.downtimes:
+            used[service] = Safeguards()
     if not any(used.values()):
         return ()
     inspection = LossInspection(load, services, ledger, reads)

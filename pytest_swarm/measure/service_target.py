@@ -207,7 +207,7 @@ class ServiceTarget:
         if self._releases:
             release = combined([audit() for audit in self._releases])
             observed = observed.with_audits(Audits(release=release))
-        needs_change = load.config.expect_change and bool(load.config.budget.limits)
+        needs_change = load.config.expect_change
         if unfinished:
             observed = dataclasses.replace(observed, findings_if_passing=unfinished)
         elif needs_change and not saw_change(observed.ledger, observed.operations, self._changes_of_all_tasks()):

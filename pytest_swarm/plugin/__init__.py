@@ -224,10 +224,8 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
             shutdown.after_failure(error)
         raise
     markers.require_disturbed_update(item)
-    if markers.RECOVERY_KEY in item.stash:
-        item.stash[markers.RECOVERY_KEY].after_pass()
-    if shutdown is not None:
-        shutdown.after_pass()
+    for check in item.stash.get(markers.AFTER_TEST_KEY, ()):
+        check.after_pass()
     item.stash[markers.HAS_PASSED_KEY] = True
     markers.require_completed_load(item)
 

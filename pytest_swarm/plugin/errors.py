@@ -26,9 +26,10 @@ def as_failure(session: Session) -> Iterator[None]:
         if not (message := format_error(error, for_test=True)):
             raise
         session.progress.clear()
-        # A user who passes --swarm-nodes wants a cluster; a plain `pytest` can do without.
-        if isinstance(error, DockerUnavailable) and not session.options.nodes_given:
-            raise pytest.skip.Exception(message) from None
+        if isinstance(error, DockerUnavailable):
+            if session.options.skip_without_docker:
+                raise pytest.skip.Exception(message) from None
+            message += "; --swarm-skip-without-docker skips such tests"
         raise pytest.fail.Exception(message, pytrace=False) from None
 
 

@@ -13,17 +13,18 @@ from pytest_swarm.cluster.local import Cluster, during_test
 from pytest_swarm.plugin.errors import as_failure
 from pytest_swarm.plugin.markers import (
     AFTER_CLEANUP_KEY,
+    AFTER_TEST_KEY,
     RECOVERY_KEY,
     SHUTDOWN_KEY,
     budget_of,
     completed_runs,
     location_of,
     omits_shutdown_check,
-    seeks_harm,
 )
 from pytest_swarm.plugin.recovery import RecoveryAfterTest
 from pytest_swarm.plugin.shutdown import ShutdownAfterTest
 from pytest_swarm.plugin.stash import session_of
+from pytest_swarm.plugin.without_load import HarmWithoutLoad
 from pytest_swarm.report.without_load import observed_without_load
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 
@@ -49,19 +50,19 @@ def isolate(request: pytest.FixtureRequest) -> Iterator[None]:
         before = set(cluster.services)
         item = request.node
         runs = functools.partial(completed_runs, item)
+        budget = functools.partial(budget_of, item)
+        after_test = item.stash[AFTER_TEST_KEY] = []
         if is_local(cluster):
-            cluster.accepted_downtime = frozenset(budget_of(request.node).downtimes)
+            cluster.accepted_downtime = frozenset(budget().downtimes)
             # Wait for daemons that crashed in an earlier test. Ignore a timeout: this test may not need them.
             with contextlib.suppress(DeadlineExceeded):
                 cluster.wait_answering()
-            item.stash[RECOVERY_KEY] = RecoveryAfterTest(
-                item, cluster, runs, lambda: budget_of(item), location_of(item), tolerates_surplus=seeks_harm(item)
-            )
+            item.stash[RECOVERY_KEY] = RecoveryAfterTest(item, cluster, runs, budget, location_of(item))
+            after_test += [HarmWithoutLoad(cluster, budget), item.stash[RECOVERY_KEY]]
         earlier_records = len(cluster.orchestration.records) if is_local(cluster) else 0
-        shutdown = ShutdownAfterTest(
-            item, cluster, before, runs, lambda: budget_of(item), is_turned_off=omits_shutdown_check(item)
-        )
+        shutdown = ShutdownAfterTest(item, cluster, before, runs, budget, is_turned_off=omits_shutdown_check(item))
         item.stash[SHUTDOWN_KEY] = shutdown
+        after_test.append(shutdown)
         try:
             with during_test(cluster) if is_local(cluster) else contextlib.nullcontext():
                 yield

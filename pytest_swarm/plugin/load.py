@@ -53,7 +53,7 @@ ServiceOrStack: TypeAlias = Annotated["Service | Stack | str", _read_service]
 class LoadRun(Run):
     """One load on a service. It runs inside the `with` block, and the results are available after it."""
 
-    def __init__(self, measurement: Measurement[ServiceTarget], *, fails_unproven: bool = False) -> None:
+    def __init__(self, measurement: Measurement[ServiceTarget], *, fails_unproven: bool = True) -> None:
         super().__init__(measurement)
         self._fails_unproven = fails_unproven
         self._with_block: TracebackType | None = None  # where pytest shows a failure of the shutdown check
@@ -75,7 +75,7 @@ class LoadRun(Run):
         if self.unproven_reasons and self._fails_unproven:
             raise InvalidRun(self.explain())
         if self.unproven_reasons:
-            warn(f"{self.name} is {self.verdict}; --swarm-fail-unproven makes this a failure", self.location)
+            warn(f"{self.name} is {self.verdict}", self.location)
 
     def _conclude(self, error: Exception) -> None:
         """Let the load end after a failed operation, and add the verdict to the error, which the test may expect."""
@@ -116,7 +116,7 @@ class LoadRun(Run):
 class Load:
     """The `load` fixture: call it with a service or a stack to get a run."""
 
-    def __init__(self, series: Series, *, fails_unproven: bool = False) -> None:
+    def __init__(self, series: Series, *, fails_unproven: bool = True) -> None:
         self._series = series
         self._fails_unproven = fails_unproven
         self.runs: list[LoadRun] = []
@@ -145,7 +145,7 @@ class Load:
                 `port`, the port of `url`, or that of the Locust file's `host`. Otherwise they go to the application if
                 it publishes a port, or else to its proxy.
             through: A proxy, or its name, that receives the requests and forwards them to the service.
-            expect_change: Whether a run under a loss budget is unproven if nothing changed during it.
+            expect_change: Whether a run is unproven if nothing changed during it.
 
         Keyword Args:
             rate: Requests per second, on a fixed schedule: an open load. Latency counts from when a request was due.
@@ -164,8 +164,8 @@ class Load:
             tags: Run only the Locust tasks with one of these tags.
             exclude_tags: Leave out the Locust tasks with one of these tags.
             before: How long a Locust file's users measure the old version before the block begins (default: 4 s).
-            sweep: Under a loss budget, each task of a Locust file also runs in each state of a stack's release, and
-                writes data there. `False` turns that off.
+            sweep: Each task of a Locust file also runs in each state of a stack's release, and writes data there.
+                `False` turns that off.
             url: The URL as users request it, which sets the scheme, the path, and the name in the `Host` header and in
                 TLS. Requests go to its port if that is published. It replaces a Locust file's `host`.
             scheme: `"http"` (the default) or `"https"`, if there is no `url`. Any certificate is then accepted.

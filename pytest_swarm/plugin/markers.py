@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from pytest_swarm.analysis.budget import ABANDONED_KEY, HARM_BUDGET, SEARCH_BUDGET, UNRECOVERED_KEY, BadBudget, Budget
+from pytest_swarm.analysis.budget import ANY, HIDDEN_KEY, UNEXPECTED_KEY, VIOLATIONS_KEY, BadBudget, Budget
 from pytest_swarm.plugin.stash import session_of
 from pytest_swarm.runtime.messages import nearest_name
 
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from pytest_swarm.plugin.run import Run
     from pytest_swarm.plugin.shutdown import ShutdownAfterTest
     from pytest_swarm.plugin.watch import Watch
+    from pytest_swarm.plugin.without_load import HarmWithoutLoad
 
 CLUSTER = "cluster"
 LOSS_BUDGET = "loss_budget"
@@ -38,8 +39,8 @@ COMBINATIONS = (
 MARKERS = (
     f"{CLUSTER}: the test uses a cluster, so it needs a Docker Engine; set on every test that uses the fixture swarm "
     "or fresh_swarm; deselect with -m 'not cluster'",
-    f"{LOSS_BUDGET}(lost=0, duplicates=0, p99='2s', downtime={{'db': '10s'}}, ...): limits that each load of the test "
-    "must stay within; overrides the same keys of --swarm-loss-budget",
+    f"{LOSS_BUDGET}(p99='2s', downtime={{'db': '10s'}}, lost='any', ...): limits and accepted harm for each load of "
+    "the test; overrides the same keys of --swarm-loss-budget and of the defaults",
     f"{VERSION_SKEW}: run the test against each combination of the old and the new version, through base_url",
     f"{DISTURBANCES}('changes', 'kill', ..., may_fail=False, services=[...], protect=[...], accept={{...}}): the "
     "kinds of steps that the fixture disturbances draws, whether the update may fail without them, the services that "
@@ -54,6 +55,8 @@ LAST_REQUESTS_KEY: pytest.StashKey[Callable[[], list[str]]] = pytest.StashKey()
 """Returns the last requests of a test that is marked `version_skew`."""
 LOADS_KEY: pytest.StashKey[list[Load | Watch]] = pytest.StashKey()
 """The `load` and `watch` fixtures that a test uses."""
+AFTER_TEST_KEY: pytest.StashKey[list[RecoveryAfterTest | ShutdownAfterTest | HarmWithoutLoad]] = pytest.StashKey()
+"""The checks that can fail a test after its function has passed, in order."""
 SHUTDOWN_KEY: pytest.StashKey[ShutdownAfterTest] = pytest.StashKey()
 RECOVERY_KEY: pytest.StashKey[RecoveryAfterTest] = pytest.StashKey()
 DISTURBANCES_KEY: pytest.StashKey[Disturbances] = pytest.StashKey()
@@ -159,9 +162,11 @@ def _require_known_markers(item: pytest.Item) -> None:
 
 def budget_of(item: pytest.Item) -> Budget:
     """Return a test's budget: that of the session, with the limits of its markers."""
-    of_session = session_of(item.config).options.loss_budget
+    of_session = session_of(item.config).options.budget
+    if hasattr(item, "callspec") and "swarm_engine" in item.callspec.params:
+        of_session = of_session.with_defaults({HIDDEN_KEY: ANY})
     if is_search(item):
-        of_session = of_session.over(HARM_BUDGET if seeks_harm(item) else SEARCH_BUDGET)
+        of_session = of_session.with_defaults({UNEXPECTED_KEY: 0, VIOLATIONS_KEY: ANY if seeks_harm(item) else 0})
     marked = marked_budget(item)
     return of_session if marked is None else marked.over(of_session)
 
@@ -191,11 +196,8 @@ def require_completed_load(item: pytest.Item) -> None:
     marked = marked_budget(item)
     if marked is None or completed_runs(item):
         return
-    shutdown = item.stash.get(SHUTDOWN_KEY, None)
-    applied = {UNRECOVERED_KEY} if RECOVERY_KEY in item.stash else set()
-    if shutdown is not None and shutdown.explicit_checks:
-        applied.add(ABANDONED_KEY)
-    if not applied.issuperset(marked.limits):
+    applied = {key for check in item.stash.get(AFTER_TEST_KEY, ()) for key in check.applied_keys}
+    if any(limit < ANY and key not in applied for key, limit in marked.limits.items()):
         message = f"the marker {LOSS_BUDGET} of {item.name} was not applied: no run of `load` or `watch` completed"
         pytest.fail(message, pytrace=False)
 

@@ -1,6 +1,6 @@
 """Runs the recovery check after a test that has injected a fault.
 
-Like the shutdown check, it runs after the teardown of the test's fixtures, unless it can fail the test.
+If the budget accepts any result, it runs only after the teardown of the test's fixtures.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import pytest
 from msgspec.structs import replace
 
 from pytest_swarm.analysis.audits.faults import RecoveryAudit
-from pytest_swarm.analysis.budget import UNRECOVERED_KEY, Budget, Verdict, breach_report
+from pytest_swarm.analysis.budget import ANY, UNRECOVERED_KEY, VIOLATIONS_KEY, Budget, Verdict, breach_report
 from pytest_swarm.checks.faults.application import ApplicationCheck, check_errors
 from pytest_swarm.checks.faults.check import add_recovery
 from pytest_swarm.checks.faults.recovery import check_recovery, first_disturbance
@@ -28,6 +28,8 @@ class NotRecovered(AssertionError):
 
 
 class RecoveryAfterTest:
+    applied_keys = (UNRECOVERED_KEY,)
+
     def __init__(
         self,
         item: pytest.Item,
@@ -35,10 +37,7 @@ class RecoveryAfterTest:
         runs: Callable[[], list[Run]],
         budget: Callable[[], Budget],
         location: Location,
-        *,
-        tolerates_surplus: bool = False,
     ) -> None:
-        self._tolerates_surplus = tolerates_surplus
         self.has_failed = False
         self._item = item
         self._cluster = cluster
@@ -52,8 +51,14 @@ class RecoveryAfterTest:
     @property
     def _limit(self) -> float | None:
         """A test may add a marker while it runs."""
+        limit = self._budget().limit_of(UNRECOVERED_KEY)
+        return None if limit == ANY else limit
+
+    @property
+    def _tolerates_surplus(self) -> bool:
+        """A task too many harms no user, so only a named key or a search for any finding counts it."""
         budget = self._budget()
-        return budget.limits.get(UNRECOVERED_KEY, budget.implied.get(UNRECOVERED_KEY))
+        return UNRECOVERED_KEY not in budget.limits and budget.defaults.get(VIOLATIONS_KEY, ANY) == ANY
 
     def after_pass(self) -> None:
         """Apply the budget key `unrecovered`. Raises BudgetBroken, or NotRecovered without a load."""
@@ -71,7 +76,8 @@ class RecoveryAfterTest:
         self.has_failed = True
         if run is not None and run.breach is not None:
             raise run.breach
-        raise NotRecovered(breach_report([verdict], audit.explain()))
+        accepting = f'To accept it: @pytest.mark.loss_budget({UNRECOVERED_KEY}="any")'
+        raise NotRecovered(breach_report([verdict], f"{audit.explain()}\n{accepting}"))
 
     def after_failure(self, error: Exception) -> None:
         """If a load has broken its budget, add to the error whether its losses have outlasted the faults."""
@@ -86,7 +92,7 @@ class RecoveryAfterTest:
             return
         audit, _ = self._check()
         if audit is not None and audit.discrepancies:
-            warn(f"{audit.explain()}\nThe budget key {UNRECOVERED_KEY}=0 makes this a failure.", self._location)
+            warn(audit.explain(), self._location)
 
     def _check(self) -> tuple[RecoveryAudit | None, LoadRun | None]:
         """Return the audit, and the test's last load, whose verdict shows it."""

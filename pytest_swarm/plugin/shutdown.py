@@ -1,7 +1,7 @@
 """Runs the shutdown check for a test, as late as possible, so that the test cannot observe it.
 
-That is after the teardown of its fixtures. Only a check that decides or explains a failure runs as soon as the test's
-function has ended, because pytest reports any later failure as an error.
+A check that can decide or explain a failure runs as soon as the test's function has ended, because pytest reports any
+later failure as an error. Any other runs after the teardown of the test's fixtures.
 """
 
 from __future__ import annotations
@@ -10,11 +10,12 @@ from collections.abc import Callable, Collection
 
 import pytest
 
+from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.budget import ABANDONED_KEY, Budget, Verdict, breach_report
 from pytest_swarm.checks.shutdown.after_loads import ShutdownAfterLoads, StopTarget
-from pytest_swarm.checks.shutdown.check import add_audit
+from pytest_swarm.checks.shutdown.check import add_audit, has_confirmed_fault, is_judged
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.measure.result import Location
@@ -23,6 +24,7 @@ from pytest_swarm.plugin.run import Run
 from pytest_swarm.plugin.stash import session_of
 from pytest_swarm.report.junit import shutdown_properties
 from pytest_swarm.report.model import ShutdownSummary
+from pytest_swarm.verdict.outcome import is_limited
 
 _WARNINGS_KEY = pytest.StashKey[dict[str, tuple[str, Location]]]()
 """The first warning of each fault."""
@@ -56,17 +58,24 @@ class ShutdownAfterTest:
         # A project may override the fixture `swarm` with something else.
         return getattr(self._swarm, "shutdown_checks", [])
 
+    @property
+    def applied_keys(self) -> tuple[str, ...]:
+        return (ABANDONED_KEY,) if self.explicit_checks else ()
+
     def after_pass(self) -> None:
         """Apply the budget key `abandoned`. Raises BudgetBroken."""
         __tracebackhide__ = True
         for run in self._pending():
-            if ABANDONED_KEY in run.budget.limits:
+            if self._may_fail(run):
                 self._add_result(run)
         _require_kept(self._checked)
         for audit in self.explicit_checks:
             verdict = self._verdict_on(audit)
             if verdict is not None and not verdict.is_kept:
-                pytest.fail(breach_report([verdict], audit.explain()), pytrace=False)
+                lines = [audit.explain()]
+                if ABANDONED_KEY not in self._budget().limits:
+                    lines.append(f'To accept it: @pytest.mark.loss_budget({ABANDONED_KEY}="any")')
+                pytest.fail(breach_report([verdict], "\n".join(lines)), pytrace=False)
         self._has_passed = True
 
     def after_failure(self, error: Exception) -> None:
@@ -75,7 +84,7 @@ class ShutdownAfterTest:
             has_lost_at_stops = any(cause.stopped_images for cause in run.causes)
             if run.breach is not error or _is_new_version_down(run):
                 continue
-            if has_lost_at_stops or ABANDONED_KEY in run.budget.limits:
+            if has_lost_at_stops or self._may_fail(run):
                 self._add_result(run, target=StopTarget.COPY)
 
     def after_teardown(self) -> None:
@@ -87,9 +96,10 @@ class ShutdownAfterTest:
         runs = self._pending()
         for run in runs:
             self._add_result(run, obstacle=self._obstacle_after_teardown())
+        for run in self._checked if self._has_passed else ():
             checked = run.result.audits.shutdown
             for audit in checked.of_each_service() if checked else ():
-                if audit.fault is not None and ABANDONED_KEY not in run.budget.limits:
+                if audit.fault is not None and not is_limited(run.result, ABANDONED_KEY):
                     self._warn(audit, run.location)
         self._report_explicit_checks()
         if self._has_passed:
@@ -110,6 +120,10 @@ class ShutdownAfterTest:
             return "the cluster is kept, with the test's services as they are"
         return ""
 
+    def _may_fail(self, run: LoadRun) -> bool:
+        services = (run.service, *self._swarm.services)
+        return any(is_judged(service.deployment.image, run.budget) for service in services)
+
     def _pending(self) -> list[LoadRun]:
         return [run for run in self._runs() if isinstance(run, LoadRun) and run not in self._checked]
 
@@ -121,8 +135,10 @@ class ShutdownAfterTest:
         run.revise(add_audit(run.result, audit))
 
     def _verdict_on(self, audit: ShutdownAudit) -> Verdict | None:
-        limit = self._budget().limits.get(ABANDONED_KEY)
-        return None if limit is None else Verdict(ABANDONED_KEY, limit, audit.abandoned)
+        budget = self._budget()
+        if ABANDONED_KEY in budget.limits or has_confirmed_fault(Audits(shutdown=audit), budget):
+            return Verdict(ABANDONED_KEY, budget.limit_of(ABANDONED_KEY), audit.abandoned)
+        return None
 
     def _report_explicit_checks(self) -> None:
         audits = self.explicit_checks

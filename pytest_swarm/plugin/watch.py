@@ -70,7 +70,10 @@ class Watch:
             ```python
             import subprocess
 
+            import pytest
 
+
+            @pytest.mark.loss_budget(lost="any")
             def test_the_login_page_returns_after_a_deploy(watch):
                 with watch("http://127.0.0.1:8080/login", rate=50, contains="Log in", after="2s") as run:
                     subprocess.run(["./deploy.sh", "3"], check=True)

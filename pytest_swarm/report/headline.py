@@ -16,7 +16,7 @@ from pytest_swarm.report.model import FailedTest, RunSummary, ShutdownSummary, S
 from pytest_swarm.runtime.messages import counted
 from pytest_swarm.verdict.model import Conclusion, Word
 
-_NO_BUDGET = "no budget"
+_MEASURED = "measured"
 EXPECTED = "expected failure"
 _FAILURES = (Word.FAILED, Word.INVALID, Word.INTERRUPTED)
 _ERRORS_OF_A_RUN = ("BudgetBroken: ", "InvalidRun: ")
@@ -105,7 +105,7 @@ def is_failure(run: RunSummary) -> bool:
 
 
 def is_good(run: RunSummary) -> bool:
-    """Whether the run is conclusive and no failure; without a budget, also free of losses and duplicates."""
+    """Whether the run is conclusive and no failure; if it only measures, also free of losses and duplicates."""
     has_unjudged_losses = not run.budget and bool(run.lost or run.classes.duplicate)
     is_conclusive = run.valid and not run.is_unproven and not run.has_change_failed
     return is_conclusive and not is_failure(run) and not has_unjudged_losses
@@ -118,7 +118,7 @@ def result_word(run: RunSummary) -> str:
         return Word.FAILED if result is Word.PASSED else result
     if _has_fault(run):
         return EXPECTED
-    return _NO_BUDGET if result is Word.PASSED and not is_good(run) else result
+    return _MEASURED if result is Word.PASSED and not is_good(run) else result
 
 
 def shown_conclusion(run: RunSummary, conclusion: Conclusion) -> Conclusion:
@@ -130,9 +130,7 @@ def shown_conclusion(run: RunSummary, conclusion: Conclusion) -> Conclusion:
 
 def _remarks(run: RunSummary) -> Iterator[str]:
     limits_losses = any(limit.key == "lost" or limit.key in OF_LOSSES for limit in run.budget)
-    if not run.budget:
-        yield "No loss budget applied."
-    elif run.lost > (run.accepted_lost or 0) and not limits_losses:
+    if run.lost > (run.accepted_lost or 0) and not limits_losses:
         yield "The budget does not limit lost requests."
     if run.test_failed and not has_failed(run):
         yield "The test did not pass."

@@ -27,6 +27,7 @@ from pytest_swarm.cluster.services.service_copy import copy_spec, has_writable_v
 from pytest_swarm.cluster.services.service_spec import Spec
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.services.task_ports import speaks_http_on
+from pytest_swarm.runtime.host.engine_client import SERVICE_LABEL
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from pytest_swarm.stack import copy_specs
@@ -37,6 +38,7 @@ _PORTS = 9000
 _POLL_SECONDS = 0.1
 _LOG_SECONDS = 10.0
 _MAX_PROBED_PORTS = 4
+_REMOVAL_SECONDS = 90.0
 
 
 @dataclasses.dataclass(frozen=True)
@@ -134,6 +136,20 @@ def exit_error(cluster: Cluster, service_id: str, spec: Spec, task: Mapping[str,
     state = task["Status"]["State"]
     # A worker may end with status 0 after some jobs, and rely on its restart.
     return CopyFailed(reason, has_exited=state != "rejected", crashed=name if state == "failed" else "")
+
+
+def await_removed_copies(cluster: Cluster) -> None:
+    """Wait until the removed copies have exited, and so have released their locks and connections."""
+
+    def have_exited() -> Done[None] | NotYet:
+        services = {service["ID"] for service in cluster.api.services()}
+        for node in (node for node in cluster.nodes if not node.is_down):
+            for container in node.client.api.containers(filters={"label": SERVICE_LABEL}):
+                if container["Labels"][SERVICE_LABEL] not in services:
+                    return NotYet(f"{container['Names'][0]} still runs")
+        return Done(None)
+
+    wait_until(have_exited, what="the removal of the copies", timeout=_REMOVAL_SECONDS, interval=_POLL_SECONDS)
 
 
 class SwarmCopy:

@@ -152,14 +152,14 @@ class Stack(Mapping[str, Service]):
             next_plan = unloaded = plan_after(plan, merged, swarm.engine.publish_mode())
             for caveat in next_plan.caveats:
                 notices.note(caveat)
-        # A team that deploys with Compose is not affected.
-        tell = notices.warn if plan.has_swarm_settings else notices.note
-        for refusal in next_plan.refusals if next_plan else ():
-            tell(refusal)
         needed, request = with_new_images(unloaded, request, plan)
         load_stack_images(cast(StackCluster, swarm), needed, is_release=True)
         release = prepare(swarm, self._services, request, plan, next_plan)
-        for text in _notes_on(release, next_plan or plan):
+        refusals = next_plan.refusals if next_plan else ()
+        # A team that deploys with Compose is not affected.
+        if next_plan and next_plan.has_swarm_settings:
+            release.refusals = refusals
+        for text in (*refusals, *_notes_on(release, next_plan or plan)):
             notices.note(text)
         if release.is_restart and not project.roles.own:
             image = f"{repository_of(project.roles.members[release.main].image)}:TAG"

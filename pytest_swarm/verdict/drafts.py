@@ -108,6 +108,10 @@ class Draft:
     """The keys of the settings that accept its symptoms."""
     accept_lines: tuple[str, ...] = ()
     """The lines that the verdict offers for the settings."""
+    accepted_by: str = ""
+    """A narrower way to accept it than its budget keys."""
+    has_acceptance: bool = False
+    """Whether its fix already has the line that accepts it."""
     has_failed_step: bool = False
     """Whether it made the update or the rollback fail, which no budget allows."""
     is_of_workers: bool = False

@@ -6,8 +6,10 @@ import dataclasses
 from collections.abc import Iterable, Iterator, Mapping
 
 from pytest_swarm.analysis.audits.release.observations import Aspect
-from pytest_swarm.analysis.budget import format_figure
+from pytest_swarm.analysis.budget import HIDDEN_KEY, format_figure
 from pytest_swarm.analysis.causes import fixes
+from pytest_swarm.analysis.causes.fixes import Fix
+from pytest_swarm.analysis.causes.hidden_losses import HiddenLoss, counted_losses
 from pytest_swarm.analysis.cpu_pressure import describe_shortage
 from pytest_swarm.analysis.findings import Code, FindingKind
 from pytest_swarm.analysis.resolution import resolution_line
@@ -15,10 +17,11 @@ from pytest_swarm.analysis.responses.changes import Change
 from pytest_swarm.analysis.responses.differences import DifferenceCode
 from pytest_swarm.runtime.messages import Dialect, Message, counted
 from pytest_swarm.verdict import clients
-from pytest_swarm.verdict.downtime_budget import line_that_accepts
-from pytest_swarm.verdict.drafts import Draft
+from pytest_swarm.verdict.acceptance import line_that_accepts
+from pytest_swarm.verdict.drafts import Draft, ProblemKind, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.loss_problems import loss_drafts
+from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured, Status
 from pytest_swarm.verdict.scope import has_untested_assets
 from pytest_swarm.verdict.stack_problems import ServicesExplainer
@@ -33,6 +36,10 @@ COMMON_LIMITS: Mapping[FindingKind, str] = {
 """What each leaves untested. Most services have these limits, so only a pass states them, and last."""
 _HIDDEN = "swarmd hides losses that Docker's swarm mode would have."
 _NO_ASSETS = Message("the page's scripts and styles were not requested: test them with {use.assets:True}")
+
+
+class OrchestrationProblem(ProblemKind):
+    HIDDEN_LOSS = Rank.LOSSES, "Docker's swarm mode would lose requests to {subject}, which swarmd has kept"
 
 
 class LossesExplainer(Explainer):
@@ -56,15 +63,36 @@ class LossesExplainer(Explainer):
 class OrchestrationExplainer(Explainer):
     topic = Topic.TASKS
 
+    def complete(self, run: ExplainedRun, drafts: list[Draft], dialect: Dialect) -> list[Draft]:
+        return [*drafts, *(_of_hidden_loss(loss, run, dialect) for loss in _failing_hidden_losses(run))]
+
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         if run.audits.orchestration:
             yield from map(Section.FACT, run.audits.orchestration.facts())
-        if hidden := run.service.hidden_losses if run.service else ():
+        losses = run.service.hidden_losses if run.service else ()
+        if hidden := [loss for loss in losses if loss not in _failing_hidden_losses(run)]:
             text = " ".join([_HIDDEN, *(loss.text for loss in hidden)])
             config = [fixes.render(loss.fixes) for loss in hidden if loss.fixes]
             if downtimes := dict(loss.downtime for loss in hidden if loss.downtime):
                 config.append(line_that_accepts(downtimes, run, dialect))
             yield Section.WARNING(with_config(text, "\n".join(config)))
+
+
+def _failing_hidden_losses(run: Measured) -> list[HiddenLoss]:
+    if run.service is None or not any(verdict.key == HIDDEN_KEY for verdict in run.broken):
+        return []
+    return counted_losses(run.service.hidden_losses, run.budget)
+
+
+def _of_hidden_loss(loss: HiddenLoss, run: Measured, dialect: Dialect) -> Draft:
+    draft = OrchestrationProblem.HIDDEN_LOSS(loss.service, steps={Step.ROLLOUT}, keys={HIDDEN_KEY})
+    draft.fix = loss.text
+    draft.fixes = loss.fixes
+    if loss.downtime:
+        draft.fixes = [Fix(instruction=line_that_accepts(dict([loss.downtime]), run, dialect))]
+    if HIDDEN_KEY not in run.budget.limits:
+        draft.accepted_by = f"{dialect.option_prefix}engine=swarmd, if you deploy with swarmd"
+    return draft
 
 
 class ChangedResponsesExplainer(Explainer):

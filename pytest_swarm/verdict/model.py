@@ -58,6 +58,7 @@ class Problem(_VerdictPart, frozen=True, kw_only=True):
     config: Annotated[str, Meta(description="Lines for the Compose file or the proxy that belong to the fix.")] = ""
     fixes: Annotated[tuple[Fix, ...], Meta(description="The same as data.")] = ()
     accept: Annotated[tuple[str, ...], Meta(description="Lines for the settings that accept it, given a reason.")] = ()
+    accepted_by: Annotated[str, Meta(description="The marker or option that accepts it, if a default fails it.")] = ""
     affects: tuple[Step, ...] = ()
     is_allowed: Annotated[bool, Meta(description="Whether the run's budget allows it.")] = False
     already_in: Annotated[

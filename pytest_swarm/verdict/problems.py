@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.release.schema import SchemaChange, changes_named_in
-from pytest_swarm.analysis.budget import LOCK_KEY, OF_LOSSES, UNEXPECTED_KEY, is_latency_key, unit_of
+from pytest_swarm.analysis.budget import HIDDEN_KEY, LOCK_KEY, OF_LOSSES, UNEXPECTED_KEY, is_latency_key, unit_of
 from pytest_swarm.analysis.causes.exceptions import error_ending
 from pytest_swarm.analysis.causes.fixes import render
 from pytest_swarm.analysis.causes.slow_requests import cause_of_slow_requests, cpu_shortage
 from pytest_swarm.analysis.findings import Code, Severity
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect, Message
+from pytest_swarm.verdict.acceptance import accepting_line, line_for
 from pytest_swarm.verdict.cause_drafts import with_known_errors
 from pytest_swarm.verdict.clients import cut_lines
 from pytest_swarm.verdict.drafts import Draft, LoggedLine, ProblemCause, ProblemKind, Rank, join_by_exception, merge
@@ -102,9 +103,9 @@ def _doubts(run: Measured) -> Iterator[Draft]:
 
 def _limits(run: Measured, drafts: Sequence[Draft], dialect: Dialect) -> Iterator[Draft]:
     """A limit of zero that a problem breaks says nothing new, and the problem of a lock states its own limit."""
-    stated = {key for draft in drafts for key in draft.keys}
+    stated = {HIDDEN_KEY, *(key for draft in drafts for key in draft.keys)}
     if run.judged.lost:
-        stated.update(("lost", UNEXPECTED_KEY))
+        stated.update(("lost", UNEXPECTED_KEY, *(OF_LOSSES - run.budget.limits.keys())))
     notes = unmeasured_beside_harm(run)
     broken = [each for each in run.broken if each not in notes]
     broken = [each for each in broken if each.key not in stated or (each.allowed and each.key != LOCK_KEY)]
@@ -116,6 +117,7 @@ def _limits(run: Measured, drafts: Sequence[Draft], dialect: Dialect) -> Iterato
     if keys - stated - OF_LOSSES:
         draft.steps = {Step.ROLLOUT}
     draft.add("limit", *map(str, broken))
+    draft.accepted_by = line_for([verdict for verdict in broken if verdict.key not in run.budget.limits], run, dialect)
     # Without a limit, these are only warnings.
     if any(key.startswith(("websocket", "stream")) for key in keys):
         draft.add("seen", *cut_lines(run.judged))
@@ -167,6 +169,7 @@ def _as_problem(draft: Draft, run: Measured, versions: Versions, dialect: Dialec
         evidence=tuple(sorted(dict.fromkeys(evidence), key=lambda found: _ORDER.get(found.label, len(_ORDER)))),
         fix=draft.fix.render(dialect) if isinstance(draft.fix, Message) else draft.fix,
         accept=draft.accept_lines,
+        accepted_by="" if draft.accept_lines else draft.accepted_by or accepting_line(draft, run, dialect),
         config=render(draft.fixes),
         fixes=tuple(draft.fixes),
         affects=tuple(step for step in Step if step in draft.steps),
@@ -186,7 +189,9 @@ def _distinct(logged: Sequence[LoggedLine], changes: Sequence[SchemaChange]) -> 
 
 
 def _is_allowed(draft: Draft, run: Measured) -> bool:
+    has_budget = bool(run.budget.limits or run.budget.defaults)
     if run.status is Status.PASSED:
-        return bool(run.verdicts)
-    is_judged = bool(run.verdicts and draft.keys) and not (draft.losses or draft.has_failed_step)
+        return has_budget
+    accepts_losses = run.status is Status.OVER_BUDGET and not run.budget.limits_losses
+    is_judged = has_budget and (accepts_losses if draft.losses else bool(draft.keys)) and not draft.has_failed_step
     return is_judged and not draft.keys & {verdict.key for verdict in run.broken}

@@ -210,6 +210,8 @@ def problem_lines(problems: Iterable[Problem], *, is_cut: bool, room: int = _FIR
         yield from _labelled("fix", [*fix, *config], Style.GOOD)
         if problem.accept:
             yield from _labelled("accept", _accept_lines(problem.accept, is_cut=is_cut), Style.LABEL)
+        elif problem.accepted_by:
+            yield from _labelled("accept", [problem.accepted_by], Style.LABEL)
 
 
 def _accept_lines(lines: Sequence[str], *, is_cut: bool) -> list[str]:

@@ -38,7 +38,7 @@ class BudgetMonitor:
     """
 
     def __init__(self, budget: Budget, began: float, rules: Rules = DEFAULT_RULES) -> None:
-        self._budget = budget
+        self._limits = budget.with_loss_limit()
         self._rules = rules
         self._began = began
         self._records: list[ClientRecord] = []
@@ -60,10 +60,10 @@ class BudgetMonitor:
         """
         if not self._total:
             return []
-        limits = self._budget.limits
+        limits = self._limits
         phase = Phase(update.name, update.started, update.finished, (update,))
         totals = Ledger((), (phase,), self._total + remaining, {name: self._lost[name] for name in CLASSES})
-        cumulative = Budget({key: limit for key, limit in limits.items() if key in _CUMULATIVE})
+        cumulative = Budget({key: limit for key, limit in limits.items() if key in _CUMULATIVE}, defaults={})
         verdicts = cumulative.judge(totals, {_SECONDS_WITH_LOSS: len(self._lost_by_second)})
         if _DOWNTIME in limits:
             now = now._replace(time=now.time - _RECORD_LAG_SECONDS)
@@ -87,7 +87,7 @@ class BudgetMonitor:
         self._total = 0
         self._lost = Counter[str]()
         self._lost_by_second = Counter[int]()
-        self._downtime = _Downtime(self._began, self._budget.limits.get(_DOWNTIME, math.inf))
+        self._downtime = _Downtime(self._began, self._limits.get(_DOWNTIME, math.inf))
         self._count(counted)
 
     def _count(self, records: Sequence[ClientRecord]) -> None:
@@ -100,7 +100,7 @@ class BudgetMonitor:
 
     def _tally(self, record: ClientRecord, request_class: str, step: int) -> None:
         """Add a record to a class, or with a `step` of -1 remove it."""
-        if request_class == ANSWERED and _DOWNTIME in self._budget.limits:
+        if request_class == ANSWERED and _DOWNTIME in self._limits:
             (self._downtime.add if step > 0 else self._downtime.remove)(record)
         elif request_class in LOST_CLASSES and record.finished >= self._began:
             second = int(record.scheduled - self._origin)

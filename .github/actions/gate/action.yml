@@ -22,8 +22,8 @@ inputs:
     description: Requirements of your tests, one per line, such as -r requirements.txt; the action adds this plugin
     default: ""
   loss-budget:
-    description: Loss budget for each load, such as lost=0,downtime.db=10s; a test's marker overrides the keys that it names
-    default: lost=0,p99=2s
+    description: Further limits and accepted harm, such as p99=2s,downtime.db=10s; a test's marker overrides the keys that it names
+    default: ""
   fail-unproven:
     description: Fail a test whose load did not test the change, such as an update that replaced no task
     default: "true"
@@ -34,8 +34,8 @@ inputs:
     description: Number of pytest-xdist workers, each with a cluster of its own
     default: "1"
   engine:
-    description: "Orchestrator that runs the cluster: docker (Docker's swarm mode) or swarmd"
-    default: swarmd
+    description: "Orchestrator that you deploy with: docker or swarmd (default swarmd, which then also fails for losses that only Docker would have)"
+    default: ""
   baseline:
     description: Name of the baseline that the default branch saves; pull requests are compared with it (default none)
     default: ""

@@ -16,8 +16,8 @@ inputs:
     description: Bash script that deploys, as in a regular run step
     required: true
   loss-budget:
-    description: Limits on lost requests, downtime and latency, such as lost=0,p99=1s
-    default: lost=0
+    description: Further limits and accepted harm, such as p99=1s or longest_gap=5s; by default, a lost request fails
+    default: ""
   undo:
     description: Rollback command to run as soon as the budget is exceeded (default none)
     default: ""
@@ -50,7 +50,10 @@ runs:
         WATCH_OPTIONS: ${{ inputs.options }}
         WATCH_REPORT_DIR: ${{ inputs.report-dir }}
       run: |
-        arguments=(--quiet "--loss-budget=$WATCH_LOSS_BUDGET" "--after=$WATCH_AFTER" "--report-dir=$WATCH_REPORT_DIR")
+        arguments=(--quiet "--after=$WATCH_AFTER" "--report-dir=$WATCH_REPORT_DIR")
+        if [ -n "$WATCH_LOSS_BUDGET" ]; then
+          arguments+=("--loss-budget=$WATCH_LOSS_BUDGET")
+        fi
         if [ -n "$WATCH_UNDO" ]; then
           arguments+=("--undo=$WATCH_UNDO")
         fi

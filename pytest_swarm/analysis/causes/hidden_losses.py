@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Iterator, Mapping, Sequence
 
+from pytest_swarm.analysis.budget import HIDDEN_KEY, Budget
 from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.analysis.causes.advice_context import AdviceContext
 from pytest_swarm.analysis.causes.fixes import Advice, Fix
@@ -13,12 +14,13 @@ from pytest_swarm.analysis.causes.start_advice import for_missing_healthcheck
 from pytest_swarm.analysis.causes.stops import Stop
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import Operation, of_kind
+from pytest_swarm.analysis.sample import is_sample
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime, Transition, lifetimes_of
 
 UPDATE_CONFIG = "update_config"
 ROLLBACK_CONFIG = "rollback_config"
-SLOW_START_SECONDS = 1.0
-"""Docker lost requests in every measured update with such a start, and only in some with one of 0.2 s."""
+SLOW_START_SECONDS = 0.06
+"""swarmd's wait for a server that listens after 25 ms. Docker's losses begin there: tests/benchmarks/README.md."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -33,7 +35,7 @@ class NewTask:
     order: str = ""
     parallelism: int = 1
     waited_seconds: float = 0.0
-    """From the start of its container until it counted as running; 0 if no poll saw that wait."""
+    """From the start of its container until it counted as running; 0 if that is unknown."""
 
     @property
     def stops_all_replicas(self) -> bool:
@@ -60,10 +62,19 @@ class Safeguards:
 class HiddenLoss:
     """`text` says what both orchestrators do, and how to fix the service."""
 
+    service: str
     text: str
     fixes: tuple[Fix, ...] = ()
     downtime: tuple[str, float] | None = None
     """A service that has no fix, and the seconds for which Docker may wait for its stop."""
+    is_of_sample: bool = False
+
+
+def counted_losses(losses: Sequence[HiddenLoss], budget: Budget) -> list[HiddenLoss]:
+    """Return those that the budget judges. Unless it names their key, it leaves out the plugin's sample."""
+    if HIDDEN_KEY in budget.limits:
+        return list(losses)
+    return [loss for loss in losses if budget.limits_losses and not loss.is_of_sample]
 
 
 def safeguards_used(
@@ -119,7 +130,8 @@ def hidden_loss(used: Safeguards, facts: ServiceFacts) -> HiddenLoss | None:
     text = " ".join(f"{sentences.rstrip(':.')}." for sentences, _ in parts)
     is_unavoidable = used.drained_replicas == 1 and facts.harm_of_second_task
     downtime = (facts.name, facts.newest.grace_seconds) if is_unavoidable else None
-    return HiddenLoss(text, fixes.for_service(settings, facts.name if is_named else "", facts.form), downtime)
+    to_paste = fixes.for_service(settings, facts.name if is_named else "", facts.form)
+    return HiddenLoss(facts.name, text, to_paste, downtime, is_of_sample=is_sample(facts.newest.image))
 
 
 def _of_slow_start(used: Safeguards, facts: ServiceFacts) -> Iterator[Advice]:

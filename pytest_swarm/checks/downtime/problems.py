@@ -9,7 +9,7 @@ from pytest_swarm.analysis.budget import is_broken_by_downtime
 from pytest_swarm.analysis.causes.advice import DOWN_CAUSES, VAGUE_CAUSES, Cause
 from pytest_swarm.analysis.causes.fixes import Fix
 from pytest_swarm.runtime.messages import Dialect, counted
-from pytest_swarm.verdict.downtime_budget import line_that_accepts
+from pytest_swarm.verdict.acceptance import line_that_accepts
 from pytest_swarm.verdict.drafts import Draft, ProblemKind, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.outcome import Measured
@@ -55,6 +55,7 @@ class DowntimeExplainer(Explainer):
                 draft.add("down", f"{restart.service}, for {restart.seconds:.1f} s", _healthcheck_wait(restart))
             if needed:
                 line = line_that_accepts({each.service: each.seconds for each in needed}, run, dialect)
+                draft.has_acceptance = True
                 draft.fix = draft.fix or "Shorten the downtime, or accept it:"
                 draft.fixes = [*draft.fixes, Fix(instruction=line, is_alternative=bool(draft.fixes))]
         return drafts

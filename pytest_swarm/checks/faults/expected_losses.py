@@ -1,7 +1,7 @@
 """Decides which lost requests are expected. Pure.
 
 A loss is expected if a fault had disrupted the node that it entered by or the node of its task, if that task crashed,
-or if the update policy allowed the service to have no replica. Where no log and no connection tracking shows the task,
+or if the service had no replica during an accepted downtime. Where no log and no connection tracking shows the task,
 any task that the balancers still had may be the one.
 """
 
@@ -51,7 +51,7 @@ class LossEvidence:
     """By address."""
     tasks: Sequence[PlacedTask]
     allowed_outages: Sequence[Period]
-    """When a service had no replica, as its update policy allows."""
+    """When a service had no replica, as its update policy and the budget allow."""
     own_faults: Collection[str]
     """The IDs of the requests that a task lost by starting or stopping badly, which no policy allows."""
     avoidable_outages: Sequence[Period] = ()

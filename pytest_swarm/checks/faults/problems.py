@@ -22,10 +22,10 @@ _REASONS = {
     LossReason.ENTRY_NODE: "sent to a faulted node",
     LossReason.TASK_NODE: "for a task on a faulted node",
     LossReason.CRASH: "for a task that crashed",
-    LossReason.NO_REPLICAS: "while the update policy allowed no replica",
+    LossReason.NO_REPLICAS: "during an accepted downtime",
 }
 _DISCREPANCIES_SHOWN = 5
-_ONLY_A_WARNING = "This cost no request. With --swarm-search-fail-on=harm, a search only warns of it."
+_ONLY_A_WARNING = "This cost no request. Without --swarm-search-fail-on=any, a search only warns of it."
 
 
 class FaultProblem(ProblemKind):
@@ -105,8 +105,8 @@ class FaultsExplainer(Explainer):
 
     def complete(self, run: ExplainedRun, drafts: list[Draft], dialect: Dialect) -> list[Draft]:
         """Name the setting with which this history of a search would only warn."""
-        is_default_search = VIOLATIONS_KEY in run.budget.implied
-        if is_default_search and drafts and all(_is_harmless(draft, run) for draft in drafts):
+        is_strict_search = run.budget.defaults.get(VIOLATIONS_KEY) == 0
+        if is_strict_search and drafts and all(_is_harmless(draft, run) for draft in drafts):
             drafts[0].add_to_fix(_ONLY_A_WARNING)
         return drafts
 
@@ -245,4 +245,4 @@ def _is_harmless(draft: Draft, run: Measured) -> bool:
 
 
 def _judges_only_unexpected(run: Measured) -> bool:
-    return run.budget.limits.keys() & {"lost", *OF_LOSSES} == {UNEXPECTED_KEY}
+    return {verdict.key for verdict in run.verdicts} & {"lost", *OF_LOSSES} == {UNEXPECTED_KEY}

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.policy import PolicyAudit, PolicyRule, PolicyViolation, ServicePolicy
-from pytest_swarm.analysis.budget import VIOLATIONS_KEY
+from pytest_swarm.analysis.budget import ANY, VIOLATIONS_KEY
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.fixes import STOP_FIRST_LIMIT
 from pytest_swarm.analysis.moments import time_origin
@@ -97,7 +97,7 @@ def _audit_of(run: Measured) -> PolicyAudit:
 
 
 def _is_limited(run: Measured) -> bool:
-    return VIOLATIONS_KEY in run.budget.limits or VIOLATIONS_KEY in run.budget.implied
+    return run.budget.limit_of(VIOLATIONS_KEY) < ANY
 
 
 def _is_of(service: ServicePolicy, draft: Draft) -> bool:

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from http import HTTPStatus
 
-from pytest_swarm.analysis.audits.release.schema import BlockedRoute
+from pytest_swarm.analysis.audits.release.schema import BlockedRoute, StrandedRows
 from pytest_swarm.analysis.audits.release.skew import CODES
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.budget import LOCK_KEY, LOCK_SECONDS
+from pytest_swarm.analysis.budget import ANY, LOCK_KEY, LOCK_SECONDS, ROWS_KEY
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.verdict.cause_drafts import draft_of_skew
@@ -17,7 +17,6 @@ from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
 from pytest_swarm.verdict.stack_problems import StackProblem
 
-_OF_LOST_DATA = ("migration", "data-lost")
 _NOT_FOUND = (HTTPStatus.NOT_FOUND, HTTPStatus.GONE)
 _MAY_MISS_RECORDS = {
     cause.code for cause in (Cause.OLD_VERSION_MIGRATED, Cause.BOTH_VERSIONS_BROKEN, Cause.REJECTED, Cause.UNEXPLAINED)
@@ -41,12 +40,22 @@ class MigrationProblem(ProblemKind):
     MIGRATION_LOCK = Rank.RELEASE, "The migration blocks requests for {seconds:.1f} s"
     SCHEMA_CHANGED = Rank.RELEASE, "The {actor} {change}"
     BOTH_VERSIONS_FAILED = Rank.RELEASE, "Both versions fail once the release has begun", _SAME_SCHEMA_FIX
+    ROWS_LOST = (
+        Rank.DATA,
+        "The {subject[1]} deletes rows of {subject[0]}",
+        "If these rows are still needed, correct the statement that deletes them.",
+    )
+    ROWS_STRANDED = (
+        Rank.DATA,
+        "Rows that the old version writes to {subject} never reach the new version",
+        "Write to both tables first, or copy the rest after the update.",
+    )
 
 
 def with_lock(run: Measured, drafts: Sequence[Draft]) -> list[Draft]:
     """Add the problem of a lock that lasted too long. It explains the requests that failed during the migration."""
     blocked = run.audits.schema.blocked if run.audits.schema else ()
-    limit = next((verdict.allowed for verdict in run.verdicts if verdict.key == LOCK_KEY), LOCK_SECONDS)
+    limit = run.budget.limit_of(LOCK_KEY)
     effects = [draft for draft in drafts if draft.code == Cause.DURING_MIGRATION.code]
     if not (routes := [wait for wait in blocked if wait.seconds > min(limit, LOCK_SECONDS)]):
         for effect in effects if blocked else ():
@@ -54,7 +63,7 @@ def with_lock(run: Measured, drafts: Sequence[Draft]) -> list[Draft]:
         return list(drafts)
     draft = MigrationProblem.MIGRATION_LOCK(steps={Step.ROLLOUT}, keys={LOCK_KEY}, seconds=routes[0].seconds)
     _add_lock(draft, routes)
-    draft.add("limit", f"the budget key {LOCK_KEY} allows {limit:g} s")
+    draft.add("limit", f"the budget key {LOCK_KEY} allows {limit:g} s" if limit < ANY else "")
     for effect in effects:
         draft.absorb(effect)
     return [*(draft for draft in drafts if draft not in effects), draft]
@@ -69,7 +78,7 @@ def _add_lock(draft: Draft, routes: Sequence[BlockedRoute]) -> None:
 
 
 def explain_by_rows(draft: Draft, run: Measured) -> None:
-    """Add vanished rows as evidence to a problem of lost data. The conclusion then omits their warning."""
+    """Blame the vanished rows for the records that requests miss."""
     steps = {rows.step for rows in run.audits.schema.vanished_rows} if run.audits.schema else set()
     if draft.code == Cause.OLD_VERSION_MIGRATED.code:
         steps &= {State.MIGRATION}
@@ -77,8 +86,25 @@ def explain_by_rows(draft: Draft, run: Measured) -> None:
         cause = SkewCause.DATA_LOST if State.MIGRATION in steps else SkewCause.ROWS_LOST
         draft.code = CODES[cause]
         draft.restate(draft_of_skew(cause))
-    if draft.code in _OF_LOST_DATA and run.audits.schema:
-        draft.add("rows", *map(str, run.audits.schema.row_findings()))
+
+
+def with_lost_rows(run: Measured, drafts: list[Draft]) -> list[Draft]:
+    """Add a problem for each table that has lost rows, unless a problem of failed requests has that cause."""
+    home = next((draft for draft in drafts if draft.cause.kind in (SkewCause.DATA_LOST, SkewCause.ROWS_LOST)), None)
+    added = []
+    for rows in run.audits.schema.lost_rows() if run.audits.schema else ():
+        keys = {run.budget.key_for(ROWS_KEY, rows.table)}
+        if isinstance(rows, StrandedRows):
+            draft = MigrationProblem.ROWS_STRANDED(rows.table, steps={Step.ROLLOUT}, keys=keys)
+        else:
+            step = Step.ROLLBACK if rows.step is State.ROLLBACK else Step.ROLLOUT
+            draft = MigrationProblem.ROWS_LOST((rows.table, str(rows.step)), steps={step}, keys=keys)
+        draft.add("rows", str(rows))
+        if home is None or isinstance(rows, StrandedRows):
+            added.append(draft)
+        else:
+            home.absorb(draft)
+    return [*drafts, *added]
 
 
 def _misses_records(draft: Draft, run: Measured) -> bool:

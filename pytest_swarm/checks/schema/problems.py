@@ -12,6 +12,7 @@ from pytest_swarm.checks.schema.migration_problems import (
     explain_by_rows,
     rule_out_the_schema,
     with_lock,
+    with_lost_rows,
 )
 from pytest_swarm.runtime.messages import Dialect, Message, counted
 from pytest_swarm.verdict.drafts import Draft
@@ -81,7 +82,7 @@ class SchemaExplainer(Explainer):
             explain_by_schema(draft, _changes_of(run), has_migration=has_migration)
             explain_by_rows(draft, run)
             rule_out_the_schema(draft, run)
-        return drafts
+        return with_lost_rows(run, drafts)
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         changes = unexplained_changes(run)

@@ -1,4 +1,4 @@
-"""What the shutdown check adds to a verdict: a problem under the budget key `abandoned`, otherwise a warning. Pure."""
+"""What the shutdown check adds to a verdict: a problem if the budget judges its fault, otherwise a warning. Pure."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ def _of_tested(run: Measured, audit: ShutdownAudit, dialect: Dialect) -> Iterato
         rehearsed_too = rehearsed_failures(run.audits, audit)[:1]
         details = "; ".join([f"{audit.abandoned} abandoned", str(audit.stops[0]), *rehearsed_too])
         origin = f"; already in {Versions.of(run).old_name}" if _why_preexisting(run, audit) else ""
-        yield Section.WARNING(f"{audit.headline} ({details}){origin}; the budget abandoned=0 fails on this")
+        yield Section.WARNING(f"{audit.headline} ({details}){origin}")
         yield from map(Section.WARNING.routine, _advice(audit.fault))  # pytest's own warning includes the advice
     rehearsed = run.audits.rehearsal.of_service(audit.service) if run.audits.rehearsal else None
     for limit in audit.limits(dialect, are_streams_tested=rehearsed is not None and rehearsed.has_tested_stop):

@@ -34,10 +34,12 @@ from pytest_swarm.checks.sweeps.sweeps import ReleaseSweeps
 from pytest_swarm.checks.sweeps.trials import Setting
 from pytest_swarm.checks.sweeps.worker_copies import WorkerCopies
 from pytest_swarm.checks.sweeps.worker_stops import stop_workers
+from pytest_swarm.cluster.services.service_spec import Spec
 from pytest_swarm.measure.observers.task_spans import name_in_stack
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.stack.client.versions import CopyFailed
+from pytest_swarm.stack.copies import await_removed_copies
 
 
 class AfterLoad:
@@ -54,6 +56,7 @@ class AfterLoad:
         self._mixes = sweeps.mixes
         self._unstarted: dict[tuple[str, ...], str] = {}
         """Why the copy of these servers cannot run."""
+        self._failed_starts: dict[Subject, Mix] = {}
 
     @functools.cached_property
     def _graph(self) -> CallGraph:
@@ -73,6 +76,9 @@ class AfterLoad:
             for position, mix in enumerate(planned, 1):
                 with self._sweeps.attempt(mix.state), self._guard.sweeping(mix.state):
                     self._sweep_mix(mix, keeps_copy=any(later.servers == mix.servers for later in planned[position:]))
+            for subject, mix in self._failed_starts.items():
+                with self._sweeps.attempt(State.ROLLBACK):
+                    self._confirm_failed_start(subject, mix)
 
     def stop_workers(self, obstacle: str | None) -> None:
         """Stop a copy of each new worker during a job, unless there is an `obstacle`, and complete the ledger."""
@@ -209,8 +215,7 @@ class AfterLoad:
             example = Example(f"crashed: {error}", version="old" if is_old else "new")
             self._sweeps.rows.append(failure(mix.state, subject, CRASHED, example, Weight.PROOF))
             return
-        example = Example(f"cannot start after the release: {error}", version="old")
-        self._sweeps.rows.append(failure(State.ROLLBACK, subject, CANNOT_START, example, Weight.HINT))
+        self._failed_starts.setdefault(subject, mix)
         if self._mixes.use_spare(mix):
             self._sweep_mix(mix, keeps_copy=True)
         else:
@@ -218,6 +223,36 @@ class AfterLoad:
             if not is_worker:
                 self._unstarted[mix.servers] = reason
             self._sweeps.leave_untested(mix.state, reason)
+
+    def _confirm_failed_start(self, subject: Subject, mix: Mix) -> None:
+        """Start the old version again without other copies, and then the new one in its place, as the control."""
+        name = subject.name
+        old = self._exit_at_start(subject, mix.servers, self._mixes.worker_specs(mix).get(name))
+        if old is None:
+            return
+        if self._exit_at_start(subject, (), self._release.services[name].inspect()["Spec"]) is None:
+            example = Example(f"cannot start after the release: {old}", version="old")
+            self._sweeps.rows.append(failure(State.ROLLBACK, subject, CANNOT_START, example, Weight.HINT))
+        else:
+            reason = f"a rollback of {name} was not tested: neither version starts beside its running tasks ({old})"
+            self._sweeps.rows.append(gap(State.ROLLBACK, subject, reason))
+
+    def _exit_at_start(self, subject: Subject, servers: tuple[str, ...], worker: Spec | None) -> CopyFailed | None:
+        """Start a copy with the old version of these servers, or with this worker, and return its failure."""
+        self._mixes.close()
+        await_removed_copies(self._cluster)
+        try:
+            if subject.is_worker and worker:
+                copies = WorkerCopies(self._cluster, self._release, self._background.jobs, {subject.name: worker})
+                with copies.running():
+                    copies.check()
+            else:
+                self._mixes.start_once(servers)
+        except CopyFailed as error:
+            if not error.crashed:
+                raise
+            return error
+        return None
 
     def _prepare(self) -> list[Mix]:
         """Start the first copies, and repeat the control meanwhile."""

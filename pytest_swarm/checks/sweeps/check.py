@@ -56,7 +56,6 @@ class SweepsCheck(Check):
         self._limits: list[str] = []
         self._release: Release | None = None
         self._sweeps: ReleaseSweeps | None = None
-        self._lacks_budget = False
         self._not_swept: str | None = None
         self._interruption: str | None = None
 
@@ -71,8 +70,7 @@ class SweepsCheck(Check):
             self._close()
 
     def on_state(self, release: Release, state: State) -> bool:
-        if not self._is_wanted:
-            self._lacks_budget = self._load.workload.sweep
+        if not self._load.workload.sweep:
             return False
         if self._release is None:
             self._release = release
@@ -121,7 +119,7 @@ class SweepsCheck(Check):
         """Start the old version's Locust file before the load, because its listeners may reset the application."""
         load = self._load
         old_tree = load.swarm.stack_facts[load.service.deployment.stack].old_tree
-        if not (self._is_wanted and old_tree and has_local_network(load.swarm)):
+        if not (load.workload.sweep and old_tree and has_local_network(load.swarm)):
             return
         if (project := old_project(load.workload, old_tree)) is None:
             return
@@ -137,13 +135,10 @@ class SweepsCheck(Check):
         """Return the sweeps' audit, or None if none was due."""
         if self._sweeps is not None:
             return self._sweeps.audit(list(dict.fromkeys(self._limits)), schema, self._observers.cpu.samples)
-        if self._lacks_budget:
-            reason = "the test has no loss budget: add one, such as loss_budget(lost=0)"
-            return SweepAudit(not_swept=reason, lacks_budget=True)
         if self._not_swept:
             return SweepAudit(not_swept=self._not_swept, interruption=self._interruption or "")
         if self._load.workload.assets:
-            return SweepAudit(not_swept="their assets are tested only in the release of a stack, under a loss budget")
+            return SweepAudit(not_swept="their assets are tested only in the release of a stack")
         return None
 
     def _close(self) -> None:
@@ -153,10 +148,6 @@ class SweepsCheck(Check):
         self._old_file = None
         if old_file is not None:
             old_file.stop()
-
-    @property
-    def _is_wanted(self) -> bool:
-        return self._load.workload.sweep and bool(self._load.config.budget.limits)
 
     @property
     def _generator(self) -> UserFileGenerator:

@@ -65,6 +65,7 @@ class LocustFiles:
         self._names = map(str, itertools.count(1))
         self._returning: dict[str, Visitor] = {}
         self._unstable_urls: set[int] = set()
+        self._lacks_old_assets = False
         self._failed_on_new: set[str] = set()
         self._retired: set[str] = set()
         self._arriving: set[str] = set()
@@ -142,6 +143,7 @@ class LocustFiles:
                     self.urls[revisit.number] = route_of(revisit.record), revisit.path
             else:
                 self._unstable_urls.add(revisit.number)
+                self._lacks_old_assets |= bool(revisit.asset)
         for task in self.tasks:
             if reason := self.why_not_judged(task):
                 rows.append(gap(State.OLD, Subject(Aspect.TASK, task, task), reason))
@@ -240,7 +242,10 @@ class LocustFiles:
                 found.served.add(revisit.number)
             elif revisit.asset:
                 text = "is missing" if record.status else "gets no response"
-                found.rows.append(failure(state, subject, "missing", Example(text, status=record.status or 0)))
+                # If the stack also lacks assets of the old version, something outside it serves them.
+                is_of_new_page = revisit.is_of_new_page and not self._lacks_old_assets
+                example = Example(text, status=record.status or 0, version="new" if is_of_new_page else "")
+                found.rows.append(failure(state, subject, "missing", example))
             elif fault := self._old.control.fault_of(record):
                 row = failure(state, subject, fault.what, fault.example(record))
                 if row.example.status >= 500:

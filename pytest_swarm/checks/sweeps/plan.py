@@ -44,7 +44,7 @@ class Mix(NamedTuple):
     servers: tuple[str, ...]
     workers: tuple[str, ...]
     has_overlap: bool
-    """Whether the versions really overlap. If not, old servers see new data only here, so their failures only warn."""
+    """Whether the versions really overlap. If not, the old servers would see new data only in a rollback."""
     services: MixedServices | None
 
 

@@ -6,7 +6,6 @@ from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.locustfile import TASK_ERRORS_KEY
 from pytest_swarm.analysis.audits.release.observations import (
-    CANNOT_START,
     Aspect,
     Cell,
     Judgment,
@@ -18,12 +17,11 @@ from pytest_swarm.analysis.audits.release.sweeps import (
     KEY_OF,
     GrowingQueue,
     MixedServices,
-    ServiceError,
     SweepAudit,
     SweepProblem,
     TaskFailure,
 )
-from pytest_swarm.analysis.budget import JOBS_FAILED_KEY, QUEUES_KEY
+from pytest_swarm.analysis.budget import JOBS_FAILED_KEY, QUEUES_KEY, ROLLBACK_KEY
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.causes.upstream_errors import failure_in
 from pytest_swarm.analysis.log_errors import shows_missing_schema, shows_wrong_schema
@@ -59,6 +57,16 @@ class SweptProblem(ProblemKind):
         "Let a worker of the new version consume this queue. To retire a queue, stop sending to it one release before "
         "its consumer goes.",
     )
+    QUEUE_NOT_CONSUMED = (
+        Rank.RELEASE,
+        "Nothing consumes the new queue {subject}",
+        "Let a worker consume this queue, or send its jobs to a queue that has one.",
+    )
+    OLD_CANNOT_START = (
+        Rank.RELEASE,
+        "A rollback would fail: the old version of {subject} cannot start after the release",
+        "First release a version that starts on the new schema and data, and only then change those.",
+    )
 
 
 class SweepExplainer(Explainer):
@@ -70,7 +78,8 @@ class SweepExplainer(Explainer):
     def symptoms(self, run: ExplainedRun) -> Iterator[Draft]:
         audit = _audit_of(run)
         yield from (_of_problem(problem, audit) for problem in audit.problems)
-        yield from (_of_queue(queue, audit.other_errors) for queue in audit.stalled_queues)
+        yield from (_of_queue(queue, run) for queue in (*audit.stalled_queues, *audit.new_queues))
+        yield from _of_rollback(audit)
         if audit.missing_assets and _counts_assets(run):
             draft = draft_of_skew(SkewCause.ASSETS)
             draft.add("fails", _missing_assets(audit))
@@ -105,7 +114,7 @@ class SweepExplainer(Explainer):
         if audit.missing_assets and not _counts_assets(run):
             option = dialect.use("assets", "True")
             yield Section.WARNING(
-                f"old or new pages cannot load their assets from the new version: {_missing_assets(audit)}; "
+                f"open pages cannot load their assets from the new version: {_missing_assets(audit)}; "
                 f"{option} makes this a failure"
             )
 
@@ -115,25 +124,13 @@ def _audit_of(run: Measured) -> SweepAudit:
     return run.audits.sweeps
 
 
-def blocks_rollback(run: Measured) -> bool:
-    """Whether the old version exited when it was started on the release's new schema.
-
-    Without a new schema, a copy may only have refused to run beside the stack's own task.
-    """
-    suspects = run.audits.sweeps.suspects if run.audits.sweeps else ()
-    has_new_schema = run.audits.schema is not None and run.audits.schema.has_changed
-    return has_new_schema and any(cell.symptom == CANNOT_START for cell in suspects)
-
-
 def suspect_cells(run: Measured, step: Step) -> list[Cell]:
     """Return the cells that only warn about this step."""
     audit = run.audits.sweeps or SweepAudit()
-    is_proven = blocks_rollback(run)
-    cells = [cell for cell in audit.suspects if not (is_proven and cell.symptom == CANNOT_START)]
-    for cell in audit.cells:
-        is_uncounted = cell.subject.lacks_overlap or (cell.subject.aspect is Aspect.ASSET and not _counts_assets(run))
-        if cell.judgment is Judgment.FAILED and is_uncounted:
-            cells.append(cell)
+    cells = [cell for cell in audit.suspects if cell.subject.aspect not in (Aspect.QUEUE, Aspect.EXIT)]
+    failed = [cell for cell in audit.cells if cell.judgment is Judgment.FAILED]
+    if not _counts_assets(run):
+        cells += [cell for cell in failed if cell.subject.aspect is Aspect.ASSET]
     return [cell for cell in cells if _step(cell) is step]
 
 
@@ -326,10 +323,30 @@ def _routes_of(failures: Sequence[TaskFailure]) -> Iterator[tuple[str, str, int]
             yield method, path, failure.status
 
 
-def _of_queue(queue: GrowingQueue, errors: Sequence[ServiceError]) -> Draft:
-    draft = SweptProblem.QUEUE_STALLED(queue.name, steps={Step.ROLLOUT}, keys={QUEUES_KEY})
+def _of_rollback(audit: SweepAudit) -> Iterator[Draft]:
+    """Yield what only a rollback would meet."""
+    for cell in audit.failed_starts():
+        draft = SweptProblem.OLD_CANNOT_START(cell.subject.name, steps={Step.ROLLBACK}, keys={ROLLBACK_KEY})
+        draft.add("fails", cell.what)
+        draft.add("proof", "it failed twice; in the same set-up, a further task of the new version started")
+        yield draft
+    for problem in audit.without_overlap:
+        draft = _of_problem(problem, audit)
+        draft.add("when", "in a rollback or with start-first; this update never runs both versions at once")
+        draft.steps = {Step.ROLLBACK}
+        draft.keys = {ROLLBACK_KEY}
+        draft.has_crashed_copy = False
+        yield draft
+
+
+def _of_queue(queue: GrowingQueue, run: Measured) -> Draft:
+    audit = _audit_of(run)
+    errors = audit.other_errors
+    is_new = queue in audit.new_queues
+    kind = SweptProblem.QUEUE_NOT_CONSUMED if is_new else SweptProblem.QUEUE_STALLED
+    draft = kind(queue.name, steps={Step.ROLLOUT}, keys={run.budget.key_for(QUEUES_KEY, queue.name)})
     draft.add("fails", f"{counted(queue.waiting, 'job')} waited in {queue.service}, and no worker took one")
-    draft.add("when", f"{queue.state.description}; before the release, a worker took them")
+    draft.add("when", queue.state.description + ("" if is_new else "; before the release, a worker took them"))
     if of_workers := [error for error in errors if error.is_of_job and error.version == "new"]:
         draft.logged = [LoggedLine(error.line, error.version, error.service) for error in of_workers[:_ERRORS_SHOWN]]
         draft.fix = f"Check whether the logged error has stopped the worker from taking jobs. {draft.fix}"

@@ -65,7 +65,7 @@ class _KnownProblems:
             # Any failure may have prevented the writes to this table.
             return bool(self._failed)
         if cell.subject.aspect is Aspect.TABLE:
-            return True  # the schema check warns of lost rows
+            return True  # the schema check reports lost rows
         if is_only_evidence(cell):
             return True
         if cell.symptom == LOST:

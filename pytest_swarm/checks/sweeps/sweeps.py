@@ -178,7 +178,7 @@ class ReleaseSweeps:
         self.rows += self.guard.gaps(operations)
         self.rows += [gap(State.NEW, Subject(Aspect.SET_UP), limit) for limit in (*limits, *self._own_limits())]
         audit = audit_from(judge(self.rows), self.load.config.budget.limits, self.investigation)
-        # The warning of stranded rows says more than that their table has stopped growing.
+        # The problem of stranded rows says more than that their table has stopped growing.
         stranded = {Subject(Aspect.TABLE, rows.table) for rows in schema.stranded_rows}
         audit = replace(audit, suspects=tuple(cell for cell in audit.suspects if cell.subject not in stranded))
         if operations and (shortage := describe_shortage(cpu_samples, [(operations[0].started, self._new_swept)])):
@@ -231,7 +231,7 @@ class ReleaseSweeps:
         records = self.guard.undisturbed(self.load.generator.reader.records())
         rows = observe_load(State.NEW, list(filter(is_selected, records)))
         losses = [row for row in rows if row.failures and self.files.new_control.lacks(row)]
-        allowed = max(self.load.config.budget.limits.get("lost", math.inf), _CHANCE_LOSSES)
+        allowed = max(self.load.config.budget.with_loss_limit().get("lost", math.inf), _CHANCE_LOSSES)
         return {row.subject.name for row in losses} if sum(row.failures for row in losses) > allowed else set()
 
     def _observe_load(self) -> Iterator[Row]:

@@ -41,7 +41,7 @@ def audit_from(
     return SweepAudit(
         states=states,
         untested=untested,
-        tasks=tuple(_grid([cell for cell in cells if cell.state in states], real)),
+        tasks=tuple(_grid([cell for cell in cells if cell.state in states])),
         problems=tuple(problems),
         without_overlap=tuple(problems_of([cell for cell in failed if cell.key not in real], suspect, reasons)),
         other_errors=tuple(service_error(cell, ()) for cell in other_errors.values()),
@@ -80,7 +80,7 @@ def _limits(cells: Sequence[Cell]) -> Iterator[str]:
         yield f"the sweeps did not test what also fails in their control: {format_paths(list(failing))}"
 
 
-def _grid(cells: Sequence[Cell], real: set[tuple[Aspect, str, str]]) -> Iterator[SweptTask]:
+def _grid(cells: Sequence[Cell]) -> Iterator[SweptTask]:
     outcomes: dict[str, dict[State, Outcome]] = defaultdict(dict)
     reasons: dict[str, str] = {}
     for cell in cells:
@@ -88,9 +88,9 @@ def _grid(cells: Sequence[Cell], real: set[tuple[Aspect, str, str]]) -> Iterator
         is_gap = cell.judgment is Judgment.UNTESTED and not cell.failures
         if not task or (cell.judgment is Judgment.PASSED and cell.subject.aspect is not Aspect.STATUS):
             continue
-        if cell.judgment is Judgment.FAILED and cell.key in real:
+        if cell.judgment is Judgment.FAILED:
             outcome = Outcome.FAILED
-        elif cell.judgment in (Judgment.FAILED, Judgment.SUSPECT):
+        elif cell.judgment is Judgment.SUSPECT:
             outcome = Outcome.CHANGED
         else:
             outcome = Outcome.SKIPPED if cell.symptom else Outcome.PASSED

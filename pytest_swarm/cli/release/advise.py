@@ -144,8 +144,14 @@ def _advice(best: PolicyTrial | None, engine: str, session: Session) -> str:
     budget = session.options.loss_budget
     if best is None:
         causes = {finding.cause: str(finding) for run in session.runs for finding in run.causes}
-        return "\n".join([f"No policy stays within {budget}: the service needs another change.", *causes.values()])
-    what = "lost nothing" if budget.limits.get("lost") == 0 and not budget.downtimes else f"stayed within {budget}"
+        hidden = {loss.service: loss.text for run in session.runs if run.service for loss in run.service.hidden_losses}
+        headline = f"No policy stays within {budget}: the service needs another change."
+        return "\n".join([headline, *causes.values(), *hidden.values()])
+    what = (
+        "lost nothing"
+        if budget.with_loss_limit().get("lost") == 0 and not budget.downtimes
+        else f"stayed within {budget}"
+    )
     runs = len(best.seconds)
     seconds = statistics.median(best.seconds)
     return (

@@ -136,7 +136,7 @@ def skew_config(args: argparse.Namespace) -> tuple[SkewConfig, Options]:
 
 def _deployment(args: argparse.Namespace) -> tuple[DeploymentConfig, Options]:
     files = (*args.files, *args.compose_file)
-    options = options_from(args, engines=(args.engine,), host=args.swarm_host)
+    options = options_from(args, engines=args.engine and (args.engine,), host=args.swarm_host)
     flags = {"--reuse": options.reuse, "--docker-version": args.docker_version, "--start-timeout": args.start_timeout}
     flags |= {"--seed": args.seed, "--profile": args.profile, "--without": args.without}
     flags |= {"--docker-from": options.docker_from, "--allow-host-port": options.allow_host_port}

@@ -16,11 +16,11 @@ from pathlib import Path
 
 import docker
 
+from pytest_swarm.analysis.sample import NAME as NAME
 from pytest_swarm.runtime.host.short_lived import short_lived_container
 from pytest_swarm.runtime.one_line import failure_line
 from pytest_swarm.sources import ROOT
 
-NAME = "docker-swarm-test"
 VERSIONS = ("1", "2")
 COMMAND = "/docker-swarm-test"
 # `docker import` keeps only files, so the default command must be set again.

@@ -374,7 +374,7 @@ class Service:
         """Stop a task while it has requests in flight, and return how many it abandoned, and why.
 
         The task gets its own stop signal and grace period. The method returns once the task is replaced. A fault fails
-        the test only if its loss budget has the key `abandoned`.
+        the test, unless its loss budget accepts it with the key `abandoned`.
 
         Keyword Args:
             path: The path and query of the request, if there is no `url` (default: `"/"`).

@@ -19,20 +19,23 @@ from pytest_swarm.cluster.services.conditions import (
 )
 from pytest_swarm.cluster.services.service_spec import UpdatePolicy, update_policy
 from pytest_swarm.runtime.host.engine_client import engine_errors
-from pytest_swarm.runtime.nested import lookup
 
 
 class NewTasks:
     """Records the update policy of each new task of a service, and how long swarmd waited for the task.
 
     `on_tasks` follows the service's observer. `inspect` returns the service's JSON, and `before` is the first.
+    `started_at` returns when a task's container started, or None if that is unknown.
     """
 
-    def __init__(self, inspect: Callable[[], ApiObject], before: ApiObject) -> None:
+    def __init__(
+        self, inspect: Callable[[], ApiObject], before: ApiObject, started_at: Callable[[ApiObject], float | None]
+    ) -> None:
         self._inspect = inspect
+        self._started_at = started_at
         self._earlier: set[str] | None = None
         self._tasks: dict[str, NewTask] = {}
-        self._container_started: dict[str, float] = {}
+        self._timed: set[str] = set()
         self._first_template: ApiObject | None = None
         self.policy: UpdatePolicy = update_policy(before["Spec"])
         """The policy of the first update, which may have brought its own; until then, the service's."""
@@ -73,14 +76,13 @@ class NewTasks:
         """Record how long swarmd waited between the start of a task's container and its state `running`."""
         task_id = task["ID"]
         status = task["Status"]
-        # Both times are the node's own: swarmd reports the container's process at once, and then waits for it.
-        if state_of(task) == "starting" and lookup(status, "ContainerStatus.PID"):
-            self._container_started.setdefault(task_id, parse_timestamp(status["Timestamp"]))
-        elif state_of(task) == "running" and task_id in self._tasks and task_id in self._container_started:
-            seconds = parse_timestamp(status["Timestamp"]) - self._container_started.pop(task_id)
-            # The error names a published port that stays closed. The wait for that is no measure of the start.
-            if not status.get("Err"):
-                self._tasks[task_id] = dataclasses.replace(self._tasks[task_id], waited_seconds=seconds)
+        if state_of(task) != "running" or task_id not in self._tasks or task_id in self._timed:
+            return
+        self._timed.add(task_id)
+        # The error names a published port that stays closed. The wait for that is no measure of the start.
+        if not status.get("Err") and (started := self._started_at(task)) is not None:
+            seconds = parse_timestamp(status["Timestamp"]) - started  # both times are the node's own
+            self._tasks[task_id] = dataclasses.replace(self._tasks[task_id], waited_seconds=seconds)
 
 
 def _slots_wanted(tasks: Sequence[ApiObject]) -> int:

@@ -25,7 +25,7 @@ def parse_run_options(parser: argparse.ArgumentParser, output: Path) -> argparse
     """Add the options that the benchmarks share, and parse the command line."""
     parser.add_argument("--times", type=int, default=1, metavar="N", help="runs of each case (default: %(default)s)")
     parser.add_argument("--nodes", type=int, default=1, metavar="N", help="of the cluster (default: %(default)s)")
-    parser.add_argument("--engine", choices=("swarmd", "docker"), default="swarmd", help="default: %(default)s")
+    parser.add_argument("--engine", choices=("swarmd", "docker"), help="default: none is chosen, so swarmd runs")
     parser.add_argument(
         "--pytest",
         default=str(Path(sys.executable).with_name("pytest")),
@@ -57,7 +57,9 @@ def run_test(
 ) -> int | None:
     """Return pytest's exit status, or None if it timed out."""
     report.mkdir(parents=True)
-    cluster = [f"--swarm-nodes={options.nodes}", f"--swarm-engine={options.engine}"]
+    cluster = [f"--swarm-nodes={options.nodes}"]
+    if options.engine:
+        cluster.append(f"--swarm-engine={options.engine}")
     command = [options.pytest, *cluster, f"--swarm-report-dir={report}", "--color=no", *arguments, "test_release.py"]
     environment = {**os.environ, **(variables or {})}
     with (report / "output.txt").open("w") as output:

@@ -10,7 +10,7 @@ from msgspec import Meta, Struct, field, structs
 
 from pytest_swarm.analysis.audits.base import Audit
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.budget import LOCK_KEY
+from pytest_swarm.analysis.budget import LOCK_KEY, ROWS_KEY, by_subject
 from pytest_swarm.analysis.causes.stalls import delays_between
 from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
 from pytest_swarm.analysis.ledger import Ledger
@@ -66,13 +66,6 @@ _MENTIONS_COLUMN = re.compile(r"\b(?:column|field)\b", re.IGNORECASE)
 class SchemaFinding(FindingKind):
     SCHEMA_NOT_COMPARED = Severity.NOTE, "the schema of {service} was not compared: {reason}"
     MIGRATION_NOT_WATCHED = Severity.NOTE, "the database {service} was not fully checked: {reason}"
-    ROWS_VANISHED = Severity.CAVEAT, "rows vanished during the migration: {tables}"
-    ROWS_LOST = Severity.CAVEAT, "the release has lost rows during the {step}: {tables}; check that this is intended"
-    ROWS_STRANDED = (
-        Severity.CAVEAT,
-        "after the migration, the old version wrote {rows} to {table}, but the new version uses {successor}, which "
-        "lacks them: write to both tables first, or copy the rest after the update",
-    )
     TABLE_REWRITTEN = (
         Severity.CAVEAT,
         "the migration rewrites {tables} under an exclusive lock, which blocks queries for as long as production's "
@@ -141,6 +134,11 @@ class VanishedRows(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     step: State = State.MIGRATION
     gone: Annotated[int, Meta(description="How many of the followed rows, which are a sample in a large table.")] = 0
 
+    @property
+    def rows(self) -> int:
+        """At least so many are gone."""
+        return max(self.before - self.after, self.gone)
+
     def __str__(self) -> str:
         if self.after >= self.before:
             return f"{self.table} has other rows in place of at least {self.gone}"
@@ -158,6 +156,10 @@ class StrandedRows(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     table: str
     rows: Annotated[int, Meta(description="In a large table, only the last few hundred are counted.")]
     successor: str
+
+    def __str__(self) -> str:
+        written = f"after the migration, the old version wrote {counted(self.rows, 'row')} to {self.table}"
+        return f"{written}, but the new version uses {self.successor}, which lacks them"
 
 
 class RewrittenTable(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -219,8 +221,13 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
         has_other_trace = self.not_compared or self.vanished_rows or self.rewritten_tables or self.locks
         return bool(self.compared) and self.unchanged == self.compared and not has_other_trace
 
+    def lost_rows(self) -> list[VanishedRows | StrandedRows]:
+        return [*self.vanished_rows, *self.stranded_rows]
+
     def metrics(self) -> Mapping[str, float]:
         metrics: dict[str, float] = {"schema_changes": len(self.changes)} if self.compared else {}
+        if self.compared or self.lost_rows():
+            metrics |= by_subject(ROWS_KEY, ((rows.table, rows.rows) for rows in self.lost_rows()))
         if self.locks is not None:
             metrics[LOCK_KEY] = max((route.seconds for route in self.blocked), default=0.0)
         return metrics
@@ -229,25 +236,8 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
         return [
             *(SchemaFinding.SCHEMA_NOT_COMPARED(service=name, reason=why) for name, why in self.not_compared.items()),
             *(SchemaFinding.MIGRATION_NOT_WATCHED(service=name, reason=why) for name, why in self.not_watched.items()),
-            *self.row_findings(),
-            *(
-                SchemaFinding.ROWS_STRANDED(rows=counted(each.rows, "row"), table=each.table, successor=each.successor)
-                for each in self.stranded_rows
-            ),
             *self._rewrite_findings(),
         ]
-
-    def row_findings(self) -> list[RunFinding]:
-        """Return one warning for the vanished rows of each step, the emptiest table first."""
-        findings = []
-        ordered = sorted(self.vanished_rows, key=lambda rows: rows.after / max(rows.before, 1))
-        for step in dict.fromkeys(rows.step for rows in self.vanished_rows):
-            tables = _listed([str(rows) for rows in ordered if rows.step is step])
-            if step is State.MIGRATION:
-                findings.append(SchemaFinding.ROWS_VANISHED(tables=tables))
-            else:
-                findings.append(SchemaFinding.ROWS_LOST(step=str(step), tables=tables))
-        return findings
 
     def _rewrite_findings(self) -> list[RunFinding]:
         # A table that was emptied and filled again has new files too.

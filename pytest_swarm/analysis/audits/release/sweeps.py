@@ -14,6 +14,7 @@ from pytest_swarm.analysis.audits.release.combinations import Outcome
 from pytest_swarm.analysis.audits.release.experiments import NO_INVESTIGATION, Investigation, Part
 from pytest_swarm.analysis.audits.release.jobs import ELSEWHERE, UNACKNOWLEDGED, UNFINISHED, JobsAudit
 from pytest_swarm.analysis.audits.release.observations import (
+    CANNOT_START,
     CRASHED,
     Aspect,
     Cell,
@@ -23,7 +24,7 @@ from pytest_swarm.analysis.audits.release.observations import (
 from pytest_swarm.analysis.audits.release.replay import MissingAsset
 from pytest_swarm.analysis.audits.release.skew import CauseCode
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.budget import JOBS_FAILED_KEY, JOBS_LOST_KEY, QUEUES_KEY
+from pytest_swarm.analysis.budget import JOBS_FAILED_KEY, JOBS_LOST_KEY, QUEUES_KEY, ROLLBACK_KEY, by_subject
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
 from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
@@ -62,10 +63,6 @@ class SweepFinding(FindingKind):
         Severity.CAVEAT,
         "new clients must wait for the end of the rollout: the old version fails {routes} (not counted as lost)",
     )
-    UNSAFE_OVERLAP = (
-        Severity.CAVEAT,
-        "this update never runs both versions at once, but a rollback or start-first would fail: {symptom}",
-    )
     ERROR_NOT_REPEATED = Severity.CAVEAT, "a new error was logged, but did not recur or failed no request: {error}"
     FAILURE_NOT_CONFIRMED = Severity.CAVEAT, "a failure is new or more frequent, but not confirmed: {cell}"
     SHAPE_CHANGED = (
@@ -73,7 +70,6 @@ class SweepFinding(FindingKind):
         "a response has a new shape: {cell}; the budget key routes_changed accepts or fails this",
     )
     USERS_WAITED = Severity.CAVEAT, "requests were slow: {cell}; warm new tasks up, or set the budget key routes_slower"
-    OLD_CANNOT_START = Severity.CAVEAT, "a rollback is unsafe, because {cell}; let it start on the new schema first"
     WORKER_KILLED = Severity.CAVEAT, "a stop may lose jobs, because {cell}"
     JOB_IN_DOUBT = (
         Severity.CAVEAT,
@@ -81,7 +77,6 @@ class SweepFinding(FindingKind):
     )
     JOBS_UNACKNOWLEDGED = Severity.CAVEAT, "a stop or a crash may lose jobs: {cell}; acknowledge each job after it ran"
     ROUTE_SLOWER = Severity.CAVEAT, "the new version is slower: {route}"
-    QUEUE_NOT_CONSUMED = Severity.CAVEAT, "nothing consumes the new queue {queue}"
     TABLES_STOPPED_GROWING = (
         Severity.CAVEAT,
         "the Locust file added rows to {tables} on the old version, but none on the new one: check that this is "
@@ -98,7 +93,6 @@ _WARNINGS: Mapping[str, SweepFinding] = {
     Aspect.LOG: SweepFinding.ERROR_NOT_REPEATED,
     Aspect.SHAPE: SweepFinding.SHAPE_CHANGED,
     Aspect.LATENCY: SweepFinding.USERS_WAITED,
-    Aspect.EXIT: SweepFinding.OLD_CANNOT_START,
     Aspect.STOP: SweepFinding.WORKER_KILLED,
 }
 """By a suspect cell's symptom, or else by its aspect."""
@@ -116,7 +110,7 @@ def _warning(kind: SweepFinding, cells: Sequence[Cell]) -> RunFinding:
             return kind(route=f"{first.what}{others}")
         case SweepFinding.ERROR_NOT_REPEATED:
             return kind(error=f"{first}{others}")
-        case SweepFinding.OLD_CANNOT_START | SweepFinding.WORKER_KILLED:
+        case SweepFinding.WORKER_KILLED:
             return kind(cell=f"{first.what}{others}")
     return kind(cell=f"{first}{others}")
 
@@ -232,7 +226,7 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
     """The results of running every task of a Locust file in every state of a release."""
 
     not_swept: Annotated[str, Meta(description="Why there are no results at all.")] = ""
-    lacks_budget: Annotated[bool, Meta(description="Present if only a budget was missing.")] | UnsetType = UNSET
+    lacks_budget: Annotated[bool, Meta(description="Only in the files of version 0.1.")] | UnsetType = UNSET
     states: tuple[State, ...] = ()
     untested: Annotated[dict[State, str], Meta(description="Why a state was not swept.")] = field(default_factory=dict)
     mixes: dict[State, MixedServices] = field(default_factory=dict)
@@ -268,11 +262,10 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
         untested = [cell for cell in self.cells if cell.judgment is Judgment.UNTESTED]
         for cells, outcome in ((untested, Outcome.SKIPPED), (self.suspects, Outcome.CHANGED)):
             outcomes |= {cell.state: outcome for cell in cells if cell.subject.aspect in aspects}
-        for problems, outcome in ((self.without_overlap, Outcome.CHANGED), (self.problems, Outcome.FAILED)):
-            errors = [error for problem in problems for error in problem.errors]
-            outcomes |= {state: outcome for error in errors for state in error.states}
+        errors = [error for problem in (*self.problems, *self.without_overlap) for error in problem.errors]
+        outcomes |= {state: Outcome.FAILED for error in errors for state in error.states}
         outcomes |= {cell.state: Outcome.FAILED for cell in self.cells if cell.symptom == CRASHED}
-        outcomes |= {queue.state: Outcome.FAILED for queue in self.stalled_queues}
+        outcomes |= {queue.state: Outcome.FAILED for queue in (*self.stalled_queues, *self.new_queues)}
         return {state: outcomes[state] for state in self.states}
 
     def job_cells(self) -> dict[State, Outcome]:
@@ -291,6 +284,10 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
                 by_route.setdefault(cell.subject.name, cell)
         return list(by_route.values())
 
+    def failed_starts(self) -> list[Cell]:
+        """Return a cell for each service whose old version no longer starts, although its new one does."""
+        return [cell for cell in self.cells if cell.symptom == CANNOT_START]
+
     def metrics(self) -> Mapping[str, float]:
         if self.not_swept:
             return {}
@@ -300,7 +297,8 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
             TASK_ERRORS_KEY: len({failure.location for failure in failures if failure.location}),
             "errors_logged": sum(len(problem.errors) for problem in self.problems),
             "assets_missing": len(self.missing_assets),
-            QUEUES_KEY: len(self.stalled_queues),
+            **by_subject(QUEUES_KEY, ((queue.name, 1) for queue in (*self.stalled_queues, *self.new_queues))),
+            ROLLBACK_KEY: len(self.failed_starts()) + len(self.without_overlap),
             "services_failed": sum(len(problem.crashes) for problem in self.problems),
             **{KEY_OF[aspect]: len(self.changed(aspect)) for aspect in (Aspect.SHAPE, Aspect.LATENCY)},
             **({JOBS_FAILED_KEY: self.jobs.failed, JOBS_LOST_KEY: self.jobs.lost} if self.jobs else {}),
@@ -308,7 +306,9 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
 
     def covered(self) -> set[str]:
         """Return the keys without an implied limit. A failed route also logs an error."""
-        keys = set() if self.fails_on_assets else {"assets_missing"}
+        assets = [cell for cell in self.cells if cell.subject.aspect is Aspect.ASSET]
+        has_broken_page = any(cell.judgment is Judgment.FAILED and cell.example.version == "new" for cell in assets)
+        keys = set() if self.fails_on_assets or has_broken_page else {"assets_missing"}
         has_failed_jobs = any(error.is_of_job for problem in self.problems for error in problem.errors)
         if all(problem.failures for problem in self.problems) and not has_failed_jobs:
             keys.add("errors_logged")
@@ -344,8 +344,6 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
         return [SweepFinding.SWEEPS_MISSING(reason=self.interruption)] if self.interruption else []
 
     def findings(self) -> Sequence[RunFinding]:
-        if self.lacks_budget:
-            return [SweepFinding.SWEEP_LIMITED(limit=f"the Locust tasks were not swept, because {self.not_swept}")]
         if self.not_swept:
             return [SweepFinding.NOT_SWEPT(reason=self.not_swept)]
         return [*self._warnings(), *self._gaps()]
@@ -354,14 +352,9 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
         if self.early_failures:
             routes = dict.fromkeys(failure.route for failure in self.early_failures)
             yield SweepFinding.NEEDS_NEW_VERSION(routes=format_paths(list(routes)))
-        for problem in self.without_overlap:
-            first = (*problem.failures, *problem.errors, *problem.crashes)[0]
-            yield SweepFinding.UNSAFE_OVERLAP(symptom=f"{problem.states[0].description}, {first}")
-        for queue in self.new_queues:
-            yield SweepFinding.QUEUE_NOT_CONSUMED(queue=str(queue))
         kinds: dict[SweepFinding, list[Cell]] = defaultdict(list)
         for cell in self.suspects:
-            if cell.subject.aspect is not Aspect.QUEUE:
+            if cell.subject.aspect not in (Aspect.QUEUE, Aspect.EXIT):  # these are problems
                 kind = _WARNINGS.get(cell.symptom) or _WARNINGS.get(cell.subject.aspect)
                 kinds[kind or SweepFinding.FAILURE_NOT_CONFIRMED].append(cell)
         for kind, cells in kinds.items():

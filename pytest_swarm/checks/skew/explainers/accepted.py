@@ -15,7 +15,7 @@ from pytest_swarm.verdict.wording import listed
 
 _ACCEPTABLE = {"routes_failed", "tests_failed", "errors_logged", "assets_missing", "statements_failed"}
 """The budget keys of the symptoms that the settings can accept."""
-_ALLOW_MISSING_ASSETS = f"allow this with the loss budget lost=0,assets_missing={MAX_ASSETS}"
+_ALLOW_MISSING_ASSETS = f"allow this with the loss budget assets_missing={MAX_ASSETS}"
 
 
 class AcceptanceExplainer(Explainer):

@@ -71,7 +71,6 @@ def _of_losses(service: str, cells: Sequence[Cell], jobs: JobsAudit) -> Draft:
     draft.steps = {Step.ROLLBACK if cell.state is State.ROLLBACK else Step.ROLLOUT for cell in cells}
     draft.add("lost", ", and ".join(f"{counted(cell.failures, 'job')} {cell.state.description}" for cell in cells))
     draft.add("seen", cells[0].what)
-    accept = f"accept them with a budget such as {JOBS_LOST_KEY}={2 * jobs.lost}"  # the count varies between runs
     stop = next((stop for stop in jobs.stops if stop.service == service), None)
     if stop is not None and (stop.outcome == "lost" or stop.was_killed):
         draft.code = stop.cause.value
@@ -82,14 +81,14 @@ def _of_losses(service: str, cells: Sequence[Cell], jobs: JobsAudit) -> Draft:
         if stop.other_signal and stop.other_exit_seconds is None:
             draft.add("tried", f"with {stop.other_signal}, a copy was not seen to stop correctly either")
         text, settings = _advice(stop)
-        draft.fix = f"{text} If the library runs such jobs again later, {accept}."
+        draft.fix = f"{text} If the library runs such jobs again later, accept them."
         draft.fixes = fixes.for_service(settings, service, fixes.Form.COMPOSE)
     elif stop is not None and stop.is_correct:
         draft.add("stop", f"the new version {_OF_A_PASS[stop.outcome]}: {stop}")
-        draft.fix = f"If this release fixes the stop, {accept}, once. Otherwise, give longer jobs more time."
+        draft.fix = "If this release fixes the stop, accept them, once. Otherwise, give longer jobs more time."
         draft.add_to_fix(f"{fixes.STOP_FIRST_LIMIT}.")
     else:
-        draft.fix = f"Make the worker finish its jobs within its grace period, or put them back. Until then, {accept}."
+        draft.fix = "Make the worker finish its jobs within its grace period, or put them back."
     return draft
 
 

@@ -1,4 +1,4 @@
-"""What a rehearsal adds to a verdict: a problem under the budget key `abandoned`, otherwise a warning. Pure."""
+"""What a rehearsal adds to a verdict: a problem if the budget judges its failure, otherwise a warning. Pure."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ class RehearsalExplainer(Explainer):
                 yield Section.WARNING(f"at one of {len(each.stops)} stops of {each.service}, {example}")
             elif not is_limited(run, ABANDONED_KEY):
                 example = each.last_failure.failures[0]
-                yield Section.WARNING(f"{_draft_of(each).title}: {example}; the budget abandoned=0 fails on this")
+                yield Section.WARNING(f"{_draft_of(each).title}: {example}")
 
 
 def _services(run: Measured) -> list[RehearsedService]:

@@ -88,6 +88,8 @@ class Revisit:
     record: ClientRecord
     path: str = dataclasses.field(default="", repr=False)
     """The unmasked path, which may name a stored file."""
+    is_of_new_page: bool = False
+    """Whether a page of the new version loads this asset."""
 
 
 @dataclasses.dataclass(frozen=True)

@@ -41,6 +41,7 @@ class Revisits:
         self._reads: dict[str, _Read] = {}
         self._routes = Counter[str]()
         self._of_pages: set[str] = set()
+        self._of_new_pages: set[str] = set()
 
     def learn(self, task: str, record: ClientRecord, response: Any, *, only_assets: bool) -> None:
         if not is_good_read(record) or record.shape is None:
@@ -56,7 +57,8 @@ class Revisits:
             self._routes[route] += 1
             self._keep(url, _Read(task, record.path, headers))
         if "html" in media_type:
-            self._learn_assets(task, url, response.content[:MAX_PAGE_BYTES].decode(errors="replace"), headers)
+            page = response.content[:MAX_PAGE_BYTES].decode(errors="replace")
+            self._learn_assets(task, url, page, headers, is_new=only_assets)
 
     def send(self, skipped: Collection[str], record: Callable[[Mapping[str, Any]], ClientRecord]) -> None:
         """Request each URL once, except for those of the `skipped` tasks."""
@@ -71,16 +73,18 @@ class Revisits:
                     session.cookies.clear()
                     # FastHttpUser accepts any certificate, and these requests stay in a disposable cluster.
                     session.get(url, name=read.name, headers=dict(read.headers), verify=False)
-                    self.results.append(
-                        Revisit(number, read.task, read.asset, record(events.pop()), urlsplit(url).path)
-                    )
+                    sent = record(events.pop())
+                    is_new = url in self._of_new_pages
+                    self.results.append(Revisit(number, read.task, read.asset, sent, urlsplit(url).path, is_new))
             close_connections(session)
 
-    def _learn_assets(self, task: str, url: str, page: str, headers: Mapping[str, str]) -> None:
+    def _learn_assets(self, task: str, url: str, page: str, headers: Mapping[str, str], *, is_new: bool) -> None:
         session = {name: value for name, value in headers.items() if name.lower() in ("cookie", "host")}
         for asset in find_assets(page, url).assets:
             address = urljoin(url, asset.path)
             self._of_pages.add(address)
+            if is_new:
+                self._of_new_pages.add(address)
             if asset.use:
                 path = asset.path.partition("?")[0]
                 self._keep(address, _Read(task, path, session, path))

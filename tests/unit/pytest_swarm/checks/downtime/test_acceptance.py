@@ -29,8 +29,8 @@ from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observatio
 from pytest_swarm.report.junit import figures_in, properties_of
 from pytest_swarm.report.summary import summarize_run
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
+from pytest_swarm.verdict.acceptance import limit_with_margin
 from pytest_swarm.verdict.conclusion import verdict_of
-from pytest_swarm.verdict.downtime_budget import limit_with_margin
 from pytest_swarm.verdict.problems import problems_of
 from tests.unit.pytest_swarm.books import record
 from tests.unit.pytest_swarm.rollouts import EXPLAINERS

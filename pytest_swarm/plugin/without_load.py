@@ -1,0 +1,36 @@
+"""Applies a test's budget to the harm that the plugin has seen outside its loads."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+import pytest
+
+from pytest_swarm.analysis.budget import ANY, REFUSED_KEY, Budget, breach_report
+from pytest_swarm.cluster.orchestration_log import audit_of
+
+if TYPE_CHECKING:
+    from pytest_swarm.cluster.local import Cluster
+
+
+class HarmWithoutLoad:
+    """Create it before the test begins."""
+
+    def __init__(self, cluster: Cluster, budget: Callable[[], Budget]) -> None:
+        self._cluster = cluster
+        self._budget = budget
+        self._earlier_records = len(cluster.orchestration.records)
+        self._earlier_refusals = len(cluster.refusals)
+        self.applied_keys: set[str] = set()
+
+    def after_pass(self) -> None:
+        __tracebackhide__ = True
+        audit = audit_of(self._cluster.orchestration.not_taken(self._earlier_records))
+        refusals = list(dict.fromkeys(self._cluster.refusals[self._earlier_refusals :]))
+        metrics = {**audit.metrics(), REFUSED_KEY: len(refusals)}
+        self.applied_keys = set(metrics)
+        if broken := self._budget().broken_by(metrics):
+            accepting = Budget({verdict.key: ANY for verdict in broken})
+            lines = [*audit.facts(), *refusals, f"To accept it: @pytest.mark.loss_budget({accepting.as_keywords()})"]
+            pytest.fail(breach_report(broken, "\n".join(lines)), pytrace=False)
