@@ -140,9 +140,11 @@ class Stage:
             interruptions=[], check=lambda: True, connect=lambda _: None, clock=EngineClock(), cpu_counters=lambda: ""
         )
         owner = Owner("abc", process_id=1, start_ticks=1, boot_id="x")
+        client = SimpleNamespace(info=lambda: self.node_info)
+        node = SimpleNamespace(name="n1", address="10.0.0.1", is_down=False, client=client)
         cluster: Any = SimpleNamespace(
-            nodes=[SimpleNamespace(name="n1", is_down=False, client=SimpleNamespace(info=lambda: self.node_info))],
-            node=lambda name: SimpleNamespace(address="10.0.0.1"),
+            nodes=[node],
+            node=lambda name: node,
             operations=[],
             running_loads=[],
             killed_nodes=KilledNodes(),
