@@ -12,6 +12,7 @@ import pytest
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.cluster.inspection_errors import NoSuchNode
 from pytest_swarm.cluster.services.observer import TaskObserver, replacements
 from pytest_swarm.measure import loss_causes
 from pytest_swarm.plugin.run import BudgetBroken
@@ -26,7 +27,7 @@ class ScriptedLoad:
     def __init__(self, folder, patch: pytest.MonkeyPatch, budget: str) -> None:
         self.folder = folder
         self.patch = patch
-        self.budget = Budget.parse(budget)
+        self.budget = Budget.parse(budget) if budget else Budget()
         self.now = -60.0
         patch.setattr(clock, "now", lambda: BEGAN + self.now)
         self.records = {second: _success(second) for second in range(-5, 25)}
@@ -50,6 +51,7 @@ class ScriptedLoad:
         self.cluster = self.run.cluster
         self.service = self.run.service
         self.cluster.nodes = [_node(self.cluster.nodes[0], name) for name in self.nodes]
+        self.cluster.node_of = _unknown_node
         self.cluster.node_ids = lambda: {name: f"id-{name}" for name in self.nodes}
         self.cluster.api.services = lambda **_: [self._inspect()]
         self.cluster.api.tasks = lambda **_: self._list_tasks()
@@ -152,6 +154,10 @@ def _success(second):
 
 def _node(template, name):
     return type(template)(**vars(template) | {"name": name, "address": f"{name}.address"})
+
+
+def _unknown_node(task):
+    raise NoSuchNode("the script has no containers to inspect")
 
 
 def _listed(name):

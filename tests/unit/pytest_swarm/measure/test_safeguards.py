@@ -27,7 +27,7 @@ def updated(name: str, waited: float) -> Any:
     ("engine", "network", "waited", "inspected", "named"),
     [
         ("orchestrator", "local", 5.0, ["web", "worker"], ["web"]),
-        ("orchestrator", "local", 0.1, [], []),
+        ("orchestrator", "local", 0.05, [], []),
         ("orchestrator", None, 5.0, [], []),
         ("docker", "local", 5.0, [], []),
     ],
