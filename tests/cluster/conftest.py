@@ -98,6 +98,13 @@ def swarmd_budget(request: pytest.FixtureRequest, swarm: Cluster) -> Callable[..
 
 
 @pytest.fixture
+def docker_may_lose(request: pytest.FixtureRequest, swarm: Cluster) -> None:
+    """Accept the requests that Docker's swarm mode sends to tasks that start, stop or have died."""
+    if swarm.engine.name == "docker":
+        request.applymarker(pytest.mark.loss_budget(lost="any"))
+
+
+@pytest.fixture
 def deploy(swarm: Cluster) -> Callable[..., Service]:
     """Deploy version 1 of the sample service; keyword arguments as for `swarm.deploy`."""
 

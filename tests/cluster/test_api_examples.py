@@ -48,7 +48,7 @@ def project(tmp_path_factory: pytest.TempPathFactory, swarm_host, swarm_sample_i
 def run_examples(project: Path, names: list[str], *options: str) -> None:
     files = [f"test_api_{name}.py" for name in names]
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("SWARM_", "PYTEST_"))}
-    command = [sys.executable, "-m", "pytest", "-vv", "-rA", "--swarm-fail-unproven", *options, *files]
+    command = [sys.executable, "-m", "pytest", "-vv", "-rA", *options, *files]
 
     result = subprocess.run(command, cwd=project, env=environment, stdout=subprocess.PIPE, text=True, check=False)
 

@@ -10,7 +10,7 @@ from typing import Any, Protocol
 
 import pytest
 
-from pytest_swarm import InvalidRun, Load, LoadRun
+from pytest_swarm import BudgetBroken, InvalidRun, Load, LoadRun
 from pytest_swarm.analysis.causes.causes import Cause
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.services.service import Service
@@ -48,7 +48,8 @@ def run_with(deploy: Callable[..., Service], load: Load) -> RunWith:
     def try_once(change: Callable[[Service], object], deployment: dict[str, Any]) -> LoadRun:
         service = deploy(**deployment)
         try:
-            with load(service, rate=RATE) as run:
+            # Only the verdict of a failed run has the fix.
+            with contextlib.suppress(BudgetBroken), load(service, rate=RATE) as run:
                 change(service)
         finally:
             service.remove()
@@ -148,6 +149,7 @@ def test_a_crash_is_distinguished_from_an_injected_kill(
     assert {finding.cause for finding in run.causes} == {cause}, run.explain()
 
 
+@pytest.mark.loss_budget(lost="any")
 def test_a_stalled_task_with_a_short_backlog_is_reported_and_does_not_delay_the_update(
     swarm: Cluster, load: Load
 ) -> None:

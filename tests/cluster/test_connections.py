@@ -17,6 +17,7 @@ pytestmark = pytest.mark.cluster
 
 
 @pytest.mark.parametrize("keep_alive", [False, True], ids=["fresh", "keep-alive"])
+@pytest.mark.loss_budget(lost="any")
 def test_the_nodes_and_the_service_name_the_same_task(
     deploy: Callable[..., Service], load: Load, keep_alive: bool
 ) -> None:
@@ -32,6 +33,7 @@ def test_the_nodes_and_the_service_name_the_same_task(
     assert attributed == [(entry.received[0].task, entry.received[0].node) for entry in received]
 
 
+@pytest.mark.usefixtures("docker_may_lose")
 def test_a_service_without_a_log_has_lanes_and_versions(swarm: Cluster, load: Load) -> None:
     server = (Path(__file__).parent / "plain_server.py").read_text()
     web = swarm.deploy(f"{IMAGE}:1", name="web", replicas=2, command=["/usr/bin/python3", "-ISBc", server])

@@ -11,7 +11,7 @@ from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.services.service import Service
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.loss_budget(lost="any")]
 
 UNPROTECTED = {"swarm.readiness": "off", "swarm.withdraw": "off", "swarm.drain": "off"}
 SLOW_TO_LISTEN = {"BOOT_SECONDS": "2"}

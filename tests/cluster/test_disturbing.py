@@ -44,6 +44,7 @@ def test_the_service_is_scaled_while_a_replacement_is_starting(deploy: Deploy) -
     assert running_images(web) == [NEXT_IMAGE] * 3
 
 
+@pytest.mark.usefixtures("docker_may_lose")
 def test_a_rollback_between_two_batches_supersedes_the_update(deploy: Deploy, load: Load) -> None:
     web = deploy(replicas=2, env=ENV, order="start-first", delay="5s")
 
@@ -65,6 +66,7 @@ def test_a_second_update_while_the_last_task_is_monitored(deploy: Deploy) -> Non
     assert running_images(web) == [FIRST_IMAGE]
 
 
+@pytest.mark.usefixtures("docker_may_lose")
 def test_a_moment_that_never_comes_makes_the_run_unproven(deploy: Deploy, load: Load) -> None:
     web = deploy(replicas=1, env=ENV, order="start-first")
 

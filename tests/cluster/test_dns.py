@@ -16,6 +16,8 @@ COMMAND = "/docker-swarm-test"
 def test_dns_during_an_update(swarm: Cluster, load: Load, request: pytest.FixtureRequest) -> None:
     if swarm.engine.name == "orchestrator":  # Docker's swarm mode cannot meet these limits
         request.applymarker(pytest.mark.loss_budget(lost=0, dns_stale=0, dns_incomplete=0))
+    else:
+        request.applymarker(pytest.mark.loss_budget(lost="any"))
     webnet = swarm.create_network("webnet")
     web = swarm.deploy("docker-swarm-test:1", name="web", command=COMMAND, replicas=2, networks=[webnet])
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_swarm import Load
+from pytest_swarm import BudgetBroken, Load
 from pytest_swarm.cluster.local import Cluster
 from tests.cluster.conftest import IMAGE, command_of
 from tests.cluster.correct_service import write_build_folder
@@ -102,7 +102,8 @@ def test_the_example_with_a_proxy_blames_the_inner_service(
         runs.append(load(*services, url="http://web.test/items", **settings))  # the servers' only route
         return runs[-1]
 
-    example_named("docs/guide/read-a-failure.md", "test_release")(swarm, recorded_load)
+    with pytest.raises(BudgetBroken):
+        example_named("docs/guide/read-a-failure.md", "test_release")(swarm, recorded_load)
 
     assert "1. At api, the only replica was stopped before its replacement was ready" in runs[0].explain()
 

@@ -39,7 +39,7 @@ def test_the_published_port_leads_to_where_the_image_listens(
     # swarmd's readiness gate stays on: it waits for the port that was published first.
     web = swarm.deploy("exposing:1", command=[*command_of("starting_server.py"), "at-once", str(port)], replicas=1)
 
-    with load(web, users=1, requests=4) as run:
+    with load(web, users=1, requests=4, expect_change=False) as run:
         pass
 
     assert (web.deployment.publish, run.lost) == ({8080: port}, 0)
@@ -55,8 +55,9 @@ def test_the_first_start_is_not_part_of_the_test(start: Start, load: Load, way: 
     assert run.ledger.sent >= 10
 
 
+@pytest.mark.loss_budget(lost="any")
 def test_losses_of_the_steady_version_are_still_reported(start: Start, load: Load) -> None:
-    with load(start("flaky"), rate=20) as run:
+    with load(start("flaky"), rate=20, expect_change=False) as run:
         pass
 
     assert run.lost > run.ledger.sent / 10
@@ -65,9 +66,9 @@ def test_losses_of_the_steady_version_are_still_reported(start: Start, load: Loa
 def test_a_redirect_of_the_root_is_followed_unless_it_is_expected(start: Start, load: Load) -> None:
     web = start("redirects")
 
-    with load(web, rate=20, duration=2) as followed:
+    with load(web, rate=20, duration=2, expect_change=False) as followed:
         pass
-    with load(web, rate=20, duration=1, expect=302) as expected:
+    with load(web, rate=20, duration=1, expect=302, expect_change=False) as expected:
         pass
 
     assert {(entry.record.path, entry.record.status) for entry in followed.ledger.entries} == {("/home", 200)}

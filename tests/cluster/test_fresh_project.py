@@ -34,7 +34,7 @@ CHECKOUT = Path(__file__).parents[2]
 PACKAGES = ("pytest_swarm", "orchestrator", "workloads")
 SOURCES = Path(__file__).with_name("fresh_project")
 PACKER = CHECKOUT / "workloads" / "blocking" / "root_file_system.py"
-OPTIONS = ("--swarm-nodes=2", "--swarm-report-dir=report")
+OPTIONS = ("--swarm-nodes=2", "--swarm-engine=swarmd", "--swarm-report-dir=report")
 LOCAL_IMAGE = "fresh-project-shop:bad"
 
 

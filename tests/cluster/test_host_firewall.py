@@ -109,6 +109,7 @@ def test_a_task_reaches_only_the_allowed_port(
             collector.recv(1, socket.MSG_DONTWAIT)
 
 
+@pytest.mark.usefixtures("docker_may_lose")
 def test_a_locust_file_reaches_only_the_allowed_port(
     swarm: Cluster, load: Load, mock_server: socket.socket, database: socket.socket, tmp_path: Path
 ) -> None:

@@ -40,6 +40,7 @@ FILES = {
 }
 
 
+@pytest.mark.usefixtures("docker_may_lose")
 def test_a_locust_file_imports_what_plain_locust_would(
     deploy: Callable[..., Service], load: Load, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

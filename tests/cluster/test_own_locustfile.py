@@ -34,7 +34,7 @@ def bookings(swarm: Cluster) -> Service:
 
 
 def test_steady_conflicts_get_the_line_that_accepts_them(bookings: Service, load: Load) -> None:
-    with load(bookings, locustfile=BOOKERS) as run:
+    with pytest.raises(BudgetBroken), load(bookings, locustfile=BOOKERS) as run:
         bookings.update(force=True)
 
     assert [cause.code for cause in run.causes] == ["fails-without-update"]

@@ -114,6 +114,7 @@ def test_an_update_that_outlasts_the_load_is_unproven(deploy: Callable[..., Serv
 
 
 @pytest.mark.loss_budget(websockets_dropped=0, streams_dropped=0)
+@pytest.mark.usefixtures("docker_may_lose")
 def test_a_budget_allows_a_clean_close_and_forbids_a_drop(swarm: Cluster, load: Load) -> None:
     settings = {"replicas": 2, "labels": {"swarm.drain-timeout": "1s"}, "env": {"CLEAN": "1"}}
     web = swarm.deploy(f"{IMAGE}:1", command=command_of("holding_server.py"), **settings)

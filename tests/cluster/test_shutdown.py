@@ -93,6 +93,7 @@ def test_a_grace_period_below_the_longest_request_is_found_and_its_fix_passes(de
 
 
 @pytest.mark.parametrize("instruction", ["CMD", "ENTRYPOINT"])
+@pytest.mark.loss_budget(abandoned="any")
 def test_a_fix_passes_when_it_is_pasted_into_the_dockerfile(
     swarm: Cluster, swarm_sample_images, tmp_path: Path, instruction: str
 ) -> None:
@@ -110,6 +111,7 @@ def test_a_fix_passes_when_it_is_pasted_into_the_dockerfile(
     assert check("fixed", dockerfile + fault.config).abandoned == 0
 
 
+@pytest.mark.usefixtures("docker_may_lose")
 def test_the_new_version_is_tested_although_it_was_rolled_back(
     swarm: Cluster, deploy: Callable[..., Service], load: Load
 ) -> None:
@@ -127,6 +129,7 @@ def test_the_new_version_is_tested_although_it_was_rolled_back(
     assert [service["Spec"]["Name"] for service in swarm.api.services()] == ["web"]
 
 
+@pytest.mark.usefixtures("docker_may_lose")
 def test_a_service_without_a_published_port_is_tested_behind_its_proxy(swarm: Cluster, load: Load) -> None:
     network = swarm.api.create_network("behind", driver="overlay")["Id"]
     try:
@@ -146,7 +149,7 @@ def test_a_service_without_a_published_port_is_tested_behind_its_proxy(swarm: Cl
 
 def test_a_load_without_a_change_stops_nothing(swarm: Cluster, deploy: Callable[..., Service], load: Load) -> None:
     web = deploy(replicas=1, env=QUICK)
-    with load(web, requests=20) as run:
+    with load(web, requests=20, expect_change=False) as run:
         pass
 
     assert audit_after(run, ShutdownAfterLoads(swarm)) is None

@@ -83,7 +83,7 @@ def test_every_recipe_passes(shop: Project, nodes: int) -> None:
     for name, source in files.items():
         (shop.directory / name).write_text(source)
 
-    result = shop.pytest(f"--swarm-nodes={nodes}", "--swarm-fail-unproven", *files, timeout=800)
+    result = shop.pytest(f"--swarm-nodes={nodes}", *files, timeout=800)
 
     assert result.returncode == 0, result.stdout + result.stderr
     assert f"{len(files)} passed" in result.stdout

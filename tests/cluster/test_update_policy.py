@@ -31,6 +31,7 @@ def broken_rules(run: LoadRun) -> set[str]:
 
 
 @pytest.mark.parametrize(("order", "replicas", "rule"), [("stop-first", 2, "parallelism"), ("start-first", 1, "order")])
+@pytest.mark.usefixtures("docker_may_lose")
 def test_a_scaling_during_the_update(swarm: Cluster, deploy_on_worker, load: Load, order, replicas, rule) -> None:
     web = deploy_on_worker(replicas=replicas, order=order)
 

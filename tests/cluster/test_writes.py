@@ -17,6 +17,7 @@ pytestmark = pytest.mark.cluster
 ROUTES = (RouteSettings(path="/", name="/"), RouteSettings(path="/none", name="/none", expect=frozenset({404})))
 
 
+@pytest.mark.loss_budget(lost="any", writes_lost="any")
 def test_an_update_loses_the_writes_that_the_old_task_kept_in_memory(swarm: Cluster, load: Load) -> None:
     web = swarm.deploy(f"{IMAGE}:1", name="web", command=command_of("forgetful_server.py"), replicas=1)
     keywords = {"method": "POST", "path": "/{id}", "body": "", "read_back": "/{id}", "read_back_timeout": 2}

@@ -44,7 +44,10 @@ def test_a_busy_cluster_has_no_restart_election_or_loss(
     daemons = {node.name: daemon(node) for node in swarm.nodes}
     stop = threading.Event()
 
-    with load(web, rate=RATE, duration=SECONDS, targets="all-nodes") as run, ThreadPoolExecutor() as pool:
+    with (
+        load(web, rate=RATE, duration=SECONDS, targets="all-nodes", expect_change=False) as run,
+        ThreadPoolExecutor() as pool,
+    ):
         interfaces = pool.submit(change_interfaces, swarm.leader)
         images = pool.submit(load_images, swarm.nodes, stop)
         deadline = time.monotonic() + SECONDS - 30

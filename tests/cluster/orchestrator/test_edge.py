@@ -119,6 +119,7 @@ def test_networks_and_aliases_change_and_the_virtual_ip_loses_nothing(
     assert attached["Aliases"] == ["shop"]
 
 
+@pytest.mark.loss_budget(lost="any")
 def test_without_the_readiness_gate_the_virtual_ip_loses_requests(
     swarm: Cluster, deploy_behind_edge: Callable[..., tuple[Service, Service]], load: Load
 ) -> None:

@@ -67,6 +67,7 @@ def test_a_version_that_turns_unhealthy_is_rolled_back_and_nothing_is_lost(roll_
     assert any("unhealthy container" in task["Error"] for task in failed)
 
 
+@pytest.mark.loss_budget(refused="any", reset="any", closed_early="any")
 def test_crashing_version_loses_only_its_in_flight_requests(roll_back: RollBack) -> None:
     run, failed = roll_back(*DIES_SOON)
 

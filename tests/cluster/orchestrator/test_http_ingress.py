@@ -147,7 +147,7 @@ def test_a_restart_of_the_leader_loses_nothing(swarm: Cluster, deploy: Callable[
     ("labels", "lost"),
     [
         # One request of each user was in flight.
-        pytest.param({}, range(1, USERS + 1), id="no-retry"),
+        pytest.param({}, range(1, USERS + 1), id="no-retry", marks=pytest.mark.loss_budget(lost=USERS)),
         pytest.param({"swarm.ingress.retry": "safe"}, range(1), id="retry-if-safe"),
     ],
 )

@@ -28,6 +28,7 @@ MONITOR = ["--update-monitor", "1s", "--rollback-monitor", "1s"]
 
 
 @pytest.mark.gate
+@pytest.mark.usefixtures("docker_may_lose")
 def test_a_short_scaling_loses_nothing(swarm: Cluster, deploy: Callable[..., Service], load: Load) -> None:
     """The gate's form of the next test. Its update under load is in `test_dns`."""
     web = deploy(replicas=2, env=QUICK)
@@ -42,6 +43,7 @@ def test_a_short_scaling_loses_nothing(swarm: Cluster, deploy: Callable[..., Ser
 
 
 @pytest.mark.weekly
+@pytest.mark.usefixtures("docker_may_lose")
 def test_one_change_after_another_loses_nothing(swarm: Cluster, deploy: Callable[..., Service], load: Load) -> None:
     """The updates are stop-first: `test_fresh_project` has one that is start-first."""
     web = deploy(replicas=2, env=QUICK)
@@ -107,6 +109,7 @@ def test_two_services_updated_at_once_lose_nothing(swarm: Cluster, deploy: Calla
         assert_nothing_lost(run)
 
 
+@pytest.mark.loss_budget(refused="any")
 def test_removal_completes_in_flight_requests_and_refuses_the_rest(
     swarm: Cluster, deploy: Callable[..., Service], load: Load
 ) -> None:
@@ -122,6 +125,7 @@ def test_removal_completes_in_flight_requests_and_refuses_the_rest(
     assert max(loss.record.seconds for loss in run.ledger.losses) < 1.0, run.explain()
 
 
+@pytest.mark.loss_budget(lost="any")
 def test_a_drain_times_out_and_reports_the_requests_it_cut_off(deploy: Callable[..., Service], load: Load) -> None:
     web = deploy(replicas=2, env={"BLOCK_SECONDS": "8"}, labels={"swarm.drain-timeout": "2s"})
 
@@ -137,6 +141,7 @@ def test_a_drain_times_out_and_reports_the_requests_it_cut_off(deploy: Callable[
     assert run.lost <= sum(cut_off) <= run.lost + len(cut_off), (errors, run.explain())
 
 
+@pytest.mark.loss_budget(lost="any")
 def test_keep_alive_connections_lose_only_the_request_in_flight_at_the_drain_timeout(
     deploy: Callable[..., Service], load: Load
 ) -> None:

@@ -26,6 +26,7 @@ def test_start_first_loses_nothing(deploy: Callable[..., Service], load: Load) -
     assert run.duplicates == 0, run.explain()
 
 
+@pytest.mark.loss_budget(refused="any")
 def test_stop_first_reports_its_downtime(
     deploy: Callable[..., Service], load: Load, record_property: Callable[[str, object], None]
 ) -> None:

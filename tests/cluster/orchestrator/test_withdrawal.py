@@ -102,6 +102,7 @@ def is_down(node: dict[str, Any]) -> bool:
     return bool(node["Status"]["State"] == "down")
 
 
+@pytest.mark.loss_budget(lost="any")
 def test_without_withdrawal_the_node_routes_to_stopped_tasks(
     swarm: Cluster, deploy: Callable[..., Service], load: Load
 ) -> None:

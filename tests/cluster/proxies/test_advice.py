@@ -51,6 +51,7 @@ def advice_in(run: LoadRun, proxy: Proxy) -> str:
 
 
 @pytest.mark.parametrize("name", CONFIGURED_PROXIES)
+@pytest.mark.loss_budget(lost="any")
 def test_the_advised_configuration_loses_nothing(
     deploy: Callable[..., Service], start: Callable[..., Service], load: Load, proxied: str, name: str
 ) -> None:
@@ -67,6 +68,7 @@ def test_the_advised_configuration_loses_nothing(
     assert run.lost == 0, run.explain()
 
 
+@pytest.mark.loss_budget(lost="any")
 def test_traefik_with_the_advised_label_loses_nothing(
     deploy: Callable[..., Service], start: Callable[..., Service], load: Load, proxied: str
 ) -> None:
@@ -106,6 +108,7 @@ def test_the_advice_for_nginx_preserves_paths_and_redirects(
         front.remove()
 
 
+@pytest.mark.loss_budget(lost="any")
 def test_one_replica_behind_nginx_needs_nothing_but_start_first(
     swarm: Cluster, deploy: Callable[..., Service], start: Callable[..., Service], load: Load, proxied: str
 ) -> None:
@@ -132,7 +135,7 @@ def test_a_load_waits_until_traefik_has_discovered_a_new_service(
     front = start("traefik", list(known.command), options=known.options)
     web = deploy(labels=known.labels, replicas=1, networks=[proxied], publish={}, env=GRACEFUL)
 
-    with load(web, through=front, url=f"http://{HOST}/", requests=50) as run:
+    with load(web, through=front, url=f"http://{HOST}/", requests=50, expect_change=False) as run:
         pass
 
     assert run.lost == 0, run.explain()

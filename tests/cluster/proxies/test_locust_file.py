@@ -28,6 +28,7 @@ class Visitor(HttpUser):
 """
 
 
+@pytest.mark.loss_budget(lost="any")
 def test_the_users_start_once_the_proxy_has_their_route(swarm, deploy, load, proxy, proxied, tmp_path) -> None:
     (tmp_path / "visitors.py").write_text(VISITORS)
     other = swarm.deploy(

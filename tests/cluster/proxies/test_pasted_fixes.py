@@ -16,7 +16,7 @@ from tests.cluster.proxies.conftest import HOST
 from tests.cluster.proxies.fronts import CONFIGURED_PROXIES
 from tests.support.pasting import keywords_in
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.loss_budget(lost="any")]
 
 
 @pytest.fixture

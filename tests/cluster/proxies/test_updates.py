@@ -28,7 +28,7 @@ NO_GRACEFUL_SHUTDOWN = {"BLOCK_SECONDS": "0.05"}
 """The service exits immediately on SIGTERM, dropping in-flight requests."""
 
 
-ProxyLoad = Callable[[Service], LoadRun]
+ProxyLoad = Callable[..., LoadRun]
 
 
 @pytest.fixture
@@ -72,6 +72,7 @@ def seconds_of(change: Callable[[Service], None], service: Service) -> float:
     ],
     indirect=True,
 )
+@pytest.mark.usefixtures("docker_may_lose")
 def test_an_update_behind_traefik_loses_nothing(
     swarm: Cluster, deploy_behind: DeployBehind, proxy_load: ProxyLoad
 ) -> None:
@@ -107,7 +108,7 @@ def test_requests_right_after_an_update_that_the_proxy_has_not_noticed(
     web, _ = deploy_behind(replicas=3, env=NO_GRACEFUL_SHUTDOWN)
 
     took = seconds_of(update, web)
-    with proxy_load(web) as run:
+    with proxy_load(web, expect_change=False) as run:
         time.sleep(AFTERWARDS_SECONDS)
 
     print(f"an update without load: {took:.0f} s, {run.explain()}")  # noqa: T201

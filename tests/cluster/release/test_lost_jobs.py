@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import secrets
 import subprocess
@@ -12,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from pytest_swarm import BudgetBroken
 from pytest_swarm.cluster.images.debian_base import stream_root_file_system
 from pytest_swarm.cluster.images.services import has_image, import_error
 from pytest_swarm.cluster.lifecycle import persistent
@@ -53,10 +55,11 @@ def ground_truth(nodes: Iterable[Any]) -> tuple[int, set[str]]:
 
 
 @STACKS
+@pytest.mark.loss_budget(writes_late="any")
 def test_lost_jobs_are_counted_in_a_test(swarm: Cluster, load: Load, files: list[str]) -> None:
     swarm.load_images({"jobs-shop:2": "jobs-shop:2"})
     stack = swarm.deploy_stack(*(JOBS / each for each in files))
-    with load(
+    run = load(
         stack["worker"],
         through=stack["web"],
         rate=RATE,
@@ -64,7 +67,8 @@ def test_lost_jobs_are_counted_in_a_test(swarm: Cluster, load: Load, files: list
         body="order={id}",
         read_back="/shipments/{id}",
         read_back_timeout=TIMEOUT,
-    ) as run:
+    )
+    with contextlib.nullcontext() if "advised.yml" in files else pytest.raises(BudgetBroken, match="writes_lost"), run:
         stack["worker"].update(image="jobs-shop:2")
 
     accepted, missing = ground_truth(node.container for node in swarm.nodes)
@@ -79,6 +83,7 @@ def test_lost_jobs_fail_a_check(swarm_host: docker.DockerClient, tmp_path: Path,
     command = [*program, "check", *(str(JOBS / each) for each in files), "--update", "worker=jobs-shop:2"]
     command += ["--through", "web", "--path", "/orders", "-d", "order={id}", "--rate", str(RATE)]
     command += ["--read-back", "/shipments/{id}", "--read-back-timeout", str(TIMEOUT)]
+    command += ["--loss-budget", "writes_late=any"]
     command += ["--engine", "docker", "--nodes", "2", "--reuse", name, "--report-dir", str(tmp_path)]
     try:
         result = subprocess.run(command, capture_output=True, text=True, timeout=CHECK_SECONDS, check=False)

@@ -92,8 +92,11 @@ def compose_file(version: str, stop_signal: str | None = None) -> str:
 
 
 # The update's own losses are not the subject.
-@pytest.mark.loss_budget(lost=1000)
-@pytest.mark.parametrize(("stop_signal", "outcome"), [(None, "passed"), ("SIGKILL", "abandons")])
+@pytest.mark.loss_budget(lost="any")
+@pytest.mark.parametrize(
+    ("stop_signal", "outcome"),
+    [(None, "passed"), pytest.param("SIGKILL", "abandons", marks=pytest.mark.loss_budget(abandoned="any"))],
+)
 def test_a_graceful_stop_passes_and_sigkill_fails(swarm, load, stop_signal, outcome):
     stack = swarm.deploy_stack(compose_file("old"))
 

@@ -12,7 +12,7 @@ import msgspec
 import pytest
 import requests
 
-from pytest_swarm import Cluster, Record
+from pytest_swarm import BudgetBroken, Cluster, Load, Record
 from pytest_swarm.verdict.problems import problems_of
 from tests.cluster.release.test_stacks import CHECK_SECONDS, STACKS, local_images, traefik  # noqa: F401 - fixtures
 from tests.manual.documents import CHECKOUT, examples
@@ -64,7 +64,7 @@ def broken_combinations(folder: Path, output: str) -> list[str]:
 
 
 @pytest.mark.weekly
-def test_a_recording_finds_the_write_that_the_migration_breaks(swarm: Cluster, record: Record) -> None:
+def test_a_recording_finds_the_write_that_the_migration_breaks(swarm: Cluster, load: Load, record: Record) -> None:
     stack = swarm.deploy_stack(COMPOSE)
     with record(stack.prepare_release("stack-shop:2")) as recording, requests.Session() as client:
         client.trust_env = False
@@ -72,7 +72,9 @@ def test_a_recording_finds_the_write_that_the_migration_breaks(swarm: Cluster, r
         order = client.post(f"{recording.base_url}/orders").json()["id"]
         assert client.get(f"{recording.base_url}/orders/{order}").json() == {"version": 1}
 
-    run = recording.replay()
+    with pytest.raises(BudgetBroken, match="routes_failed"):
+        recording.replay()
+    (run,) = load.runs
 
     replay = run.result.audits.replay
     assert_the_migration_breaks_orders(msgspec.to_builtins(problems_of(run.result)))

@@ -90,9 +90,9 @@ def test_only_the_changes_that_can_break_the_old_version_are_reported(
     stack, run_sql = start(swarm, tmp_path, database)
     run_sql(TABLES)
 
-    with load(stack["web"], rate=5, late_after=5) as safe:
+    with load(stack["web"], rate=5, late_after=5, expect_change=False) as safe:
         run_sql(SAFE + database.widening)
-    with load(stack["web"], rate=5, late_after=5) as breaking:
+    with load(stack["web"], rate=5, late_after=5, expect_change=False) as breaking:
         run_sql(BREAKING + database.narrowing)
     with load(stack["web"], rate=5, late_after=5) as stopped:
         stack["db"].scale(0)
@@ -101,7 +101,7 @@ def test_only_the_changes_that_can_break_the_old_version_are_reported(
     audit = breaking.result.audits.schema
     assert audit is not None
     assert {(each.kind, each.table, each.column or each.constraint) for each in audit.changes} == EXPECTED
-    assert audit.metrics() == {"schema_changes": len(EXPECTED)}
+    assert audit.metrics() == {"schema_changes": len(EXPECTED), "rows_lost": 0}
     assert {breaking.result.status, stopped.result.status} == {"passed"}
     assert "the schema of db was not compared: its server is not running" in stopped.result.messages("note")
 
@@ -112,7 +112,7 @@ def test_a_database_without_known_credentials_gets_one_note(
 ) -> None:
     stack, _ = start(swarm, tmp_path, dataclasses.replace(database, url="mysql://ann:outdated@db/shop"))
 
-    with load(stack["web"], rate=5, late_after=5) as run:
+    with load(stack["web"], rate=5, late_after=5, expect_change=False) as run:
         pass
 
     (note,) = [each for each in run.result.messages("note") if "schema" in each]

@@ -38,6 +38,7 @@ def deploy(swarm, file, text):
     return swarm.deploy_stack(file, secrets={"db_url": "given"}, configs={"site": file}, seed=seed)
 
 
+@pytest.mark.usefixtures("docker_may_lose")
 def test_a_release_replaces_the_tasks_of_ready_made_images(swarm, load, tmp_path):
     stack = deploy(swarm, tmp_path / "stack.yml", STACK)
 

@@ -40,6 +40,8 @@ CHECK_SECONDS = 300.0
 UNDER_LOAD_SECONDS = 5.0
 HELD_SECONDS = 3
 STATEFUL = "database"
+FOR_THE_SAMPLE = ("--engine", "swarmd", "--loss-budget", "abandoned=any")
+"""Under the name stack-shop, the sample service is not exempt. A test's own `--engine` comes later, and wins."""
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -62,7 +64,7 @@ def local_images(
 
 def check(stack: str, directory: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     (file,) = [*(STACKS / stack).glob("*.yml"), *(STACKS / stack).glob("*.yaml")]
-    command = [sys.executable, "-m", "pytest_swarm", "check", str(file), *arguments]
+    command = [sys.executable, "-m", "pytest_swarm", "check", *FOR_THE_SAMPLE, str(file), *arguments]
     return subprocess.run(
         [*command, "--report-dir", str(directory)], capture_output=True, text=True, timeout=CHECK_SECONDS, check=False
     )

@@ -118,15 +118,16 @@ def test_a_test_and_check_give_the_same_problem_codes(swarm, load, shop, tmp_pat
 
 
 @pytest.mark.loss_budget(lost=0)
-def test_a_worker_that_takes_no_row_fails_and_deleted_rows_are_named(swarm, load, shop):
+def test_a_worker_that_takes_no_row_and_deleted_rows_both_fail(swarm, load, shop):
     purge = 'with transaction() as db:\n    db.execute("DELETE FROM orders WHERE id < 15")\n'
     edit(shop / "app/worker.py", "    run_jobs()\n", "")
     edit(shop / "app/worker.py", "stopping = threading", f"{purge}stopping = threading")
     stack = swarm.deploy_stack("compose.yml", from_ref="main")
 
-    with pytest.raises(BudgetBroken, match="queues_stalled"), load(stack, locustfile="locustfile.py") as run:
+    with pytest.raises(BudgetBroken), load(stack, locustfile="locustfile.py") as run:
         stack.release()
 
+    assert {verdict.key for verdict in run.broken} >= {"queues_stalled.jobs", "rows_lost.orders"}
     audits = run.result.audits
     assert [queue.name for queue in audits.sweeps.stalled_queues] == ["jobs"]
     assert {counts.queue for counts in audits.sweeps.jobs.counts} == {"jobs"}

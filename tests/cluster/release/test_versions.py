@@ -16,7 +16,7 @@ from pytest_swarm.analysis.causes.advice import VERSION_SKEW_CAUSES, Cause
 from pytest_swarm.cluster.local import Cluster
 from tests.cluster.conftest import IMAGE, NEXT_IMAGE, command_of, overlay_network
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.loss_budget(lost="any")]
 
 RATE = 30.0
 ALONE_SECONDS = 4.0

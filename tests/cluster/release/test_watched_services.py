@@ -18,7 +18,7 @@ from pytest_swarm.stack.stack import Stack
 from tests.cluster.conftest import NEXT_IMAGE, command_of
 from tests.cluster.release.small_stacks import OLD, WEB, deploy_services
 
-pytestmark = [pytest.mark.cluster, pytest.mark.loss_budget(lost=10_000)]
+pytestmark = [pytest.mark.cluster, pytest.mark.loss_budget(lost="any")]
 
 IS_OLD = 'read version </version; [ "$version" = 1 ]'
 PASSWORD = "correct-horse"
@@ -96,7 +96,7 @@ def test_a_task_that_the_test_kills_is_no_failure(swarm: Cluster, load: Load, tm
     with load(stack["web"], rate=10, late_after=5) as run:
         swarm.kill_task(next(filter(is_running, stack["worker"].tasks())))
 
-    assert run.result.audits.metrics() == {"services_failed": 0}
+    assert run.result.audits.metrics() == {"services_failed": 0, "unexpected_losses": 0}
 
 
 def test_the_exception_of_a_task_that_is_gone_is_quoted(swarm: Cluster, load: Load) -> None:

@@ -120,6 +120,7 @@ def test_services_respond_without_a_quorum(swarm: Cluster, deploy: Callable[...,
     assert run.duplicates == 0, run.explain()
 
 
+@pytest.mark.usefixtures("docker_may_lose")
 def test_a_worker_dies_under_load(swarm: Cluster, deploy: Callable[..., Service], load: Load) -> None:
     web, worker, before = spread_over_all_nodes(swarm, deploy)
     survivors = others(swarm, worker)
@@ -228,6 +229,7 @@ def test_killed_daemons_lose_nothing(swarm: Cluster, deploy: Callable[..., Servi
     assert containers(swarm, web) == before
 
 
+@pytest.mark.usefixtures("docker_may_lose")
 def test_a_service_recovers_from_a_killed_engine(swarm: Cluster, deploy: Callable[..., Service], load: Load) -> None:
     web = deploy(replicas=3)
     before = containers(swarm, web)
@@ -254,7 +256,7 @@ def test_all_nodes_die_at_once(swarm: Cluster, deploy: Callable[..., Service], l
     print(f"all nodes: down for {max(fault.seconds for fault in faults):.1f} s")  # noqa: T201
     assert {node["ID"] for node in swarm.api.nodes()} == identities
     assert web.inspect()["Spec"] == spec
-    with load(web, requests=40, targets="all-nodes") as run:
+    with load(web, requests=40, targets="all-nodes", expect_change=False) as run:
         pass
     assert run.lost == 0, run.explain()
     target = ClusterTarget(swarm)

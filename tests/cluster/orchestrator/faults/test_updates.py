@@ -37,6 +37,7 @@ def test_the_leader_dies_during_an_update(swarm: Cluster, deploy: Callable[..., 
     assert run.duplicates == 0, run.explain()
 
 
+@pytest.mark.usefixtures("docker_may_lose")
 def test_a_leader_with_tasks_dies_during_an_update(swarm: Cluster, deploy: Callable[..., Service], load: Load) -> None:
     leader = swarm.leader
     web = deploy(replicas=4)

@@ -88,7 +88,7 @@ def test_a_restarted_manager_is_locked_until_it_gets_the_key(
         return NotYet(f"in plaintext: {plaintext}") if plaintext else Done(None)
 
     wait_until(sealed, what="the keys to be sealed", timeout=10)
-    with load(web, requests=None) as run:
+    with load(web, requests=None, expect_change=False) as run:
         restart(node)
         wait_state(node, "locked")
         refused = docker(node, "node", "ls")

@@ -48,7 +48,7 @@ def rotate_root(manager: Node, *arguments: str) -> str:
 def test_root_rotation_loses_nothing(swarm: Cluster, deploy: Callable[..., Service], load: Load) -> None:
     web = deploy(replicas=3)
     started = {task["ID"] for task in web.tasks()}
-    with load(web, requests=None) as run:
+    with load(web, requests=None, expect_change=False) as run:
         rotate_root(swarm.nodes[0])
         rotate_root(swarm.nodes[-1] if len(swarm.nodes) < 4 else swarm.nodes[1])
     assert run.lost == 0, run.explain()

@@ -38,7 +38,7 @@ def test_roles_change_and_nothing_is_lost(swarm: Cluster, deploy: Callable[..., 
     other = others[0]
     started = {task["ID"] for task in web.tasks()}
 
-    with load(web) as run:
+    with load(web, expect_change=False) as run:
         succeed(first, "node", "promote", *(node.name for node in swarm.nodes))
         for node in others:
             wait_status(first, node.name, ("Reachable",))
@@ -60,7 +60,7 @@ def test_a_node_leaves_and_rejoins(swarm: Cluster, deploy: Callable[..., Service
     role = "manager" if manager_status(leader, node.name) else "worker"
     before = next(row["ID"] for row in rows(leader, "node", "ls") if row["Hostname"] == node.name)
 
-    with load(web, requests=None) as run:
+    with load(web, requests=None, expect_change=False) as run:
         assert succeed(node, "swarm", "leave", "--force") == "Node left the swarm."
         assert next(row["Status"] for row in rows(leader, "node", "ls") if row["ID"] == before) == "Down"
 
