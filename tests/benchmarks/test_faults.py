@@ -35,6 +35,7 @@ from tests.cluster.orchestrator.faults.tasks import mesh_addresses, mesh_rules
 pytestmark = [
     pytest.mark.benchmark,
     pytest.mark.timeout(600),
+    pytest.mark.loss_budget(lost="any", unrecovered="any"),
 ]
 __all__ = ["swarm_images"]
 

@@ -32,7 +32,7 @@ from tests.cluster.conftest import IMAGE, QUICK, crashes
 SECONDS = float(os.environ.get("LASTING_SECONDS", "3600"))
 WARM_UP = SECONDS / 6
 
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(SECONDS + 900)]
+pytestmark = [pytest.mark.soak, pytest.mark.timeout(SECONDS + 900), pytest.mark.loss_budget(lost="any")]
 
 PERIOD = 330.0
 """Managers compact their journal into a snapshot every five minutes. Every other cycle is shorter."""

@@ -18,7 +18,7 @@ from pytest_swarm.cluster.services.service import Service
 from tests.cluster.conftest import NEXT_IMAGE
 
 TIMEOUT_SECONDS = 600
-pytestmark = [pytest.mark.benchmark, pytest.mark.timeout(TIMEOUT_SECONDS)]
+pytestmark = [pytest.mark.benchmark, pytest.mark.timeout(TIMEOUT_SECONDS), pytest.mark.loss_budget(lost="any")]
 
 RATE = 50
 SERVICE = {"BOOT_SECONDS": "2", "BLOCK_SECONDS": "0"}

@@ -22,6 +22,7 @@ from tests.benchmarks.result_log import ResultLog
 pytestmark = [
     pytest.mark.benchmark,
     pytest.mark.timeout(420),
+    pytest.mark.loss_budget(lost="any", duplicates="any", dns_wrong="any", unrecovered="any"),
 ]
 
 FORM = os.environ.get("BENCH")

@@ -19,7 +19,7 @@ from tests.benchmarks.mesh.guest import LOAD
 from tests.benchmarks.result_log import ResultLog
 from tests.benchmarks.test_matrix import figures
 
-pytestmark = [pytest.mark.benchmark, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.benchmark, pytest.mark.timeout(1800), pytest.mark.loss_budget(lost="any")]
 
 ARTICLE_SECONDS = 50.0
 """The time that ten users take for 500 requests."""

@@ -28,7 +28,7 @@ def read_outcome(summary: dict[str, Any], status: int | None) -> Outcome:
     results = {conclusion["result"] for conclusion in conclusions}
     warnings = [warning for conclusion in conclusions for warning in conclusion.get("warnings", [])]
     if status == 0 and results <= {"passed", "unproven"}:
-        # An unproven run does not block the pull request either.
+        # With version 0.1, or `swarm_fail_unproven = false`, an unproven run does not block the pull request.
         caveat = ["unproven"] if "unproven" in results else []
         return Outcome(WARNED if warnings else PASSED, "; ".join(caveat + warnings), "\n".join(warnings))
     if status == 1 and "failed" in results:

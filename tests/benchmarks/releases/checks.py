@@ -28,8 +28,9 @@ def arguments_of(pair: Pair, recorded: bool, engine: str = "orchestrator") -> li
     arguments = ["check", "compose.yml", "--image", pair.new_image, "--rollback", "--nodes", "2"]
     if engine == COMPOSE:
         arguments = ["skew", *arguments[1:4]]
-    elif engine != "orchestrator":
-        arguments += ["--engine", engine]
+    else:
+        # The ground truth covers the versions' compatibility, not their shutdown.
+        arguments += ["--engine", engine, "--loss-budget", "abandoned=any"]
     if not recorded:
         return arguments
     if application.has_tests:

@@ -9,7 +9,7 @@ from tests.benchmarks.shutdown import program_images
 from tests.benchmarks.shutdown.conftest import RUNS, check, verdict_of
 from tests.benchmarks.shutdown.programs import APPLICATIONS, DATABASE_ENV, DATABASE_IS_READY, DATABASES
 
-pytestmark = [pytest.mark.cluster, pytest.mark.benchmark]
+pytestmark = [pytest.mark.cluster, pytest.mark.benchmark, pytest.mark.loss_budget(abandoned="any")]
 
 
 @pytest.fixture(scope="session")

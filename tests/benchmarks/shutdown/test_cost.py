@@ -12,7 +12,7 @@ from pytest_swarm import Cluster, Load
 from pytest_swarm.checks.shutdown.after_loads import ShutdownAfterLoads
 from tests.cluster.conftest import NEXT_IMAGE
 
-pytestmark = [pytest.mark.cluster, pytest.mark.benchmark]
+pytestmark = [pytest.mark.cluster, pytest.mark.benchmark, pytest.mark.loss_budget(lost="any")]
 
 TURNS = 5
 MAX_SECONDS = 3.0

@@ -12,7 +12,7 @@ from tests.benchmarks.shutdown.programs import PROGRAMS, Program
 from tests.benchmarks.shutdown.slow_request import LONG_STEPS, stop_during_slow_request
 from tests.support.pasting import keywords_in
 
-pytestmark = [pytest.mark.cluster, pytest.mark.benchmark]
+pytestmark = [pytest.mark.cluster, pytest.mark.benchmark, pytest.mark.loss_budget(abandoned="any")]
 
 TOLERANCE_SECONDS = 0.5
 """Between two stops that both end with the grace period."""

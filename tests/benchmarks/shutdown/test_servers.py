@@ -8,7 +8,7 @@ from tests.benchmarks.shutdown import images
 from tests.benchmarks.shutdown.cases import CASES, PORT, VARIANTS
 from tests.benchmarks.shutdown.conftest import RUNS, check, verdict_of
 
-pytestmark = [pytest.mark.cluster, pytest.mark.benchmark]
+pytestmark = [pytest.mark.cluster, pytest.mark.benchmark, pytest.mark.loss_budget(abandoned="any")]
 
 
 @pytest.fixture(scope="session")
