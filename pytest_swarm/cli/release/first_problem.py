@@ -22,7 +22,7 @@ class FirstProblem:
         """Return whether the check should stop."""
         skew = audits.skew
         replay = audits.replay
-        if not (skew and replay and skew.problems) or not self.budget.broken_by(audits.metrics(), skew.covered()):
+        if not (skew and replay and skew.problems) or self.budget.allows(audits.metrics(), skew.covered()):
             return False
         if not self.is_printed:
             first = skew.problems[0]
