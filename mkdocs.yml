@@ -45,7 +45,6 @@ nav:
       - reference/jobs.md
       - reference/shutdown.md
       - reference/heuristics.md
-      - reference/upgrading.md
   - Other commands:
       - commands/check.md
       - commands/skew.md

@@ -92,6 +92,10 @@ class Entry(msgspec.Struct, frozen=True, gc=False):
 
         Examples:
             ```python
+            import pytest
+
+
+            @pytest.mark.loss_budget(lost="any")
             def test_a_restart_causes_no_server_error(swarm, load):
                 web = swarm.deploy("app:1", replicas=1, order="stop-first")
                 with load(web, rate=20) as run:

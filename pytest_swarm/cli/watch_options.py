@@ -23,7 +23,7 @@ def add_watch_command(commands: Commands) -> None:
     add_examples(
         watch,
         "swarm-rollout watch http://localhost:8080/ -- ./deploy.sh",
-        "swarm-rollout watch http://localhost:8080/ --loss-budget lost=0,p99=1s -- kamal deploy",
+        "swarm-rollout watch http://localhost:8080/ --loss-budget p99=1s -- kamal deploy",
     )
     watch.add_argument("url", metavar="URL", help="URL to send requests to; further URLs are like --visit")
     # Everything after its first word belongs to the command.

@@ -339,10 +339,6 @@ class Cluster(ImageMethods, ManagerMethods, FaultMethods):
 
         Examples:
             ```python
-            import pytest
-
-
-            @pytest.mark.loss_budget(lost=0, abandoned=0)
             def test_release(swarm, load):
                 stack = swarm.deploy_stack("compose.yml", from_ref="main", migrate="python3 migrate.py")
                 with load(stack, locustfile="locustfile.py"):

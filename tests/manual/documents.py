@@ -19,6 +19,7 @@ CHECKOUT = Path(__file__).parents[2]
 API_PAGE = CHECKOUT / "docs/reference/api.md"
 DOCUMENTS = (
     CHECKOUT / "README.md",
+    CHECKOUT / "CHANGELOG.md",
     CHECKOUT / "CONTRIBUTING.md",
     CHECKOUT / "SECURITY.md",
     *sorted((CHECKOUT / "docs").rglob("*.md")),

@@ -4,6 +4,8 @@ import pytest
 
 from pytest_swarm.cluster.images.python_base import ensure_python_image
 
+pytestmark = pytest.mark.loss_budget(lost="any")
+
 OLD = "docker-swarm-test:1"
 NEW = "docker-swarm-test:2"
 SAMPLE = "/docker-swarm-test"
