@@ -99,10 +99,11 @@ def with_lost_rows(run: Measured, drafts: list[Draft]) -> list[Draft]:
         else:
             step = Step.ROLLBACK if rows.step is State.ROLLBACK else Step.ROLLOUT
             draft = MigrationProblem.ROWS_LOST((rows.table, str(rows.step)), steps={step}, keys=keys)
-        draft.add("rows", str(rows))
         if home is None or isinstance(rows, StrandedRows):
+            draft.add("rows", str(rows))
             added.append(draft)
         else:
+            draft.add("rows", f"{rows} {rows.step.description}")
             home.absorb(draft)
     return [*drafts, *added]
 
