@@ -82,6 +82,9 @@ class SweepExplainer(Explainer):
         yield from _of_rollback(audit)
         if audit.missing_assets and _counts_assets(run):
             draft = draft_of_skew(SkewCause.ASSETS)
+            if audit.missing_on_new_pages():
+                draft.title = Message("Pages of the new version load assets that it does not serve")
+                draft.fix = "Add these files to the image, or correct their addresses."
             draft.add("fails", _missing_assets(audit))
             draft.add("when", "on the new version, for its own pages, or for those of the old one that are still open")
             draft.steps = {Step.ROLLOUT}
@@ -242,7 +245,7 @@ def _counts_assets(run: Measured) -> bool:
 
 
 def _missing_assets(audit: SweepAudit) -> str:
-    first, *others = audit.missing_assets
+    first, *others = dict.fromkeys([*audit.missing_on_new_pages(), *audit.missing_assets])
     return f"{first}, and {counted(len(others), 'more asset')}" if others else str(first)
 
 

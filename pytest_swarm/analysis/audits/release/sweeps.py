@@ -288,6 +288,12 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
         """Return a cell for each service whose old version no longer starts, although its new one does."""
         return [cell for cell in self.cells if cell.symptom == CANNOT_START]
 
+    def missing_on_new_pages(self) -> list[MissingAsset]:
+        """Return the missing assets that the new version's own pages load."""
+        cells = [cell for cell in self.cells if cell.subject.aspect is Aspect.ASSET and cell.example.version == "new"]
+        paths = {cell.subject.name for cell in cells if cell.judgment is Judgment.FAILED}
+        return [asset for asset in self.missing_assets if asset.path in paths]
+
     def metrics(self) -> Mapping[str, float]:
         if self.not_swept:
             return {}
@@ -306,9 +312,7 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
 
     def covered(self) -> set[str]:
         """Return the keys without an implied limit. A failed route also logs an error."""
-        assets = [cell for cell in self.cells if cell.subject.aspect is Aspect.ASSET]
-        has_broken_page = any(cell.judgment is Judgment.FAILED and cell.example.version == "new" for cell in assets)
-        keys = set() if self.fails_on_assets or has_broken_page else {"assets_missing"}
+        keys = set() if self.fails_on_assets or self.missing_on_new_pages() else {"assets_missing"}
         has_failed_jobs = any(error.is_of_job for problem in self.problems for error in problem.errors)
         if all(problem.failures for problem in self.problems) and not has_failed_jobs:
             keys.add("errors_logged")
