@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ast
 import dataclasses
 import math
 from collections.abc import Callable, Sequence
@@ -33,6 +32,7 @@ from pytest_swarm.verdict.acceptance import limit_with_margin
 from pytest_swarm.verdict.conclusion import verdict_of
 from pytest_swarm.verdict.problems import problems_of
 from tests.unit.pytest_swarm.books import record
+from tests.unit.pytest_swarm.checks.budgets import pasted
 from tests.unit.pytest_swarm.rollouts import EXPLAINERS
 
 RECORDINGS = Path(__file__).parents[2] / "analysis/causes/recordings"
@@ -103,11 +103,6 @@ def offered(run: Result, dialect: Dialect = KEYWORDS) -> str:
     configs = [problem.config for problem in problems_of(run, dialect) if "accept the downtime" in problem.config]
     (line,) = {config.splitlines()[-1] for config in configs}
     return line
-
-
-def pasted(line: str) -> dict[str, object]:
-    call = ast.parse(line.removeprefix("@"), mode="eval").body
-    return {keyword.arg: ast.literal_eval(keyword.value) for keyword in call.keywords}
 
 
 def test_the_marker_and_the_text_are_one_budget_and_merge_by_service() -> None:
@@ -202,11 +197,12 @@ def test_a_late_recovery_counts_as_downtime() -> None:
         "an injected fault",
     ],
 )
-@pytest.mark.parametrize("lost", [{"lost": 0}, {}], ids=["lost=0", "implied"])
+@pytest.mark.parametrize("lost", [{"lost": 0}, {}], ids=["lost=0", "default"])
 def test_any_other_loss_still_fails(recording: RunRecording, lost: dict[str, int]) -> None:
     run = judged(recording, downtime={"cache": "1m"}, **lost)
 
-    assert [verdict.key for verdict in run.broken] == ["lost"]
+    has_fault = any(operation.is_fault for operation in run.operations)
+    assert [verdict.key for verdict in run.broken] == ["unexpected_losses" if has_fault and not lost else "lost"]
     problems = problems_of(run)
     assert sum(problem.lost for problem in problems) == run.judged.lost
     assert not any("accept the downtime" in problem.config for problem in problems)

@@ -5,7 +5,7 @@ import dataclasses
 import pytest
 
 from pytest_swarm.analysis.audits.faults import Discrepancy, RecoveryAspect, RecoveryAudit
-from pytest_swarm.analysis.budget import SEARCH_BUDGET, Budget
+from pytest_swarm.analysis.budget import ANY, Budget
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.operation_kinds import OperationKind
@@ -14,6 +14,7 @@ from pytest_swarm.checks.faults.problems import FaultsExplainer
 from pytest_swarm.measure.result import Observation
 from pytest_swarm.verdict.cause_drafts import draft_of_cause
 from pytest_swarm.verdict.problems import problems_of
+from tests.unit.pytest_swarm.checks.budgets import SEARCH_FOR_HARM
 from tests.unit.pytest_swarm.measure.scripted_load import BEGAN, ScriptedLoad
 from tests.unit.pytest_swarm.rollouts import books, load_run
 
@@ -43,24 +44,58 @@ def test_a_fault_explains_only_the_losses_during_it(load, node, reason):
 
 
 @pytest.mark.parametrize(
-    ("lost", "has_fault", "expected"), [([11], True, ({"entry-node": 1}, 0)), ([11], False, None), ([], True, None)]
+    ("lost", "has_fault", "expected"), [([11], True, ({"entry-node": 1}, 0)), ([11], False, None), ([], True, ({}, 0))]
 )
-def test_without_the_key_only_losses_beside_a_fault_are_divided(load, lost, has_fault, expected):
+def test_without_the_key_losses_are_divided_only_beside_a_fault(load, lost, has_fault, expected):
     load.budget = Budget.parse("lost=0")
     load.lose(*lost)
 
     assert counts(load.measure(lambda: has_fault and isolate(load, "n1"))) == expected
 
 
-@pytest.mark.parametrize(("parallelism", "expected"), [(2, ({"no-replicas": 2}, 0)), (1, ({}, 2))])
-def test_an_outage_is_expected_only_if_the_policy_allows_it(load, parallelism, expected):
+@pytest.mark.parametrize(("lost", "broken"), [([11], []), ([2, 11], ["unexpected_losses"])])
+def test_by_default_only_the_losses_that_a_fault_does_not_explain_fail(load, lost, broken):
+    load.budget = Budget()
+    load.lose(*lost)
+
+    assert [verdict.key for verdict in load.measure(lambda: isolate(load, "n1")).broken] == broken
+
+
+def stop_all_beside_a_fault(load):
+    """Without the fault, an accepted downtime would take its losses out of the ledger before this check."""
+    load.update(stops=(5, 5), starts=(9, 9))
+    load.operate(OperationKind.FAULT, 4, 10, subject="n3 isolated", disrupted=("n3",))
+
+
+@pytest.mark.parametrize(
+    ("parallelism", "budget", "expected"),
+    [
+        pytest.param(2, "downtime.shop=10s", ({"no-replicas": 2}, 0), id="accepted"),
+        pytest.param(2, "unexpected_losses=0", ({}, 2), id="no downtime"),
+        pytest.param(2, "downtime.shop=1s", ({}, 2), id="a shorter downtime"),
+        pytest.param(2, "downtime.db=10s", ({}, 2), id="another service"),
+        pytest.param(1, "downtime.shop=10s", ({}, 2), id="against the policy"),
+    ],
+)
+def test_an_outage_is_expected_only_within_the_policy_and_an_accepted_downtime(load, parallelism, budget, expected):
+    load.budget = Budget.parse(budget)
     load.spec["UpdateConfig"]["Parallelism"] = parallelism
     load.lose(7, 8, fate="refused")
 
-    assert counts(load.measure(lambda: load.update(stops=(5, 5), starts=(9, 9)))) == expected
+    assert counts(load.measure(lambda: stop_all_beside_a_fault(load))) == expected
+
+
+@pytest.mark.parametrize(("budget", "status"), [("p99=2s", "over-budget"), ("downtime.shop=10s", "passed")])
+def test_a_search_fails_for_an_outage_unless_it_accepts_the_downtime(load, budget, status):
+    load.budget = Budget.parse(budget).over(SEARCH_FOR_HARM)
+    load.spec["UpdateConfig"]["Parallelism"] = 2
+    load.lose(7, 8, fate="refused")
+
+    assert load.measure(lambda: load.update(stops=(5, 5), starts=(9, 9))).status == status
 
 
 def test_an_allowed_outage_does_not_excuse_a_request_that_a_stop_has_cut(load):
+    load.budget = SEARCH_FOR_HARM.with_defaults({"downtime.shop": ANY})  # as in a history of `bench`
     load.spec["UpdateConfig"]["Parallelism"] = 2
     load.lose(4, fate="closed-early", finished=BEGAN + 5, finished_monotonic=1, sent=BEGAN + 4)
     load.lose(7, fate="refused")
@@ -133,12 +168,13 @@ def test_a_lost_node_does_not_excuse_replicas_that_were_pinned_to_it(load, nodes
     [
         (Budget.parse("unrecovered=1"), 2, [(1, 2)]),
         (Budget.parse("unrecovered=1"), None, [(1, 0)]),
-        (SEARCH_BUDGET, 1, [(0, 1)]),
-        (SEARCH_BUDGET, 0, []),
-        (Budget.parse("lost=0"), 1, []),
+        (Budget(), 1, [(0, 1)]),
+        (Budget(), 0, []),
+        (Budget.parse("lost=0"), 1, [(0, 1)]),
+        (Budget.parse("unrecovered=any"), 1, []),
     ],
 )
-def test_the_recovery_is_judged_by_a_named_or_an_exceeded_implied_limit(budget, count, verdicts):
+def test_the_recovery_is_judged_by_a_named_limit_or_an_exceeded_default(budget, count, verdicts):
     discrepancy = Discrepancy(aspect=RecoveryAspect.DNS, message="")
     audit = None if count is None else RecoveryAudit(seconds=1, discrepancies=(discrepancy,) * count)
     run = load_run(books(10)[0], [])

@@ -14,7 +14,7 @@ from pytest_swarm.analysis.audits.faults import (
     RecoveryAspect,
     RecoveryAudit,
 )
-from pytest_swarm.analysis.budget import HARM_BUDGET, SEARCH_BUDGET, Budget
+from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import Operation
@@ -27,6 +27,7 @@ from pytest_swarm.plugin.load import LoadRun
 from pytest_swarm.plugin.run import BudgetBroken
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.verdict.problems import problems_of
+from tests.unit.pytest_swarm.checks.budgets import SEARCH_FOR_HARM, STRICT_SEARCH
 from tests.unit.pytest_swarm.rollouts import STARTED
 from tests.unit.pytest_swarm.verdict.releases import UPDATE, release
 
@@ -80,7 +81,7 @@ class Stack:
     failing_trials: int = 0
     discrepancies: tuple = ()
     outages: tuple = ()
-    budget: Budget = SEARCH_BUDGET
+    budget: Budget = STRICT_SEARCH
 
     def end_test(self):
         self.restarted = []
@@ -96,10 +97,7 @@ class Stack:
         audit = RecoveryAudit(seconds=9, discrepancies=self.discrepancies)
         self.patch.setattr(recovery, "check_recovery", lambda *_, **__: audit)
         cluster = Fake(operations=[], services=list(services.values()), progress=Progress(None))
-        tolerates_surplus = self.budget is HARM_BUDGET
-        check = recovery.RecoveryAfterTest(
-            None, cluster, lambda: [self.run], lambda: self.budget, ("", 0), tolerates_surplus=tolerates_surplus
-        )
+        check = recovery.RecoveryAfterTest(None, cluster, lambda: [self.run], lambda: self.budget, ("", 0))
         cluster.operations.append(KILL)
         error = self.run.breach
         if error:
@@ -126,7 +124,8 @@ class Stack:
         explainer = FaultsExplainer()
         explainer.expected = frozenset(entry.record.request_id for entry in result.ledger.losses[self.unexpected :])
         config = dataclasses.replace(result.config, budget=self.budget, explainers=[explainer])
-        verdicts = tuple(self.budget.judge(result.ledger, result.audits.metrics()))
+        judged = self.budget.judge(result.ledger, result.audits.metrics(), has_fault=True)
+        verdicts = tuple(verdict for verdict in judged if verdict.key != "unrecovered")  # the check defers it
         settings = dataclasses.replace(result.settings, cookies=True)
         return dataclasses.replace(result, config=config, verdicts=verdicts, settings=settings)
 
@@ -182,21 +181,27 @@ def test_a_store_has_lost_the_sessions_only_if_earlier_users_stay_rejected(stack
     assert ([problem.code for problem in ended.problems], ended.restarted) == ([code], [])
 
 
-def test_an_empty_slot_is_the_fault_of_its_restart_policy(stack):
-    ended = stack(discrepancies=(EMPTY,), budget=HARM_BUDGET)
+@pytest.mark.parametrize("budget", [SEARCH_FOR_HARM, Budget()], ids=["search", "no marker"])
+def test_an_empty_slot_is_the_fault_of_its_restart_policy(stack, budget):
+    ended = stack(discrepancies=(EMPTY,), budget=budget)
 
     assert ended.titles == ["A task of web is not replaced, because its restart_policy has condition: none"]
 
 
 def test_a_surplus_task_names_the_setting_with_which_it_only_warns(stack):
-    assert "--swarm-search-fail-on=harm" in stack(discrepancies=(SURPLUS,)).problems[0].fix
+    assert "Without --swarm-search-fail-on=any" in stack(discrepancies=(SURPLUS,)).problems[0].fix
     assert "--swarm-search-fail-on" not in stack(discrepancies=(SURPLUS, EMPTY)).run.explain()
 
-    ended = stack(discrepancies=(SURPLUS,), budget=HARM_BUDGET)
+    ended = stack(discrepancies=(SURPLUS,), budget=SEARCH_FOR_HARM)
 
     assert ended.broken == {}
     assert "warning: after the faults, web has 4 running tasks" in ended.run.explain()
     assert tolerated_faults(ended.run.result) == {"a surplus task remained after the faults": SURPLUS.message}
+
+
+@pytest.mark.parametrize(("budget", "broken"), [(Budget(), {}), (Budget.parse("unrecovered=0"), {"unrecovered": 1})])
+def test_a_surplus_task_fails_a_test_only_if_it_names_the_key(stack, budget, broken):
+    assert stack(discrepancies=(SURPLUS,), budget=budget).broken == broken
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ import pytest
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.faults import ExpectedLossesAudit
-from pytest_swarm.analysis.budget import HARM_BUDGET, SEARCH_BUDGET, BadBudget, Budget, require_in_baselines
+from pytest_swarm.analysis.budget import BadBudget, Budget, require_in_baselines
 from pytest_swarm.analysis.causes.causes import Cause, LossCause
 from pytest_swarm.analysis.cluster_lanes import ClusterLanes
 from pytest_swarm.analysis.leader_spans import LeaderSpan
@@ -23,6 +23,7 @@ from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observatio
 from pytest_swarm.plugin.search.summary import HistoryOutcome, summary_lines
 from pytest_swarm.verdict.problems import problems_of
 from tests.unit.pytest_swarm.books import record
+from tests.unit.pytest_swarm.checks.budgets import SEARCH_FOR_HARM, STRICT_SEARCH
 from tests.unit.pytest_swarm.checks.policy.histories import (
     history,
     in_batches,
@@ -53,7 +54,7 @@ def result(observed, *operations, budget="lost=0", lost=(), cause=Cause.ALL_REPL
     judged = with_policies(diagnosed, histories, on_path=["web"], counts_replicas="min_replicas" in limits.limits)
     service = ServiceInfo("docker", "web:1", 2, observed.revisions[1].policy)
     audits = judged.audits
-    if "unexpected_losses" in limits.limits:
+    if "unexpected_losses" in {*limits.limits, *limits.defaults}:
         audits = audits.merged(Audits(expected_losses=ExpectedLossesAudit(expected={}, unexpected=ledger.lost)))
     observation = Observation(
         LoadSettings(), ledger, operations, None, causes=judged.causes, service=service, audits=audits
@@ -221,18 +222,18 @@ def test_a_new_leader_is_named_only_if_there_was_one(leaders, is_named):
 
 @pytest.mark.parametrize(("lost", "is_named"), [((), True), (range(17, 20), False)])
 def test_a_search_names_the_setting_for_a_violation_that_costs_no_request(lost, is_named):
-    run = result(scaled_during_the_first_start(), UPDATE, SCALE, budget=SEARCH_BUDGET, lost=lost)
+    run = result(scaled_during_the_first_start(), UPDATE, SCALE, budget=STRICT_SEARCH, lost=lost)
 
-    assert ("--swarm-search-fail-on=harm" in problems_of(run)[0].fix) is is_named
+    assert ("Without --swarm-search-fail-on=any" in problems_of(run)[0].fix) is is_named
 
 
 def test_a_search_for_harm_lists_a_harmless_violation_once():
     def warnings(budget):
         return tolerated_faults(result(scaled_during_the_first_start(), UPDATE, SCALE, budget=budget))
 
-    seeds = [HistoryOutcome(search="test", history=f"seed{n}", warnings=warnings(HARM_BUDGET)) for n in (1, 2)]
+    seeds = [HistoryOutcome(search="test", history=f"seed{n}", warnings=warnings(SEARCH_FOR_HARM)) for n in (1, 2)]
 
     _, line = summary_lines(seeds)
     assert line.startswith("  warning: the update policy of web was broken (parallelism)")
     assert line.endswith("in seed1, seed2")
-    assert warnings(SEARCH_BUDGET) == {}
+    assert warnings(STRICT_SEARCH) == {}

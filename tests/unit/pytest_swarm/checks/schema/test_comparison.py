@@ -160,7 +160,7 @@ def test_a_change_is_a_warning_unless_it_explains_an_exception() -> None:
 
     assert [evidence(each, "schema") for each in problems_of(run)] == [["table audit.drafts was dropped"]]
     assert conclusion_of(run).warnings == ("a schema change can break the old version: column notes.value was dropped",)
-    assert (audit.metrics(), problems_of(audited(Audits(schema=audit)))) == ({"schema_changes": 2}, [])
+    assert (audit.metrics(), problems_of(audited(Audits(schema=audit)))) == ({"schema_changes": 2, "rows_lost": 0}, [])
     assert SchemaAudit(not_compared={"db": "denied"}).metrics() == {}
 
 

@@ -2,19 +2,26 @@
 
 from __future__ import annotations
 
-import dataclasses
-
 import pytest
 
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.release.schema import LockWait, RewrittenTable, SchemaAudit, VanishedRows
+from pytest_swarm.analysis.audits.release.schema import (
+    LockWait,
+    RewrittenTable,
+    SchemaAudit,
+    StrandedRows,
+    VanishedRows,
+)
+from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
-from pytest_swarm.runtime.messages import KEYWORDS
+from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.verdict.conclusion import verdict_of
 from tests.unit.pytest_swarm.books import record
+from tests.unit.pytest_swarm.checks.budgets import budget_in
 from tests.unit.pytest_swarm.verdict.releases import checked, of_one_service, problem, release
+from tests.unit.pytest_swarm.verdicts import evidence
 
 
 def audits(locked: float, latency: float, usual: float = 0.0) -> Audits:
@@ -48,18 +55,100 @@ def test_a_lock_explains_the_losses_during_the_migration() -> None:
     assert {"waits", "lost", "lock", "behind"} <= {each.label for each in found.evidence}
 
 
-@pytest.mark.parametrize("has_failed", [False, True])
-def test_vanished_rows_are_either_a_warning_or_evidence(has_failed: bool) -> None:
-    schema = SchemaAudit(
-        vanished_rows=(VanishedRows(service="db", database="app", table="members", before=7, after=0),)
-    )
-    run = release(Audits(**checked(*[problem("migration", "GET /studios")] * has_failed), schema=schema))
+def vanished(table: str, step: State = State.MIGRATION) -> VanishedRows:
+    return VanishedRows(service="db", database="app", table=table, before=7, after=0, step=step)
 
-    conclusion, problems = verdict_of(dataclasses.replace(run, findings=tuple(schema.findings())), KEYWORDS)
 
-    lines = ["rows vanished during the migration: members went from 7 rows to 0"]
-    evidence = [one.text for each in problems for one in each.evidence if one.label == "rows"]
-    assert (evidence, list(conclusion.warnings)) == ((lines, []) if has_failed else ([], lines))
+@pytest.mark.parametrize(
+    ("step", "title", "safety"),
+    [
+        (State.MIGRATION, "The migration deletes rows of members", {"rollout": "unsafe", "rollback": "safe"}),
+        (State.UPDATE, "The update deletes rows of members", {"rollout": "unsafe", "rollback": "safe"}),
+        (State.ROLLBACK, "The rollback deletes rows of members", {"rollout": "safe", "rollback": "unsafe"}),
+    ],
+)
+def test_deleted_rows_fail_their_step(step: State, title: str, safety: dict[str, str]) -> None:
+    run = of_one_service(release(Audits(schema=SchemaAudit(vanished_rows=(vanished("members", step),)))))
+
+    conclusion, (found,) = verdict_of(run, KEYWORDS)
+
+    assert (run.status, conclusion.safety, conclusion.warnings) == ("over-budget", safety, ())
+    assert (found.code, found.title) == ("rows-lost", title)
+    assert evidence(found, "rows") == ["members went from 7 rows to 0"]
+
+
+def test_deleted_rows_are_evidence_if_requests_fail_for_them() -> None:
+    schema = SchemaAudit(vanished_rows=(vanished("members"), vanished("visits", State.UPDATE)))
+    run = release(Audits(schema=schema), (Cause.OLD_VERSION_MIGRATED, range(110, 130, 2)))
+    for entry in run.ledger.losses:
+        entry.record.status = 404
+
+    _, (found,) = verdict_of(run, KEYWORDS)
+
+    assert evidence(found, "rows") == [
+        "members went from 7 rows to 0 during the migration",
+        "visits went from 7 rows to 0 during the update",
+    ]
+
+
+def test_deleted_rows_do_not_explain_a_server_error() -> None:
+    schema = SchemaAudit(vanished_rows=(vanished("members"),))
+
+    _, problems = verdict_of(release(Audits(**checked(problem("migration", "GET /studios")), schema=schema)), KEYWORDS)
+
+    assert {each.code: len(evidence(each, "rows")) for each in problems} == {"migration": 0, "rows-lost": 1}
+
+
+THREE_TABLES = SchemaAudit(
+    compared=("db",),
+    vanished_rows=(vanished("orders"), vanished("audit.Sessions")),
+    stranded_rows=(StrandedRows(service="db", database="app", table="notes", rows=2, successor="comments"),),
+)
+COMMAND = type("Command", (Dialect,), {"is_command": True})()
+
+
+def test_each_table_that_loses_rows_is_a_problem() -> None:
+    _, problems = verdict_of(release(Audits(schema=THREE_TABLES)), KEYWORDS)
+
+    assert [(each.title, each.accepted_by) for each in problems] == [
+        ("The migration deletes rows of orders", '@pytest.mark.loss_budget(rows_lost={"orders": "any"})'),
+        (
+            "The migration deletes rows of audit.Sessions",
+            '@pytest.mark.loss_budget(rows_lost={"audit.Sessions": "any"})',
+        ),
+        (
+            "Rows that the old version writes to notes never reach the new version",
+            '@pytest.mark.loss_budget(rows_lost={"notes": "any"})',
+        ),
+    ]
+
+
+@pytest.mark.parametrize("dialect", [KEYWORDS, COMMAND], ids=["marker", "option"])
+def test_the_printed_line_accepts_only_its_own_table(dialect: Dialect) -> None:
+    def judged(budget: str) -> tuple[str, list[str]]:
+        run = release(Audits(schema=THREE_TABLES), budget=budget)
+        return run.status, [each.title for each in verdict_of(run, dialect)[1] if each.is_allowed]
+
+    _, problems = verdict_of(release(Audits(schema=THREE_TABLES), budget="p99=2s"), dialect)
+    budgets = [budget_in(each.accepted_by) for each in problems]
+
+    assert list(map(judged, budgets)) == [("over-budget", [each.title]) for each in problems]
+    together = ",".join({limit for budget in budgets for limit in budget.split(",")})
+    assert judged(together) == ("passed", [each.title for each in problems])
+
+
+@pytest.mark.parametrize(
+    ("budget", "broken"),
+    [
+        ("rows_lost=16", []),
+        ("rows_lost=15", ["rows_lost"]),
+        ("rows_lost=9,rows_lost.orders=any", []),
+        ("rows_lost=any,rows_lost.orders=6", ["rows_lost.orders"]),
+        ("lost=any", ["rows_lost.orders", "rows_lost.audit.Sessions", "rows_lost.notes"]),
+    ],
+)
+def test_a_limit_without_a_table_counts_the_rows_of_the_unnamed_ones(budget: str, broken: list[str]) -> None:
+    assert [verdict.key for verdict in release(Audits(schema=THREE_TABLES), budget=budget).broken] == broken
 
 
 REFILLED = VanishedRows(service="db", database="app", table="grants", before=20, after=40, gone=20)
@@ -81,15 +170,16 @@ def test_vanished_rows_explain_records_that_are_not_found(
     for entry in run.ledger.losses:
         entry.record.status = status
 
-    _, (found,) = verdict_of(run, KEYWORDS)
+    _, problems = verdict_of(run, KEYWORDS)
 
-    assert (found.code == "data-lost") == is_their_cause
-    assert any(each.label == "rows" for each in found.evidence) == is_their_cause
+    (of_losses,) = [each for each in problems if each.lost]
+    assert (of_losses.code == "data-lost") == is_their_cause
+    assert bool(evidence(of_losses, "rows")) == is_their_cause
+    assert [each.code for each in problems if not each.lost] == ["rows-lost"] * (bool(rows) and not is_their_cause)
 
 
 def test_a_refilled_table_was_not_rewritten() -> None:
     rewritten = RewrittenTable(service="db", database="app", table="grants")
 
-    (finding,) = SchemaAudit(vanished_rows=(REFILLED,), rewritten_tables=(rewritten,)).findings()
-
-    assert "rows vanished" in str(finding)
+    assert SchemaAudit(rewritten_tables=(rewritten,)).findings() != []
+    assert SchemaAudit(vanished_rows=(REFILLED,), rewritten_tables=(rewritten,)).findings() == []

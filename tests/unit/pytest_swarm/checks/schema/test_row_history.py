@@ -5,7 +5,6 @@ import sqlite3
 
 import pytest
 
-from pytest_swarm.analysis.audits.release.schema import SchemaAudit, VanishedRows
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.schema.probes import sqlite_counts
 from pytest_swarm.checks.schema.row_history import vanished_rows
@@ -58,12 +57,3 @@ def test_a_key_with_another_collation_loses_no_rows(database):
     steps = (None, table.format("BINARY", names)), (None, ""), (State.MIGRATION, table.format("NOCASE", names))
 
     assert list(vanished_rows("db", readings_of(*database, *steps))) == []
-
-
-def test_the_warning_names_the_table_and_the_step():
-    rows = VanishedRows(service="db", database="app", table="users", before=9, after=0, step=State.UPDATE)
-
-    (finding,) = SchemaAudit(vanished_rows=(rows,)).findings()
-
-    assert finding.code == "rows-lost"
-    assert "during the update: users went from 9 rows to 0" in str(finding)

@@ -105,9 +105,11 @@ def test_the_version_that_the_load_introduced_is_tested(faulty: set[str], histor
 @pytest.mark.parametrize(
     ("target", "budget", "may_stop_tasks", "may_begin_with_copy"),
     [
-        (shutdown.StopTarget.TASK, {}, True, False),
-        (shutdown.StopTarget.TASK_OR_COPY, {}, True, True),
-        (shutdown.StopTarget.COPY, {}, False, True),
+        (shutdown.StopTarget.TASK, {"abandoned": "any"}, True, False),
+        (shutdown.StopTarget.TASK_OR_COPY, {"abandoned": "any"}, True, True),
+        (shutdown.StopTarget.COPY, {"abandoned": "any"}, False, True),
+        (shutdown.StopTarget.TASK, {}, True, True),
+        (shutdown.StopTarget.COPY, {}, True, True),
         (shutdown.StopTarget.TASK, {"abandoned": 0}, True, True),
         (shutdown.StopTarget.COPY, {"abandoned": 0}, True, True),
     ],
@@ -115,7 +117,7 @@ def test_the_version_that_the_load_introduced_is_tested(faulty: set[str], histor
 def test_the_target_decides_what_is_stopped_unless_the_budget_needs_the_check(
     monkeypatch: pytest.MonkeyPatch,
     target: shutdown.StopTarget,
-    budget: dict[str, int],
+    budget: dict[str, object],
     may_stop_tasks: bool,
     may_begin_with_copy: bool,
 ) -> None:
@@ -331,3 +333,25 @@ def test_a_changed_server_without_evidence_is_a_problem_unless_harm_fails_the_ru
     assert [problem.code for problem in problems] == ["new-version-failed" if losses else "over-budget"]
     note = "abandoned was not measured: it speaks no HTTP/1.1, and its stop was not rehearsed: all fail"
     assert (note in conclusion.notes) is bool(losses)
+
+
+@pytest.mark.parametrize(
+    ("image", "budget", "is_tested"),
+    [
+        ("web", {}, True),
+        ("web", {"abandoned": "any"}, False),
+        ("docker-swarm-test", {}, False),
+        ("docker-swarm-test", {"abandoned": 0}, True),
+    ],
+)
+def test_a_lasting_service_is_tested_only_if_it_can_fail_the_run(
+    faulty: set[str], image: str, budget: dict[str, object], is_tested: bool
+) -> None:
+    web = FakeService("web", (f"{image}:1", BEFORE), (f"{image}:2", DURING))
+    swarm = SimpleNamespace(services=[web], network="network", nodes=[SimpleNamespace(address="n1")])
+    result = update()
+    result = dataclasses.replace(result, config=dataclasses.replace(result.config, budget=Budget.of(budget)))
+
+    audit = shutdown.ShutdownAfterLoads(swarm, lasting=[web]).audit_of(result, web, web)
+
+    assert bool(audit.stops) is is_tested

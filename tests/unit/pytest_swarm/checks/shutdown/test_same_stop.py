@@ -28,7 +28,8 @@ AUDIT = ShutdownAudit(service="web", abandoned=2, fault=FAULT, stops=(STOP,))
     ("cause", "service", "budget", "problems"),
     [
         (Cause.STOPPED_BUSY, "web", "abandoned=0", [("signal-ignored", 5, (*SHORT, GRACE))]),
-        (Cause.STOPPED_BUSY, "web", "lost=0", [("stopped-in-flight", 5, (*SHORT, GRACE))]),
+        (Cause.STOPPED_BUSY, "web", "lost=0", [("signal-ignored", 5, (*SHORT, GRACE))]),
+        (Cause.STOPPED_BUSY, "web", "abandoned=any", [("stopped-in-flight", 5, (*SHORT, GRACE))]),
         (Cause.STOPPED_BUSY, "api", "abandoned=0", [("stopped-in-flight", 5, LONG), ("signal-ignored", 0, SHORT)]),
         (Cause.PROXY, "web", "abandoned=0", [("stale-upstream", 5, LONG), ("signal-ignored", 0, ())]),
     ],
@@ -41,7 +42,7 @@ def test_a_service_gets_one_setting_for_its_stop(cause: Cause, service: str, bud
     assert [(problem.code, problem.lost, problem.fixes) for problem in found] == problems
 
 
-@pytest.mark.parametrize("budget", ["lost=0", "abandoned=0"])
+@pytest.mark.parametrize("budget", ["abandoned=any", "abandoned=0"])
 @pytest.mark.parametrize("of_check", [(), (fixes.stop_grace_period(36),)])
 def test_the_grace_period_of_the_load_stays_unless_the_check_has_one(budget: str, of_check: tuple) -> None:
     audit = structs.replace(AUDIT, fault=structs.replace(FAULT, fixes=of_check))

@@ -96,13 +96,11 @@ class Locust:
         if self.order.target.startswith("fresh"):
             return Result(1, self.tasks, steps=self._steps(self._respond_in_experiment, "copy"))
         steps = self._steps(functools.partial(site.respond, state), state)
+        paths = ["/tickets/7", "/app.js", *(["/new.js"] if site.has_new_script and site.live is State.NEW else [])]
         revisits = []
-        for number, path in enumerate(["/tickets/7", "/app.js"] if self.order.revisits else []):
-            revisits.append(
-                Revisit(
-                    number, "Agent.list", path if number else "", record(path, site.respond(state, path, None)), path
-                )
-            )
+        for number, path in enumerate(paths if self.order.revisits else []):
+            response = record(path, site.respond(state, path, None))
+            revisits.append(Revisit(number, "Agent.list", path if number else "", response, path, path == "/new.js"))
         sent = [each for step in steps for each in step.records] + [revisit.record for revisit in revisits]
         has_failure = any(each.status >= 500 for each in sent)
         if state is State.NEW and site.hangs_on_new and has_failure:
@@ -160,7 +158,12 @@ class Site:
     form: object = None
     """If it is set, each task also posts a form. Gets the versions of the page and the post, and returns a status."""
     has_migration: bool = True
-    old_starts_again: bool = True
+    unstartable: tuple = ()
+    """The services and versions whose copies exit at their start after the release, such as "old web"."""
+    allows_one_copy: bool = False
+    """Whether a copy of the web service holds a resource until it has exited, so that no other one starts."""
+    has_new_script: bool = False
+    """Whether the pages of the new version load /new.js."""
     worker_copy_state: str = "running"
     slowest_in_update: float = 0.01
     jobs: object = lambda _: ["finished"]
@@ -186,6 +189,9 @@ class Site:
         self.time = 1.8e9
         self.live = State.OLD
         self.has_worker_copy = False
+        self.worker_copy = ""
+        self.copies = []
+        """The copies of the web service that have not exited."""
         self.lines = {}
         self.services = {name: self._service(name) for name in ("web", "worker")}
         self.cluster = Fake(
@@ -194,9 +200,11 @@ class Site:
             operations_in_progress=[],
             confidential=set(),
             log_archive=LogArchive(),
-            create_service=lambda _: setattr(self, "has_worker_copy", True),
+            create_service=self._copy_worker,
             api=Fake(
-                tasks=lambda filters: [_task(self.worker_copy_state)],
+                tasks=lambda filters: [
+                    _task("failed" if self.worker_copy in self.unstartable else self.worker_copy_state)
+                ],
                 remove_service=lambda _: setattr(self, "has_worker_copy", False),
             ),
         )
@@ -329,6 +337,7 @@ class Site:
             replace(module, "containers_of", lambda *_: [])
         replace(service_roles, "gets_requests", lambda _, service: service.name == "web")
         replace(job_watch, "ReleaseTasks", lambda _: tasks)
+        replace(after_load, "await_removed_copies", self._await_removed_copies)
         replace(after_load, "stop_workers", self._stop_workers)
         replace(check, "has_local_network", lambda _: True)
         replace(sweeps, "Brokers", lambda *_: brokers)
@@ -351,14 +360,26 @@ class Site:
         self.private_stacks.append(names)
         return Fake(start=lambda: " ".join(["fresh", *names]), check=nothing, close=lambda: self.closed.append(names))
 
-    def _copy(self, *_, **__):
-        def refuse(*_):
-            raise CopyFailed("Can't locate revision", has_exited=True, crashed="web")
+    def _copy(self, path, *_, **__):
+        name = "old web" if path.new_specs else "new web"
 
-        ready = nothing if self.old_starts_again or self.live is State.OLD else refuse
-        return Fake(
-            start=nothing, ready=ready, check=nothing, close=nothing, was_reached=lambda: True, address="copy:80"
-        )
+        def ready(*_):
+            if self.live is not State.OLD and name in self.unstartable:
+                raise CopyFailed("Can't locate revision", has_exited=True, crashed="web")
+            if self.allows_one_copy and self.copies[0] is not copy:
+                raise CopyFailed("the lock is held", has_exited=True, crashed="web")
+
+        copy = Fake(ready=ready, check=nothing, was_reached=lambda: True, address="copy:80", is_removed=False)
+        copy.start = lambda: self.copies.append(copy)
+        copy.close = lambda: setattr(copy, "is_removed", True)
+        return copy
+
+    def _await_removed_copies(self, _):
+        self.copies = [copy for copy in self.copies if not copy.is_removed]
+
+    def _copy_worker(self, spec):
+        self.has_worker_copy = True
+        self.worker_copy = f"{spec['TaskTemplate']['ContainerSpec']['Image'].partition(':')[2]} worker"
 
     def _spec(self, name, version):
         return {"Name": name, "Mode": self.mode, "TaskTemplate": {"ContainerSpec": {"Image": f"shop:{version}"}}}

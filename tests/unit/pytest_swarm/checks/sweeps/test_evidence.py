@@ -4,7 +4,6 @@ import itertools
 import random
 
 import pytest
-from msgspec import structs
 
 from pytest_swarm.analysis.audits.release.schema import SchemaAudit, VanishedRows
 from pytest_swarm.analysis.audits.release.states import State
@@ -156,21 +155,6 @@ def test_an_old_worker_that_crashes_fails_the_release(stack, ending, lines, roll
     assert all(line in str(site.problems) for line in lines)
 
 
-@pytest.mark.parametrize(("has_migration", "rollout"), [(True, "partly tested"), (False, "safe")])
-def test_an_old_version_that_cannot_start_warns_of_the_rollback(stack, has_migration, rollout):
-    site = stack(old_starts_again=False, has_migration=has_migration).release()
-
-    assert (site.result.status, site.rollout, site.rollback) == ("passed", rollout, "suspect")
-    assert "cannot start" in site.conclusion.warnings[0]
-
-
-def test_an_old_version_that_cannot_start_on_a_new_schema_makes_the_rollback_unsafe(stack):
-    site = stack(old_starts_again=False, has_migration=False, schema=SchemaAudit(compared=("db",))).release()
-
-    assert (site.result.status, site.rollout, site.rollback) == ("passed", "safe", "unsafe")
-    assert len(site.conclusion.warnings) == 1
-
-
 @pytest.mark.parametrize(
     ("busy", "warnings"), [(range(0), 1), (range(-600, -500), 1), (range(10), 0)], ids=["never", "earlier", "meanwhile"]
 )
@@ -183,7 +167,7 @@ def test_slow_requests_on_an_overloaded_machine_are_only_a_note(stack, busy, war
 
 
 def test_an_old_copy_from_before_the_update_meets_the_schema_of_a_migration_at_start(stack):
-    assert stack(fails_in(State.OLD_WEB), old_starts_again=False, has_migration=False).release().rollout == "unsafe"
+    assert stack(fails_in(State.OLD_WEB), unstartable=["old web"], has_migration=False).release().rollout == "unsafe"
 
 
 @pytest.mark.parametrize(("states", "rollout"), [([State.OLD_WORKERS], "unsafe"), (list(State), "safe")])
@@ -231,13 +215,9 @@ def test_sweeps_that_did_not_run_leave_the_run_unproven(stack, broken):
     assert stack(respond).release().result.status == "unproven"
 
 
-def test_a_test_without_a_budget_says_that_nothing_was_swept(stack):
-    site = stack().release(budget="")
-
-    assert site.rollout == "partly tested"
-    assert "no loss budget" in site.conclusion.notes[0]
-    reworded = structs.replace(site.audit, not_swept="some words")
-    assert [finding.code for finding in reworded.findings()] == ["sweep-limited"]
+def test_a_test_without_a_budget_is_swept_too(stack):
+    assert stack().release(budget="").rollout == "safe"
+    assert stack(fails_in(State.OLD_WEB)).release(budget="").result.status == "over-budget"
 
 
 def test_a_global_service_runs_both_versions_at_once(stack):
@@ -311,7 +291,7 @@ def test_lost_rows_are_the_cause_if_returning_users_miss_them(stack):
     site = stack(respond, schema=lost_rows(State.UPDATE, 40)).release()
 
     assert (site.messages, site.conclusion.warnings) == ([SkewCause.ROWS_LOST.message], ())
-    assert "during the update: users went from 50 rows to 40" in str(site.problems[0].evidence)
+    assert "users went from 50 rows to 40 during the update" in str(site.problems[0].evidence)
 
 
 @pytest.mark.parametrize(("after", "is_cause"), [(0, True), (45, False)])
@@ -321,10 +301,11 @@ def test_only_an_emptied_table_is_the_cause_of_denying_all_users(stack, after, i
     assert (SkewCause.ROWS_LOST.message in site.messages) is is_cause
 
 
-def test_lost_rows_that_no_request_misses_are_one_warning(stack):
+def test_lost_rows_that_no_request_misses_are_one_problem(stack):
     site = stack(schema=lost_rows(State.UPDATE, 45)).release()
 
-    assert (site.rollout, site.problems, len(site.conclusion.warnings)) == ("suspect", [], 1)
+    assert (site.rollout, site.conclusion.warnings) == ("unsafe", ())
+    assert [problem.title for problem in site.problems] == ["The update deletes rows of users"]
 
 
 def test_code_that_is_live_before_its_migration_is_a_cause(stack):

@@ -88,8 +88,8 @@ def test_a_lost_job_has_its_cause_and_a_way_to_green(stack, stop, code, fix):
     assert (problem.code, problem.is_allowed) == (code, False)
     assert fix in problem.fix + problem.config
     assert ("stop_grace_period" in problem.config) is (code == "job-grace-too-short")
-    assert "jobs_lost=4" in problem.fix
-    assert stack(**settings).release("lost=0,jobs_lost=4").rollout == "within budget"
+    assert problem.accepted_by == '@pytest.mark.loss_budget(jobs_lost="any")'
+    assert stack(**settings).release("jobs_lost=any").rollout == "within budget"
 
 
 @pytest.mark.parametrize(

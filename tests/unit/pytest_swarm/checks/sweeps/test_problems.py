@@ -105,7 +105,7 @@ def test_a_logged_error_names_the_schema_change():
 def test_each_symptom_fails_unless_its_key_allows_it(fields, key):
     run = swept(**fields)
 
-    assert [limit.key for limit in run.broken] == [key]
+    assert [limit.key.partition(".")[0] for limit in run.broken] == [key]
     assert len(verdict_of(run, KEYWORDS)[1]) == 1
     assert swept(budget=f"lost=0,{key}=1", **fields).status == "passed"
 

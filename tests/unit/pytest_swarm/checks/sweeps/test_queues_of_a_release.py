@@ -1,10 +1,11 @@
-"""A queue fails a release only if it was consumed before, and its consumer stays away."""
+"""A queue fails a release only if its consumer stays away."""
 
 import pytest
 
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.sweeps.jobs.brokers.states import QueueName, QueueState
 from pytest_swarm.checks.sweeps.tables import TableGrowth
+from tests.unit.pytest_swarm.checks.budgets import budget_in
 
 MAIL = QueueName("redis", "mail")
 EMPTY = QueueState(0, has_grown=False, is_consumed=True)
@@ -56,10 +57,26 @@ def test_a_worker_may_start_late(stack, first):
     assert stack(queues=queues({MAIL: EMPTY}, first, GROWING, GROWING, EMPTY)).release().rollout == "safe"
 
 
-def test_a_new_queue_is_only_a_warning(stack):
+def test_a_new_queue_without_a_consumer_fails(stack):
     run = stack(queues=queues({}, GROWING)).release()
 
-    assert (run.rollout, [queue.name for queue in run.audit.new_queues]) == ("suspect", ["mail"])
+    assert (run.result.status, run.rollout, run.conclusion.warnings) == ("over-budget", "unsafe", ())
+    assert [problem.title for problem in run.problems] == ["Nothing consumes the new queue mail"]
+
+
+def test_each_queue_is_accepted_by_its_own_line(stack):
+    both = {MAIL: GROWING, QueueName("redis", "bull:export"): GROWING}
+
+    def release(budget):
+        return stack(queues=lambda state: both if state is State.NEW else {}).release(budget)
+
+    problems = release("").problems
+    budgets = [budget_in(problem.accepted_by) for problem in problems]
+
+    assert sorted(budgets) == ["queues_stalled.bull:export=any", "queues_stalled.mail=any"]
+    for problem, run in zip(problems, map(release, budgets), strict=True):
+        assert (run.rollout, [each.title for each in run.problems if each.is_allowed]) == ("unsafe", [problem.title])
+    assert release(",".join(budgets)).rollout == "within budget"
 
 
 def test_a_backlog_is_named(stack):

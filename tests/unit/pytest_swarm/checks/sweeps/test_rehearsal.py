@@ -194,11 +194,17 @@ def test_a_faulty_stop_counts_as_abandoned_and_not_as_lost(stack):
     assert "api: transport is closing" in rehearsed.result.explain()
 
 
-def test_without_the_budget_key_a_faulty_stop_warns(stack):
+def test_a_faulty_stop_fails_by_default(stack):
     safety, problems, conclusion = stack(cuts=[True, True]).rehearse().verdict("lost=0")
 
+    assert (safety, len(problems), conclusion.warnings) == ("unsafe", 1, ())
+
+
+def test_an_accepted_faulty_stop_warns(stack):
+    safety, problems, conclusion = stack(cuts=[True, True]).rehearse().verdict("abandoned=any")
+
     assert (safety, problems) == ("suspect", [])
-    assert "GET /buy returns 500; the budget abandoned=0 fails on this" in conclusion.warnings[0]
+    assert conclusion.warnings[0].endswith("GET /buy returns 500")
 
 
 def faulty(service):
@@ -222,10 +228,10 @@ def test_a_stop_that_the_shutdown_check_fails_too_is_one_problem(stack, script, 
     assert ("in the rehearsal, GET /buy returns 500" in rehearsed.result.explain()) is (problems == 1)
 
 
-def test_a_stop_that_the_shutdown_check_fails_too_is_one_warning(stack):
-    safety, _, conclusion = stack(cuts=[True, True]).rehearse().verdict("lost=0", faulty("stock"))
+def test_an_accepted_stop_that_the_shutdown_check_fails_too_is_one_warning(stack):
+    safety, _, conclusion = stack(cuts=[True, True]).rehearse().verdict("abandoned=any", faulty("stock"))
 
-    (warning,) = [warning for warning in conclusion.warnings if "abandoned=0" in warning]
+    (warning,) = [warning for warning in conclusion.warnings if "GET /buy" in warning]
     assert safety == "suspect"
     assert FAULT.title in warning
     assert "in the rehearsal, GET /buy returns 500" in warning

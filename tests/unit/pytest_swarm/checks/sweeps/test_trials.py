@@ -97,6 +97,30 @@ def test_a_missing_script_is_no_failed_route(stack):
     assert list(map(str, site.audit.missing_assets)) == ["GET /app.js, 404"]
 
 
+@pytest.mark.parametrize(
+    ("missing", "since", "status"),
+    [
+        pytest.param(["/new.js"], on_new, "over-budget", id="of a new page"),
+        pytest.param(["/app.js"], on_new, "passed", id="of an old page"),
+        pytest.param(["/app.js", "/new.js"], lambda _: True, "passed", id="served outside the stack"),
+    ],
+)
+def test_a_missing_script_fails_only_if_a_new_page_loads_it(stack, missing, since, status):
+    site = stack(failing(404, lambda state, path, _: path in missing and since(state)), has_new_script=True).release()
+
+    assert site.result.status == status
+    assert f"GET {missing[-1]}, 404" in str(site.conclusion.warnings if status == "passed" else site.problems)
+
+
+def test_the_problem_of_a_new_page_names_its_own_script_first(stack):
+    respond = failing(404, lambda state, path, _: path.endswith(".js") and on_new(state))
+
+    (problem,) = stack(respond, has_new_script=True).release().problems
+
+    assert problem.title == "Pages of the new version load assets that it does not serve"
+    assert problem.evidence[0].text == "GET /new.js, 404, and 1 more asset"
+
+
 def test_what_the_end_of_the_load_has_broken_does_not_count(stack):
     site = stack()
 

@@ -293,6 +293,16 @@ def test_revisits_repeat_successful_reads_and_the_assets_of_their_pages(shop) ->
     assert {("Weighted.page", "", 200), ("Weighted.page", "/app.js", 404)} < found
     assert not {task for task, _, _ in found} & {"Weighted.write", "Weighted.crash", "Sleeper.think"}
     assert shop.server.paths.count("/page?number=2") == 3
+    assert not any(revisit.is_of_new_page for revisit in shop.revisited.revisits)
+
+
+def test_an_asset_is_of_a_new_page_once_the_new_version_has_taught_it(tmp_path: Path) -> None:
+    source = 'class Reader(HttpUser):\n    @task\n    def page(self):\n        self.client.get("/page")\n'
+    with serving() as server, running(tmp_path, source, server, only_sweeps=True) as order:
+        order(cohorts=["a"], teacher="a", only_assets=True)
+        revisits = order(revisits=True).revisits
+
+    assert [(revisit.asset, revisit.is_of_new_page) for revisit in revisits] == [("/app.js", True)]
 
 
 def test_think_time_is_shortened_but_not_the_wait_for_a_job(shop) -> None:
