@@ -3,10 +3,12 @@
 A new key needs a function with `@fails`. That gets a scripted load, and returns the result.
 """
 
+import argparse
 import contextlib
 import dataclasses
 import itertools
 import json
+import shlex
 import threading
 from collections import Counter
 from types import SimpleNamespace as Fake
@@ -18,33 +20,43 @@ from pytest_swarm import Cluster, DnsWatch, Fault
 from pytest_swarm.analysis import budget
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
-from pytest_swarm.analysis.audits.release.skew import SkewAudit, TestResult
+from pytest_swarm.analysis.audits.release.release import ReleaseAudit
+from pytest_swarm.analysis.audits.release.skew import SkewAudit, SkewProblem, TestFailure, TestResult
 from pytest_swarm.analysis.audits.release.statements import FailedStatement
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
+from pytest_swarm.analysis.audits.shutdown import ShutdownAudit, ShutdownFault
+from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.analysis.causes.service_facts import ServiceFacts
 from pytest_swarm.analysis.load_settings.settings import LoadSettings, parse_settings
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.checks.registry import checks_for
 from pytest_swarm.checks.schema import migration_watch, watch
 from pytest_swarm.checks.schema.locks import BlockedQuery
+from pytest_swarm.checks.schema.row_counts import Count
 from pytest_swarm.checks.shutdown import after_loads
 from pytest_swarm.checks.skew.compose import sql_check
 from pytest_swarm.checks.skew.sql.judge import SqlBaseline
 from pytest_swarm.checks.skew.sql.recording import SqlRecording
 from pytest_swarm.checks.skew.sql.shapes import Shape
+from pytest_swarm.cli.dialects import FlagDialect
 from pytest_swarm.cluster.dns.ledger import check_responses
 from pytest_swarm.cluster.orchestration_log import OrchestrationRecord
 from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.load import user_file
+from pytest_swarm.measure import safeguards
 from pytest_swarm.measure.measurement import result_of
+from pytest_swarm.measure.observers.watched_services import WatchedService
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation
+from pytest_swarm.options import build_options
 from pytest_swarm.plugin import shutdown
 from pytest_swarm.plugin.recovery import RecoveryAfterTest
 from pytest_swarm.plugin.run import BudgetBroken
+from pytest_swarm.runtime.messages import KEYWORDS
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.stack.database import schemas
 from pytest_swarm.stack.database.logins import POSTGRES
 from pytest_swarm.stack.database.snapshot import Column, Table
+from pytest_swarm.verdict.problems import problems_of
 from swarm_loadgen.config import STREAMS_FILE, WEBSOCKETS_FILE
 from swarm_loadgen.record import ACCEPTED, CUT, LOST_CLASSES, OPENED, WebSocketEvent
 from swarm_loadgen.user_file.reports import TaskError
@@ -59,6 +71,8 @@ from tests.unit.pytest_swarm.rollouts import books
 from tests.unit.workloads.generator.swarm_loadgen.deploys import page, record_of
 
 CASES = []
+COMMAND = FlagDialect(argparse.ArgumentParser())
+WITH_SWARMD = build_options({"engines": ("orchestrator",)}, {}, "--").budget
 
 
 def fails(**measured):
@@ -87,7 +101,8 @@ def slow_response(load):
 
 
 @fails(duplicates=1)
-def request_served_twice(load):
+def write_served_twice(load):
+    load.alter(4, method="POST")
     events = [finished(number, time=BEGAN + number - 4.6) for number in range(30)]
     events.append(dataclasses.replace(events[9], task="web.2.def"))
     return load.measure(lambda: load.patch.setattr(load.stage.logs, "finish", lambda _: events))
@@ -141,7 +156,8 @@ def node_without_dns_after_a_fault(load):
 @fails(abandoned=3)
 def stop_that_abandons_requests(load):
     load.measure(lambda: load.update(stops=(5, 10), starts=(7, 12)))
-    audit = ShutdownAudit(service="shop", abandoned=3, stops=(STOP,))
+    fault = ShutdownFault(code="exits-at-once", title="it exits", seen="", cost="", fix="Wait.")
+    audit = ShutdownAudit(service="shop", abandoned=3, stops=(STOP,), fault=fault)
     load.service.is_declared_one_shot = False
     load.cluster.services = [load.service]
     load.patch.setattr(shutdown, "session_of", lambda _: None)
@@ -220,7 +236,21 @@ def route_with_only_accepted_errors(load):
     for key, each in load.records.items():
         if each.scheduled > BEGAN + 1:
             load.alter(key, status=409, error=ACCEPTED)
-    return with_locustfile(load, lambda: load.operate(OperationKind.UPDATE, 1, 3))
+    return with_locustfile(load, lambda: load.operate(OperationKind.UPDATE, 1, 3, images=("shop:1", "shop:2")))
+
+
+@fails(deploy_refused=1)
+def config_that_changes_under_its_name(load):
+    audit = ReleaseAudit(refusals=("the config nginx has changed, but not its name",))
+    return load.measure(lambda: load.stage.target.add_release(lambda: audit))
+
+
+@fails(hidden_losses=1)
+def slow_start_without_a_healthcheck(load):
+    facts = ServiceFacts(replicas=2, order="stop-first", has_healthcheck=False)
+    load.patch.setattr(safeguards, "LossInspection", lambda *_: Fake(facts_on_path=lambda _: facts))
+    load.patch.setattr(WatchedService, "_started_at", lambda *_: BEGAN + 6)
+    return load.measure(lambda: load.update(stops=(5, 10), starts=(7, 12)))
 
 
 def in_a_stack(load, before=None, after=None):
@@ -252,6 +282,21 @@ def schema_with(*columns):
 def dropped_columns(load):
     in_a_stack(load, schema_with("id", "name", "email"), schema_with("id"))
     return load.measure()
+
+
+@fails(rows_lost=500)
+def migration_that_deletes_rows(load):
+    def counts():
+        return {("shop", "orders"): Count(("id",), 100 if load.now > 1 else 600)}
+
+    def migrate():
+        with load.stage.target.during_state(State.MIGRATION):
+            load.now = 2
+
+    in_a_stack(load, schema_with("id"), schema_with("id"))
+    load.patch.setattr(watch, "SqliteProbe", lambda *_: Fake(queries=list, counts=counts, innodb_ids=dict))
+    load.patch.setattr(migration_watch, "_RECOUNT_SECONDS", 0)
+    return load.measure(migrate)
 
 
 @fails(migration_lock=11.5)
@@ -293,7 +338,12 @@ def routes_that_fail_on_the_new_version(load):
 
 @fails(assets_missing=1)
 def script_that_the_new_version_lacks(load):
-    return swept(load, respond=on_new(404, paths=["/app.js"]))
+    return swept(load, respond=on_new(404, paths=["/new.js"]), has_new_script=True)
+
+
+@fails(rollback_unsafe=1)
+def old_version_that_no_longer_starts(load):
+    return swept(load, unstartable=("old web",))
 
 
 @fails(routes_changed=2)
@@ -350,7 +400,10 @@ def statement_that_the_new_schema_rejects(load):
 def rerun_that_fails_on_the_new_version(load):
     """This starts from the audit, because a rerun is a subprocess."""
     tests = [TestResult(name=outcome, cells={Combination.NEW: outcome}) for outcome in (Outcome.PASSED, Outcome.FAILED)]
-    return of_skew(load, Audits(skew=SkewAudit(old="shop:1", new="shop:2", methods=(), tests=tuple(tests))))
+    failure = TestFailure(name=Outcome.FAILED, combination=Combination.NEW, message="assert 1 == 2")
+    problem = SkewProblem(cause="old-data", message="", fix="", combinations=(Combination.NEW,), tests=(failure,))
+    audit = SkewAudit(old="shop:1", new="shop:2", methods=(), tests=tuple(tests), problems=(problem,))
+    return of_skew(load, Audits(skew=audit))
 
 
 def of_skew(load, audits):
@@ -372,3 +425,43 @@ def test_a_harm_breaks_its_key(tmp_path, monkeypatch, harm, key, value):
     result = harm(ScriptedLoad(tmp_path, monkeypatch, f"{key}={limit}"))
 
     assert [verdict.seen for verdict in result.broken if verdict.key == key] == [pytest.approx(value)]
+
+
+def run_of(harm, folder, limits):
+    folder = folder / str(len(list(folder.iterdir())))
+    folder.mkdir()
+    with pytest.MonkeyPatch.context() as patch:
+        load = ScriptedLoad(folder, patch, "")
+        load.budget = limits
+        return harm(load)
+
+
+OF_DEFAULTS = [case.values[:2] for case in CASES if case.values[1] in {*budget.DEFAULTS, budget.UNEXPECTED_KEY}]
+
+
+@pytest.mark.parametrize("harm", dict(OF_DEFAULTS), ids=lambda harm: harm.__name__)
+def test_a_harm_fails_by_default_until_the_printed_line_accepts_it(tmp_path, harm):
+    result = run_of(harm, tmp_path, Budget())
+    broken = {verdict.key.partition(".")[0] for verdict in result.broken}
+    assert broken == {key for each, key in OF_DEFAULTS if each is harm}
+    (in_test,), (in_command,) = (problems_of(result, dialect) for dialect in (KEYWORDS, COMMAND))
+
+    limits = pasted_in_test(in_test.accepted_by)
+
+    assert not run_of(harm, tmp_path, limits).broken
+    # A command may offer lines for its settings instead.
+    assert in_command.accept or pasted_in_command(in_command.accepted_by) == limits
+
+
+def pasted_in_test(line):
+    if line == "--swarm-engine=swarmd, if you deploy with swarmd":
+        return WITH_SWARMD
+    return Budget.of(eval(line.removeprefix("@")).kwargs)
+
+
+def pasted_in_command(line):
+    if line == "--engine=swarmd, if you deploy with swarmd":
+        return WITH_SWARMD
+    option, value = shlex.split(line)
+    assert option == "--loss-budget"
+    return Budget.parse(value)

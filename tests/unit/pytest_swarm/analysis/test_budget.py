@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import runpy
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -11,10 +12,12 @@ import pytest
 
 from pytest_swarm.analysis import budget
 from pytest_swarm.analysis.budget import (
+    DEFAULTS,
     BadBudget,
     Budget,
     Verdict,
     breach_report,
+    by_subject,
     figures_of,
     format_measured,
     is_broken_by_downtime,
@@ -38,7 +41,8 @@ def ledger_of(*fates: str, seconds: float = 1.0) -> Ledger:
 
 
 def broken(text: str, ledger: Ledger) -> list[str]:
-    return [str(verdict) for verdict in Budget.parse(text).judge(ledger) if not verdict.is_kept]
+    named = Budget(Budget.parse(text).limits, defaults={})
+    return [str(verdict) for verdict in named.judge(ledger) if not verdict.is_kept]
 
 
 @pytest.mark.parametrize(
@@ -197,7 +201,7 @@ def test_each_key_of_a_class_or_a_connection_reads_its_own_figure() -> None:
         "streams_dropped",
         "stream_gap",
     ]
-    limits = parse(",".join(f"{key}=0" for key in keys))
+    limits = parse(",".join(["lost=any", *(f"{key}=0" for key in keys)]))
     closed = Disconnect(client=0, moment=1.0, how="closed-1001", seconds=7.0, reconnected=True)
     dropped = Disconnect(client=1, moment=1.0, how="dropped", seconds=5.0, reconnected=True)
     without = ledger_of("reset")
@@ -213,9 +217,9 @@ def test_each_key_of_a_class_or_a_connection_reads_its_own_figure() -> None:
 def test_min_replicas_is_an_inclusive_lower_limit(serving: int, is_kept: bool) -> None:
     limits = Budget.parse("min_replicas=2")
 
-    (verdict,) = limits.judge(ledger_of("answered"), {"min_replicas": serving})
+    verdict, _ = limits.judge(ledger_of("answered"), {"min_replicas": serving})
 
-    assert verdict.is_kept == limits.allows({"min_replicas": serving}, ()) == is_kept
+    assert verdict.is_kept == (not limits.broken_by({"min_replicas": serving})) == is_kept
     assert str(verdict) == f"min_replicas: required 2, seen {serving}"
 
 
@@ -224,41 +228,108 @@ def test_a_lower_limit_cannot_have_a_tolerance() -> None:
         require_in_baselines("min_replicas")
 
 
-IMPLIED = {
+OF_AUDITS = {
     **dict.fromkeys(("routes_failed", "routes_rejected", "assets_missing", "tests_failed", "statements_failed"), 0),
-    **dict.fromkeys(("errors_logged", "task_errors", "services_failed", "writes_lost"), 0),
-    **dict.fromkeys(("queues_stalled", "jobs_failed", "jobs_lost"), 0),
+    **dict.fromkeys(("errors_logged", "task_errors", "services_failed", "rollback_unsafe", "deploy_refused"), 0),
+    **dict.fromkeys(("writes_lost", "writes_late", "writes_duplicated", "duplicates", "rows_lost.orders"), 0),
+    **dict.fromkeys(("queues_stalled.mail", "jobs_failed", "jobs_lost"), 0),
+    **dict.fromkeys(("abandoned", "hidden_losses", "dns_wrong", "unrecovered"), 0),
     "migration_lock": 10,
 }
+BEYOND = {key: limit + 1 for key, limit in OF_AUDITS.items()}
 
 
-def exceeded(limits: Budget, audited: dict[str, int], covered: tuple[str, ...] = ()) -> set[str]:
+def exceeded(limits: Budget, audited: Mapping[str, float], covered: tuple[str, ...] = ()) -> set[str]:
     keys = {verdict.key for verdict in limits.judge(ledger_of("answered"), audited, covered) if not verdict.is_kept}
-    assert limits.allows(audited, covered) == (not keys)
+    assert {verdict.key for verdict in limits.broken_by(audited, covered)} == keys
     return keys
 
 
-def test_a_budget_implies_the_limits_of_the_checks() -> None:
-    beyond = {key: limit + 1 for key, limit in IMPLIED.items()}
-
-    assert exceeded(Budget.parse("lost=0"), IMPLIED) == set()
-    assert exceeded(Budget.parse("lost=0"), beyond) == set(IMPLIED)
-    assert exceeded(Budget(), beyond) == set()
+@pytest.mark.parametrize("words", [{}, {"lost": 0}, {"lost": "any"}, {"p99": "2s"}], ids=str)
+def test_the_defaults_apply_beside_any_other_key(words: dict[str, Any]) -> None:
+    assert exceeded(Budget.of(words), OF_AUDITS) == set()
+    assert exceeded(Budget.of(words), BEYOND) == set(OF_AUDITS)
 
 
-def test_a_named_or_covered_key_has_no_implied_limit() -> None:
-    assert exceeded(Budget.parse("routes_failed=1"), {"routes_failed": 1}) == set()
-    assert exceeded(Budget.parse("lost=0"), {"routes_failed": 1, "jobs_lost": 1}, ("routes_failed",)) == {"jobs_lost"}
-    assert exceeded(Budget.parse("lost=0"), {"routes_failed": 1}, ("routes_failed",)) == set()
+def test_a_key_accepts_only_its_own_harm() -> None:
+    assert {"lost", *(key.partition(".")[0] for key in OF_AUDITS)} == set(DEFAULTS)
+    for key, value in BEYOND.items():
+        assert exceeded(Budget.of({key: value}), BEYOND) == set(BEYOND) - {key}
+        assert exceeded(Budget.of({key: "any"}), BEYOND) == set(BEYOND) - {key}
+
+
+def test_a_covered_key_has_no_default() -> None:
+    assert exceeded(Budget(), {"routes_failed": 1, "jobs_lost": 1}, ("routes_failed",)) == {"jobs_lost"}
+    assert exceeded(Budget.parse("routes_failed=0"), {"routes_failed": 1}, ("routes_failed",)) == {"routes_failed"}
 
 
 @pytest.mark.parametrize(
-    ("other", "is_implied"), [("p99=1s", True), ("longest_gap=1s", False), ("ratio=0.1", False), ("reset=1", False)]
+    ("text", "keys"),
+    [
+        ("p99=2s", ["lost"]),
+        ("downtime.db=10s", ["lost"]),
+        ("timed_out=0", ["lost"]),
+        ("refused=3", ["reset"]),
+        ("refused=any", ["reset"]),
+        ("refused=3,reset=1", []),
+        ("lost=2", []),
+        ("lost=any", []),
+        ("lost=any,reset=0", ["reset"]),
+        ("ratio=0.5", []),
+        ("seconds_with_loss=2", []),
+        ("longest_gap=5s", []),
+    ],
 )
-def test_accepted_downtime_implies_no_loss_unless_another_key_limits_losses(other: str, is_implied: bool) -> None:
-    verdicts = Budget.parse(f"downtime.db=10s,{other}").judge(ledger_of("reset"))
+def test_only_a_key_of_losses_accepts_lost_requests(text: str, keys: list[str]) -> None:
+    ledger = ledger_of("answered", "refused", "reset", "answered")
+    verdicts = Budget.parse(text).judge(ledger, {"downtime.db": 1})
 
-    assert any(verdict.key == "lost" for verdict in verdicts) == is_implied
+    assert [verdict.key for verdict in verdicts if not verdict.is_kept] == keys
+
+
+@pytest.mark.parametrize(
+    ("words", "unexpected", "keys"), [({}, 0, []), ({}, 1, ["unexpected_losses"]), ({"lost": 0}, 0, ["lost"])]
+)
+def test_after_a_fault_only_unexpected_losses_fail_by_default(words, unexpected: int, keys: list[str]) -> None:
+    verdicts = Budget.of(words).judge(ledger_of("reset"), {"unexpected_losses": unexpected}, has_fault=True)
+
+    assert [verdict.key for verdict in verdicts if not verdict.is_kept] == keys
+
+
+@pytest.mark.parametrize("key", ["rows_lost", "queues_stalled"])
+@pytest.mark.parametrize(
+    ("text", "keys"),
+    [
+        ("KEY.sessions=any", {"KEY.orders"}),
+        ("KEY.sessions=any,KEY.orders=5", set()),
+        ("KEY.sessions=any,KEY.orders=4", {"KEY.orders"}),
+        ("KEY.sessions=any,KEY=5", set()),
+        ("KEY.users=0,KEY=any", set()),
+        ("KEY.orders=0,KEY=any", {"KEY.orders"}),
+        ("KEY=5", {"KEY"}),
+    ],
+)
+def test_one_table_or_queue_does_not_accept_another(key: str, text: str, keys: set[str]) -> None:
+    metrics = by_subject(key, [("sessions", 70), ("orders", 2), ("orders", 3)])
+
+    assert exceeded(Budget.parse(text.replace("KEY", key)), metrics) == {each.replace("KEY", key) for each in keys}
+
+
+def test_any_only_measures() -> None:
+    limits = Budget.of({"lost": "any", "p99": "any", "min_replicas": "any", "rows_lost": {"sessions": "any"}})
+
+    assert limits == Budget.parse("lost=any,p99=any,min_replicas=any,rows_lost.sessions=any")
+    assert limits.judge(ledger_of("reset")) == []
+
+
+@pytest.mark.parametrize(
+    "text", ["lost=any,p99=1.5s,ratio=0.001", "rows_lost.a=any,rows_lost.b=2", "rows_lost=3,rows_lost.public.a=any"]
+)
+def test_a_budget_reads_what_it_writes(text: str) -> None:
+    limits = Budget.parse(text)
+
+    assert limits.as_option() == text
+    assert Budget.of(eval(f"dict({limits.as_keywords()})")) == limits
 
 
 def test_a_restart_can_break_the_limits_of_time() -> None:

@@ -172,7 +172,7 @@ def test_accepted_downtime_excuses_a_disconnect(kind: str, moment: float, reconn
     cut = Disconnect(client=0, moment=moment, how="dropped", seconds=1.0, reconnected=reconnected)
     ledger = dataclasses.replace(balance([record(1)], [], STEADY, 1), **{kind: WebSockets(1, (cut,))})
 
-    (verdict,) = Budget.parse(f"{kind}_cut=0").judge(ledger.without_downtime([], [Period(4.0, 6.0)]))
+    (verdict,) = Budget.parse(f"{kind}_cut=0,lost=any").judge(ledger.without_downtime([], [Period(4.0, 6.0)]))
 
     assert verdict.is_kept == is_excused
 

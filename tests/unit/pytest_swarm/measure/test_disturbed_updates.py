@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_swarm import OperationFailed
+from pytest_swarm import InvalidRun, OperationFailed
 from pytest_swarm.analysis.causes.version_skew import version_changes
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.missed_moments import missed_moments
@@ -81,13 +81,11 @@ def test_a_missed_moment_says_what_makes_it_come(moment: str, has_failed: bool, 
     assert advice in str(finding)
 
 
-@pytest.mark.filterwarnings("ignore:load.* is ")
 def test_a_missed_moment_is_a_finding_of_the_load(stage: Stage) -> None:
     stage.end("answered")
 
-    with stage.run as run:
-        now = clock.now()
-        run.cluster.operations.append(Operation("update", now, now, (SLOT,), missed_moment="starting"))
+    with pytest.raises(InvalidRun, match=r"^unproven: the update ended before"), stage.run as run:
+        run.cluster.operations.append(Operation("update", now := clock.now(), now, (SLOT,), missed_moment="starting"))
 
     assert "moment-missed" in [finding.code for finding in run.result.findings]
 

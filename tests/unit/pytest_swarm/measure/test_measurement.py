@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import math
 from collections.abc import Sequence
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -42,7 +43,7 @@ def test_a_run_that_breaks_its_budget_fails_with_its_losses(tmp_path: Path, monk
         pass
 
     lines = str(failure.value).splitlines()
-    assert lines[0] == "the loss budget is broken: refused: allowed 0, seen 1"
+    assert lines[0] == "the loss budget is broken: refused: allowed 0, seen 1; lost: allowed 0, seen 1"
     assert lines[1] == "1 of 1 lost"
     assert any(line.startswith("load1-000001: connection refused after 1.000 s in phase steady") for line in lines[-2:])
 
@@ -79,8 +80,8 @@ def test_a_run_whose_node_went_down_by_itself_is_invalid(stage: Stage) -> None:
         pass
 
 
-def updated(stage: Stage, fates: Sequence[str], images: tuple[str, ...] = ()) -> LoadRun:
-    """A run with one request of these classes every 3 s, and an update after the first."""
+def updated(stage: Stage, fates: Sequence[str], error: type[Exception], images: tuple[str, ...] = ()) -> LoadRun:
+    """A run with one request of these classes every 3 s, and an update after the first. It ends with `error`."""
     one = json.loads((stage.results / "requests.jsonl").read_text())
     records = [
         {**one, "request_id": f"load1-{n}", "scheduled": 1.0 + 3 * n, "finished": 2.0 + 3 * n, "request_class": fate}
@@ -88,15 +89,19 @@ def updated(stage: Stage, fates: Sequence[str], images: tuple[str, ...] = ()) ->
     ]
     (stage.results / "requests.jsonl").write_text("".join(f"{json.dumps(each)}\n" for each in records))
     (stage.results / "end.json").write_text(json.dumps({"requested": len(records), "in_flight": 0}))
-    with stage.run as run:
+
+    def update() -> None:
         stage.target._began = 0.0
-        run.cluster.operations.append(Operation("update", 2.5, 5.5, images=images))
-    return run
+        stage.run.cluster.operations.append(Operation("update", 2.5, 5.5, images=images))
+
+    with pytest.raises(error), stage.run:
+        update()
+    return stage.run
 
 
 def test_losses_before_the_update_are_not_attributed_to_it(stage: Stage) -> None:
     stage.end("refused")
-    run = updated(stage, ["refused", "refused", "answered"], ("shop:1", "shop:2"))
+    run = updated(stage, ["refused", "refused", "answered"], BudgetBroken, ("shop:1", "shop:2"))
 
     assert (run.lost, run.ledger.lost_before, run.gaps) == (2, 1, [])
     assert run.verdict == "2 of 3 lost, 1 of them before the change began"
@@ -105,18 +110,16 @@ def test_losses_before_the_update_are_not_attributed_to_it(stage: Stage) -> None
 
 def test_an_update_that_lost_nothing_is_not_blamed(stage: Stage) -> None:
     stage.end("refused")
-    with pytest.warns(pytest.PytestWarning, match="lost only before the change"):
-        run = updated(stage, ["refused", "answered", "answered"], ("shop:1", "shop:2"))
+    run = updated(stage, ["refused", "answered", "answered"], BudgetBroken, ("shop:1", "shop:2"))
 
     assert run.causes == ()
     assert run.verdict.startswith("unproven: requests were lost only before the change began: ")
     assert run.verdict.endswith(" (1 of 3 lost)")
 
 
-def test_a_test_that_asserts_on_lost_is_warned_that_nothing_was_replaced(stage: Stage) -> None:
+def test_an_update_that_replaced_nothing_fails(stage: Stage) -> None:
     stage.end("answered")
-    with pytest.warns(pytest.PytestWarning, match="the update replaced no task"):
-        run = updated(stage, ["answered"] * 3)
+    run = updated(stage, ["answered"] * 3, InvalidRun)
 
     assert run.lost == 0
     assert run.explain().startswith(
@@ -137,17 +140,16 @@ def test_a_run_within_its_budget_passes(tmp_path: Path, monkeypatch: pytest.Monk
 
 @pytest.mark.parametrize(
     ("limits", "expect_change", "status"),
-    [({"lost": 0}, True, "unproven"), ({"lost": 0}, False, "passed"), ({}, True, "passed")],
+    [({"lost": 0}, True, "unproven"), ({"lost": 0}, False, "passed"), ({}, True, "unproven")],
 )
-def test_only_a_budget_needs_a_change(tmp_path, monkeypatch, recwarn, limits, expect_change, status) -> None:
+def test_a_load_needs_a_change_with_any_budget(tmp_path, monkeypatch, limits, expect_change, status) -> None:
     stage = Stage(tmp_path, monkeypatch, Budget(limits), expect_change=expect_change)
     stage.end("answered")
 
-    with stage.run:
+    with pytest.raises(InvalidRun, match="no change was detected") if expect_change else nullcontext(), stage.run:
         pass
 
     assert stage.run.result.status == status
-    assert any("no change was detected" in str(each.message) for each in recwarn) == (status == "unproven")
 
 
 def test_a_test_that_fails_by_itself_keeps_its_own_failure(stage: Stage) -> None:

@@ -105,7 +105,9 @@ def test_the_problems_come_before_the_matrix_and_the_chart(tmp_path: Path) -> No
     [
         ({}, "", "good"),
         ({30: "reset"}, "", "bad"),
-        ({30: "duplicate"}, "", "bad"),
+        ({30: "duplicate"}, "", "good"),
+        ({30: "reset"}, "lost=any", "bad"),
+        ({30: "duplicate"}, "lost=any", "bad"),
         ({}, "lost=0", "good"),
         ({30: "reset"}, "lost=0", "bad"),
         ({30: "reset"}, "lost=1", "good"),

@@ -130,7 +130,7 @@ def test_a_load_with_losses_is_not_folded(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(("fault", "is_open"), [(FAULT, True), (None, False)])
 def test_a_warning_and_a_pass_have_a_chart_too(tmp_path: Path, fault: ShutdownFault | None, is_open: bool) -> None:
-    page = page_of(tmp_path, run_of(audit_of(stop_of(), fault=fault), budget="lost=0"))
+    page = page_of(tmp_path, run_of(audit_of(stop_of(), fault=fault), budget="abandoned=any"))
 
     (chart,) = page.find_class("stop-chart")
     assert ("open" in chart.getparent().attrib) is is_open

@@ -40,7 +40,7 @@ RELEASES = {
     "old worker fails a job": {"jobs": lambda state: ["failed" if state is State.OLD_WORKERS else "finished"] * 5},
     "stop loses jobs": {"cut_by_update": 2, "stop": {"outcome": "lost", "was_killed": True}},
     "no jobs": {"jobs": lambda _: []},
-    "old version does not start again": {"old_starts_again": False},
+    "old version does not start again": {"unstartable": ("old web",)},
 }
 
 

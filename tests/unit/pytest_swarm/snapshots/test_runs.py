@@ -65,7 +65,7 @@ def test_restart(limits, snapshot):
     assert shown(downtime.judged(downtime.restart_of_cache(), lost=0, **limits)) == snapshot
 
 
-@pytest.mark.parametrize("budget", ["lost=0", "lost=0,abandoned=0"])
+@pytest.mark.parametrize("budget", ["lost=0", "abandoned=any"])
 def test_faulty_shutdown(budget, snapshot):
     assert shown(with_faulty_shutdown(budget)) == snapshot
 
@@ -89,7 +89,6 @@ LOADS = {
 """A load's settings, the statuses other than 200 by request number (0 if refused), and its further files."""
 
 
-@pytest.mark.filterwarnings("ignore:load1 is unproven")
 @pytest.mark.parametrize("name", LOADS)
 def test_measured_load(name, tmp_path, monkeypatch, snapshot):
     """Twenty requests, one a second, pass through the whole measurement. An update lasts from the 10th to the 15th."""

@@ -59,7 +59,7 @@ def test_a_shutdown_fault_is_marked_as_a_problem_and_as_a_warning(service, field
     (problem,) = problems_of(release(audits, budget="abandoned=0"))
 
     assert problem.already_in == already_in
-    assert ("already in main" in conclusion_of(release(audits)).warnings[0]) == bool(already_in)
+    assert ("already in main" in conclusion_of(release(audits, budget="abandoned=any")).warnings[0]) == bool(already_in)
 
 
 def test_a_problem_is_marked_only_if_all_its_symptoms_are_preexisting():

@@ -40,7 +40,7 @@ def used(
 
 @pytest.mark.parametrize(
     ("waited", "withdrawn", "healthcheck", "withheld"),
-    [(4.0, 14.2, (), 4.0), (4.0, 14.0, (), 4.0), (0.4, 14.2, (), 0), (4.0, 14.2, CHECK, 0), (4.0, 9.0, (), 0)],
+    [(0.06, 14.2, (), 0.06), (4.0, 14.0, (), 4.0), (0.05, 14.2, (), 0), (4.0, 14.2, CHECK, 0), (4.0, 9.0, (), 0)],
     ids=["slow", "withdrawn in the same poll", "fast", "healthcheck", "no other task served"],
 )
 def test_traffic_is_withheld_from_a_slow_task_without_a_healthcheck(waited, withdrawn, healthcheck, withheld) -> None:

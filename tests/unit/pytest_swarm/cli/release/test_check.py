@@ -19,12 +19,14 @@ from markupsafe import escape
 from pytest_swarm import BadLoad
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.release import ReleaseAudit, ReleaseCode, ReleasedService
+from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.causes.fixes import Fix, render
 from pytest_swarm.analysis.causes.hidden_losses import HiddenLoss
 from pytest_swarm.analysis.findings import Code, RunFinding
 from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.cli.arguments import options_from
 from pytest_swarm.cli.main import _parser
 from pytest_swarm.cli.release import deployment
 from pytest_swarm.cli.release.check import check
@@ -33,7 +35,7 @@ from pytest_swarm.cli.reporting import FAILED, UNPROVEN, Reporter
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.cluster.engines import DockerSwarm
 from pytest_swarm.load.generator import InvalidRun
-from pytest_swarm.measure.result import ChangeOutcome, Result
+from pytest_swarm.measure.result import ChangeOutcome, Observation, Result, evaluate
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.host.entry_point import UsageError
 from pytest_swarm.runtime.messages import Message
@@ -145,9 +147,12 @@ def test_the_verdict_and_the_status(
     assert any("would have been detected" in each for each in run["conclusion"]["notes"]) == (status == 0)
 
 
-def test_a_pass_that_is_owed_to_swarmd_has_one_warning_in_every_report(capsys: pytest.CaptureFixture[str]) -> None:
+def test_an_accepted_hidden_loss_has_one_warning_in_every_report(capsys: pytest.CaptureFixture[str]) -> None:
     check = Fix("healthcheck", {"test": ("CMD", "probe <", "a  b " * 30)}, service="web")
-    hidden = HiddenLoss("Slow.", (check,)), HiddenLoss("Alone.", (Fix("deploy.replicas", 2, service="api"),))
+    hidden = (
+        HiddenLoss("web", "Slow.", (check,)),
+        HiddenLoss("api", "Alone.", (Fix("deploy.replicas", 2, service="api"),)),
+    )
     run = result_of({})
     service = dataclasses.replace(run.service, engine="orchestrator", hidden_losses=hidden)
 
@@ -308,3 +313,37 @@ def test_a_missing_migration_does_not_hide_the_causes(finding: RunFinding, is_sh
     )
 
     assert (Cause.STOPPED_BUSY.code in [each.code for each in problems_of(result)]) == is_shown
+
+
+def judged_by(*options: str, fates: dict[int, str] | None = None, hidden: tuple[HiddenLoss, ...] = ()) -> Result:
+    """An update under the budget that `check` takes from these options."""
+    run = result_of(fates or {})
+    _, chosen = check_config(arguments(*options))
+    config = Reporter("check", chosen, Console(Progress(None))).configure("check::web")
+    service = dataclasses.replace(run.service, hidden_losses=hidden)
+    observed = Observation(run.settings, run.ledger, run.operations, None, service=service, audits=WEB)
+    return dataclasses.replace(
+        run, config=config, service=service, verdicts=evaluate(observed, config, run.change).verdicts
+    )
+
+
+@pytest.mark.parametrize(
+    ("options", "harm", "line"),
+    [
+        ([], {"fates": {150: "reset"}}, "--loss-budget lost=any"),
+        (["--loss-budget=p99=9s"], {"fates": {150: "reset"}}, "--loss-budget p99=9s,lost=any"),
+        ([], {"hidden": (HiddenLoss("web", "Slow."),)}, "--engine=swarmd"),
+    ],
+)
+def test_harm_fails_until_the_printed_option_accepts_it(options, harm, line, capsys) -> None:
+    status, _ = run_check(judged_by(*options, **harm), *options)
+
+    assert status == FAILED
+    assert re.search(rf"accept +{line}\b", capsys.readouterr().out)
+    accepting = [*options, *line.split()]
+    assert run_check(judged_by(*accepting, **harm), *accepting)[0] == 0
+
+
+@pytest.mark.parametrize("command", ["check", "skew", "advise"])
+def test_a_command_has_the_defaults_of_a_test(command: str) -> None:
+    assert options_from(arguments(command=command), engines=None).budget == Budget()
