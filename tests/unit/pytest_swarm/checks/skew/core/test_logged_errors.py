@@ -57,7 +57,7 @@ def test_an_allowed_route_also_allows_its_test_and_its_exception(check: Callable
     audits = check("dropped column")
 
     assert [audits.metrics()[each] for each in ("routes_failed", "tests_failed", "errors_logged")] == [1, 1, 1]
-    verdicts = Budget.parse("routes_failed=1").judge(None, audits.metrics(), audits.skew.covered())
+    verdicts = Budget.parse("lost=any,routes_failed=1").judge(None, audits.metrics(), audits.skew.covered())
     assert all(each.is_kept for each in verdicts)
 
 
