@@ -13,7 +13,7 @@ from pytest_swarm.verdict.outcome import Measured
 
 _MARGIN = 1.5
 _STEP_SECONDS = 5
-_SAME_IN_EVERY_RUN = (ROLLBACK_KEY, REFUSED_KEY, "routes_failed", "routes_rejected", "assets_missing", "tests_failed")
+_SAME_IN_EVERY_RUN = (ROLLBACK_KEY, REFUSED_KEY, "routes_failed", "routes_rejected", "tests_failed")
 """The other counts depend on timing, so a line with today's count would fail tomorrow."""
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.downtime import DowntimeAudit, ServiceDowntime, longest_by_service
-from pytest_swarm.analysis.budget import is_broken_by_downtime
+from pytest_swarm.analysis.budget import ANY, is_broken_by_downtime
 from pytest_swarm.analysis.causes.advice import DOWN_CAUSES, VAGUE_CAUSES, Cause
 from pytest_swarm.analysis.causes.fixes import Fix
 from pytest_swarm.runtime.messages import Dialect, counted
@@ -66,7 +66,9 @@ class DowntimeExplainer(Explainer):
         for name, restart in longest_by_service(audit.accepted).items():
             waited = restart.healthcheck_seconds
             share = f" ({waited:.1f} s for its healthcheck's interval)" if waited else ""
-            parts.append(f"{name} {restart.seconds:.1f} s of {run.budget.downtimes[name]:g} s{share}")
+            limit = run.budget.downtimes[name]
+            of_limit = f" of {limit:g} s" if limit < ANY else ""
+            parts.append(f"{name} {restart.seconds:.1f} s{of_limit}{share}")
         if parts:
             lost = counted(audit.accepted_lost, "request")
             yield Section.ACCEPTANCE(f"accepted downtime: {', '.join(parts)}; {lost} lost")

@@ -147,11 +147,8 @@ def _advice(best: PolicyTrial | None, engine: str, session: Session) -> str:
         hidden = {loss.service: loss.text for run in session.runs if run.service for loss in run.service.hidden_losses}
         headline = f"No policy stays within {budget}: the service needs another change."
         return "\n".join([headline, *causes.values(), *hidden.values()])
-    what = (
-        "lost nothing"
-        if budget.with_loss_limit().get("lost") == 0 and not budget.downtimes
-        else f"stayed within {budget}"
-    )
+    allows_losses = budget.with_loss_limit().get("lost") != 0 or budget.downtimes
+    what = f"stayed within {budget}" if allows_losses else "lost nothing"
     runs = len(best.seconds)
     seconds = statistics.median(best.seconds)
     return (

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.release.replay import MAX_ASSETS
 from pytest_swarm.checks.skew.explainers.problems import step_of
 from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.verdict.drafts import Draft
@@ -15,7 +14,6 @@ from pytest_swarm.verdict.wording import listed
 
 _ACCEPTABLE = {"routes_failed", "tests_failed", "errors_logged", "assets_missing", "statements_failed"}
 """The budget keys of the symptoms that the settings can accept."""
-_ALLOW_MISSING_ASSETS = f"allow this with the loss budget assets_missing={MAX_ASSETS}"
 
 
 class AcceptanceExplainer(Explainer):
@@ -26,8 +24,7 @@ class AcceptanceExplainer(Explainer):
             if dialect.is_command and _can_be_accepted(draft, run):
                 draft.accept_lines = tuple(f'{key} = ""' for key in dict.fromkeys(draft.accept))
             if "assets_missing" in draft.keys:
-                how = "accept this" if draft.accept_lines else _ALLOW_MISSING_ASSETS
-                draft.add_to_fix(f"If a CDN keeps them, {how}.")
+                draft.add_to_fix("If a CDN keeps them, accept this.")
         return drafts
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:

@@ -109,12 +109,12 @@ def test_the_version_that_the_load_introduced_is_tested(faulty: set[str], histor
         (shutdown.StopTarget.TASK_OR_COPY, {"abandoned": "any"}, True, True),
         (shutdown.StopTarget.COPY, {"abandoned": "any"}, False, True),
         (shutdown.StopTarget.TASK, {}, True, True),
-        (shutdown.StopTarget.COPY, {}, True, True),
+        (shutdown.StopTarget.COPY, {}, False, True),
         (shutdown.StopTarget.TASK, {"abandoned": 0}, True, True),
-        (shutdown.StopTarget.COPY, {"abandoned": 0}, True, True),
+        (shutdown.StopTarget.COPY, {"abandoned": 0}, False, True),
     ],
 )
-def test_the_target_decides_what_is_stopped_unless_the_budget_needs_the_check(
+def test_the_target_decides_what_is_stopped_and_a_budget_that_needs_the_check_allows_a_copy(
     monkeypatch: pytest.MonkeyPatch,
     target: shutdown.StopTarget,
     budget: dict[str, object],
