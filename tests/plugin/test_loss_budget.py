@@ -26,7 +26,7 @@ FAKE_LOAD = """
 
 
     class Unchanged:
-        pass
+        deployment = SimpleNamespace(image="shop:1")
 
 
     class Target:
@@ -86,7 +86,7 @@ def run(project: pytest.Pytester, source: str, *arguments: str) -> pytest.RunRes
 
 
 def test_the_marker_is_documented(project: pytest.Pytester) -> None:
-    project.runpytest_inprocess("--markers").stdout.fnmatch_lines(["@pytest.mark.loss_budget(lost=0, *): *"])
+    project.runpytest_inprocess("--markers").stdout.fnmatch_lines(["@pytest.mark.loss_budget(*lost='any', *): *"])
 
 
 def test_a_marker_wins_for_the_keys_it_names(project: pytest.Pytester) -> None:
@@ -263,7 +263,6 @@ UNPROVEN = """
     from conftest import Target
     from pytest_swarm.analysis.findings import Code
 
-    @pytest.mark.loss_budget(lost=0)
     def test_unproven(load, monkeypatch):
         finish = Target.finish
         findings = [Code.NO_TASK_REPLACED()]
@@ -279,11 +278,13 @@ UNPROVEN = """
 
 
 @pytest.mark.parametrize("filters", [(), ("-W", "error")])
-def test_an_unproven_run_warns_and_keeps_a_strict_suite_passing(project: pytest.Pytester, filters) -> None:
+def test_a_setting_makes_an_unproven_run_only_warn_even_in_a_strict_suite(project: pytest.Pytester, filters) -> None:
+    project.makeini("[pytest]\nswarm_fail_unproven = false")
+
     result = run(project, UNPROVEN, NO_REWRITING, *filters)
 
     result.assert_outcomes(passed=2, warnings=1)
-    warning = "*.py:7: PytestWarning: load1 is unproven: the update replaced no task*--swarm-fail-unproven*"
+    warning = "*.py:7: PytestWarning: load1 is unproven: the update replaced no task*"
     result.stdout.fnmatch_lines(["*::test_unproven", warning], consecutive=True)
 
 
@@ -298,8 +299,8 @@ def test_an_exceeded_budget_fails_an_unproven_run(project: pytest.Pytester) -> N
     assert summary["status"] == "unproven"
 
 
-def test_an_option_makes_an_unproven_run_fail(project: pytest.Pytester) -> None:
-    result = run(project, UNPROVEN, NO_REWRITING, "--swarm-fail-unproven")
+def test_an_unproven_run_fails(project: pytest.Pytester) -> None:
+    result = run(project, UNPROVEN, NO_REWRITING)
 
     result.assert_outcomes(passed=1, failed=1, warnings=0)
     result.stdout.fnmatch_lines(["E *InvalidRun: unproven: the update replaced no task*", "FAILED *::test_unproven*"])

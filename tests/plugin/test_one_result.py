@@ -59,7 +59,7 @@ LOAD = 'with load("web") as run:\n    pass'
 BUDGET = "@pytest.mark.loss_budget(lost=0)"
 GATE = ("--swarm-compare=main", "--swarm-compare-fail=p99:10%")
 REGRESSION = "p99 was 1 s in baseline main, and is 1.5 s now (it may rise by 10 %)"
-NO_BUDGET = "No loss budget applied."
+MEASURES = "@pytest.mark.loss_budget(lost='any')"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -80,19 +80,14 @@ class Ending:
 ENDINGS = {
     "over budget": Ending(1, f'measures("reset")\n{LOAD}', "connection reset", word="FAILED"),
     "invalid": Ending(1, f'measures(findings=["CONTROL_UNUSED"])\n{LOAD}', "received no request", word="INVALID"),
-    "unproven, by option": Ending(
-        1,
-        f'measures(findings=["NO_TASK_REPLACED"])\n{LOAD}',
-        "replaced no task",
-        options=["--swarm-fail-unproven"],
-        word="UNPROVEN",
-    ),
+    "losses without a marker": Ending(1, f'measures("reset")\n{LOAD}', "connection reset", marker="", word="FAILED"),
+    "unproven": Ending(1, f'measures(findings=["NO_TASK_REPLACED"])\n{LOAD}', "replaced no task", word="UNPROVEN"),
     "unproven and over budget": Ending(
         1, f'measures("reset", findings=["NO_TASK_REPLACED"])\n{LOAD}', "replaced no task", word="UNPROVEN"
     ),
     "assertion after the load": Ending(1, f'{LOAD}\nassert not run, "wrong version"', "wrong version", word="FAILED"),
-    "assertion without a budget": Ending(
-        1, f'measures("reset")\n{LOAD}\nassert run.lost == 0', "assert 1 == 0", marker="", word="FAILED"
+    "assertion on measured losses": Ending(
+        1, f'measures("reset")\n{LOAD}\nassert run.lost == 0', "assert 1 == 0", marker=MEASURES, word="FAILED"
     ),
     "assertion after a caught breach": Ending(
         1,
@@ -130,7 +125,7 @@ ENDINGS = {
     "pass": Ending(0, word="PASSED"),
     "pytest.exit with 0": Ending(0, f'{LOAD}\npytest.exit("done", 0)', word="PASSED"),
     "pass within the baseline": Ending(0, options=GATE, word="PASSED"),
-    "losses without a budget": Ending(0, f'measures("reset")\n{LOAD}', marker="", word="NO BUDGET"),
+    "measured losses": Ending(0, f'measures("reset")\n{LOAD}', marker=MEASURES, word="MEASURED"),
     "caught breach": Ending(
         0, 'measures("reset")\nwith pytest.raises(AssertionError), load("web"):\n    pass', word="EXPECTED FAILURE"
     ),
@@ -192,7 +187,7 @@ def assert_agreement(project: pytest.Pytester, ending: Ending, status: int, term
         page = html.unescape((project.path / "out/report.html").read_text())
         assert bool(re.search(r"<title>(FAILED|INVALID)", page)) == must_fail
         assert ending.reason in one_line(page)
-        assert not ('class="run good" id="run-' in page and ending.word in ("FAILED", "INVALID", "NO BUDGET"))
+        assert not ('class="run good" id="run-' in page and ending.word in ("FAILED", "INVALID", "MEASURED"))
 
     if ending.unwritable != "step.md":
         summary = html.unescape((project.path / "step.md").read_text())
@@ -230,19 +225,16 @@ def test_a_bad_marker_keeps_the_workers_from_running_other_tests(
     run_apart(*prepare(project, ENDINGS["bad marker"]), "-n2").assert_outcomes(errors=1)
 
 
-@pytest.mark.parametrize(
-    ("marker", "fate", "remark"),
-    [
-        ("", "answered", NO_BUDGET),
-        ("", "reset", NO_BUDGET),
-        ("@pytest.mark.loss_budget(update='9s')", "reset", "The budget does not limit lost requests."),
-    ],
-)
+@pytest.mark.parametrize(("marker", "options"), [(MEASURES, []), ("", ["--swarm-loss-budget=lost=any,update=9s"])])
 def test_every_report_says_if_no_budget_limited_the_losses(
-    project: pytest.Pytester, marker: str, fate: str, remark: str
+    project: pytest.Pytester, marker: str, options: list[str]
 ) -> None:
-    result = project.runpytest_inprocess(*prepare(project, Ending(0, f"measures({fate!r})\n{LOAD}", marker=marker)))
+    ending = Ending(0, f'measures("reset")\n{LOAD}', marker=marker, options=options)
+    remark = "The budget does not limit lost requests."
 
+    result = project.runpytest_inprocess(*prepare(project, ending))
+
+    result.assert_outcomes(passed=1)
     assert remark in one_line(result.stdout.str())
     assert remark in one_line((project.path / "step.md").read_text())
     assert remark in (project.path / "out/report.html").read_text()

@@ -360,12 +360,13 @@ def test_the_reports_of_workers_have_the_printed_test_without_secrets(search, py
         assert code not in page
 
 
-@pytest.mark.parametrize(("option", "implied"), [("any", "policy_violations unrecovered"), ("harm", "unrecovered")])
-def test_a_search_for_harm_does_not_limit_the_violations(pytester, run_apart, option, implied):
+@pytest.mark.parametrize(("options", "limit"), [(["--swarm-search-fail-on=any"], "0"), ([], "inf")])
+def test_only_a_search_for_any_finding_limits_the_violations(pytester, run_apart, options, limit):
     pytester.makeconftest(CONFTEST)
-    check = f"assert list(budget_of(spec.node).implied) == {implied.split()}"
+    keys = ["policy_violations", "unrecovered", "unexpected_losses"]
+    check = f"assert list(map(budget_of(spec.node).limit_of, {keys})) == [float({limit!r}), 0, 0]"
     text = TEST.format(check=check).replace('check(web.inspect()["Spec"])', "check(request)")
     text = text.replace("(web, disturbances)", "(web, disturbances, request)")
     pytester.makepyfile(test_search=f"from pytest_swarm.plugin.markers import budget_of\n{text}")
 
-    run_apart("--swarm-histories=1", f"--swarm-search-fail-on={option}").assert_outcomes(passed=1)
+    run_apart("--swarm-histories=1", *options).assert_outcomes(passed=1)

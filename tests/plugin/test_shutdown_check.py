@@ -15,10 +15,11 @@ FAKE_CHECK = """
 
 
     class Service(Changed):
-        name, published_ports, deployment = "web", [80], SimpleNamespace(publish={80: 80}, stack="", image="app:2")
+        name, published_ports = "web", [80]
 
-        def __init__(self, swarm, abandoned):
-            self.swarm, self.abandoned, self.stops = swarm, abandoned, 0
+        def __init__(self, swarm, abandoned, image="app:2", is_certain=True):
+            self.swarm, self.abandoned, self.stops, self.is_certain = swarm, abandoned, 0, is_certain
+            self.deployment = SimpleNamespace(publish={80: 80}, stack="", image=image)
             swarm.services.append(self)
 
         def inspect(self):
@@ -32,9 +33,9 @@ FAKE_CHECK = """
             counts = {"abandoned": self.abandoned, "completed": 0, "rejected": 0}
             stop = TaskStop(signal="SIGTERM", exit_seconds=0.0, exit_code=143, was_killed=False, **counts)
             fix = {"fix": "Wait:", "config": "STOPSIGNAL X", "fixes": (Fix(instruction="STOPSIGNAL X"),)}
-            fault = ShutdownFault(code="c", title="it exits", seen="", cost="", **fix)
+            fault = ShutdownFault(code="c", title="it exits", seen="", cost="", is_certain=self.is_certain, **fix)
             found = {"abandoned": self.abandoned, "fault": fault} if self.abandoned else {}
-            return ShutdownAudit(service="web", image="app:2", request="GET /", stops=(stop,), **found)
+            return ShutdownAudit(service="web", image=self.deployment.image, request="GET /", stops=(stop,), **found)
 
         def check_shutdown(self):
             self.swarm.shutdown_checks.append(self.audit())
@@ -54,7 +55,7 @@ FAKE_CHECK = """
     def deploy(swarm):
         swarm.network, swarm.nodes = "network", [SimpleNamespace(address="n1")]
         swarm.shutdown_checks = []
-        return lambda abandoned: Service(swarm, abandoned)
+        return lambda abandoned, **options: Service(swarm, abandoned, **options)
 """
 UPDATE = """
     import pytest
@@ -65,6 +66,8 @@ UPDATE = """
             pass
 """
 LIMITED = "@pytest.mark.loss_budget(abandoned=0)"
+ACCEPTED = '@pytest.mark.loss_budget(abandoned="any")'
+SAMPLE = "3, image='docker-swarm-test:2'"
 
 
 @pytest.fixture
@@ -91,8 +94,8 @@ def properties_of(pytester: pytest.Pytester) -> dict[str, str]:
     return {element.get("name"): element.get("value") for element in found}
 
 
-def test_a_finding_is_a_warning_in_every_report_even_if_warnings_are_errors(run, pytester: pytest.Pytester) -> None:
-    result = run(UPDATE.format(marker="", abandoned=3), "-W", "error")
+def test_an_accepted_fault_warns_in_every_report_even_if_warnings_are_errors(run, pytester: pytest.Pytester) -> None:
+    result = run(UPDATE.format(marker=ACCEPTED, abandoned=3), "-W", "error")
 
     result.assert_outcomes(passed=1, warnings=1)
     result.stdout.fnmatch_lines(["*PytestWarning: the shutdown of app:2 abandons requests: it exits", "*STOPSIGNAL X"])
@@ -102,8 +105,14 @@ def test_a_finding_is_a_warning_in_every_report_even_if_warnings_are_errors(run,
     assert "STOPSIGNAL X" in (pytester.path / "report/report.html").read_text()
 
 
-def test_the_budget_key_makes_a_finding_a_failure(run, pytester: pytest.Pytester) -> None:
-    result = run(UPDATE.format(marker=LIMITED, abandoned=3))
+@pytest.mark.parametrize("service", [SAMPLE, "3, is_certain=False"], ids=["sample", "uncertain"])
+def test_some_faults_fail_only_if_the_key_is_named(run, service: str) -> None:
+    run(UPDATE.format(marker="", abandoned=service)).assert_outcomes(passed=1, warnings=1)
+    run(UPDATE.format(marker=LIMITED, abandoned=service)).assert_outcomes(failed=1)
+
+
+def test_a_fault_fails_without_a_marker(run, pytester: pytest.Pytester) -> None:
+    result = run(UPDATE.format(marker="", abandoned=3))
 
     result.assert_outcomes(failed=1)
     result.stdout.fnmatch_lines(
@@ -111,6 +120,7 @@ def test_the_budget_key_makes_a_finding_a_failure(run, pytester: pytest.Pytester
     )
     (load,) = summary_of(pytester)["runs"]
     assert (load["status"], [problem["code"] for problem in load["problems"]]) == ("over-budget", ["c"])
+    assert load["problems"][0]["accepted_by"] == ACCEPTED
 
 
 def test_a_pass_says_what_it_did_not_test(run, pytester: pytest.Pytester) -> None:
@@ -143,7 +153,7 @@ def test_the_option_turns_the_check_off_and_the_budget_key_then_fails(run, pytes
     result.stdout.fnmatch_lines(["E *abandoned: allowed 0, not measured: the shutdown check is turned off"])
 
 
-def test_nothing_that_a_test_can_observe_is_stopped(run, pytester: pytest.Pytester) -> None:
+def test_a_check_that_cannot_fail_stops_nothing_that_a_test_can_observe(run, pytester: pytest.Pytester) -> None:
     source = """
         import pytest
 
@@ -175,7 +185,7 @@ def test_nothing_that_a_test_can_observe_is_stopped(run, pytester: pytest.Pytest
                 pass
     """
 
-    run(source, "--swarm-keep=always").assert_outcomes(passed=3, failed=1)
+    run(source, "--swarm-keep=always", "--swarm-loss-budget=abandoned=any").assert_outcomes(passed=3, failed=1)
 
     reasons = [load["audits"]["shutdown"]["not_tested"] for load in summary_of(pytester)["runs"]]
     assert [reason[:20] for reason in reasons] == [
@@ -205,6 +215,16 @@ def test_the_marker_applies_to_an_explicit_check(run, pytester: pytest.Pytester,
     assert "1 shutdown check" in (pytester.path / "report/report.html").read_text()
 
 
+def test_an_explicit_check_fails_until_the_printed_marker_accepts_it(run) -> None:
+    source = "import pytest\n{}\ndef test_image(deploy):\n    deploy(2).check_shutdown()"
+
+    result = run(source.format(""))
+
+    result.assert_outcomes(failed=1)
+    assert f"To accept it: {ACCEPTED}" in result.outlines
+    run(source.format(ACCEPTED)).assert_outcomes(passed=1)
+
+
 def test_an_explicit_check_does_not_stand_in_for_a_load(run) -> None:
     source = (
         "import pytest\n@pytest.mark.loss_budget(lost=0, abandoned=0)\ndef test_it(deploy): deploy(0).check_shutdown()"
@@ -213,7 +233,7 @@ def test_an_explicit_check_does_not_stand_in_for_a_load(run) -> None:
     run(source).stdout.fnmatch_lines(["*loss_budget of test_it was not applied*"])
 
 
-def test_the_budget_key_applies_to_a_load_that_a_fixture_holds(run) -> None:
+def test_the_default_applies_to_a_load_that_a_fixture_holds(run) -> None:
     source = """
         import pytest
 
@@ -226,7 +246,7 @@ def test_the_budget_key_applies_to_a_load_that_a_fixture_holds(run) -> None:
             pass
     """
 
-    result = run(source, "--swarm-loss-budget=abandoned=0")
+    result = run(source)
 
     result.assert_outcomes(passed=1, errors=1)
     result.stdout.fnmatch_lines(["E *abandoned: allowed 0, seen 3"])

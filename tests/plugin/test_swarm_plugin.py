@@ -80,8 +80,8 @@ def test_an_earlier_fixture_cannot_change_the_engine(project: pytest.Pytester) -
 
 
 @pytest.mark.integration
-def test_a_cluster_test_is_skipped_with_the_reason(project: pytest.Pytester) -> None:
-    result = project.runpytest_inprocess("-rs")
+def test_an_option_skips_a_cluster_test_with_the_reason(project: pytest.Pytester) -> None:
+    result = project.runpytest_inprocess("-rs", "--swarm-skip-without-docker")
 
     result.assert_outcomes(skipped=1)
     result.stdout.fnmatch_lines(
@@ -90,10 +90,11 @@ def test_a_cluster_test_is_skipped_with_the_reason(project: pytest.Pytester) -> 
 
 
 @pytest.mark.integration
-def test_an_explicit_node_count_fails_instead_of_skipping(project: pytest.Pytester) -> None:
-    result = project.runpytest_inprocess("--swarm-nodes=4")
+def test_a_missing_engine_is_an_error(project: pytest.Pytester) -> None:
+    result = project.runpytest_inprocess()
 
     result.assert_outcomes(errors=1)
+    result.stdout.fnmatch_lines(["*; --swarm-skip-without-docker skips such tests"])
     # No traceback comes between the heading and the message.
     result.stdout.fnmatch_lines(
         ["*ERROR at setup of test_it*", f"cannot connect to the Docker Engine at {NO_DOCKER}: *"], consecutive=True

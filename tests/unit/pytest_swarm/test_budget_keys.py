@@ -45,7 +45,6 @@ from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.load import user_file
 from pytest_swarm.measure import safeguards
 from pytest_swarm.measure.measurement import result_of
-from pytest_swarm.measure.observers.watched_services import WatchedService
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation
 from pytest_swarm.options import build_options
 from pytest_swarm.plugin import shutdown
@@ -249,8 +248,7 @@ def config_that_changes_under_its_name(load):
 def slow_start_without_a_healthcheck(load):
     facts = ServiceFacts(replicas=2, order="stop-first", has_healthcheck=False)
     load.patch.setattr(safeguards, "LossInspection", lambda *_: Fake(facts_on_path=lambda _: facts))
-    load.patch.setattr(WatchedService, "_started_at", lambda *_: BEGAN + 6)
-    return load.measure(lambda: load.update(stops=(5, 10), starts=(7, 12)))
+    return load.measure(lambda: load.update(stops=(5, 10), starts=(7, 12), start_seconds=0.1))
 
 
 def in_a_stack(load, before=None, after=None):

@@ -123,7 +123,7 @@ def test_pytest_gets_the_inputs_and_decides_the_status(
     options = resolve(lambda _: None, variables, lambda _: None)
     assert ended.returncode == 1
     assert Path("arguments").read_text() == "-m pytest --junit-xml=swarm-report/junit.xml a b\n"
-    assert (options.nodes, options.fail_unproven, options.loss_budget) == (2, True, Budget({"lost": 0, "p99": 2}))
+    assert (options.nodes, options.fail_unproven, options.budget) == (2, True, Budget())
     assert (options.save, options.compare) == expected
     assert Path("outputs").exists() is bool(options.save)
 

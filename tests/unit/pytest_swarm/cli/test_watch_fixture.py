@@ -62,7 +62,6 @@ def test_clean(shop, watch, monkeypatch, tmp_path):
     assert run.ledger.sent == shop.server.seen.total()
 
 
-@pytest.mark.loss_budget(lost=0)
 def test_lossy(watch):
     page, missing = ["<script src=/old.js></script>"], iter([(404, "text/plain", "none")] * 3)
 
@@ -135,7 +134,7 @@ def test_the_outcome_of_each_deploy_reaches_pytest_and_the_reports(pytester: pyt
     assert {test: [values[f"swarm.watch1.{key}"] for key in keys] for test, values in properties.items()} == {
         "test_clean": ["0", "yes", "yes", "kept"],
         "test_lossy": ["3", "yes", "yes", "broken"],
-        "test_nothing_deployed": ["0", "yes", "no", "none"],
+        "test_nothing_deployed": ["0", "yes", "no", "kept"],
     }
 
 

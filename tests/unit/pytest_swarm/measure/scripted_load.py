@@ -6,13 +6,13 @@ Times are seconds since the change began. The service is polled only when the sc
 import dataclasses
 import datetime
 import json
+from types import SimpleNamespace
 
 import pytest
 
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import Operation
-from pytest_swarm.cluster.inspection_errors import NoSuchNode
 from pytest_swarm.cluster.services.observer import TaskObserver, replacements
 from pytest_swarm.measure import loss_causes
 from pytest_swarm.plugin.run import BudgetBroken
@@ -44,6 +44,7 @@ class ScriptedLoad:
         """The node of each slot. A task's name ends with its slot."""
         self._of_update = {}
         self._tasks = {}
+        self._start_seconds = 0.0
 
     def _prepare(self, settings):
         self.stage = Stage(self.folder, self.patch, self.budget, settings)
@@ -51,7 +52,7 @@ class ScriptedLoad:
         self.cluster = self.run.cluster
         self.service = self.run.service
         self.cluster.nodes = [_node(self.cluster.nodes[0], name) for name in self.nodes]
-        self.cluster.node_of = _unknown_node
+        self.cluster.node_of = self._node_of
         self.cluster.node_ids = lambda: {name: f"id-{name}" for name in self.nodes}
         self.cluster.api.services = lambda **_: [self._inspect()]
         self.cluster.api.tasks = lambda **_: self._list_tasks()
@@ -102,8 +103,9 @@ class ScriptedLoad:
     def operate(self, kind, started, finished, **fields):
         self.cluster.operations.append(Operation.of(kind, BEGAN + started, BEGAN + finished, **fields))
 
-    def update(self, stops, starts):
+    def update(self, stops, starts, start_seconds=0.0):
         """Replace both tasks, stop-first. `stops` and `starts` have the time of each slot's."""
+        self._start_seconds = start_seconds
         previous = self.spec
         self.spec = previous | {"TaskTemplate": {"ContainerSpec": {"Image": "shop:2"}}}
         status = {"State": "updating", "StartedAt": _timestamp(1)}
@@ -133,13 +135,18 @@ class ScriptedLoad:
         slot = int(name[-1])
         new = {"ID": name, "ServiceID": "service", "Slot": slot, "NodeID": f"id-{self.placement[slot]}"}
         new |= {"CreatedAt": _timestamp(second), "Spec": self.spec["TaskTemplate"]}
-        status = {"State": state, "Timestamp": _timestamp(second)}
+        status = {"State": state, "Timestamp": _timestamp(second), "ContainerStatus": {"ContainerID": name}}
         self._tasks[name] = self._tasks.get(name, new) | {"Status": status, "DesiredState": desired}
 
     def _poll(self, second):
         self.now = max(self.now, second)
         self.service.observer.poll()
         self.service.transitions = self.service.observer.transitions
+
+    def _node_of(self, _task):
+        container = {"State": {"StartedAt": _timestamp(self.now - self._start_seconds)}}
+        api = SimpleNamespace(inspect_container=lambda _: container)
+        return SimpleNamespace(is_down=False, client=SimpleNamespace(api=api))
 
     def _list_tasks(self):
         return list(self._tasks.values())
@@ -154,10 +161,6 @@ def _success(second):
 
 def _node(template, name):
     return type(template)(**vars(template) | {"name": name, "address": f"{name}.address"})
-
-
-def _unknown_node(task):
-    raise NoSuchNode("the script has no containers to inspect")
 
 
 def _listed(name):

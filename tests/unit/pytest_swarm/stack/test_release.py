@@ -134,3 +134,14 @@ def test_the_verdict_says_when_host_mode_separates_tasks_from_their_data(publish
         release = prepare(swarm, {"web": swarm.add("web")}, ReleaseRequest(updates={"web": "shop:2"}), plan)
 
         assert [finding.code for finding in combined([release.audit()]).findings()] == codes
+
+
+def test_a_refusal_without_a_load_is_left_for_the_test_s_budget() -> None:
+    with MemorySwarm() as swarm:
+        release = Stack("shop", {"web": swarm.add("web")}).prepare_release("shop:2")
+        release.refusals = ("the config site has changed",)
+
+        release.update()
+
+        assert swarm.refusals == ["the config site has changed"]
+        assert release.audit().metrics() == {"deploy_refused": 1}
