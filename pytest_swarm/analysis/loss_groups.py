@@ -73,7 +73,12 @@ def _group(entries: Sequence[Entry]) -> LossGroup:
     return LossGroup(what, len(records), due, first.finished, records[-1].finished, examples)
 
 
+def shows_detail(record: ClientRecord) -> bool:
+    """Whether the verdict quotes the detail of this loss."""
+    return record.error in _FOUND_BY_ANALYSIS or is_reported(record)
+
+
 def _evidence(record: ClientRecord) -> str:
-    if record.error in _FOUND_BY_ANALYSIS or is_reported(record):
+    if shows_detail(record):
         return record.detail or ""
     return record.shape.first_words if record.shape else ""

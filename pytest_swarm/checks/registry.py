@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.checks.downtime.check import DowntimeCheck
 from pytest_swarm.checks.faults.check import FaultsCheck
@@ -14,12 +16,19 @@ from pytest_swarm.checks.skew.check import SkewCheck
 from pytest_swarm.checks.writes.check import WritesCheck
 from pytest_swarm.measure.check import Check
 from pytest_swarm.stack.changed_files import ChangedFilesExplainer
+from pytest_swarm.verdict.explainer import Explainer
 
 
 class SafetyCheck(Check):
     """States whether a release can be rolled out and rolled back, from the results of the other checks."""
 
     explainers = (ReleaseExplainer(), ChangedFilesExplainer())
+
+
+def all_explainers() -> list[Explainer]:
+    """Return those of every check that a load on a service can have."""
+    checks = checks_for(LoadSettings(locustfile=Path()), ShutdownCheck(is_turned_off=False))
+    return [explainer for check in checks for explainer in check.explainers]
 
 
 def checks_for(

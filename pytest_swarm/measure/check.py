@@ -40,8 +40,6 @@ class EndedLoad:
     # The input of the diagnosis, which the run's recording saves.
     replayed: Replayed = dataclasses.field(default_factory=dict)
     """The causes that a replay has found, by route."""
-    swept: Replayed = dataclasses.field(default_factory=dict)
-    """The causes that the sweeps have found, by route."""
     rows: Sequence[Row] = ()
     has_new_schema: bool = False
 
@@ -51,6 +49,8 @@ class EndedLoad:
     """The services on the requests' paths. They are inspected only after losses."""
     outside_downtime: Ledger | None = None
     """The ledger without the accepted downtime, if there was any."""
+    expected_losses: frozenset[str] = frozenset()
+    """The ids of the requests whose loss a fault excuses."""
 
     def with_audits(self, audits: Audits) -> EndedLoad:
         return dataclasses.replace(self, audits=self.audits.merged(audits))

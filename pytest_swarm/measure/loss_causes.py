@@ -68,9 +68,7 @@ class LossInspection:
         specs = [spec for service in services for spec in (service.before["Spec"], service.spec)]
         self._secrets = {*self._swarm.confidential, *(value for spec in specs for value in secrets_in_spec(spec))}
 
-    def recording(
-        self, replayed: Replayed, swept: Replayed, *, has_stale_upstreams: bool, has_new_schema: bool = False
-    ) -> RunRecording:
+    def recording(self, replayed: Replayed, *, has_stale_upstreams: bool, has_new_schema: bool = False) -> RunRecording:
         facts = self._facts(self._measured)
         errors = [entry for entry in self._ledger.losses if facts.may_log_exception(entry.record)]
         facts = dataclasses.replace(
@@ -82,7 +80,7 @@ class LossInspection:
         )
         on_paths = [self._by_name[name] for name in self._callers if name != self._measured.name]
         others = [(service.lifetimes, self._facts(service)) for service in on_paths]
-        return RunRecording(self._ledger, [(self._measured.lifetimes, facts), *others], replayed, swept)
+        return RunRecording(self._ledger, [(self._measured.lifetimes, facts), *others], replayed)
 
     def causes(self, recording: RunRecording) -> tuple[LossCause, ...]:
         """This tries the fixes in running tasks."""

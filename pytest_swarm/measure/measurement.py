@@ -13,8 +13,8 @@ from typing import Generic, Protocol, TypeVar
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.measure.check import Check
-from pytest_swarm.measure.override_file import save_override
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, evaluate
+from pytest_swarm.measure.result_files import save_files
 
 
 class Target(Protocol):
@@ -66,7 +66,7 @@ class Measurement(Generic[T]):
 
     def finish(self, outcome: ChangeOutcome) -> Result:
         __tracebackhide__ = True
-        return save_override(result_of(self.target.finish(outcome), self.config, outcome, self._checks))
+        return save_files(result_of(self.target.finish(outcome), self.config, outcome, self._checks))
 
 
 def result_of(observed: Observation, config: MeasureConfig, change: ChangeOutcome, checks: Sequence[Check]) -> Result:

@@ -7,7 +7,6 @@ import functools
 from collections.abc import Sequence
 
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.release.experiments import NO_INVESTIGATION
 from pytest_swarm.analysis.causes.causes import Cause
 from pytest_swarm.analysis.causes.stalls import migration_stalls
 from pytest_swarm.analysis.entry import ServerEvent
@@ -27,7 +26,7 @@ from pytest_swarm.measure.observers.held_connections import add_disconnects
 from pytest_swarm.measure.observers.server_log import first_served
 from pytest_swarm.measure.observers.stand_in import audit_stand_in
 from pytest_swarm.measure.observers.task_spans import task_spans
-from pytest_swarm.measure.recording_file import RECORDING_FILE, save_recording
+from pytest_swarm.measure.recording_file import RECORDING_FILE, save_input
 from pytest_swarm.measure.result import Observation, ServiceInfo
 from pytest_swarm.measure.safeguards import hidden_losses
 from pytest_swarm.measure.service_load import ServiceLoad
@@ -108,25 +107,24 @@ def observe(
         task_spans=task_spans(load.swarm, observers.watched, operations),
         lanes=load.swarm.orchestration.lanes(records, fault_starts),
         outside_downtime=ended.outside_downtime,
+        expected_losses=ended.expected_losses,
     )
 
 
 def _diagnose(
     load: ServiceLoad, observers: ServiceObservers, ended: EndedLoad, route: ServiceRoute
 ) -> tuple[EndedLoad, list[RunFinding]]:
-    """Find the causes of the losses, and save the run's recording. The findings say if that has failed."""
+    """Find the causes of the losses, and begin the run's recording. The findings say if that has failed."""
     file = load.config.results / RECORDING_FILE
-    investigation = ended.audits.sweeps.investigation if ended.audits.sweeps else NO_INVESTIGATION
     if not ended.ledger.lost:
-        return ended, save_recording(None, file, ended.rows, investigation) if ended.rows else []
+        return ended, save_input(None, file, ended.rows) if ended.rows else []
     inspection = LossInspection(load, observers.watched, ended.ledger, ended.output.reads)
     recording = inspection.recording(
         ended.replayed,
-        ended.swept,
         has_stale_upstreams=bool(route.has_stale_upstreams),
         has_new_schema=ended.has_new_schema,
     )
-    not_saved = save_recording(recording, file, ended.rows, investigation)
+    not_saved = save_input(recording, file, ended.rows)
     return dataclasses.replace(ended, causes=inspection.causes(recording), diagnosed=recording.services), not_saved
 
 

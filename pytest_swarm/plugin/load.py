@@ -23,8 +23,8 @@ from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.generator import InvalidRun, LoadFailed
 from pytest_swarm.load.keyword_files import with_files_read
 from pytest_swarm.measure.measurement import Measurement
-from pytest_swarm.measure.override_file import save_override
 from pytest_swarm.measure.result import ChangeOutcome, Location, Result
+from pytest_swarm.measure.result_files import save_files
 from pytest_swarm.measure.series import Series, require_locustfile
 from pytest_swarm.measure.service_target import ServiceTarget
 from pytest_swarm.plugin.run import BudgetBroken, Run
@@ -88,7 +88,7 @@ class LoadRun(Run):
 
     def revise(self, result: Result) -> None:
         """Replace the result with one that a check has completed after the load, and renew `breach` with it."""
-        self._result = save_override(result)
+        self._result = save_files(result)
         if not self.broken:
             return
         if self.breach is None:

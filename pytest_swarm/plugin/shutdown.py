@@ -81,7 +81,7 @@ class ShutdownAfterTest:
     def after_failure(self, error: Exception) -> None:
         """If stopping tasks broke a load's budget, add to the error whether the new version would do the same."""
         for run in self._pending():
-            has_lost_at_stops = any(cause.stopped_images for cause in run.causes)
+            has_lost_at_stops = any(cause.stopped_images for cause in run.result.inferred)
             if run.breach is not error or _is_new_version_down(run):
                 continue
             if has_lost_at_stops or self._may_fail(run):

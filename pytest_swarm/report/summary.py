@@ -102,7 +102,7 @@ def summarize_run(
         unproven=run.messages(Severity.NOTE, Severity.CAVEAT),
         causes=[
             CauseSummary(
-                cause=cause.cause.value,
+                cause=cause.cause.value if cause.code == cause.cause.code else cause.message,
                 code=cause.code,
                 message=cause.message,
                 count=cause.count,

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 
 from pytest_swarm.analysis.budget import ANY, OF_LOSSES, REFUSED_KEY, ROLLBACK_KEY, Budget, Verdict
 from pytest_swarm.runtime.messages import Dialect
-from pytest_swarm.verdict.drafts import Draft
+from pytest_swarm.verdict.claims import Draft
 from pytest_swarm.verdict.outcome import Measured
 
 _MARGIN = 1.5
@@ -22,7 +22,7 @@ def accepting_line(draft: Draft, run: Measured, dialect: Dialect) -> str:
     keys = draft.keys | ({"lost", *OF_LOSSES} if draft.losses else set())
     broken = [verdict for verdict in run.broken if verdict.key in keys]
     is_refused = draft.has_failed_step or any(verdict.key in run.budget.limits for verdict in broken)
-    return "" if is_refused or draft.has_acceptance else line_for(broken, run, dialect)
+    return "" if is_refused or draft.acceptance else line_for(broken, run, dialect)
 
 
 def line_for(broken: Sequence[Verdict], run: Measured, dialect: Dialect) -> str:

@@ -8,7 +8,7 @@ from typing import NamedTuple, Protocol
 
 from pytest_swarm.analysis.findings import FindingKind
 from pytest_swarm.runtime.messages import Dialect
-from pytest_swarm.verdict.drafts import Draft
+from pytest_swarm.verdict.claims import Claim, Consequence, Draft, Harm
 from pytest_swarm.verdict.model import Problem, Safety, Step
 from pytest_swarm.verdict.outcome import Measured
 
@@ -16,7 +16,7 @@ from pytest_swarm.verdict.outcome import Measured
 class Topic(enum.IntEnum):
     """The order of the explainers, and so of their lines.
 
-    Drafts with one cause keep the title of the first, so the checks that know most about causes come first.
+    Of equally strong claims, the judge takes the first, so the checks that know most about causes come first.
     """
 
     VERSIONS = enum.auto()
@@ -75,16 +75,16 @@ class Explainer:
     def applies_to(self, run: Measured) -> bool:
         return True
 
-    def symptoms(self, run: ExplainedRun) -> Iterable[Draft]:
-        """Return what failed. The symptoms of all checks are then merged by cause."""
+    def harms(self, run: ExplainedRun) -> Iterable[Harm]:
+        """Return what this check saw fail, each with its own claim."""
         return ()
 
-    def diagnose(self, run: ExplainedRun, drafts: list[Draft]) -> list[Draft]:
-        """Return the merged drafts, with the causes and the further problems that this check knows."""
-        return drafts
+    def claims(self, run: ExplainedRun, harms: Sequence[Harm]) -> Iterable[Claim | Consequence]:
+        """Return what this check knows about the harms of all checks. It must not change them."""
+        return ()
 
     def complete(self, run: ExplainedRun, drafts: list[Draft], dialect: Dialect) -> list[Draft]:
-        """Return all drafts, which now include the run's doubts and broken limits, with any last details."""
+        """Return the judged drafts that the budget counts, with further evidence and the ways to accept them."""
         return drafts
 
     def summary(self, run: ExplainedRun, titles: Sequence[str], dialect: Dialect) -> str:

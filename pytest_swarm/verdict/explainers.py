@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Iterable, Iterator, Mapping
+import itertools
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from pytest_swarm.analysis.audits.release.observations import Aspect
 from pytest_swarm.analysis.budget import HIDDEN_KEY, format_figure
 from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.analysis.causes.fixes import Fix
 from pytest_swarm.analysis.causes.hidden_losses import HiddenLoss, counted_losses
+from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.analysis.cpu_pressure import describe_shortage
 from pytest_swarm.analysis.findings import Code, FindingKind
 from pytest_swarm.analysis.resolution import resolution_line
@@ -18,9 +20,9 @@ from pytest_swarm.analysis.responses.differences import DifferenceCode
 from pytest_swarm.runtime.messages import Dialect, Message, counted
 from pytest_swarm.verdict import clients
 from pytest_swarm.verdict.acceptance import line_that_accepts
-from pytest_swarm.verdict.drafts import Draft, ProblemKind, Rank
+from pytest_swarm.verdict.claims import Claim, Consequence, Draft, Harm, ProblemKind, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
-from pytest_swarm.verdict.loss_problems import loss_drafts
+from pytest_swarm.verdict.loss_problems import loss_claims, loss_harms
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured, Status
 from pytest_swarm.verdict.scope import has_untested_assets
@@ -46,8 +48,11 @@ class LossesExplainer(Explainer):
     topic = Topic.REQUESTS
     warning_kinds = (Code.ALL_FAILED, Code.LOCUSTFILE_ERROR, Code.BROKEN_ASSETS, Code.NOT_CHECKED)
 
-    def symptoms(self, run: ExplainedRun) -> Iterable[Draft]:
-        return loss_drafts(run, Versions.of(run))
+    def harms(self, run: ExplainedRun) -> Iterable[Harm]:
+        return loss_harms(run, Versions.of(run))
+
+    def claims(self, run: ExplainedRun, harms: Sequence[Harm]) -> Iterable[Claim | Consequence]:
+        return loss_claims(harms)
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         if run.service is None or run.status is not Status.PASSED or run.judged.lost:
@@ -63,8 +68,20 @@ class LossesExplainer(Explainer):
 class OrchestrationExplainer(Explainer):
     topic = Topic.TASKS
 
+    def harms(self, run: ExplainedRun) -> Iterator[Harm]:
+        for loss in _failing_hidden_losses(run):
+            proof = Source.TASKS("seen", loss.seen).with_fix(loss.advice, () if loss.downtime else loss.fixes)
+            yield OrchestrationProblem.HIDDEN_LOSS(loss.service, proof, steps={Step.ROLLOUT}, keys={HIDDEN_KEY})
+
     def complete(self, run: ExplainedRun, drafts: list[Draft], dialect: Dialect) -> list[Draft]:
-        return [*drafts, *(_of_hidden_loss(loss, run, dialect) for loss in _failing_hidden_losses(run))]
+        for loss, draft in itertools.product(_failing_hidden_losses(run), drafts):
+            if draft.claim.cause != (OrchestrationProblem.HIDDEN_LOSS, loss.service):
+                continue
+            if loss.downtime:
+                draft.acceptance = [Fix(instruction=line_that_accepts(dict([loss.downtime]), run, dialect))]
+            if HIDDEN_KEY not in run.budget.limits:
+                draft.accepted_by = f"{dialect.option_prefix}engine=swarmd, if you deploy with swarmd"
+        return drafts
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         if run.audits.orchestration:
@@ -82,17 +99,6 @@ def _failing_hidden_losses(run: Measured) -> list[HiddenLoss]:
     if run.service is None or not any(verdict.key == HIDDEN_KEY for verdict in run.broken):
         return []
     return counted_losses(run.service.hidden_losses, run.budget)
-
-
-def _of_hidden_loss(loss: HiddenLoss, run: Measured, dialect: Dialect) -> Draft:
-    draft = OrchestrationProblem.HIDDEN_LOSS(loss.service, steps={Step.ROLLOUT}, keys={HIDDEN_KEY})
-    draft.fix = loss.text
-    draft.fixes = loss.fixes
-    if loss.downtime:
-        draft.fixes = [Fix(instruction=line_that_accepts(dict([loss.downtime]), run, dialect))]
-    if HIDDEN_KEY not in run.budget.limits:
-        draft.accepted_by = f"{dialect.option_prefix}engine=swarmd, if you deploy with swarmd"
-    return draft
 
 
 class ChangedResponsesExplainer(Explainer):

@@ -2,24 +2,28 @@
 
 from __future__ import annotations
 
+import dataclasses
+from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.release.schema import SchemaChange, changes_named_in
 from pytest_swarm.analysis.budget import HIDDEN_KEY, LOCK_KEY, OF_LOSSES, UNEXPECTED_KEY, is_latency_key, unit_of
+from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.causes.exceptions import error_ending
 from pytest_swarm.analysis.causes.fixes import render
+from pytest_swarm.analysis.causes.proof import Proof, Source
 from pytest_swarm.analysis.causes.slow_requests import cause_of_slow_requests, cpu_shortage
 from pytest_swarm.analysis.findings import Code, Severity
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect, Message
 from pytest_swarm.verdict.acceptance import accepting_line, line_for
-from pytest_swarm.verdict.cause_drafts import with_known_errors
+from pytest_swarm.verdict.cause_claims import known_errors
+from pytest_swarm.verdict.claims import Claim, Draft, LoggedLine, ProblemCause, ProblemKind, Rank
 from pytest_swarm.verdict.clients import cut_lines
-from pytest_swarm.verdict.drafts import Draft, LoggedLine, ProblemCause, ProblemKind, Rank, join_by_exception, merge
 from pytest_swarm.verdict.explainer import ExplainedRun
+from pytest_swarm.verdict.judge import judge
 from pytest_swarm.verdict.loss_problems import describe_losses
 from pytest_swarm.verdict.model import Evidence, Problem, Step
 from pytest_swarm.verdict.outcome import Measured, Status, unmeasured_beside_harm
-from pytest_swarm.verdict.stack_problems import with_failed_step
 from pytest_swarm.verdict.wording import Versions, capitalized, listed
 
 _ORDER = {
@@ -40,6 +44,7 @@ _ORDER = {
     "requests": 7,
 }
 """Other labels follow these. The requests before a failure stay with their test."""
+_CLOSE_CLEANLY = "On the stop signal, close each WebSocket with code 1001 and end each stream, and then exit."
 
 
 class LimitProblem(ProblemKind):
@@ -55,7 +60,7 @@ def failing_problems(run: ExplainedRun) -> dict[ProblemCause, Problem]:
     """Return the problems that the budget does not allow, worst first. Runs with the same causes have failed alike."""
     versions = Versions.of(run)
     drafts = [draft for draft in _drafts(run, KEYWORDS) if not _is_allowed(draft, run)]
-    return {draft.cause: _as_problem(draft, run, versions, KEYWORDS) for draft in drafts}
+    return {draft.claim.cause: _as_problem(draft, run, versions, KEYWORDS) for draft in drafts}
 
 
 def titles_beyond_losses(run: ExplainedRun) -> list[str]:
@@ -66,30 +71,58 @@ def titles_beyond_losses(run: ExplainedRun) -> list[str]:
     for draft in _drafts(run, KEYWORDS):
         is_failed_change = run.change.failure and draft.rank in (Rank.RELEASE, Rank.STEP)
         if (draft.keys or is_failed_change) and draft.rank is not Rank.LIMIT:
-            title = str(draft.title)
+            title = str(draft.claim.title)
             begins_with_method = title.partition(" ")[0].isupper() and not title.startswith("A ")
             titles.append(title if begins_with_method else title[:1].lower() + title[1:])
     return titles
 
 
-def merged_symptoms(run: ExplainedRun) -> list[Draft]:
-    """Return one draft for each cause."""
-    symptoms = [draft for explainer in run.explainers for draft in explainer.symptoms(run)]
-    return with_failed_step(run, merge(symptoms, run.audits.schema_changes()))
+def judged(run: ExplainedRun) -> list[Draft]:
+    """Collect the harms and the claims of all checks, and return the judge's result."""
+    harms = [harm for explainer in run.explainers for harm in explainer.harms(run)]
+    claims = [claim for explainer in run.explainers for claim in explainer.claims(run, harms)]
+    return judge(harms, [*known_errors(harms), *claims], run.audits.schema_changes())
+
+
+def causes_of(run: ExplainedRun) -> tuple[LossCause, ...]:
+    """Return the problems of the diagnosed losses, the most frequent first. What fails anyway comes last."""
+    inferred = {id(entry): index for index, finding in enumerate(run.inferred) for entry in finding.losses}
+    causes = []
+    for draft in sorted(
+        judged(run) if inferred else (), key=lambda each: (each.rank is Rank.STEADY, -len(each.losses))
+    ):
+        for index, _ in Counter(inferred[id(entry)] for entry in draft.losses if id(entry) in inferred).most_common(1):
+            finding = run.inferred[index]
+            title = draft.claim.title
+            is_same = draft.code == finding.code and str(title) == finding.statement
+            verdict = None if is_same else (draft.code, str(title))
+            causes.append(
+                dataclasses.replace(finding, proof=draft.claim.proof, verdict=verdict).with_losses(draft.losses)
+            )
+    return tuple(causes)
 
 
 def _drafts(run: ExplainedRun, dialect: Dialect) -> list[Draft]:
-    drafts = merged_symptoms(run)
-    for explainer in run.explainers:
-        drafts = explainer.diagnose(run, drafts)
-    drafts = with_known_errors(join_by_exception(drafts))
+    drafts = list(_without_expected(judged(run), run))
     for draft in drafts:
-        if draft.losses and not any(evidence.label == "fails" for evidence in draft.evidence):
-            describe_losses(draft, run)
+        describe_losses(draft, run)
     drafts = [*drafts, *_doubts(run), *_limits(run, drafts, dialect)]
     for explainer in run.explainers:
         drafts = explainer.complete(run, drafts, dialect)
     return sorted(drafts, key=lambda draft: (draft.rank, -len(draft.losses) if draft.rank is Rank.LOSSES else 0))
+
+
+def _without_expected(drafts: Sequence[Draft], run: Measured) -> Iterator[Draft]:
+    """Leave out the losses that a fault excuses, unless the budget counts them, and what lay only behind those."""
+    counts_all = {verdict.key for verdict in run.verdicts} & {"lost", *OF_LOSSES} != {UNEXPECTED_KEY}
+    expected = frozenset() if counts_all else run.expected_losses
+    of_outages = [draft for draft in drafts if draft.claim.source is Source.OUTAGES]
+    explained = expected | {entry.record.request_id for draft in of_outages for entry in draft.losses}
+    for draft in drafts:
+        has_more = draft.keys or draft.has_failed_step or not (draft.losses or draft.hidden_by)
+        draft.losses = [entry for entry in draft.losses if entry.record.request_id not in expected]
+        if draft.losses or has_more or any(entry.record.request_id not in explained for entry in draft.hidden_by):
+            yield draft
 
 
 def _doubts(run: Measured) -> Iterator[Draft]:
@@ -98,7 +131,7 @@ def _doubts(run: Measured) -> Iterator[Draft]:
         return
     for finding in run.findings:
         if finding.severity in (Severity.INVALID, Severity.UNPROVEN):
-            yield Draft(ProblemCause(finding.kind), Rank.DOUBT, finding.code, finding.message)
+            yield Draft(Claim(ProblemCause(finding.kind), Rank.DOUBT, finding.code, finding.message))
 
 
 def _limits(run: Measured, drafts: Sequence[Draft], dialect: Dialect) -> Iterator[Draft]:
@@ -112,66 +145,72 @@ def _limits(run: Measured, drafts: Sequence[Draft], dialect: Dialect) -> Iterato
     if not broken:
         return
     keys = {verdict.key for verdict in broken}
-    draft = LimitProblem.OVER_BUDGET(frozenset(keys), broken=listed(verdict.key for verdict in broken))
+    seen, proof = _cause_of_latency(run)
+    cuts = list(cut_lines(run.judged)) if any(key.startswith(("websocket", "stream")) for key in keys) else []
+    if cuts and any(verdict.key.endswith("_dropped") and verdict.seen for verdict in broken):
+        proof = proof or Source.RESPONSES("seen", cuts[0])
+        proof = proof.with_fix(f"{proof.fix} {_CLOSE_CLEANLY}".strip())
+    claim = LimitProblem.OVER_BUDGET.claim(frozenset(keys), proof, broken=listed(each.key for each in broken))
+    draft = Draft(claim)
     # Other problems name the step of the failures that they count.
     if keys - stated - OF_LOSSES:
         draft.steps = {Step.ROLLOUT}
     draft.add("limit", *map(str, broken))
     draft.accepted_by = line_for([verdict for verdict in broken if verdict.key not in run.budget.limits], run, dialect)
-    # Without a limit, these are only warnings.
-    if any(key.startswith(("websocket", "stream")) for key in keys):
-        draft.add("seen", *cut_lines(run.judged))
-    if any(verdict.key.endswith("_dropped") and verdict.seen for verdict in broken):
-        draft.fix = "On the stop signal, close each WebSocket with code 1001 and end each stream, and then exit."
+    draft.add("seen", *cuts)
     if "changed" in keys:
         draft.add("seen", *run.ledger.change_lines())
     if any(unit_of(key) == "seconds" for key in keys):
         stalls = (finding for finding in run.findings if finding.kind is Code.STALLED_DURING_MIGRATION)
         draft.add("seen", *(stall.message.render(dialect) for stall in stalls))
-    _add_cause_of_latency(draft, run)
+    draft.evidence += seen
     yield draft
 
 
-def _add_cause_of_latency(draft: Draft, run: Measured) -> None:
+def _cause_of_latency(run: Measured) -> tuple[list[Evidence], Proof | None]:
     limits = [verdict.allowed for verdict in run.broken if is_latency_key(verdict.key)]
     is_explained = any(finding.kind is Code.STALLED_DURING_MIGRATION for finding in run.findings)
     if run.service is None or not limits:
-        return
+        return [], None
     cause = None if is_explained else cause_of_slow_requests(run.ledger, run.operations, min(limits))
     shortage = cpu_shortage(run.ledger, run.service.cpu_samples, min(limits))
+    seen = []
     if shortage and cause and not cause.is_observed:
-        draft.add("seen", cause.text)
+        seen = [Evidence("seen", cause.text)]
         cause = None
-    causes = [found for found in (cause, shortage) if found]
-    draft.add("cause", *(found.text for found in causes))
-    draft.fix = " ".join([*(found.fix for found in causes), str(draft.fix)]).strip()
+    if not (causes := [found for found in (cause, shortage) if found]):
+        return [], None
+    proof = Source.RESPONSES("cause", causes[0].text).with_fix(" ".join(found.fix for found in causes))
+    return [*seen, *(Evidence("cause", found.text) for found in causes)], proof
 
 
 def _as_problem(draft: Draft, run: Measured, versions: Versions, dialect: Dialect) -> Problem:
+    claim = draft.claim
     evidence = [Evidence(found.label, versions.shorten(found.text)) for found in draft.evidence]
     quoted = [found.text for found in draft.evidence if found.label == "log"]
     for logged in _distinct(draft.logged, run.audits.schema_changes()):
         # The diagnosis may already quote it, as the caller's account of the failure.
         if not any(text.endswith(logged.line) for text in quoted):
-            source = f"{logged.age} {logged.origin}".strip()
-            evidence.append(Evidence("log", f"{source}: {logged.line}" if source else logged.line))
+            evidence.append(Evidence("log", str(logged)))
     already_in = ""
     # Only a release has an old version to compare with.
     if draft.preexisting and run.audits.release:
         already_in = versions.old_name
         evidence.append(Evidence("origin", draft.preexisting))
-    title = draft.title.render(dialect)
-    starts_with_name = draft.rank is Rank.DOUBT and draft.title.template.startswith("{")
+    title = claim.title.render(dialect)
+    starts_with_name = draft.rank is Rank.DOUBT and claim.title.template.startswith("{")
+    fix = Message.join(" ", filter(None, [claim.proof and claim.proof.fix, *draft.when_to_accept]))
+    settings = (*draft.settings, *draft.acceptance)
     return Problem(
         code=draft.code,
         title=title if starts_with_name else capitalized(title),
         lost=len(draft.losses),
         evidence=tuple(sorted(dict.fromkeys(evidence), key=lambda found: _ORDER.get(found.label, len(_ORDER)))),
-        fix=draft.fix.render(dialect) if isinstance(draft.fix, Message) else draft.fix,
+        fix=fix.render(dialect),
         accept=draft.accept_lines,
         accepted_by="" if draft.accept_lines else draft.accepted_by or accepting_line(draft, run, dialect),
-        config=render(draft.fixes),
-        fixes=tuple(draft.fixes),
+        config=render(settings),
+        fixes=settings,
         affects=tuple(step for step in Step if step in draft.steps),
         is_allowed=_is_allowed(draft, run),
         already_in=already_in,

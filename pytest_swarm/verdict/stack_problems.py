@@ -2,29 +2,28 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.release.acceptance import FAILED_RESTART
-from pytest_swarm.analysis.audits.release.services import VERBS, ServiceFailure, ServicesFinding
+from pytest_swarm.analysis.audits.release.release import MigrationRun
+from pytest_swarm.analysis.audits.release.services import VERBS, Restart, ServiceFailure, ServicesAudit, ServicesFinding
 from pytest_swarm.analysis.causes.advice import Cause
+from pytest_swarm.analysis.causes.known_errors import rejects_rows
+from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.log_errors import relevant_line
 from pytest_swarm.analysis.operation_kinds import OperationKind, operation_name
 from pytest_swarm.analysis.phases import Operation, describe_period, of_kind
-from pytest_swarm.verdict.cause_drafts import draft_of_skew
-from pytest_swarm.verdict.drafts import Draft, LoggedLine, ProblemKind, Rank
+from pytest_swarm.runtime.messages import Dialect
+from pytest_swarm.verdict.cause_claims import claim_of_skew
+from pytest_swarm.verdict.claims import Consequence, Draft, Harm, LoggedLine, ProblemKind, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
 from pytest_swarm.verdict.wording import Versions, listed, sentence
 
 MIGRATION_FIX = "Make the migration succeed on the data that the old version has written."
-_START = "start and pass its healthcheck: the saved log has its output."
-_CRASH_FIXES = {
-    "old": sentence(SkewCause.RESTART.fix),
-    "new": "Correct the new version or its configuration: the saved log has the whole error.",
-    "": "Read the service's saved log: the release may overload it, or send it what it cannot handle.",
-}
 _IN_A_ROLLBACK = {
     describe_period(operation_name(OperationKind.ROLLBACK, None, has_failed=has_failed), is_over=is_over)
     for has_failed in (False, True)
@@ -55,19 +54,21 @@ class StackProblem(ProblemKind):
         " or fewer users.",
         "service-failed",
     )
+    OUT_OF_MEMORY = (
+        Rank.RELEASE,
+        "The {what} was killed for lack of memory",
+        "Raise its memory limit, or make it use less. A runtime needs memory beyond its heap.",
+        "service-failed",
+    )
     DRAIN_INCOMPLETE = (
         Rank.STEP,
         "The drain of {subject} failed",
         "Let each task of {subject} run on another node. If one must stay, as with a local volume, "
         "drain(node, reactivate=True) measures its downtime.",
     )
-    SCALE_INCOMPLETE = (
-        Rank.STEP,
-        "Scaling from {subject} replicas failed",
-        "Let each new task find a node, start and pass its healthcheck: the error says what it lacked.",
-    )
-    MIGRATION_FAILED = Rank.STEP, "The migration failed, so no service was updated", MIGRATION_FIX
-    UPDATE_INCOMPLETE = Rank.STEP, "The update failed", f"Make the new version {_START}"
+    SCALE_INCOMPLETE = Rank.STEP, "Scaling from {subject} replicas failed"
+    MIGRATION_FAILED = Rank.STEP, "The migration failed, so no service was updated"
+    UPDATE_INCOMPLETE = Rank.STEP, "The update failed"
     UPDATE_DISTURBED = (
         Rank.STEP,
         "The {step} failed after {disturbance}",
@@ -83,54 +84,88 @@ class StackProblem(ProblemKind):
         "active.",
         "service-failed",
     )
-    ROLLBACK_INCOMPLETE = Rank.STEP, "The rollback failed", f"Make the old version {_START}"
+    ROLLBACK_INCOMPLETE = Rank.STEP, "The rollback failed"
 
 
 _OF_MOVES = {OperationKind.DRAIN: StackProblem.DRAIN_INCOMPLETE, OperationKind.SCALE: StackProblem.SCALE_INCOMPLETE}
 """Neither is a step of a release."""
+_CANNOT_RUN = (
+    StackProblem.SERVICE_FAILED,
+    StackProblem.OUT_OF_MEMORY,
+    StackProblem.STARVED,
+    StackProblem.DEPENDENCY_DOWN,
+)
 
 
 class ServicesExplainer(Explainer):
     warning_kinds = (ServicesFinding.SERVICE_FAILED_BEFORE,)
 
-    def symptoms(self, run: ExplainedRun) -> Iterator[Draft]:
-        yield from crash_drafts(run, Versions.of(run))
-        yield from restart_drafts(run)
+    def harms(self, run: ExplainedRun) -> Iterator[Harm]:
+        services = run.audits.services or ServicesAudit()
+        yield from (_of_crash(failure, run) for failure in services.failures)
+        if services.restart and services.restart.failure:
+            yield _of_restart(services.restart)
+        if run.change.failure:
+            step = _failed_step(run)
+            step.has_failed_step = True
+            yield step
+
+    def complete(self, run: ExplainedRun, drafts: list[Draft], dialect: Dialect) -> list[Draft]:
+        for draft in drafts:
+            if draft.has_failed_step and draft.keys:
+                draft.add("step", f"the {_last_step(run)} failed")
+        return drafts
+
+    def claims(self, run: ExplainedRun, harms: Sequence[Harm]) -> Iterator[Consequence]:
+        """A version that cannot run is the cause of a failed step, and the downtime since then is its effect."""
+        unable = [harm for harm in harms if harm.kind in _CANNOT_RUN or harm.code == "restart"]
+        culprit = next((harm for harm in unable if "services_failed" in harm.keys), None)
+        effects = _OF_A_CRASH
+        began = 0.0
+        if step := next((harm for harm in harms if harm.has_failed_step), None):
+            is_of_a_version = step.steps and not _has_failed_migration(run)
+            culprit = next((harm for harm in unable if is_of_a_version and step.steps <= harm.steps), step)
+            if culprit is not step:
+                yield Consequence(culprit, Source.EXITS, [step])
+            effects = effects | _AFTER_A_FAILED_STEP
+            began = min((operation.started for operation in run.operations if operation.has_failed), default=0.0)
+        if culprit:
+            caused = [harm for harm in harms if harm.code in effects]
+            later = [harm for harm in caused if all(entry.record.finished >= began for entry in harm.losses)]
+            yield Consequence(culprit, Source.EXITS, later)
 
 
-def crash_drafts(run: Measured, versions: Versions) -> Iterator[Draft]:
-    if run.audits.services is None:
-        return
-    for failure in run.audits.services.failures:
-        age = versions.age(failure.version)
-        if failure.starvation:
-            draft = StackProblem.STARVED(failure.service)
-        elif failure.while_down:
-            draft = StackProblem.DEPENDENCY_DOWN((failure.service, listed(failure.while_down)), verb=VERBS[failure.how])
-        else:
-            what = f"{age} version of {failure.service}" if age else f"service {failure.service}"
-            draft = StackProblem.SERVICE_FAILED((failure.service, age, failure.how), what=what, verb=VERBS[failure.how])
-            draft.fix = _CRASH_FIXES[age]
-        draft.age = "" if failure.while_down else age
-        draft.add("service", _describe(failure, age))
-        draft.add("machine", failure.starvation)
-        if failure.line:
-            draft.logged.append(LoggedLine(failure.line, age, failure.service))
-        draft.steps = {Step.ROLLBACK if failure.when in _IN_A_ROLLBACK and age != "new" else Step.ROLLOUT}
-        draft.keys = {"services_failed"}
-        yield draft
+def _of_crash(failure: ServiceFailure, run: Measured) -> Harm:
+    age = Versions.of(run).age(failure.version)
+    what = f"{age} version of {failure.service}" if age else f"service {failure.service}"
+    verb = VERBS[failure.how]
+    exited = Source.EXITS("service", _describe(failure, age))
+    if failure.lack_of_memory:
+        killed = Source.ERRORS("memory", failure.lack_of_memory)
+        claim = StackProblem.OUT_OF_MEMORY.claim((failure.service, age), killed, what=what)
+    elif failure.starvation:
+        claim = StackProblem.STARVED.claim(failure.service, Source.EXITS("machine", failure.starvation))
+    elif failure.while_down:
+        claim = StackProblem.DEPENDENCY_DOWN.claim((failure.service, listed(failure.while_down)), exited, verb=verb)
+    else:
+        if age == "old" and run.audits.schema and run.audits.schema.has_changed:
+            exited = exited.with_fix(sentence(SkewCause.RESTART.fix))
+        claim = StackProblem.SERVICE_FAILED.claim((failure.service, age, failure.how), exited, what=what, verb=verb)
+    harm = Harm(claim, age="" if failure.while_down else age, keys={"services_failed"})
+    harm.add("service", exited.text)
+    if failure.line:
+        harm.logged.append(LoggedLine(failure.line, age, failure.service))
+    harm.steps = {Step.ROLLBACK if failure.when in _IN_A_ROLLBACK and age != "new" else Step.ROLLOUT}
+    return harm
 
 
-def restart_drafts(run: Measured) -> Iterator[Draft]:
-    restart = run.audits.services.restart if run.audits.services else None
-    if restart and restart.failure:
-        draft = draft_of_skew(SkewCause.RESTART)
-        draft.logged.append(LoggedLine(restart.failure, "old", restart.service))
-        draft.add("fails", f"{restart.service} exits as soon as a container of old is restarted")
-        draft.steps = {Step.ROLLBACK}
-        draft.keys = {"services_failed"}
-        draft.accept = [FAILED_RESTART.key]
-        yield draft
+def _of_restart(restart: Restart) -> Harm:
+    proof = Source.STATES("fails", f"{restart.service} exits as soon as a container of old is restarted")
+    harm = Harm(claim_of_skew(SkewCause.RESTART, proof), age="old", steps={Step.ROLLBACK}, keys={"services_failed"})
+    harm.add(proof.label, proof.text)
+    harm.logged.append(LoggedLine(restart.failure, "old", restart.service))
+    harm.accept = [FAILED_RESTART.key]
+    return harm
 
 
 def _describe(failure: ServiceFailure, age: str) -> str:
@@ -139,65 +174,55 @@ def _describe(failure: ServiceFailure, age: str) -> str:
     return f"{age} {failure.service} {VERBS[failure.how]}{times} {failure.when}{status}".strip()
 
 
-def with_failed_step(run: Measured, drafts: Sequence[Draft]) -> list[Draft]:
-    """Add the step that failed. A version that cannot run is its cause, and the downtime since then its effect."""
-    culprit = next((draft for draft in drafts if "services_failed" in draft.keys), None)
-    effects = set(_OF_A_CRASH)
-    began = 0.0
-    if run.change.failure:
-        failed = _failed_step(run)
-        unable = (draft for draft in drafts if draft.code == "restart" or "services_failed" in draft.keys)
-        is_of_a_version = failed.steps and failed.cause.kind is not StackProblem.MIGRATION_FAILED
-        culprit = next((draft for draft in unable if is_of_a_version and failed.steps <= draft.steps), None)
-        if culprit:
-            culprit.add("step", f"the {'rollback' if Step.ROLLBACK in failed.steps else 'update'} failed")
-            culprit.has_failed_step = True
-        else:
-            drafts = [*drafts, failed]
-            culprit = failed
-        effects |= _AFTER_A_FAILED_STEP
-        began = min((operation.started for operation in run.operations if operation.has_failed), default=0.0)
-    if culprit is None:
-        return list(drafts)
-    caused = [
-        draft
-        for draft in drafts
-        if draft.code in effects and all(entry.record.finished >= began for entry in draft.losses)
-    ]
-    for effect in caused:
-        culprit.absorb(effect)
-    return [draft for draft in drafts if draft not in caused]
+def _last_step(run: Measured) -> OperationKind:
+    return OperationKind.ROLLBACK if of_kind(run.operations, OperationKind.ROLLBACK) else OperationKind.UPDATE
 
 
-def _failed_step(run: Measured) -> Draft:
+def _has_failed_migration(run: Measured) -> bool:
     migrations = run.audits.release.migrations if run.audits.release else ()
-    migration = next((migration for migration in migrations if migration.failure), None)
-    is_rollback = bool(of_kind(run.operations, OperationKind.ROLLBACK))
+    operations = of_kind(run.operations, OperationKind.MIGRATION)
+    return any(each.failure for each in migrations) or any(each.has_failed for each in operations)
+
+
+def _failed_step(run: Measured) -> Harm:
+    migrations = run.audits.release.migrations if run.audits.release else ()
+    if migration := next((migration for migration in migrations if migration.failure), None):
+        return _of_migration(migration)
     failed = [operation for operation in run.operations if operation.has_failed]
+    error, *log = [line.strip() for line in run.change.failure.splitlines()]
+    proof = Source.EXITS("error", error)
     if failed and failed[-1].kind in _OF_MOVES:
-        moving = _OF_MOVES[failed[-1].kind](failed[-1].subject)
-        moving.add("error", run.change.failure.partition("\n")[0])
-        return moving
-    if migration or of_kind(failed, OperationKind.MIGRATION):
-        draft = StackProblem.MIGRATION_FAILED()
+        return _OF_MOVES[failed[-1].kind](failed[-1].subject, proof)
+    step = _last_step(run)
+    is_rollback = step is OperationKind.ROLLBACK
+    kind = StackProblem.ROLLBACK_INCOMPLETE if is_rollback else StackProblem.UPDATE_INCOMPLETE
+    if _has_failed_migration(run):
+        claim = StackProblem.MIGRATION_FAILED.claim(proof=proof)
     elif failed and (disturbance := _disturbance_of(failed[-1], run)):
-        draft = StackProblem.UPDATE_DISTURBED(step="rollback" if is_rollback else "update", disturbance=disturbance)
-        if is_rollback:
-            draft.code = StackProblem.ROLLBACK_INCOMPLETE.code
+        claim = StackProblem.UPDATE_DISTURBED.claim(proof=proof, step=step, disturbance=disturbance)
+        claim = dataclasses.replace(claim, code=kind.code)
     else:
-        draft = StackProblem.ROLLBACK_INCOMPLETE() if is_rollback else StackProblem.UPDATE_INCOMPLETE()
-    draft.steps = {Step.ROLLBACK if is_rollback else Step.ROLLOUT}
-    if migration:
-        draft.add("service", f"new {migration.service}: {migration.failure}, after {migration.seconds:.1f} s")
-        if line := relevant_line(migration.log) or "".join(migration.log[-1:]):
-            draft.logged.append(LoggedLine(line, "new", migration.service))
+        claim = kind.claim(proof=proof)
+    # The error ends with the service's log, and the terminal has room only for its first lines.
+    claim = claim.citing("error", *log).citing("log", relevant_line(log) or "")
+    return Harm(claim, steps={Step.ROLLBACK if is_rollback else Step.ROLLOUT})
+
+
+def _of_migration(migration: MigrationRun) -> Harm:
+    ended = f"new {migration.service}: {migration.failure}, after {migration.seconds:.1f} s"
+    line = relevant_line(migration.log) or "".join(migration.log[-1:])
+    logged = LoggedLine(line, "new", migration.service)
+    if migration.lack_of_memory:
+        killed = Source.ERRORS("memory", migration.lack_of_memory)
+        claim = StackProblem.OUT_OF_MEMORY.claim((migration.service, "new"), killed, what="migration")
+        claim = dataclasses.replace(claim, code=StackProblem.MIGRATION_FAILED.code)
+    elif rejects_rows(line):
+        claim = StackProblem.MIGRATION_FAILED.claim(proof=Source.ERRORS("log", str(logged)).with_fix(MIGRATION_FIX))
     else:
-        lines = [line.strip() for line in run.change.failure.splitlines()]
-        draft.add("error", *lines)
-        # The error ends with the service's log, and the terminal has room only for its first lines.
-        if line := relevant_line(lines[1:]):
-            draft.logged.append(LoggedLine(line))
-    return draft
+        claim = StackProblem.MIGRATION_FAILED.claim(proof=Source.EXITS("service", ended))
+    harm = Harm(claim, steps={Step.ROLLOUT}, logged=[logged] if line else [])
+    harm.add("service", ended)
+    return harm
 
 
 def _disturbance_of(failed: Operation, run: Measured) -> str:

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterable, Sequence
 
 from pytest_swarm.analysis.audits.release.release import VersionNames
-from pytest_swarm.verdict.drafts import OldOrNew
+from pytest_swarm.verdict.claims import OldOrNew
 from pytest_swarm.verdict.outcome import Measured
 
 _LISTED = 3

@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 
 from pytest_swarm.analysis.causes.advice import Cause
+from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.findings import Code, FindingKind
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.resolution import resolution_line
 from pytest_swarm.runtime.messages import Dialect
+from pytest_swarm.verdict.claims import Claim, Draft, Harm, ProblemKind, Rank
 from pytest_swarm.verdict.clients import asset_count, broken_asset_lines, format_duration, keep_alive_lines
-from pytest_swarm.verdict.drafts import Draft, ProblemKind, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.loss_problems import LossProblem
 from pytest_swarm.verdict.outcome import SURVIVED, Measured, Status, Undo
@@ -41,14 +42,15 @@ class DeployProblem(ProblemKind):
         "Check what is deployed, and roll back by hand.",
     )
     DEPLOY_SURVIVED = Rank.URGENT, SURVIVED
-    INTERRUPTED = Rank.URGENT, "The deploy command was interrupted, and may be half done", "{advice}"
-    COMMAND_FAILED = Rank.URGENT, "The deploy command failed with status {subject}", "Read the command's output above."
+    INTERRUPTED = Rank.URGENT, "The deploy command was interrupted, and may be half done", "Check what is deployed."
+    COMMAND_FAILED = Rank.URGENT, "The deploy command failed with status {subject}"
     UNDONE = Rank.LIMIT, "The budget broke during the deploy, so the deploy was undone"
     PARTLY_REFUSED = (
         Rank.LOSSES,
         "New connections were refused in short bursts, while others succeeded",
         "Keep the old server listening until the balancer has dropped it, as a preStop pause of a few seconds does in "
         "Kubernetes. Also check that the balancer adds a new server only once it listens.",
+        "",
     )
 
 
@@ -58,25 +60,38 @@ class DeployExplainer(Explainer):
     def applies_to(self, run: Measured) -> bool:
         return run.service is None and run.measures_update and bool(run.operations)
 
+    def harms(self, run: ExplainedRun) -> Iterator[Harm]:
+        change = run.change
+        if change.undo and change.undo.failure:
+            yield DeployProblem.UNDO_FAILED(proof=Source.EXITS("undo", change.undo.command), how=change.undo.failure)
+        if change.has_survived:
+            yield DeployProblem.DEPLOY_SURVIVED()
+        if change.was_interrupted and change.is_half_done:
+            yield DeployProblem.INTERRUPTED(proof=None if change.undo else Source.EXITS("command", change.command))
+        elif change.exit_status and not change.was_interrupted:
+            yield DeployProblem.COMMAND_FAILED(change.exit_status)
+
+    def claims(self, run: ExplainedRun, harms: Sequence[Harm]) -> Iterator[Claim]:
+        for harm in harms:
+            if harm.kind is LossProblem.UNAVAILABLE and are_partial_refusals(harm.losses, run.ledger.entries):
+                assert harm.claim.proof is not None
+                yield DeployProblem.PARTLY_REFUSED.claim(proof=harm.claim.proof.with_fix("")).about(harm)
+
     def complete(self, run: ExplainedRun, drafts: list[Draft], dialect: Dialect) -> list[Draft]:
-        """Add the failures of the command and its undo, the downtime, and the fixes that only `watch` has."""
+        """Add the downtime, and what makes an unproven run count."""
         losing = sorted((draft for draft in drafts if draft.losses), key=lambda draft: -len(draft.losses))
         if losing:
             losing[0].add("down", _downtime(run))
-        for draft in losing:
-            if draft.code == Cause.FILE_UNKNOWN.code:
-                draft.add("assets", *broken_asset_lines(_assets(run)))
-            if draft.cause.kind is LossProblem.UNAVAILABLE and are_partial_refusals(draft.losses, run.ledger.entries):
-                draft.restate(DeployProblem.PARTLY_REFUSED())
-        fixes = {finding.code: _fix(finding.kind, run.ledger) for finding in run.findings if finding.kind in _FIXES}
         for draft in drafts:
-            draft.fix = fixes.get(draft.code, draft.fix)
-        found = [*_command_drafts(run), *drafts]
-        if run.change.undo and not found:
+            if draft.losses and draft.code == Cause.FILE_UNKNOWN.code:
+                draft.add("assets", *broken_asset_lines(_assets(run)))
+            if isinstance(draft.kind, FindingKind) and draft.kind in _FIXES:
+                draft.when_to_accept.append(_fix(draft.kind, run.ledger))
+        if run.change.undo and not drafts:
             # A limit that broke while the deploy ran may hold for the whole run, as a percentile does.
-            found = [DeployProblem.UNDONE()]
-            found[0].add("limit", *map(str, run.change.undo.broken))
-        return found
+            drafts = [Draft(DeployProblem.UNDONE.claim())]
+            drafts[0].add("limit", *map(str, run.change.undo.broken))
+        return drafts
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         yield Section.SUBJECT(_subject(run))
@@ -134,18 +149,6 @@ def _fix(kind: FindingKind, ledger: Ledger) -> str:
         return f"{_FIXES[kind]}."
     named = f"all responses name version {', '.join(ledger.versions)}" if ledger.names_versions else ""
     return f"{_FIXES[kind]}; {named or 'if not, let the service send an X-Version header'}."
-
-
-def _command_drafts(run: Measured) -> Iterator[Draft]:
-    change = run.change
-    if change.undo and change.undo.failure:
-        yield DeployProblem.UNDO_FAILED(how=change.undo.failure)
-    if change.has_survived:
-        yield DeployProblem.DEPLOY_SURVIVED()
-    if change.was_interrupted and change.is_half_done:
-        yield DeployProblem.INTERRUPTED(advice="" if change.undo else "Check what is deployed.")
-    elif change.exit_status and not change.was_interrupted:
-        yield DeployProblem.COMMAND_FAILED(change.exit_status)
 
 
 def _downtime(run: Measured, *, only_long: bool = False) -> str:

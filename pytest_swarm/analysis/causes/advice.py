@@ -219,7 +219,7 @@ class Cause(Enum):
         "the server closes each connection without announcing it",
         "unannounced-close",
         "the server closes each connection without announcing it",
-        "The update is not the cause: no connection served a second request, but the responses let clients reuse it, as"
+        "The update is not the cause: the responses let clients reuse a connection that the server closes, as"
         " after a redirect. Send `Connection: close` with each response, or put a proxy in front. With uWSGI's"
         " `http-socket`, set `add-header = Connection: close`.",
     )
@@ -316,20 +316,16 @@ class Cause(Enum):
         "a route stopped responding",
         "route-hangs",
         "a route stopped responding",
-        "The service accepted the connections, but no later request of the route succeeded. Read its log for what the"
-        " handler waits for, such as a lock or another service.",
     )
     OWN_FAILURE = (
         "the service failed by itself",
         "service-failure",
         "the service itself failed",
-        "Read the service's log, which is saved in the folder `logs` of the run's results.",
     )
     UNEXPLAINED = (
         "the cause is not known",
         "unknown",
         "an unidentified failure occurred",
-        "See the request details, which are in report.html.",
     )
 
 

@@ -23,6 +23,7 @@ from pytest_swarm.analysis.causes.consequences import later_failures, without_un
 from pytest_swarm.analysis.causes.fixes import Fix, Form
 from pytest_swarm.analysis.causes.paths import path_to
 from pytest_swarm.analysis.causes.preexisting import FAILED_BEFORE, why_preexisting
+from pytest_swarm.analysis.causes.proof import Proof, Source
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts as ServiceFacts
 from pytest_swarm.analysis.causes.stops import Stop, stop_behind
 from pytest_swarm.analysis.causes.traffic import Traffic
@@ -37,7 +38,6 @@ from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.log_errors import shortened
 from pytest_swarm.analysis.phases import operations_behind
-from pytest_swarm.analysis.responses.changes import endpoint_of
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
 
 ObservedService = tuple[Sequence[TaskLifetime], ServiceFacts]
@@ -46,13 +46,6 @@ FixTrial = Callable[[ServiceFacts, Sequence[Entry]], ServiceFacts]
 _NEED_A_TRIAL = DOWN_CAUSES | START_CAUSES | {Cause.PROXY, Cause.MARKED_DOWN}
 _OF_ONE_SERVICE = _NEED_A_TRIAL | STOP_CAUSES | {Cause.PORT_CHANGED}
 _MIGRATES_AT_START = "the schema changed without a migration step, and these failed while the first new task started"
-_MORE_PRECISE = {
-    Cause.OLD_VERSION_MIGRATED: {Cause.NO_WAY_BACK},
-    Cause.VERSIONS_CLASH: {Cause.OLD_VERSION_BROKEN, Cause.NEW_VERSION_TOO_EARLY, Cause.NO_WAY_BACK},
-    Cause.NO_WAY_BACK: {Cause.OLD_VERSION_BROKEN, Cause.VERSIONS_CLASH},
-    Cause.NEW_VERSION_BROKEN: {Cause.LOGIN_ASKED},
-}
-"""For the cause that a sweep shows, those of a load that agree with it, and also say when or how a request failed."""
 _EXAMPLES = 3
 _COINCIDENCES = {
     **dict.fromkeys(
@@ -74,10 +67,8 @@ class LossCause:
     count: int
     """The number of lost requests."""
     requests: tuple[str, ...]
-    advice: str
-    """What to change, in words."""
-    settings: Sequence[Fix] = dataclasses.field(default=(), hash=False)
-    """The fixes that belong to the advice."""
+    proof: Proof | None = None
+    """The observation that shows this cause, with the fix. Without one, the cause only describes the losses."""
     first: str = ""
     """Describes the first failed response, if that explains the others."""
     losses: Sequence[Entry] = dataclasses.field(default=(), repr=False, compare=False)
@@ -102,6 +93,8 @@ class LossCause:
     """Whether only their times and statuses suggest this cause. It then has no advice."""
     logged_failures: frozenset[tuple[str, Failure]] = dataclasses.field(default=frozenset(), repr=False)
     """The callers that logged why these requests failed, each with that reason."""
+    verdict: tuple[str, str] | None = dataclasses.field(default=None, repr=False)
+    """The code and the title of its problem, if other evidence has shown another cause than the requests."""
 
     def with_losses(self, losses: Sequence[Entry]) -> LossCause:
         """Return this cause for other lost requests, with their count and a few of their ids."""
@@ -111,15 +104,29 @@ class LossCause:
     @property
     def code(self) -> str:
         """A stable identifier of the cause, such as `only-replica-stopped`."""
-        return self.cause.code
+        return self.verdict[0] if self.verdict else self.cause.code
+
+    @property
+    def advice(self) -> str:
+        """What to change, in words."""
+        return str(self.proof.fix) if self.proof else ""
+
+    @property
+    def settings(self) -> Sequence[Fix]:
+        """The fixes that belong to the advice."""
+        return self.proof.settings if self.proof else ()
 
     @property
     def message(self) -> str:
+        if self.verdict:
+            return self.verdict[1]
         return _COINCIDENCES[self.cause] if self.rests_on_timing else self.cause.message
 
     @property
     def statement(self) -> str:
         """The message with its service, and with the alternatives of a tie."""
+        if self.verdict:
+            return self.message
         own = f"at {self.service}, {self.message}" if self.service else self.message
         if not self.alternatives:
             return own
@@ -137,7 +144,9 @@ class LossCause:
 
     def __str__(self) -> str:
         where = f" at {self.service}" if self.service else ""
-        reason = f" because {self.statement}" if self.alternatives else f"{where} because {self.message}"
+        reason = (
+            f" because {self.statement}" if self.alternatives or self.verdict else f"{where} because {self.message}"
+        )
         text = " ".join(filter(None, [f"{self.count} lost{reason}.", self.first, self.advice]))
         return f"{text}\n{textwrap.indent(self.config, '    ')}" if self.config else text
 
@@ -148,7 +157,6 @@ def find_causes(
     facts: ServiceFacts,
     replayed: Replayed | None = None,
     *,
-    swept: Replayed | None = None,
     others: Sequence[ObservedService] = (),
     try_fixes: FixTrial = lambda facts, _: facts,
 ) -> tuple[LossCause, ...]:
@@ -162,10 +170,9 @@ def find_causes(
     ledger = _without(ledger, closed)
     steady = [entry for entry in ledger.losses if entry.fails_anyway]
     ledger = _without(ledger, steady)
-    later = later_failures(ledger, swept or {})
+    later = later_failures(ledger)
     ledger = _without(ledger, later)
-    inferred = without_unproven_sessions(skew_causes(ledger, lives, facts), ledger, lives, others)
-    of_versions = _with_sweeps(inferred, ledger, swept or {})
+    of_versions = without_unproven_sessions(skew_causes(ledger, lives, facts), ledger, lives, others)
     traffic = Traffic(ledger)
     services = [Circumstances(traffic, lives, facts, of_versions)]
     services += [Circumstances(traffic, *other, {}) for other in others]
@@ -196,9 +203,9 @@ def _with_later(finding: LossCause, later: Sequence[Entry]) -> LossCause:
 
 def _of_closing_server(losses: Sequence[Entry]) -> LossCause:
     cause = Cause.CLOSES_SILENTLY
-    examples = tuple(entry.record.request_id for entry in losses[:_EXAMPLES])
+    proof = Source.RESPONSES("seen", "no connection served a second request").with_fix(str(cause.advice))
     preexisting = FAILED_BEFORE if any(entry.was_lost_before for entry in losses) else ""
-    return LossCause(cause, len(losses), examples, str(cause.advice), losses=losses, preexisting=preexisting)
+    return LossCause(cause, 0, (), proof, preexisting=preexisting).with_losses(losses)
 
 
 def _of_steady_failures(losses: Sequence[Entry], services: Sequence[Circumstances]) -> LossCause:
@@ -206,19 +213,8 @@ def _of_steady_failures(losses: Sequence[Entry], services: Sequence[Circumstance
     for run in services:
         if any(task.has_failed and run.ledger.began < task.finished < run.change_started for task in run.tasks):
             advice = f"The update is not the cause. A task of {run.facts.name} failed before it: read its saved log."
-    examples = tuple(entry.record.request_id for entry in losses[:_EXAMPLES])
-    return LossCause(Cause.FAILS_ANYWAY, len(losses), examples, advice, losses=losses, preexisting=FAILED_BEFORE)
-
-
-def _with_sweeps(inferred: Mapping[str, Cause], ledger: Ledger, swept: Replayed) -> dict[str, Cause]:
-    """A sweep is an experiment in a steady state, so it outweighs what the times of the losses suggest."""
-    causes = dict(inferred)
-    for entry in ledger.losses:
-        record = entry.record
-        known = swept.get((*endpoint_of(record), record.status))
-        if known and inferred.get(record.request_id) not in _MORE_PRECISE.get(known, ()):
-            causes[record.request_id] = known
-    return causes
+    proof = Source.RESPONSES("seen", "these routes failed in the same way before the change").with_fix(advice)
+    return LossCause(Cause.FAILS_ANYWAY, 0, (), proof, preexisting=FAILED_BEFORE).with_losses(losses)
 
 
 def with_unobserved(
@@ -267,10 +263,11 @@ def _finding(blame: Blame, facts: ServiceFacts, services: Sequence[Circumstances
     entries = [loss.entry for loss in blame.losses]
     context = _context(blame, facts, services)
     rests_on_timing = _rests_on_timing(blame)
-    advice, settings = ("", ()) if rests_on_timing else settings_for(cause, context)
+    proof = None if rests_on_timing else evidence.proof_of(cause, blame.losses[0])
+    advice, settings = settings_for(cause, context) if proof else ("", ())
     is_named = not facts.is_measured or (cause in _OF_ONE_SERVICE and any(other.changes for other in services[1:]))
     service = facts.name if is_named else ""
-    is_of_stack = facts.full_name.endswith(f"_{facts.name}")
+    fixed = facts.name if facts.full_name.endswith(f"_{facts.name}") else service
     first = ""
     # The copies of a check start after the migration, so the time of their first clash would point to it.
     if cause in QUOTING_CAUSES and not (replayed and cause is Cause.VERSIONS_CLASH):
@@ -280,8 +277,7 @@ def _finding(blame: Blame, facts: ServiceFacts, services: Sequence[Circumstances
         cause=cause,
         count=len(entries),
         requests=tuple(entry.record.request_id for entry in entries[:_EXAMPLES]),
-        advice=advice,
-        settings=fixes.for_service(settings, facts.name if is_of_stack else service, facts.form),
+        proof=proof and proof.with_fix(advice, fixes.for_service(settings, fixed, facts.form)),
         first=first,
         losses=entries,
         stopped_images=context.stop.images,

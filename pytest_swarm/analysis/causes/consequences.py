@@ -5,24 +5,19 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from pytest_swarm.analysis.causes.advice import Cause
-from pytest_swarm.analysis.causes.blame import Replayed
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.phases import operations_in
 from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
-from pytest_swarm.analysis.responses.changes import endpoint_of
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
 from swarm_loadgen.record import HTTP_ERROR
 
 _OF_SESSIONS = (Cause.SESSION_GONE, Cause.SESSION_UNKNOWN)
 
 
-def later_failures(ledger: Ledger, swept: Replayed) -> list[Entry]:
-    """Return the application's errors after another loss of their Locust task, such as a form without its token.
-
-    A route that also fails in the sweeps has a cause of its own.
-    """
+def later_failures(ledger: Ledger) -> list[Entry]:
+    """Return the application's errors after another loss of their Locust task, such as a form without its token."""
     firsts = {entry.record.request_id for entry in ledger.losses if not entry.was_lost_before}
     return [
         entry
@@ -30,7 +25,6 @@ def later_failures(ledger: Ledger, swept: Replayed) -> list[Entry]:
         if entry.record.follows in firsts
         and entry.request_class == HTTP_ERROR
         and entry.record.status not in GATEWAY_STATUSES
-        and (*endpoint_of(entry.record), entry.record.status) not in swept
     ]
 
 

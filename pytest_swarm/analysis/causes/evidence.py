@@ -5,16 +5,49 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
+from pytest_swarm.analysis.causes.advice import VAGUE_CAUSES, Cause
 from pytest_swarm.analysis.causes.circumstances import MAX_STARTUP_SECONDS, Circumstances, Loss
+from pytest_swarm.analysis.causes.proof import Proof, Source
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts
 from pytest_swarm.analysis.causes.upstream_errors import without_request
+from pytest_swarm.analysis.kinds import format_times
 from pytest_swarm.analysis.log_errors import last_message, relevant_line, shortened
+from pytest_swarm.analysis.phases import operations_in
 from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS, TaskLifetime
 
 Row = tuple[str, str]
 """A label and a text."""
 _TASKS_SHOWN = 6
 _LOG_LAG_SECONDS = 0.1
+_DESCRIPTIONS = {*VAGUE_CAUSES, Cause.REJECTED, Cause.DURING_MIGRATION, Cause.HANGS}
+_OF_FAULTS = {Cause.NODE_DIED, Cause.TASK_KILLED, Cause.FAULT}
+_IN_RESPONSES = {
+    Cause.IDLE_TIMEOUT: "each connection was closed at once, after a longer pause than any other survived",
+    Cause.ASSETS_NOT_READY: "a page named assets that a task of the same version lacked",
+}
+
+
+def proof_of(cause: Cause, loss: Loss) -> Proof | None:
+    """Cite what was observed at the first loss of a cause. A cause that only describes its losses has no proof."""
+    if cause in _DESCRIPTIONS:
+        return None
+    if cause in _OF_FAULTS:
+        faults = [each for each in operations_in(loss.run.ledger.phases) if each.is_fault or each.killed]
+        begun = [fault for fault in faults if fault.started <= loss.ended]
+        labels = ", ".join(dict.fromkeys(f'"{fault.label}"' for fault in begun or faults))
+        return Source.FAULTS("fault", labels) if faults else None
+    if cause in _IN_RESPONSES:
+        return Source.RESPONSES("seen", _IN_RESPONSES[cause])
+    if cause.skew:
+        return Source.RESPONSES("seen", _pattern_of(loss))
+    return Source.TASKS(*_tasks_at(loss, loss.run))
+
+
+def _pattern_of(loss: Loss) -> str:
+    began = loss.run.change_started
+    before = sum(time < began for time in loss.run.traffic.success_times.get(loss.route, ()))
+    worked = f"worked {format_times(before)} before the change, and " if before else ""
+    return f"{' '.join(loss.route)} {worked}first failed after {max(loss.began - began, 0):.1f} s"
 
 
 def account_of_caller(losses: Sequence[Loss]) -> Iterator[Row]:
@@ -56,12 +89,19 @@ def state_at(loss: Loss, path: Sequence[Circumstances]) -> Iterator[Row]:
     if not any(quotes):
         quotes = [last_message(lines, run.facts.redact) for run, lines in zip(path, logs, strict=True)]
     for run, quote in zip(path, quotes, strict=True):
-        facts = run.facts
-        recent = [task for task in run.tasks if task.since <= loss.ended <= task.finished + MAX_STARTUP_SECONDS]
-        states = [f"task {task.slot} {_state(task, loss.ended)}" for task in recent[-_TASKS_SHOWN:]]
-        yield "tasks", f"{facts.name}, at the first loss: {', '.join(states) or 'none running'}"
+        yield _tasks_at(loss, run)
         if quote:
-            yield "log", f"{facts.name}: {without_request(quote)}"
+            yield "log", f"{run.facts.name}: {without_request(quote)}"
+
+
+def _tasks_at(loss: Loss, run: Circumstances) -> Row:
+    recent = [task for task in run.tasks if task.since <= loss.ended <= task.finished + MAX_STARTUP_SECONDS]
+    states = [f"{_name(task, run)} {_state(task, loss.ended)}" for task in recent[-_TASKS_SHOWN:]]
+    return "tasks", f"{run.facts.name}, at the first loss: {', '.join(states) or 'none running'}"
+
+
+def _name(task: TaskLifetime, run: Circumstances) -> str:
+    return f"{'new ' if task.since >= run.change_started else ''}task {task.slot}"
 
 
 def _is_near(logged: float, loss: Loss) -> bool:

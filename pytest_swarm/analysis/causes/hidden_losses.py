@@ -69,6 +69,15 @@ class HiddenLoss:
     """A service that has no fix, and the seconds for which Docker may wait for its stop."""
     is_of_sample: bool = False
 
+    @property
+    def seen(self) -> str:
+        """The first sentence."""
+        return self.text.partition(". ")[0]
+
+    @property
+    def advice(self) -> str:
+        return self.text.partition(". ")[2]
+
 
 def counted_losses(losses: Sequence[HiddenLoss], budget: Budget) -> list[HiddenLoss]:
     """Return those that the budget judges. Unless it names their key, it leaves out the plugin's sample."""

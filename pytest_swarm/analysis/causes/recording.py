@@ -26,6 +26,7 @@ from pytest_swarm.analysis.connection_tracking import TaskPlace
 from pytest_swarm.analysis.entry import Entry, ServerEvent
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.log_errors import shortened
+from pytest_swarm.analysis.loss_groups import shows_detail
 from pytest_swarm.analysis.phases import Phase
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
 from swarm_loadgen.record import ClientRecord, Shape
@@ -47,16 +48,17 @@ class BadRecording(ValueError):
 
 @dataclasses.dataclass(frozen=True)
 class RunRecording:
-    """The input of `find_causes`. The first of `services` is the measured one."""
+    """The input of `find_causes`. The first of `services` is the measured one; a run without losses has none."""
 
     ledger: Ledger
     services: Sequence[ObservedService]
     replayed: Replayed = dataclasses.field(default_factory=dict)
-    swept: Replayed = dataclasses.field(default_factory=dict)
 
     def causes(self, try_fixes: FixTrial = lambda facts, _: facts) -> tuple[LossCause, ...]:
+        if not self.services:
+            return ()
         measured, *others = self.services
-        return find_causes(self.ledger, *measured, self.replayed, swept=self.swept, others=others, try_fixes=try_fixes)
+        return find_causes(self.ledger, *measured, self.replayed, others=others, try_fixes=try_fixes)
 
 
 class _Request(msgspec.Struct, omit_defaults=True):
@@ -83,30 +85,29 @@ class _Route(msgspec.Struct):
     cause: Cause
 
 
-class _Document(msgspec.Struct):
+class _Document(msgspec.Struct, omit_defaults=True):
     format: int
     phases: tuple[Phase, ...]
     untouched_until: float
     users_started: float | None
     replayed: list[_Route]
-    swept: list[_Route]
     services: list[_Service]
     counts: dict[str, int]
     """Those of the whole run."""
     requests: list[_Request]
+    swept: list[_Route] = []
+    """Only in the recordings of version 0.1, of which some lack the sweeps' own rows."""
 
 
 def to_json(recording: RunRecording) -> dict[str, object]:
     ledger = recording.ledger
-    _, measured = recording.services[0]
-    redact = functools.cache(measured.redact)
+    redact = functools.cache(recording.services[0][1].redact) if recording.services else str
     document = _Document(
         format=FORMAT,
         phases=ledger.phases,
         untouched_until=ledger.untouched_until,
         users_started=ledger.users_started,
         replayed=[_Route(*item) for item in recording.replayed.items()],
-        swept=[_Route(*item) for item in recording.swept.items()],
         services=[_masked_service(*service) for service in recording.services],
         counts=dict(ledger.counts),
         requests=[_masked_request(entry, ledger.phases, redact) for entry in _sample(ledger)],
@@ -124,8 +125,8 @@ def from_json(values: object) -> RunRecording:
         services = list(map(_service_of, document.services))
     except msgspec.ValidationError as error:
         raise BadRecording(str(error)) from None
-    if not (entries and services):
-        raise BadRecording("it has no requests or no services")
+    if bool(services) is not any(entry.is_lost for entry in entries):
+        raise BadRecording("it has no lost requests or no services")
     counts = Counter(document.counts)
     ledger = Ledger(
         entries,
@@ -135,9 +136,7 @@ def from_json(values: object) -> RunRecording:
         untouched_until=document.untouched_until,
         users_started=document.users_started,
     )
-    replayed = {known.route: known.cause for known in document.replayed}
-    swept = {known.route: known.cause for known in document.swept}
-    return RunRecording(ledger, services, replayed, swept)
+    return RunRecording(ledger, services, {known.route: known.cause for known in (*document.swept, *document.replayed)})
 
 
 def _sample(ledger: Ledger) -> list[Entry]:
@@ -154,6 +153,8 @@ def _masked_request(entry: Entry, phases: Sequence[Phase], redact: _Redact) -> _
     fields |= {"path": record.path, "started_monotonic": 0.0, "finished_monotonic": record.seconds}
     if record.is_unacknowledged:
         fields["is_unacknowledged"] = True
+    fields |= {"version": record.version} if record.version else {}
+    fields |= {"detail": redact(record.detail)} if record.detail and shows_detail(record) else {}
     if entry.is_lost and record.shape:
         fields["shape"] = Shape(record.shape.media_type, first_words=redact(record.shape.first_words)).to_json()
     return _Request(

@@ -61,7 +61,7 @@ def accept_downtime(
         return Acceptance(audit, ledger, tuple(causes))
     requests = {entry.record.request_id for restart in accepted for entry in restart.losses}
     rest = ledger.without_downtime(requests, list(map(_period, accepted)))
-    return Acceptance(audit, rest, tuple(_remaining(causes, requests, names)))
+    return Acceptance(audit, rest, tuple(remaining_causes(causes, requests, names)))
 
 
 def _seconds(restart: ServiceRestart) -> float:
@@ -92,7 +92,9 @@ def _period(restart: ServiceRestart) -> Period:
     return Period(restart.started - restart.new_task.near, max([restart.finished, *ends]))
 
 
-def _remaining(causes: Sequence[LossCause], requests: Collection[str], names: Collection[str]) -> Iterator[LossCause]:
+def remaining_causes(
+    causes: Sequence[LossCause], requests: Collection[str], names: Collection[str]
+) -> Iterator[LossCause]:
     """Yield the causes without the accepted `requests`, and without the downtime of these services."""
     for finding in causes:
         losses = [entry for entry in finding.losses if entry.record.request_id not in requests]

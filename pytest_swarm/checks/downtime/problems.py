@@ -8,9 +8,10 @@ from pytest_swarm.analysis.audits.downtime import DowntimeAudit, ServiceDowntime
 from pytest_swarm.analysis.budget import ANY, is_broken_by_downtime
 from pytest_swarm.analysis.causes.advice import DOWN_CAUSES, VAGUE_CAUSES, Cause
 from pytest_swarm.analysis.causes.fixes import Fix
+from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict.acceptance import line_that_accepts
-from pytest_swarm.verdict.drafts import Draft, ProblemKind, Rank
+from pytest_swarm.verdict.claims import Claim, Draft, Harm, ProblemKind, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.outcome import Measured
 from pytest_swarm.verdict.problems import LimitProblem
@@ -34,16 +35,16 @@ class DowntimeExplainer(Explainer):
     def applies_to(self, run: Measured) -> bool:
         return run.audits.downtime is not None
 
-    def diagnose(self, run: ExplainedRun, drafts: list[Draft]) -> list[Draft]:
-        """Rewrite the problems that blame an accepted restart, because it does not explain the remaining losses."""
-        for draft in drafts:
-            own = _restarts_behind(draft, run)
-            if own and draft.losses and all(restart.is_accepted for restart in own):
-                draft.restate(DowntimeProblem.OUTSIDE_DOWNTIME(own[0].service))
-                draft.code = DowntimeProblem.OUTSIDE_DOWNTIME.code
-                draft.fixes = ()
-                draft.evidence = [evidence for evidence in draft.evidence if evidence.label == "log"]
-        return drafts
+    def claims(self, run: ExplainedRun, harms: Sequence[Harm]) -> Iterator[Claim]:
+        """An accepted restart does not explain the losses that remain after it."""
+        for harm in harms:
+            own = _restarts_behind(harm, run)
+            if own and harm.losses and all(restart.is_accepted for restart in own):
+                proof = Source.TASKS("down", f"{own[0].service}, for {own[0].seconds:.1f} s, as accepted")
+                claim = DowntimeProblem.OUTSIDE_DOWNTIME.claim(own[0].service, proof)
+                yield claim.citing("log", *(each.text for each in harm.claim.evidence if each.label == "log")).about(
+                    harm
+                )
 
     def complete(self, run: ExplainedRun, drafts: list[Draft], dialect: Dialect) -> list[Draft]:
         needed = _needing_a_limit(run)
@@ -55,9 +56,8 @@ class DowntimeExplainer(Explainer):
                 draft.add("down", f"{restart.service}, for {restart.seconds:.1f} s", _healthcheck_wait(restart))
             if needed:
                 line = line_that_accepts({each.service: each.seconds for each in needed}, run, dialect)
-                draft.has_acceptance = True
-                draft.fix = draft.fix or "Shorten the downtime, or accept it:"
-                draft.fixes = [*draft.fixes, Fix(instruction=line, is_alternative=bool(draft.fixes))]
+                draft.when_to_accept += [] if draft.fix else ["Shorten the downtime, or accept it:"]
+                draft.acceptance = [Fix(instruction=line, is_alternative=bool(draft.settings))]
         return drafts
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
@@ -79,10 +79,10 @@ def _audit_of(run: Measured) -> DowntimeAudit:
     return run.audits.downtime
 
 
-def _restarts_behind(draft: Draft, run: Measured) -> Sequence[ServiceDowntime]:
-    if draft.code not in _WITHOUT_A_TASK:
+def _restarts_behind(harm: Harm, run: Measured) -> Sequence[ServiceDowntime]:
+    if harm.code not in _WITHOUT_A_TASK:
         return ()
-    return [restart for restart in _audit_of(run).restarts if restart.full_name == draft.service]
+    return [restart for restart in _audit_of(run).restarts if restart.full_name == harm.service]
 
 
 def _other_effect(drafts: Sequence[Draft], restarts: Sequence[ServiceDowntime], run: Measured) -> Draft | None:
@@ -93,9 +93,9 @@ def _other_effect(drafts: Sequence[Draft], restarts: Sequence[ServiceDowntime], 
         if draft.code == Cause.POLICY_BROKEN.code:  # the user's policy has no such downtime to accept
             continue
         is_loss = draft.service in losing or (bool(losing) and draft.code in _UNEXPLAINED)
-        is_wait = has_waited and draft.cause.kind is LimitProblem.OVER_BUDGET
+        is_wait = has_waited and draft.kind is LimitProblem.OVER_BUDGET
         # A problem has room for two choices.
-        if (is_loss or is_wait) and not any(fix.is_alternative for fix in draft.fixes):
+        if (is_loss or is_wait) and not any(fix.is_alternative for fix in draft.settings):
             return draft
     return None
 

@@ -10,12 +10,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from pytest_swarm.analysis.audits.locustfile import ROUTES_REJECTED_KEY, TASK_ERRORS_KEY, FailingTask, LoadPhase
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.fixes import Fix
+from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.kinds import format_times
 from pytest_swarm.analysis.route_history import families_of
 from pytest_swarm.runtime.messages import Dialect, Message, counted
+from pytest_swarm.verdict.claims import Draft, Harm, ProblemKind, Rank
 from pytest_swarm.verdict.clients import format_duration
-from pytest_swarm.verdict.drafts import Draft, ProblemKind, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.model import Step
 from swarm_loadgen.user_file.accepted import Accepted, has_error_status, route_of
@@ -41,16 +42,17 @@ class LocustfileProblem(ProblemKind):
 class LocustfileExplainer(Explainer):
     topic = Topic.REQUESTS
 
-    def symptoms(self, run: ExplainedRun) -> Iterator[Draft]:
+    def harms(self, run: ExplainedRun) -> Iterator[Harm]:
         audit = run.audits.locustfile
         if audit is None:
             return
         yield from map(_of_failing_task, audit.failing_tasks)
         for route in audit.rejected_routes:
             if route.is_broken:
-                draft = LocustfileProblem.ROUTE_REJECTED(route.route, steps={Step.ROLLOUT}, keys={ROUTES_REJECTED_KEY})
-                draft.add("seen", str(route))
-                yield draft
+                proof = Source.RESPONSES("seen", str(route))
+                yield LocustfileProblem.ROUTE_REJECTED(
+                    route.route, proof, steps={Step.ROLLOUT}, keys={ROUTES_REJECTED_KEY}
+                )
 
     def complete(self, run: ExplainedRun, drafts: list[Draft], dialect: Dialect) -> list[Draft]:
         for draft in drafts:
@@ -59,10 +61,10 @@ class LocustfileExplainer(Explainer):
                 # The line replaces the test's keyword, so it includes the statuses that are already accepted.
                 accepted = _extended(run.settings.accepted, losses)
                 line = _as_options(accepted) if dialect.is_command else _as_keyword(accepted)
-                draft.add_to_fix("If these statuses are normal, accept them:")
-                draft.fixes = [Fix(instruction=line)]
+                draft.when_to_accept.append("If these statuses are normal, accept them:")
+                draft.acceptance = [Fix(instruction=line)]
             elif draft.code == Cause.REJECTED.code:
-                draft.add_to_fix(_IF_RARE)
+                draft.when_to_accept.append(_IF_RARE)
         return drafts
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
@@ -74,13 +76,14 @@ class LocustfileExplainer(Explainer):
         yield from (Section.FACT.routine(_describe_phase(phase)) for phase in audit.phases)
 
 
-def _of_failing_task(task: FailingTask) -> Draft:
-    draft = LocustfileProblem.TASK_ERROR(task.location, steps={Step.ROLLOUT}, keys={TASK_ERRORS_KEY})
+def _of_failing_task(task: FailingTask) -> Harm:
     before = format_times(task.count_before) if task.count_before else "never"
-    draft.add("fails", task.source, task.exception)
-    draft.add("when", f"{format_times(task.count)}, first at {task.first_seconds:.1f} s; {before} before the change")
-    draft.add("response", task.response)
-    return draft
+    when = f"{format_times(task.count)}, first at {task.first_seconds:.1f} s; {before} before the change"
+    proof = Source.RESPONSES("when", when)
+    harm = LocustfileProblem.TASK_ERROR(task.location, proof, steps={Step.ROLLOUT}, keys={TASK_ERRORS_KEY})
+    harm.add("fails", task.source, task.exception)
+    harm.add("response", task.response)
+    return harm
 
 
 def _describe_phase(phase: LoadPhase) -> str:

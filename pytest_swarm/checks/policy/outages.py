@@ -52,7 +52,7 @@ def blame_violations(
     policy = structs.replace(policy, violations=tuple(violations))
     if not losses:
         return policy, tuple(causes)
-    broken = LossCause(Cause.POLICY_BROKEN, 0, (), str(Cause.POLICY_BROKEN.advice), full_name=policy.full_name)
+    broken = LossCause(Cause.POLICY_BROKEN, 0, (), full_name=policy.full_name)
     return policy, (broken.with_losses(losses), *causes)
 
 

@@ -8,12 +8,12 @@ from pytest_swarm.analysis.audits.policy import PolicyAudit, PolicyRule, PolicyV
 from pytest_swarm.analysis.budget import ANY, VIOLATIONS_KEY
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.fixes import STOP_FIRST_LIMIT
+from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.analysis.moments import time_origin
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.runtime.messages import Dialect, Message, counted
-from pytest_swarm.verdict.cause_drafts import draft_of_cause
-from pytest_swarm.verdict.drafts import Draft, ProblemCause
+from pytest_swarm.verdict.claims import Claim, Harm, ProblemCause, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
@@ -62,18 +62,18 @@ class PolicyExplainer(Explainer):
     def applies_to(self, run: Measured) -> bool:
         return run.audits.policy is not None
 
-    def diagnose(self, run: ExplainedRun, drafts: list[Draft]) -> list[Draft]:
-        """Describe the violations that lost requests. The others are a problem only if the budget limits them."""
-        added = []
+    def harms(self, run: ExplainedRun) -> Iterator[Harm]:
+        """A violation that has lost no request is a harm only if the budget limits it."""
         for service in _audit_of(run).services:
-            draft = next((draft for draft in drafts if _is_of(service, draft)), None)
-            if draft is None and service.violations and _is_limited(run):
-                draft = draft_of_cause(Cause.POLICY_BROKEN)
-                draft.steps = {Step.ROLLOUT}
-                added.append(draft)
-            if draft is not None:
-                _describe(draft, service, run)
-        return [*drafts, *added]
+            if service.violations and _is_limited(run):
+                yield Harm(_claim_of(service, run), steps={Step.ROLLOUT}, keys={VIOLATIONS_KEY})
+
+    def claims(self, run: ExplainedRun, harms: Sequence[Harm]) -> Iterator[Claim]:
+        for service in _audit_of(run).services:
+            names = service.service, service.full_name
+            own = [harm for harm in harms if harm.kind is Cause.POLICY_BROKEN and harm.service in names]
+            if own and service.violations:
+                yield _claim_of(service, run).about(*own)
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         yield Section.FACT(_line(_audit_of(run)))
@@ -100,11 +100,6 @@ def _is_limited(run: Measured) -> bool:
     return run.budget.limit_of(VIOLATIONS_KEY) < ANY
 
 
-def _is_of(service: ServicePolicy, draft: Draft) -> bool:
-    is_named = draft.service in (service.service, service.full_name)
-    return draft.code == Cause.POLICY_BROKEN.code and is_named and bool(service.violations)
-
-
 def _line(audit: PolicyAudit) -> str:
     """Return a line such as "policy kept; at least 2 of 3 replicas served"."""
     measured = audit.services[0]
@@ -124,18 +119,16 @@ def _early_starts(service: ServicePolicy) -> str:
     return f"{tasks} of {service.service} started beside a draining one, which swarm.early-start=off prevents"
 
 
-def _describe(draft: Draft, service: ServicePolicy, run: Measured) -> None:
+def _claim_of(service: ServicePolicy, run: Measured) -> Claim:
     violations = sorted(service.violations, key=lambda violation: -violation.lost)
     first = violations[0]
-    draft.cause = ProblemCause(Cause.POLICY_BROKEN, (service.service, first.rule))
-    draft.title = _title(service, first, run)
-    draft.fix = _fix(first, run)
+    fix = _fix(first, run)
     if any(violation.rule is PolicyRule.HEALTH for violation in violations):
-        draft.add_to_fix(_REPLACE_UNREADY)
-    if _is_limited(run):
-        draft.keys.add(VIOLATIONS_KEY)
-    draft.add("events", _witness(first, run))
-    draft.add("also", *_others(violations[1:], service.violation_count - 1, run))
+        fix += f" {_REPLACE_UNREADY}"
+    proof = Source.TASKS("events", _witness(first, run)).with_fix(fix)
+    cause = ProblemCause(Cause.POLICY_BROKEN, (service.service, first.rule))
+    claim = Claim(cause, Rank.LOSSES, Cause.POLICY_BROKEN.code, _title(service, first, run), proof)
+    return claim.citing("also", *_others(violations[1:], service.violation_count - 1, run))
 
 
 def _others(violations: Sequence[PolicyViolation], count: int, run: Measured) -> Iterator[str]:

@@ -7,18 +7,13 @@ from typing import NamedTuple
 
 from pytest_swarm.analysis.audits.release.schema import UPSERT_ERROR, Kind, SchemaChange
 from pytest_swarm.analysis.causes.advice import Cause
-from pytest_swarm.checks.schema.migration_problems import (
-    MigrationProblem,
-    explain_by_rows,
-    rule_out_the_schema,
-    with_lock,
-    with_lost_rows,
-)
+from pytest_swarm.analysis.causes.proof import Source
+from pytest_swarm.checks.schema.migration_problems import MigrationProblem, claims_of_migration, harms_of_migration
 from pytest_swarm.runtime.messages import Dialect, Message, counted
-from pytest_swarm.verdict.drafts import Draft
+from pytest_swarm.verdict.claims import Claim, Consequence, Draft, Harm
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.outcome import Measured
-from pytest_swarm.verdict.problems import merged_symptoms
+from pytest_swarm.verdict.problems import judged
 
 _CHANGES_SHOWN = 5
 _OF_A_MIGRATION = ("migration", Cause.OLD_VERSION_MIGRATED.code)
@@ -75,14 +70,27 @@ class SchemaExplainer(Explainer):
     def applies_to(self, run: Measured) -> bool:
         return run.audits.schema is not None
 
-    def diagnose(self, run: ExplainedRun, drafts: list[Draft]) -> list[Draft]:
-        has_migration = bool(run.audits.release and run.audits.release.migrations)
-        drafts = with_lock(run, drafts)
+    def harms(self, run: ExplainedRun) -> Iterator[Harm]:
+        yield from harms_of_migration(run)
+
+    def claims(self, run: ExplainedRun, harms: Sequence[Harm]) -> Iterator[Claim | Consequence]:
+        actor = "migration" if run.audits.release and run.audits.release.migrations else "new version"
+        changes = _changes_of(run)
+        for harm in harms:
+            if harm.age == "old" and (named := harm.schema_changes(changes)):
+                yield _claim_of(named[0], actor).about(harm)
+        yield from claims_of_migration(run, harms)
+
+    def complete(self, run: ExplainedRun, drafts: list[Draft], dialect: Dialect) -> list[Draft]:
         for draft in drafts:
-            explain_by_schema(draft, _changes_of(run), has_migration=has_migration)
-            explain_by_rows(draft, run)
-            rule_out_the_schema(draft, run)
-        return with_lost_rows(run, drafts)
+            named = draft.schema_changes(_changes_of(run))
+            if not named:
+                draft.add("suspect", *(change.with_use() for change in _suspects(draft, _changes_of(run))))
+            elif draft.kind is not MigrationProblem.SCHEMA_CHANGED:
+                draft.add("schema", *map(str, named))
+            elif others := [change for change in named if _subject(change) != draft.claim.cause.subject]:
+                draft.add("schema", f"{counted(len(others), 'more change')}: {'; '.join(map(str, others))}")
+        return drafts
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         changes = unexplained_changes(run)
@@ -96,7 +104,7 @@ class SchemaExplainer(Explainer):
 
 def _changes_of(run: Measured) -> list[SchemaChange]:
     """Return the risky schema changes. A database that started on an empty volume has not dropped its tables."""
-    emptied = [found.full_name for found in run.causes if found.cause is Cause.EMPTY_VOLUME]
+    emptied = [found.full_name for found in run.inferred if found.cause is Cause.EMPTY_VOLUME]
     changes = run.audits.schema_changes()
     return [change for change in changes if not any(name.endswith(f"_{change.service}") for name in emptied)]
 
@@ -106,31 +114,24 @@ def unexplained_changes(run: ExplainedRun) -> list[SchemaChange]:
     changes = _changes_of(run)
     if not changes:
         return []
-    stated: set[SchemaChange] = set()
-    for draft in merged_symptoms(run):
-        stated.update(explain_by_schema(draft, changes, has_migration=True))
+    stated = {change for draft in judged(run) for change in draft.schema_changes(changes) or _suspects(draft, changes)}
     return [change for change in changes if change not in stated]
 
 
-def explain_by_schema(draft: Draft, changes: Sequence[SchemaChange], *, has_migration: bool) -> list[SchemaChange]:
-    """Rewrite the draft if its exceptions name schema changes. Return the changes that it now states."""
-    named = draft.schema_changes(changes)
-    if not named:
-        suspects = list(changes) if draft.code in _OF_A_MIGRATION else []
-        if any(UPSERT_ERROR in logged.line for logged in draft.logged):
-            suspects = [change for change in suspects if change.kind == "unique-dropped"] or suspects
-        draft.add("suspect", *(change.with_use() for change in suspects))
-        return suspects
-    first, *others = named
-    if draft.age != "old":
-        draft.add("schema", *map(str, named))
-        return named
-    what, fix = _TEXTS[first.kind]
-    change = Message(what, table=first.table, column=first.column, constraint=first.constraint)
-    actor = "migration" if has_migration else "new version"
-    subject = first.kind, first.table, first.column, first.constraint
-    draft.restate(MigrationProblem.SCHEMA_CHANGED(subject, actor=actor, change=change))
-    draft.fix = fix
-    if others:
-        draft.add("schema", f"{counted(len(others), 'more change')}: {'; '.join(map(str, others))}")
-    return named
+def _suspects(draft: Draft, changes: Sequence[SchemaChange]) -> list[SchemaChange]:
+    """Return the changes that may have broken the old version, whose exceptions name none."""
+    suspects = list(changes) if draft.code in _OF_A_MIGRATION else []
+    if any(UPSERT_ERROR in logged.line for logged in draft.logged):
+        return [change for change in suspects if change.kind == "unique-dropped"] or suspects
+    return suspects
+
+
+def _subject(change: SchemaChange) -> tuple[str, ...]:
+    return change.kind, change.table, change.column, change.constraint
+
+
+def _claim_of(change: SchemaChange, actor: str) -> Claim:
+    what, fix = _TEXTS[change.kind]
+    text = Message(what, table=change.table, column=change.column, constraint=change.constraint)
+    proof = Source.DATABASES("schema", str(change)).with_fix(fix)
+    return MigrationProblem.SCHEMA_CHANGED.claim(_subject(change), proof, actor=actor, change=text)

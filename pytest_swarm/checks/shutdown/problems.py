@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import itertools
+import dataclasses
 from collections.abc import Iterator, Sequence
 
 from msgspec import structs
@@ -10,17 +10,18 @@ from msgspec import structs
 from pytest_swarm.analysis.audits.shutdown import Exemption, ShutdownAudit, ShutdownFault
 from pytest_swarm.analysis.budget import ABANDONED_KEY
 from pytest_swarm.analysis.causes import fixes
+from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.checks.shutdown.same_stop import (
-    FIXED_BY_A_SHUTDOWN,
     ShutdownProblem,
     despite_graceful_stop,
     fails_at_stops,
-    is_cut_at_stop,
+    keep_one_pause,
+    losses_at_stops,
     rehearsed_failures,
-    with_one_explanation,
+    with_the_checks_fault,
 )
 from pytest_swarm.runtime.messages import Detail, Dialect
-from pytest_swarm.verdict.drafts import Draft
+from pytest_swarm.verdict.claims import Claim, Draft, Harm
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured, is_limited, unmeasured_beside_harm
@@ -35,13 +36,35 @@ _RELEASE_IS_THE_FIX = (
 class ShutdownExplainer(Explainer):
     topic = Topic.TASKS
 
-    def diagnose(self, run: ExplainedRun, drafts: list[Draft]) -> list[Draft]:
-        credit_new_version(run, drafts)
-        return [*drafts, *shutdown_drafts(run)]
+    def harms(self, run: ExplainedRun) -> Iterator[Harm]:
+        for audit in _audits(run) if is_limited(run, ABANDONED_KEY) else ():
+            if audit.fault is not None:
+                yield _of_fault(run, audit, audit.fault)
+            elif audit.remedy and not _is_only_note(run):
+                proof = Source.STOPS("seen", "")  # the title has the reason
+                yield ShutdownProblem.NOT_TESTED(
+                    audit.service, proof, steps={Step.ROLLOUT}, keys={ABANDONED_KEY}, audit=audit
+                )
+
+    def claims(self, run: ExplainedRun, harms: Sequence[Harm]) -> Iterator[Claim]:
+        for audit in _audits(run):
+            if audit.fault is not None:
+                yield from with_the_checks_fault(harms, audit, audit.fault)
+            for harm in losses_at_stops(harms, audit.service):
+                if audit.fault_of_old:
+                    proof = Source.STOPS("seen", f"only in the old version, {audit.fault_of_old.title}")
+                    yield harm.claim.proven_by(proof.with_fix(_RELEASE_IS_THE_FIX)).about(harm)
+                elif audit.stops and audit.fault is None:
+                    stop = audit.stops[-1]
+                    seen = f"the new version finished {audit.request} at its stop: {stop}"
+                    yield from despite_graceful_stop(
+                        run, harm, seen, stop.waited_seconds if audit.is_own_request else 0.0
+                    )
 
     def complete(self, run: ExplainedRun, drafts: list[Draft], dialect: Dialect) -> list[Draft]:
         for audit in _audits(run):
-            drafts = with_one_explanation(drafts, audit)
+            if audit.fault is not None:
+                keep_one_pause(drafts, audit, audit.fault)
         return drafts
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
@@ -124,32 +147,12 @@ def _audits(run: Measured) -> list[ShutdownAudit]:
     return audits
 
 
-def shutdown_drafts(run: Measured) -> Iterator[Draft]:
-    for audit in _audits(run) if is_limited(run, ABANDONED_KEY) else ():
-        if audit.fault is not None:
-            draft = ShutdownProblem.FAULT((audit.service, audit.fault.code), audit=audit)
-            draft.code = audit.fault.code
-            draft.fixes = audit.fault.fixes
-            draft.preexisting = _why_preexisting(run, audit)
-        elif audit.remedy and not _is_only_note(run):
-            draft = ShutdownProblem.NOT_TESTED(audit.service, audit=audit)
-        else:
-            continue
-        for label, text in audit.evidence():
-            draft.add(label, text)
-        draft.add("fails", *rehearsed_failures(run.audits, audit))
-        draft.keys = {ABANDONED_KEY}
-        draft.steps = {Step.ROLLOUT}
-        yield draft
-
-
-def credit_new_version(run: Measured, drafts: Sequence[Draft]) -> None:
-    """Replace the fix for requests that the old version lost as it stopped, if the new one does not need it."""
-    for audit, draft in itertools.product(_audits(run), drafts):
-        if audit.fault_of_old and draft.code in FIXED_BY_A_SHUTDOWN and draft.service in ("", audit.service):
-            draft.add("seen", f"only in the old version, {audit.fault_of_old.title}")
-            draft.fix = _RELEASE_IS_THE_FIX
-            draft.fixes = ()
-        elif audit.stops and audit.fault is None and is_cut_at_stop(run, draft, audit.service):
-            seen = f"the new version finished {audit.request} at its stop: {audit.stops[-1]}"
-            despite_graceful_stop(draft, seen, audit.stops[-1].waited_seconds if audit.is_own_request else 0.0)
+def _of_fault(run: Measured, audit: ShutdownAudit, fault: ShutdownFault) -> Harm:
+    proof = Source.STOPS("seen", fault.seen).with_fix(fault.fix, fault.fixes)
+    claim = ShutdownProblem.FAULT.claim((audit.service, fault.code), proof, audit=audit)
+    harm = Harm(dataclasses.replace(claim, code=fault.code), steps={Step.ROLLOUT}, keys={ABANDONED_KEY})
+    harm.preexisting = _why_preexisting(run, audit)
+    for label, text in audit.evidence():
+        harm.add(label, text)
+    harm.add("fails", *rehearsed_failures(run.audits, audit))
+    return harm

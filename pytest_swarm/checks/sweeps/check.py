@@ -107,7 +107,7 @@ class SweepsCheck(Check):
             ended = dataclasses.replace(ended, output=output, ledger=ended.ledger_of(output))
         rows = self._sweeps.rows if self._sweeps else ()
         audits = Audits(sweeps=audit, rehearsal=self._rehearsal)
-        return dataclasses.replace(ended.with_audits(audits), swept=audit.causes(), rows=rows)
+        return dataclasses.replace(ended.with_audits(audits), rows=rows)
 
     def before_verdict(self, observed: Observation, config: MeasureConfig) -> Observation:
         audits = observed.audits

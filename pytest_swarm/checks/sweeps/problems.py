@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.locustfile import TASK_ERRORS_KEY
@@ -22,12 +23,14 @@ from pytest_swarm.analysis.audits.release.sweeps import (
     TaskFailure,
 )
 from pytest_swarm.analysis.budget import JOBS_FAILED_KEY, QUEUES_KEY, ROLLBACK_KEY
+from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.causes.upstream_errors import failure_in
+from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.log_errors import shows_missing_schema, shows_wrong_schema
 from pytest_swarm.runtime.messages import Dialect, Message, counted
-from pytest_swarm.verdict.cause_drafts import draft_of_audited, draft_of_skew
-from pytest_swarm.verdict.drafts import Draft, LoggedLine, ProblemCause, ProblemKind, Rank
+from pytest_swarm.verdict.cause_claims import claim_of_audited, claim_of_skew
+from pytest_swarm.verdict.claims import Claim, Consequence, Harm, LoggedLine, ProblemCause, ProblemKind, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.loss_problems import route_of_loss
 from pytest_swarm.verdict.model import Step
@@ -37,6 +40,8 @@ from pytest_swarm.verdict.wording import listed, sentence
 
 _FAILURES_SHOWN = 4
 _ERRORS_SHOWN = 4
+_OF_SESSIONS = (SkewCause.OLD_SESSIONS, SkewCause.STORE_EMPTIED)
+_REFUSALS = (401, 403, 419)  # the last is Laravel's status for an expired token
 _OF_A_ROLLBACK = (State.ROLLED_BACK, State.OLD_WEB, State.OLD_WORKERS)
 
 
@@ -50,6 +55,12 @@ class SweptProblem(ProblemKind):
         Rank.RELEASE,
         "Requests take much longer than before the release",
         "Warm new tasks up before their healthcheck passes. If a route stays slow, compare both versions of its code.",
+    )
+    OWN_ASSETS = (
+        Rank.RELEASE,
+        "Pages of the new version load assets that it does not serve",
+        "Add these files to the image, or correct their addresses.",
+        CODES[SkewCause.ASSETS],
     )
     QUEUE_STALLED = (
         Rank.RELEASE,
@@ -75,36 +86,32 @@ class SweepExplainer(Explainer):
     def applies_to(self, run: Measured) -> bool:
         return run.audits.sweeps is not None and not run.audits.sweeps.not_swept
 
-    def symptoms(self, run: ExplainedRun) -> Iterator[Draft]:
+    def harms(self, run: ExplainedRun) -> Iterator[Harm]:
         audit = _audit_of(run)
         yield from (_of_problem(problem, audit) for problem in audit.problems)
         yield from (_of_queue(queue, run) for queue in (*audit.stalled_queues, *audit.new_queues))
         yield from _of_rollback(audit)
         if audit.missing_assets and _counts_assets(run):
-            draft = draft_of_skew(SkewCause.ASSETS)
-            if audit.missing_on_new_pages():
-                draft.title = Message("Pages of the new version load assets that it does not serve")
-                draft.fix = "Add these files to the image, or correct their addresses."
-            draft.add("fails", _missing_assets(audit))
-            draft.add("when", "on the new version, for its own pages, or for those of the old one that are still open")
-            draft.steps = {Step.ROLLOUT}
-            draft.keys = {"assets_missing"}
-            yield draft
+            proof = Source.STATES("fails", _missing_assets(audit))
+            own = SweptProblem.OWN_ASSETS.claim(proof=proof)
+            claim = own if audit.missing_on_new_pages() else claim_of_skew(SkewCause.ASSETS, proof)
+            harm = Harm(claim, steps={Step.ROLLOUT}, keys={"assets_missing"})
+            harm.add("when", "on the new version, for its own pages, or for those of the old one that are still open")
+            yield harm
         for aspect, kind in ((Aspect.SHAPE, SweptProblem.ROUTES_CHANGED), (Aspect.LATENCY, SweptProblem.ROUTES_SLOWER)):
-            if audit.changed(aspect) and any(verdict.key == KEY_OF[aspect] for verdict in run.verdicts):
-                draft = kind(steps={Step.ROLLOUT}, keys={KEY_OF[aspect]})
-                draft.add("seen", *map(str, audit.changed(aspect)[:_FAILURES_SHOWN]))
-                yield draft
+            is_limited = any(verdict.key == KEY_OF[aspect] for verdict in run.verdicts)
+            for cell in audit.changed(aspect)[:_FAILURES_SHOWN] if is_limited else ():
+                yield kind(proof=Source.STATES("seen", str(cell)), steps={Step.ROLLOUT}, keys={KEY_OF[aspect]})
 
-    def diagnose(self, run: ExplainedRun, drafts: list[Draft]) -> list[Draft]:
-        for own in [draft for draft in drafts if "routes_failed" in draft.keys]:
-            drafts = _join_losses(run, own, drafts)
-        drafts = _without_logged_losses(drafts)
-        for draft in drafts:
-            # The key is added after merging, because a copy's crash has caused no loss of the load and no failed step.
-            if draft.has_crashed_copy:
-                draft.keys.add("services_failed")
-        return _with_missing_schema(run, _with_lost_data(run, drafts))
+    def claims(self, run: ExplainedRun, harms: Sequence[Harm]) -> Iterator[Claim | Consequence]:
+        of_load = [harm for harm in harms if harm.losses and harm.rank is not Rank.STEADY]
+        for own in harms:
+            if "routes_failed" in own.keys:
+                yield from _of_same_routes(own, of_load)
+            elif own.logged and own.keys == {"errors_logged"}:
+                yield from _of_logged_losses(own, of_load)
+        yield from _of_lost_data(run, harms)
+        yield from _of_missing_schema(run, harms)
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         audit = _audit_of(run)
@@ -164,80 +171,56 @@ def _name(cell: Cell) -> str:
     return cell.example.route or subject.name
 
 
-def _join_losses(run: Measured, own: Draft, drafts: Sequence[Draft]) -> list[Draft]:
-    """Merge the problem of a route that fails in a steady state with the load's losses on that route."""
-    kept = list(drafts)
-    for draft in drafts:
-        same = [entry for entry in draft.losses if route_of_loss(entry) in own.routes]
-        if not same or draft.keys or draft.rank is Rank.STEADY:
-            continue
-        # The load's diagnosis also reads the proxy's log and the tasks' ports.
-        if own.cause.kind is SkewCause.UNKNOWN:
-            draft.keys |= own.keys
-            draft.preexisting = ""  # the sweeps' control did not have this failure
-            draft.losses += own.losses
-            kept.remove(own)
-            return kept
-        own.losses += same
-        draft.losses = [entry for entry in draft.losses if route_of_loss(entry) not in own.routes]
-        if not draft.losses:
-            kept.remove(draft)
-    losses = set(map(id, own.losses))
-    for found in run.causes:
-        if found.cause.skew and not losses.isdisjoint(map(id, found.losses)):
-            # Codes are stable, so a cause that the load finds too keeps the code that it has without sweeps. The load
-            # alone cannot tell which version stored the data that the other one fails on.
-            agreeing = [CODES[found.cause.skew]] if found.cause.skew in CODES else ["old-data", "new-data"]
-            own.code = found.code if own.code in agreeing else own.code
-    return kept
+def _of_same_routes(own: Harm, of_load: Sequence[Harm]) -> Iterator[Claim | Consequence]:
+    """A route that fails in a steady state explains the load's losses on it, and the failures that follow those."""
+    losses = [entry for harm in of_load for entry in harm.losses]
+    ids = {entry.record.request_id for entry in losses if _is_of(own, entry)}
+    same = [harm for harm in of_load if any(entry.record.request_id in ids for entry in harm.losses)]
+    if own.kind is SkewCause.UNKNOWN:  # the load's diagnosis also reads the proxy's log and the tasks' ports
+        yield from (Consequence(harm, Source.STATES, [own]) for harm in same[:1])
+        return
+    ids |= {entry.record.request_id for entry in losses if entry.record.follows in ids}
+    yield Consequence(own, Source.STATES, requests=ids)
+    # Codes are stable, so a cause that the load finds too keeps the code that it has without sweeps. The load alone
+    # cannot tell which version stored the data that the other one fails on.
+    for harm in same:
+        if isinstance(harm.kind, SkewCause):
+            agreeing = [CODES[harm.kind]] if harm.kind in CODES else ["old-data", "new-data"]
+            if own.code in agreeing:
+                yield dataclasses.replace(own.claim, code=harm.code).about(own)
 
 
-def _without_logged_losses(drafts: list[Draft]) -> list[Draft]:
-    """Merge a problem that only quotes a caller's failed connections into that of the losses which they caused."""
-    kept = []
-    for draft in drafts:
-        logged = [(line.origin, failure_in(line.line)) for line in draft.logged]
-        homes = [other for other in drafts if all(each in other.logged_failures for each in logged)]
-        if logged and homes and draft.keys == {"errors_logged"} and not draft.losses:
-            draft.logged = []  # the losses have the same line
-            homes[0].absorb(draft)
-        else:
-            kept.append(draft)
-    return kept
+def _is_of(own: Harm, loss: Entry) -> bool:
+    """A user who has lost the session is refused on any route, also on one that needs a form's token."""
+    is_signed_out = own.kind in _OF_SESSIONS and loss.record.status in _REFUSALS and not loss.was_lost_before
+    return is_signed_out or route_of_loss(loss) in own.routes
 
 
-def _with_lost_data(run: Measured, drafts: list[Draft]) -> list[Draft]:
+def _of_logged_losses(own: Harm, of_load: Sequence[Harm]) -> Iterator[Consequence]:
+    """An error that only quotes a caller's failed connections belongs to the losses which those caused."""
+    logged = [(line.origin, failure_in(line.line)) for line in own.logged]
+    for harm in of_load:
+        if all(each in harm.logged_failures for each in logged):
+            yield Consequence(harm, Source.STATES, [own])
+
+
+def _of_lost_data(run: Measured, harms: Sequence[Harm]) -> Iterator[Consequence]:
     """Deleted rows also explain the old version's other failures, unless their errors are about the schema."""
-    lost = next((draft for draft in drafts if draft.cause.kind is SkewCause.DATA_LOST), None)
-    if lost is None:
-        return drafts
-    effects = []
-    for draft in drafts:
-        is_of_schema = any(shows_wrong_schema(logged.line) for logged in draft.logged)
-        is_of_migration = draft.cause.kind in (SkewCause.MIGRATION, SkewCause.MIGRATION_OF_BOTH)
-        if is_of_migration and not (is_of_schema or draft.schema_changes(run.audits.schema_changes())):
-            lost.absorb(draft)
-            effects.append(draft)
-    return [draft for draft in drafts if draft not in effects]
+    lost = next((harm for harm in harms if harm.kind is SkewCause.DATA_LOST), None)
+    for harm in harms:
+        is_of_schema = any(shows_wrong_schema(logged.line) for logged in harm.logged)
+        is_of_migration = harm.kind in (SkewCause.MIGRATION, SkewCause.MIGRATION_OF_BOTH)
+        if lost and is_of_migration and not (is_of_schema or harm.schema_changes(run.audits.schema_changes())):
+            yield Consequence(lost, Source.STATES, [harm])
 
 
-def _with_missing_schema(run: Measured, drafts: list[Draft]) -> list[Draft]:
-    """Merge the problems in which the new version needs a missing table or column that no migration removed."""
-    early = []
-    for draft in drafts:
-        has_missed = any(logged.age == "new" and shows_missing_schema(logged.line) for logged in draft.logged)
-        is_removed = bool(draft.schema_changes(run.audits.schema_changes()))
-        if has_missed and not is_removed and draft.age != "old" and draft.rank in (Rank.RELEASE, Rank.LOSSES):
-            early.append(draft)
-    if not early:
-        return drafts
-    first, *others = early
-    first.restate(draft_of_skew(SkewCause.SCHEMA_MISSING))
-    first.fixes = ()
-    first.preexisting = ""
-    for other in others:
-        first.absorb(other)
-    return [draft for draft in drafts if draft not in others]
+def _of_missing_schema(run: Measured, harms: Sequence[Harm]) -> Iterator[Claim]:
+    """The new version needs a table or a column that is missing, and that no migration has removed."""
+    for harm in harms:
+        missed = [logged for logged in harm.logged if logged.age == "new" and shows_missing_schema(logged.line)]
+        is_removed = bool(harm.schema_changes(run.audits.schema_changes()))
+        if missed and not is_removed and harm.age != "old" and harm.rank in (Rank.RELEASE, Rank.LOSSES):
+            yield claim_of_skew(SkewCause.SCHEMA_MISSING, Source.ERRORS("log", str(missed[0])), code="").about(harm)
 
 
 def _counts_assets(run: Measured) -> bool:
@@ -249,46 +232,56 @@ def _missing_assets(audit: SweepAudit) -> str:
     return f"{first}, and {counted(len(others), 'more asset')}" if others else str(first)
 
 
-def _of_problem(problem: SweepProblem, audit: SweepAudit) -> Draft:
-    draft = draft_of_audited(problem)
-    draft.is_of_workers = not problem.failures and all(error.is_of_job for error in problem.errors)
+def _of_problem(problem: SweepProblem, audit: SweepAudit) -> Harm:
+    first, *later = problem.states
+    when = first.description + (f", and in {counted(len(later), 'later state')}" if later else "")
+    is_of_workers = not problem.failures and all(error.is_of_job for error in problem.errors)
+    harm = Harm(_claim_of(problem, audit, when, is_of_workers=is_of_workers), age=problem.version)
+    harm.is_of_workers = is_of_workers
+    harm.add("proof", problem.proof)
+    harm.add("tried", problem.tried)
+    failures = problem.failures
+    harm.add("fails", *_failure_lines(failures))
+    harm.add("service", *problem.crashes)
+    harm.add("seen", *problem.seen[:_FAILURES_SHOWN])
+    harm.routes = set(_routes_of(failures))
+    harm.logged = [LoggedLine(error.line, error.version, error.service) for error in problem.errors[:_ERRORS_SHOWN]]
+    harm.add("when", when)
+    if failures:
+        of_old_file = ", in the old Locust file" if all(failure.is_of_old_file for failure in failures) else ""
+        harm.add(
+            "tasks", f"Locust's {listed(failure.task for failure in failures)}{of_old_file}, for {_users_of(failures)}"
+        )
+    harm.steps = {Step.ROLLBACK if first is State.ROLLED_BACK else Step.ROLLOUT}
+    if problem.version != "new" and any(state in _OF_A_ROLLBACK for state in problem.states):
+        harm.steps.add(Step.ROLLBACK)
+    harm.keys = {TASK_ERRORS_KEY if failure.location else "routes_failed" for failure in failures}
+    if problem.errors:
+        harm.keys.add("errors_logged")
+    if problem.crashes:
+        harm.keys.add("services_failed")
+    jobs = audit.jobs
+    for cell in problem.jobs:
+        harm.add("fails", jobs.failures_of(cell.subject.name, cell.state) if jobs else cell.what)
+        harm.keys.add(JOBS_FAILED_KEY)
+    return harm
+
+
+def _claim_of(problem: SweepProblem, audit: SweepAudit, when: str, *, is_of_workers: bool) -> Claim:
+    is_of_experiment = problem.cure or problem.message in (SkewCause.OWN_FAULT, SkewCause.UNSHARED_STATE)
+    proof = Source.EXPERIMENTS("proof", problem.proof) if is_of_experiment else Source.STATES("when", when)
+    claim = claim_of_audited(problem, proof)
+    if problem.result:
+        cause = ProblemCause(claim.cause.kind, problem.cure or None)
+        return dataclasses.replace(claim, cause=cause, title=Message("{problem.result}", problem=problem))
     # A span repeats a mix of servers and workers. So does a mix of servers in which only jobs fail.
     states = [state for state in problem.states if not state.is_span]
-    if draft.is_of_workers and not problem.crashes:
+    if is_of_workers and not problem.crashes:
         states = [state for state in states if not state.mixes_servers]
     mixes = [audit.mixes.get(state) for state in states]
     if problem.cause == CODES[SkewCause.SERVICES] and mixes and all(mix and mix.subjects for mix in mixes):
-        draft.title = _title_of_mixes(list(filter(None, mixes)))
-    if problem.result:
-        draft.title = Message("{problem.result}", problem=problem)
-        draft.cause = ProblemCause(draft.cause.kind, problem.cure or None)
-    draft.add("proof", problem.proof)
-    draft.add("tried", problem.tried)
-    draft.has_crashed_copy = bool(problem.crashes)
-    failures = problem.failures
-    draft.add("fails", *_failure_lines(failures))
-    draft.add("service", *problem.crashes)
-    draft.add("seen", *problem.seen[:_FAILURES_SHOWN])
-    draft.routes = set(_routes_of(failures))
-    draft.logged = [LoggedLine(error.line, error.version, error.service) for error in problem.errors[:_ERRORS_SHOWN]]
-    first, *later = problem.states
-    draft.add("when", first.description + (f", and in {counted(len(later), 'later state')}" if later else ""))
-    if failures:
-        of_old_file = ", in the old Locust file" if all(failure.is_of_old_file for failure in failures) else ""
-        draft.add(
-            "tasks", f"Locust's {listed(failure.task for failure in failures)}{of_old_file}, for {_users_of(failures)}"
-        )
-    draft.steps = {Step.ROLLBACK if first is State.ROLLED_BACK else Step.ROLLOUT}
-    if problem.version != "new" and any(state in _OF_A_ROLLBACK for state in problem.states):
-        draft.steps.add(Step.ROLLBACK)
-    draft.keys = {TASK_ERRORS_KEY if failure.location else "routes_failed" for failure in failures}
-    if problem.errors:
-        draft.keys.add("errors_logged")
-    jobs = audit.jobs
-    for cell in problem.jobs:
-        draft.add("fails", jobs.failures_of(cell.subject.name, cell.state) if jobs else cell.what)
-        draft.keys.add(JOBS_FAILED_KEY)
-    return draft
+        return dataclasses.replace(claim, title=_title_of_mixes(list(filter(None, mixes))))
+    return claim
 
 
 def _title_of_mixes(mixes: Sequence[MixedServices]) -> Message:
@@ -326,31 +319,30 @@ def _routes_of(failures: Sequence[TaskFailure]) -> Iterator[tuple[str, str, int]
             yield method, path, failure.status
 
 
-def _of_rollback(audit: SweepAudit) -> Iterator[Draft]:
+def _of_rollback(audit: SweepAudit) -> Iterator[Harm]:
     """Yield what only a rollback would meet."""
     for cell in audit.failed_starts():
-        draft = SweptProblem.OLD_CANNOT_START(cell.subject.name, steps={Step.ROLLBACK}, keys={ROLLBACK_KEY})
-        draft.add("fails", cell.what)
-        draft.add("proof", "it failed twice; in the same set-up, a further task of the new version started")
-        yield draft
+        proof = Source.STATES("proof", "it failed twice; in the same set-up, a further task of the new version started")
+        harm = SweptProblem.OLD_CANNOT_START(cell.subject.name, proof, steps={Step.ROLLBACK}, keys={ROLLBACK_KEY})
+        harm.add("fails", cell.what)
+        yield harm
     for problem in audit.without_overlap:
-        draft = _of_problem(problem, audit)
-        draft.add("when", "in a rollback or with start-first; this update never runs both versions at once")
-        draft.steps = {Step.ROLLBACK}
-        draft.keys = {ROLLBACK_KEY}
-        draft.has_crashed_copy = False
-        yield draft
+        harm = _of_problem(problem, audit)
+        harm.add("when", "in a rollback or with start-first; this update never runs both versions at once")
+        harm.steps = {Step.ROLLBACK}
+        harm.keys = {ROLLBACK_KEY}
+        yield harm
 
 
-def _of_queue(queue: GrowingQueue, run: Measured) -> Draft:
+def _of_queue(queue: GrowingQueue, run: Measured) -> Harm:
     audit = _audit_of(run)
-    errors = audit.other_errors
     is_new = queue in audit.new_queues
     kind = SweptProblem.QUEUE_NOT_CONSUMED if is_new else SweptProblem.QUEUE_STALLED
-    draft = kind(queue.name, steps={Step.ROLLOUT}, keys={run.budget.key_for(QUEUES_KEY, queue.name)})
-    draft.add("fails", f"{counted(queue.waiting, 'job')} waited in {queue.service}, and no worker took one")
-    draft.add("when", queue.state.description + ("" if is_new else "; before the release, a worker took them"))
-    if of_workers := [error for error in errors if error.is_of_job and error.version == "new"]:
-        draft.logged = [LoggedLine(error.line, error.version, error.service) for error in of_workers[:_ERRORS_SHOWN]]
-        draft.fix = f"Check whether the logged error has stopped the worker from taking jobs. {draft.fix}"
-    return draft
+    proof = Source.STATES("fails", f"{counted(queue.waiting, 'job')} waited in {queue.service}, and no worker took one")
+    errors = [error for error in audit.other_errors if error.is_of_job and error.version == "new"]
+    if errors:
+        proof = proof.with_fix(f"Check whether the logged error has stopped the worker from taking jobs. {kind.fix}")
+    harm = kind(queue.name, proof, steps={Step.ROLLOUT}, keys={run.budget.key_for(QUEUES_KEY, queue.name)})
+    harm.add("when", queue.state.description + ("" if is_new else "; before the release, a worker took them"))
+    harm.logged = [LoggedLine(error.line, error.version, error.service) for error in errors[:_ERRORS_SHOWN]]
+    return harm

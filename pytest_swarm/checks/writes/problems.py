@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pytest_swarm.analysis.causes.fixes import STOP_FIRST_LIMIT, Fix
+from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.runtime.messages import Dialect, Message
-from pytest_swarm.verdict.drafts import Draft, ProblemKind, Rank
+from pytest_swarm.verdict.claims import Harm, ProblemKind, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
@@ -39,33 +40,35 @@ class WritesProblem(ProblemKind):
         "Background work was dropped: {headline}",
         "A stopped task drops the work that continues after its response: on the stop signal, wait for that work "
         "before exiting, or hand it to a durable queue.",
+        "writes-lost",
     )
 
 
 class WritesExplainer(Explainer):
-    def symptoms(self, run: ExplainedRun) -> Iterator[Draft]:
+    def harms(self, run: ExplainedRun) -> Iterator[Harm]:
         writes = run.audits.writes
         if writes is None or not (headline := writes.headline()):
             return
         kind = WritesProblem.WRITES_LOST if writes.lost else WritesProblem.WRITES_DISTURBED
-        draft = kind(steps={Step.ROLLOUT}, headline=headline)
-        draft.keys = {key for key, count in writes.metrics().items() if count}
+        proof = Source.STATES("seen", f"the writes were read back: {', '.join(writes.counts())}")
+        when = ""
         if writes.lost_between is not None:
             never = writes.lost - writes.vanished
             first, last = writes.lost_between
             how = {"never appeared": never, "had been read before": writes.vanished}
             fates = " and ".join(f"{count} {text}" for text, count in how.items() if count)
-            draft.add("lost", f"{fates}, such as {', '.join(writes.lost_markers)}")
-            draft.add("when", f"sent {first:+.1f} s to {last:+.1f} s from the start of the change")
-            is_of_jobs = writes.is_asynchronous and never > writes.vanished
-            if not is_of_jobs:
-                draft.fix = _STORAGE_FIX
+            proof = Source.STATES("lost", f"{fates}, such as {', '.join(writes.lost_markers)}")
+            when = f"sent {first:+.1f} s to {last:+.1f} s from the start of the change"
+            if not (writes.is_asynchronous and never > writes.vanished):
+                proof = proof.with_fix(_STORAGE_FIX)
             elif _replaced_no_worker(run):
-                draft.restate(WritesProblem.WORK_DROPPED(headline=headline))
+                kind = WritesProblem.WORK_DROPPED
             else:
-                draft.fix = _JOB_FIX
-                draft.fixes = [Fix(instruction=_JOB_SETTINGS)]
-        yield draft
+                proof = proof.with_fix(_JOB_FIX, [Fix(instruction=_JOB_SETTINGS)])
+        keys = {key for key, count in writes.metrics().items() if count}
+        harm = kind(proof=proof, steps={Step.ROLLOUT}, keys=keys, headline=headline)
+        harm.add("when", when)
+        yield harm
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         if writes := run.audits.writes:

@@ -16,8 +16,8 @@ from pytest_swarm.cli.release.check_config import CheckConfig
 from pytest_swarm.cli.release.deployment import DeployedStack, Deploying
 from pytest_swarm.cli.reporting import FAILED, PASSED, Reporter, exit_status
 from pytest_swarm.load.generator import InvalidRun, LoadFailed, Overloaded
-from pytest_swarm.measure.override_file import save_override
 from pytest_swarm.measure.result import Result
+from pytest_swarm.measure.result_files import save_files
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.errors import message_of
 from pytest_swarm.stack.release import take_steps
@@ -56,7 +56,7 @@ def _test_shutdown(result: Result, deployment: DeployedStack, reporter: Reporter
         target=StopTarget.TASK_OR_COPY if options.keep == "never" else StopTarget.COPY,
         obstacle="the release failed" if result.change.failure else "",
     )
-    return save_override(add_audit(result, audit))
+    return save_files(add_audit(result, audit))
 
 
 @contextlib.contextmanager

@@ -109,6 +109,7 @@ class MigrationRun(Struct, frozen=True, forbid_unknown_fields=True):
     seconds: float
     failure: Annotated[str, Meta(description="Why it failed; empty if it succeeded.")] = ""
     log: Annotated[tuple[str, ...], Meta(description="The end of its log if it failed, with secrets masked.")] = ()
+    lack_of_memory: Annotated[str, Meta(description="What shows that the kernel killed it for that.")] = ""
 
 
 class KeptService(Struct, frozen=True, forbid_unknown_fields=True):

@@ -38,6 +38,7 @@ class ServiceFailure(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     line: Annotated[str, Meta(description="The line of the log or healthcheck that explains it; may be empty.")]
     starvation: Annotated[str, Meta(description="The machine's load, if that may have timed the healthcheck out.")] = ""
     while_down: Annotated[tuple[str, ...], Meta(description="The services that then had no node to run on.")] = ()
+    lack_of_memory: Annotated[str, Meta(description="What shows that the kernel killed a task for that.")] = ""
 
     @property
     def error(self) -> str:

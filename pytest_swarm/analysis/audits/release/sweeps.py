@@ -25,9 +25,7 @@ from pytest_swarm.analysis.audits.release.replay import MissingAsset
 from pytest_swarm.analysis.audits.release.skew import CauseCode
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.budget import JOBS_FAILED_KEY, JOBS_LOST_KEY, QUEUES_KEY, ROLLBACK_KEY, by_subject
-from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
-from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
 from pytest_swarm.analysis.responses.changes import format_paths
 from pytest_swarm.runtime.messages import counted
 from swarm_loadgen.sweep.messages import START
@@ -43,11 +41,6 @@ KEY_OF = {
 }
 """If the budget names an aspect's key, its limit decides on the suspect cells."""
 _OUTCOMES = {Judgment.UNTESTED: Outcome.SKIPPED, Judgment.SUSPECT: Outcome.CHANGED, Judgment.FAILED: Outcome.FAILED}
-_CAUSE_IN = {
-    State.MIGRATED: Cause.OLD_VERSION_MIGRATED,
-    State.NEW: Cause.NEW_VERSION_BROKEN,
-    State.ROLLED_BACK: Cause.NO_WAY_BACK,
-}
 
 
 class SweepFinding(FindingKind):
@@ -319,23 +312,6 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
         if not any(problem.jobs for problem in self.problems):  # rare failures, or those that the control has too
             keys.add(JOBS_FAILED_KEY)
         return keys
-
-    def causes(self) -> dict[tuple[str, str, int | None], Cause]:
-        """Return the cause of the responses that fail in a steady state, by method, route and status.
-
-        A gateway error is left out: a start or a stop causes the same one.
-        """
-        found: dict[tuple[str, str, int | None], Cause] = {}
-        for problem in self.problems:
-            cause = _CAUSE_IN.get(problem.states[0], Cause.VERSIONS_CLASH)
-            if cause is Cause.OLD_VERSION_MIGRATED and problem.version != "old":
-                cause = Cause.BOTH_VERSIONS_BROKEN
-            for failure in problem.failures:
-                method, _, path = failure.route.partition(" ")
-                if failure.status and failure.status not in GATEWAY_STATUSES:
-                    is_of_session = failure.is_denied and problem.cause in ("old-data", "new-data") and not problem.cure
-                    found.setdefault((method, path, failure.status), Cause.SESSION_UNKNOWN if is_of_session else cause)
-        return found
 
     def coverage(self) -> str:
         """Return a text such as "5 of 5 Locust tasks in 6 states"."""

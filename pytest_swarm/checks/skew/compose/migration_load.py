@@ -28,7 +28,6 @@ from swarm_loadgen.record import ANSWERED, CLOSED_EARLY, HTTP_ERROR, TIMED_OUT, 
 _MAX_ROUTES = 6
 """The limit for reads, and separately for writes. More routes would overload small applications."""
 _INTERVAL_SECONDS = 2.0
-_EXAMPLES = 3
 
 
 class MigrationLoad:
@@ -116,9 +115,5 @@ def causes_of(ledger: Ledger, known: dict[tuple[str, str, int | None], Cause]) -
         record = entry.record
         cause = known.get((record.method, record.path, record.status), Cause.DURING_MIGRATION)
         lost.setdefault(cause, []).append(entry)
-    return tuple(
-        LossCause(
-            cause, len(own), tuple(entry.record.request_id for entry in own[:_EXAMPLES]), str(cause.advice), losses=own
-        )
-        for cause, own in lost.items()
-    )
+    # The replay's own problems have the proofs and the fixes.
+    return tuple(LossCause(cause, 0, ()).with_losses(own) for cause, own in lost.items())

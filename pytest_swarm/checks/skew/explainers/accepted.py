@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.checks.skew.explainers.problems import step_of
 from pytest_swarm.runtime.messages import Dialect
-from pytest_swarm.verdict.drafts import Draft
+from pytest_swarm.verdict.claims import Draft
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.wording import listed
@@ -24,7 +24,7 @@ class AcceptanceExplainer(Explainer):
             if dialect.is_command and _can_be_accepted(draft, run):
                 draft.accept_lines = tuple(f'{key} = ""' for key in dict.fromkeys(draft.accept))
             if "assets_missing" in draft.keys:
-                draft.add_to_fix("If a CDN keeps them, accept this.")
+                draft.when_to_accept.append("If a CDN keeps them, accept this.")
         return drafts
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:

@@ -8,10 +8,10 @@ from pytest_swarm.analysis.audits.release.proof import untested_services
 from pytest_swarm.analysis.audits.release.replay import ReplayAudit, ReplayCode
 from pytest_swarm.analysis.audits.release.skew import Method, SkewAudit
 from pytest_swarm.analysis.findings import Severity
-from pytest_swarm.checks.skew.explainers.problems import skew_drafts
+from pytest_swarm.checks.skew.explainers.problems import skew_harms
 from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict import scope
-from pytest_swarm.verdict.drafts import Draft
+from pytest_swarm.verdict.claims import Harm
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.outcome import Measured, Status
 from pytest_swarm.verdict.wording import Versions, listed
@@ -27,8 +27,8 @@ class SkewExplainer(Explainer):
     topic = Topic.VERSIONS
     warning_kinds = (ReplayCode.NEW_TESTS_FAILED,)
 
-    def symptoms(self, run: ExplainedRun) -> Iterable[Draft]:
-        return skew_drafts(run.audits, Versions.of(run))
+    def harms(self, run: ExplainedRun) -> Iterable[Harm]:
+        return skew_harms(run.audits, Versions.of(run))
 
     def summary(self, run: ExplainedRun, titles: Sequence[str], dialect: Dialect) -> str:
         return "" if run.measures_update else summary_without_update(run, titles, dialect, "no version skew found")

@@ -6,9 +6,10 @@ import re
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.release.statements import KEY, ON_ROWS, FailedStatement, StatementsAudit
+from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.checks.skew.explainers.scope import summary_without_update
 from pytest_swarm.runtime.messages import Dialect, counted
-from pytest_swarm.verdict.drafts import Draft, LoggedLine, ProblemKind, Rank
+from pytest_swarm.verdict.claims import Harm, LoggedLine, ProblemKind, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
@@ -34,7 +35,7 @@ class StatementsExplainer(Explainer):
     def applies_to(self, run: Measured) -> bool:
         return run.audits.statements is not None
 
-    def symptoms(self, run: ExplainedRun) -> Iterator[Draft]:
+    def harms(self, run: ExplainedRun) -> Iterator[Harm]:
         audit = run.audits.statements
         groups: dict[object, list[FailedStatement]] = {}
         for failure in audit.failures if audit else ():
@@ -44,22 +45,23 @@ class StatementsExplainer(Explainer):
             first = failures[0]
             statements = list(dict.fromkeys(failure.statement for failure in failures))
             kind = SqlProblem.FAILS_ON_ROWS if first.statement == ON_ROWS else SqlProblem.STATEMENTS_FAIL
-            draft = kind(first.change or first.error, steps=Step, keys={KEY})
-            draft.age = "old"
-            draft.known_changes = [first.change] if first.change else []
-            draft.accept = [first.entry.key]
-            draft.logged.append(LoggedLine(first.error, origin=first.service))
+            logged = LoggedLine(first.error, origin=first.service)
+            harm = kind(first.change or first.error, Source.STATES("log", str(logged)), steps=Step, keys={KEY})
+            harm.age = "old"
+            harm.known_changes = [first.change] if first.change else []
+            harm.accept = [first.entry.key]
+            harm.logged.append(logged)
             if kind is SqlProblem.FAILS_ON_ROWS:
-                yield draft
+                yield harm
                 continue
-            draft.add("fails", f"{counted(len(statements), 'statement')} of the old tests, on the new schema only")
+            harm.add("fails", f"{counted(len(statements), 'statement')} of the old tests, on the new schema only")
             column = first.change.column if first.change else ""
             abridged = [_abridged(statement, f"{column} {first.error}") for statement in statements[:_QUOTED]]
-            draft.add("sql", *dict.fromkeys(abridged))
+            harm.add("sql", *dict.fromkeys(abridged))
             are_inserts = all(statement.upper().startswith("INSERT") for statement in statements)
             if are_inserts and first.change and first.change.kind == "column-dropped":
-                draft.add("note", _FIXTURES)
-            yield draft
+                harm.add("note", _FIXTURES)
+            yield harm
 
     def summary(self, run: ExplainedRun, titles: Sequence[str], dialect: Dialect) -> str:
         if_passed = "the old tests' SQL works on the new schema"

@@ -22,7 +22,7 @@ Label = tuple[str, ...]
 """Identifies an address in any response to a step: the header, the JSON member, or the text of the link."""
 
 
-class Source(NamedTuple):
+class Offer(NamedTuple):
     step: ReplayStep
     label: Label
 
@@ -38,15 +38,15 @@ def addresses_in(request: Request, response: Response, origin: str) -> dict[Labe
     return found
 
 
-def sources_of(steps: Sequence[ReplayStep], origin: str) -> dict[ReplayStep, Source]:
+def sources_of(steps: Sequence[ReplayStep], origin: str) -> dict[ReplayStep, Offer]:
     """Return, for each GET, the latest response before it that had its address."""
-    offered: dict[str, Source] = {}
+    offered: dict[str, Offer] = {}
     found = {}
     for step in steps:
         if step.request.method == "GET" and step.request.target in offered:
             found[step] = offered[step.request.target]
         for label, targets in reversed(addresses_in(step.request, step.response, origin).items()):
-            offered |= dict.fromkeys(targets, Source(step, label))
+            offered |= dict.fromkeys(targets, Offer(step, label))
     return found
 
 

@@ -11,7 +11,7 @@ from http import HTTPStatus
 from urllib.parse import urljoin, urlsplit
 
 from pytest_swarm.analysis.audits.release.replay import Outcome
-from pytest_swarm.checks.skew.replay.addresses import LOCATION, Label, Source, addresses_in, place_of, sources_of
+from pytest_swarm.checks.skew.replay.addresses import LOCATION, Label, Offer, addresses_in, place_of, sources_of
 from pytest_swarm.checks.skew.replay.comparison import ReplayResult, redirect_of
 from pytest_swarm.checks.skew.replay.destructive import is_destructive
 from pytest_swarm.checks.skew.replay.explorer import Scope
@@ -83,7 +83,7 @@ class Pages:
         return [place_of(page.request.target) for page in earlier if _is_page(page)]
 
     @functools.cached_property
-    def sources(self) -> dict[ReplayStep, Source]:
+    def sources(self) -> dict[ReplayStep, Offer]:
         """The response in which the recorded client found each step's address."""
         return sources_of(self._steps, self._origin)
 

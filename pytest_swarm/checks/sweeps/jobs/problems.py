@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import math
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
@@ -11,9 +12,10 @@ from pytest_swarm.analysis.audits.release.observations import LOST, Aspect, Cell
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.budget import JOBS_LOST_KEY
 from pytest_swarm.analysis.causes import fixes
+from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.analysis.causes.service_facts import SHELLS
 from pytest_swarm.runtime.messages import Dialect, counted
-from pytest_swarm.verdict.drafts import Draft, ProblemKind, Rank
+from pytest_swarm.verdict.claims import Claim, Harm, ProblemKind, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
@@ -32,10 +34,15 @@ _OF_A_PASS = {
     "returned": "returned its job to the queue",
 }
 _MIN_GRACE_SECONDS = 30
+_IF_FIXED = "If this release fixes the stop, accept them, once. Otherwise, give longer jobs more time."
 
 
 class JobProblem(ProblemKind):
-    JOBS_LOST = Rank.DATA, "The stop of {subject} loses jobs"
+    JOBS_LOST = (
+        Rank.DATA,
+        "The stop of {subject} loses jobs",
+        "Make the worker finish its jobs within its grace period, or put them back.",
+    )
     FAULTY_STOP = Rank.DATA, "The stop of {subject[0]} loses jobs: {why}"
 
 
@@ -45,7 +52,7 @@ class JobExplainer(Explainer):
     def applies_to(self, run: Measured) -> bool:
         return run.audits.sweeps is not None and run.audits.sweeps.jobs is not None
 
-    def symptoms(self, run: ExplainedRun) -> Iterator[Draft]:
+    def harms(self, run: ExplainedRun) -> Iterator[Harm]:
         losses = defaultdict(list)
         for cell in run.audits.sweeps.cells if run.audits.sweeps else ():
             if cell.subject.aspect is Aspect.STOP and cell.symptom == LOST:
@@ -66,30 +73,32 @@ def _jobs_of(run: Measured) -> JobsAudit:
     return run.audits.sweeps.jobs
 
 
-def _of_losses(service: str, cells: Sequence[Cell], jobs: JobsAudit) -> Draft:
-    draft = JobProblem.JOBS_LOST(service, keys={JOBS_LOST_KEY})
-    draft.steps = {Step.ROLLBACK if cell.state is State.ROLLBACK else Step.ROLLOUT for cell in cells}
-    draft.add("lost", ", and ".join(f"{counted(cell.failures, 'job')} {cell.state.description}" for cell in cells))
-    draft.add("seen", cells[0].what)
+def _of_losses(service: str, cells: Sequence[Cell], jobs: JobsAudit) -> Harm:
     stop = next((stop for stop in jobs.stops if stop.service == service), None)
+    harm = Harm(_claim_of(service, stop, cells[0].what), keys={JOBS_LOST_KEY})
+    harm.steps = {Step.ROLLBACK if cell.state is State.ROLLBACK else Step.ROLLOUT for cell in cells}
+    harm.add("lost", ", and ".join(f"{counted(cell.failures, 'job')} {cell.state.description}" for cell in cells))
+    harm.add("seen", cells[0].what)
+    return harm
+
+
+def _claim_of(service: str, stop: WorkerStop | None, seen: str) -> Claim:
     if stop is not None and (stop.outcome == "lost" or stop.was_killed):
-        draft.code = stop.cause.value
-        draft.restate(JobProblem.FAULTY_STOP((service, stop.cause), why=_TITLES[stop.cause]))
         held = f"; the test kept a job waiting for its database for {stop.held_seconds:.1f} s of that"
         is_held = round(stop.held_seconds, 1) and stop.handles_signal and not stop.later_jobs
-        draft.add("stop", f"{stop}{held if is_held else ''}")
-        if stop.other_signal and stop.other_exit_seconds is None:
-            draft.add("tried", f"with {stop.other_signal}, a copy was not seen to stop correctly either")
         text, settings = _advice(stop)
-        draft.fix = f"{text} If the library runs such jobs again later, accept them."
-        draft.fixes = fixes.for_service(settings, service, fixes.Form.COMPOSE)
-    elif stop is not None and stop.is_correct:
-        draft.add("stop", f"the new version {_OF_A_PASS[stop.outcome]}: {stop}")
-        draft.fix = "If this release fixes the stop, accept them, once. Otherwise, give longer jobs more time."
-        draft.add_to_fix(f"{fixes.STOP_FIRST_LIMIT}.")
-    else:
-        draft.fix = "Make the worker finish its jobs within its grace period, or put them back."
-    return draft
+        proof = Source.STOPS("stop", f"{stop}{held if is_held else ''}").with_fix(
+            f"{text} If the library runs such jobs again later, accept them.",
+            fixes.for_service(settings, service, fixes.Form.COMPOSE),
+        )
+        claim = JobProblem.FAULTY_STOP.claim((service, stop.cause), proof, why=_TITLES[stop.cause])
+        if stop.other_signal and stop.other_exit_seconds is None:
+            claim = claim.citing("tried", f"with {stop.other_signal}, a copy was not seen to stop correctly either")
+        return dataclasses.replace(claim, code=stop.cause.value)
+    if stop is not None and stop.is_correct:
+        proof = Source.STOPS("stop", f"the new version {_OF_A_PASS[stop.outcome]}: {stop}")
+        return JobProblem.JOBS_LOST.claim(service, proof.with_fix(f"{_IF_FIXED} {fixes.STOP_FIRST_LIMIT}."))
+    return JobProblem.JOBS_LOST.claim(service, Source.STATES("seen", seen))
 
 
 def _advice(stop: WorkerStop) -> fixes.Advice:

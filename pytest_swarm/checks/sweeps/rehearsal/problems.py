@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.rehearsal import RehearsalOutcome, RehearsedService, StopKind
 from pytest_swarm.analysis.budget import ABANDONED_KEY
 from pytest_swarm.analysis.causes import fixes
-from pytest_swarm.checks.shutdown.same_stop import (
-    FIXED_BY_A_SHUTDOWN,
-    despite_graceful_stop,
-    fails_at_stops,
-    is_cut_at_stop,
-)
+from pytest_swarm.analysis.causes.proof import Source
+from pytest_swarm.checks.shutdown.same_stop import despite_graceful_stop, fails_at_stops, losses_at_stops
 from pytest_swarm.runtime.messages import Dialect, counted
-from pytest_swarm.verdict.drafts import Draft, LoggedLine, ProblemKind, Rank
+from pytest_swarm.verdict.claims import Claim, Harm, LoggedLine, ProblemKind, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured, is_limited
@@ -46,15 +42,17 @@ class RehearsalExplainer(Explainer):
     def applies_to(self, run: Measured) -> bool:
         return run.audits.rehearsal is not None
 
-    def diagnose(self, run: ExplainedRun, drafts: list[Draft]) -> list[Draft]:
+    def harms(self, run: ExplainedRun) -> Iterator[Harm]:
+        return (_harm_of(each) for each in _services(run) if each.has_failed and is_limited(run, ABANDONED_KEY))
+
+    def claims(self, run: ExplainedRun, harms: Sequence[Harm]) -> Iterator[Claim]:
         for each in _services(run):
-            if each.has_failed and is_limited(run, ABANDONED_KEY):
-                drafts = _with_failure(drafts, each)
-            elif each.outcome is RehearsalOutcome.PASSED and each.is_stop_judged and not each.speaks_http:
-                for draft in drafts:
-                    if is_cut_at_stop(run, draft, each.full_name):
-                        despite_graceful_stop(draft, _passed(each))
-        return drafts
+            own = [harm for harm in harms if harm.claim.cause == (RehearsalProblem.STOP_ABANDONS, each.service)]
+            for harm in losses_at_stops(harms, each.full_name):
+                if own:
+                    yield _of_same_stop(harm, own[0], each)
+                elif each.outcome is RehearsalOutcome.PASSED and each.is_stop_judged and not each.speaks_http:
+                    yield from despite_graceful_stop(run, harm, _passed(each))
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         for each in _services(run):
@@ -69,7 +67,7 @@ class RehearsalExplainer(Explainer):
                 yield Section.WARNING(f"at one of {len(each.stops)} stops of {each.service}, {example}")
             elif not is_limited(run, ABANDONED_KEY):
                 example = each.last_failure.failures[0]
-                yield Section.WARNING(f"{_draft_of(each).title}: {example}")
+                yield Section.WARNING(f"{_harm_of(each).claim.title}: {example}")
 
 
 def _services(run: Measured) -> list[RehearsedService]:
@@ -78,21 +76,12 @@ def _services(run: Measured) -> list[RehearsedService]:
     return [each for each in services if run.audits.rehearsed_fault(each.full_name) is None]
 
 
-def _with_failure(drafts: list[Draft], rehearsed: RehearsedService) -> list[Draft]:
-    """Add the problem of a rehearsal. What the load has lost at the stops of that service is the same fault."""
-    own = _draft_of(rehearsed)
-    if rehearsed.outcome is not RehearsalOutcome.ABANDONS:
-        return [*drafts, own]
-    at_stop = [draft for draft in drafts if draft.service == rehearsed.full_name and draft.code in FIXED_BY_A_SHUTDOWN]
-    if not at_stop:
-        return [*drafts, own]
-    of_load = at_stop[0]
-    of_load.add("also", f"{own.title}: {rehearsed.last_failure.failures[0]}")
-    of_load.keys |= own.keys
-    if rehearsed.fix or not of_load.fix:
-        of_load.fix = own.fix
-        of_load.fixes = own.fixes
-    return drafts
+def _of_same_stop(of_load: Harm, own: Harm, rehearsed: RehearsedService) -> Claim:
+    """What the load has lost at the stops of a service is the fault that its rehearsal has repeated."""
+    advised = own.claim.proof if rehearsed.fix or not of_load.claim.proof else of_load.claim.proof
+    assert advised is not None
+    proof = Source.STOPS("also", f"{own.claim.title}: {rehearsed.last_failure.failures[0]}")
+    return of_load.claim.proven_by(proof.with_fix(advised.fix, advised.settings)).about(of_load, own)
 
 
 def _passed(rehearsed: RehearsedService) -> str:
@@ -106,7 +95,7 @@ def _passed(rehearsed: RehearsedService) -> str:
     return f"the next update of {rehearsed.service} was rehearsed{without}: {', and '.join(results)}"
 
 
-def _draft_of(rehearsed: RehearsedService) -> Draft:
+def _harm_of(rehearsed: RehearsedService) -> Harm:
     stop = rehearsed.last_failure
     clients = listed(rehearsed.clients)
     if rehearsed.outcome is RehearsalOutcome.ABANDONS:
@@ -115,19 +104,17 @@ def _draft_of(rehearsed: RehearsedService) -> Draft:
         kind = RehearsalProblem.REPLACEMENT_NOT_FOLLOWED
     else:
         kind = RehearsalProblem.NO_RECONNECTION
-    draft = kind(rehearsed.service, steps={Step.ROLLOUT}, keys={ABANDONED_KEY}, signal=stop.signal, clients=clients)
+    proof = Source.STOPS("when", "in a rehearsal after the load, whose own counts do not include it")
     if rehearsed.fix and kind is RehearsalProblem.STOP_ABANDONS:
-        draft.fix = rehearsed.fix
-        draft.fixes = fixes.for_service(rehearsed.fixes, rehearsed.service, fixes.Form.COMPOSE)
-    draft.add("fails", *stop.failures)
-    draft.add("when", "in a rehearsal after the load, whose own counts do not include it")
+        proof = proof.with_fix(rehearsed.fix, fixes.for_service(rehearsed.fixes, rehearsed.service, fixes.Form.COMPOSE))
+    claim = kind.claim(rehearsed.service, proof, signal=stop.signal, clients=clients).citing("fails", *stop.failures)
     if stop.kind is StopKind.SIGNAL:
         counts = ", ".join(str(each.failed) for each in rehearsed.stops)
-        draft.add("stop", str(stop))
-        draft.add(
-            "count", f"failed Locust tasks in each of {len(rehearsed.stops)} stops: {counts}; none without a stop"
-        )
+        count = f"failed Locust tasks in each of {len(rehearsed.stops)} stops: {counts}; none without a stop"
+        claim = claim.citing("stop", str(stop)).citing("count", count)
     elif rehearsed.is_called_directly:
-        draft.add("seen", f"{clients} had connected to the addresses of the old tasks of {rehearsed.service}")
-    draft.logged = [LoggedLine(line, origin=service) for service, line in stop.logged]
-    return draft
+        claim = claim.citing(
+            "seen", f"{clients} had connected to the addresses of the old tasks of {rehearsed.service}"
+        )
+    logged = [LoggedLine(line, origin=service) for service, line in stop.logged]
+    return Harm(claim, steps={Step.ROLLOUT}, keys={ABANDONED_KEY}, logged=logged)

@@ -27,7 +27,9 @@ def test_it_prints_the_causes(content, tmp_path, capsys):
     (tmp_path / "file").write_bytes(content)
 
     assert main(["diagnose", str(tmp_path / "file")]) == 0
-    assert capsys.readouterr().out.startswith("6 of 270 lost\nnew-version-failed: 6 lost because ")
+    lines = capsys.readouterr().out.splitlines()
+    assert (lines[0], lines[3].split()) == ("6 of 270 lost", ["code", "new-version-failed"])
+    assert lines[-1].startswith("note: this recording is from version 0.1")
 
 
 @pytest.mark.parametrize("reason", BAD)

@@ -23,7 +23,7 @@ from pytest_swarm.analysis.phases import (
 )
 from pytest_swarm.analysis.route_history import _settled_periods
 from pytest_swarm.analysis.task_lifetimes import Transition, lifetimes_of
-from pytest_swarm.measure.recording_file import read_recording, save_recording
+from pytest_swarm.measure.recording_file import read_recording, save_input
 from pytest_swarm.measure.service_target import cooldown_after
 from pytest_swarm.runtime import clock
 from tests.unit.pytest_swarm.analysis.causes.test_recorded_runs import RECORDINGS
@@ -113,7 +113,7 @@ def test_an_old_recording_opens_and_a_new_one_keeps_the_outcome(tmp_path: Path) 
         for operation in phase["operations"]:
             operation.update(is_superseded=True, missed_moment="starting")
     (tmp_path / "edited").write_text(json.dumps(document))
-    save_recording(read_recording(tmp_path / "edited")[0], tmp_path / "new")
+    save_input(read_recording(tmp_path / "edited")[0], tmp_path / "new")
 
     assert outcomes(old) == {(False, "")}
     assert outcomes(tmp_path / "new") == {(True, "starting")}

@@ -20,6 +20,7 @@ from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.findings import Code
 from pytest_swarm.session.reports import write_reports
 from pytest_swarm.verdict.conclusion import verdict_of
+from tests.unit.pytest_swarm import proofs
 from tests.unit.pytest_swarm.rollouts import books, failed_test, load_run, session_of
 from tests.unit.pytest_swarm.verdict.releases import RELEASE, release, three_problems
 
@@ -103,7 +104,7 @@ def test_both_show_the_text_of_the_override_instead_of_a_path_on_the_runner(repo
     run = from_a_ref((Cause.ONE_REPLICA, range(160, 165)))
     settings = fixes.for_service([fixes.start_first("update_config")], "web", fixes.Form.COMPOSE)
     config = dataclasses.replace(run.config, results=Path("/runner/work"))
-    run = dataclasses.replace(run, causes=(dataclasses.replace(run.causes[0], settings=settings),), config=config)
+    run = dataclasses.replace(run, inferred=(proofs.revised(run.inferred[0], settings=settings),), config=config)
 
     for report in reports(run):
         assert "services:\n  web:\n    deploy:\n      update_config:\n" in report.text_content()

@@ -10,7 +10,6 @@ from msgspec.structs import replace
 
 from pytest_swarm.analysis.baseline import compare, parse_tolerances
 from pytest_swarm.analysis.causes.advice import Cause
-from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.report.model import BootSeconds, ClassCounts, FailureSummary, Summary
 from pytest_swarm.report.process_outcome import TerminalVerdict
 from pytest_swarm.report.summary import summarize_run
@@ -25,6 +24,7 @@ from pytest_swarm.report.terminal import (
 )
 from pytest_swarm.session.outcome import summarize
 from pytest_swarm.verdict.model import Conclusion, Evidence, Problem, Word
+from tests.unit.pytest_swarm import proofs
 from tests.unit.pytest_swarm.drawings import a_loss
 from tests.unit.pytest_swarm.rollouts import session_of
 
@@ -119,7 +119,7 @@ def test_the_comparison_fits_the_width_and_omits_zero_classes(name: str) -> None
 
 def test_a_cause_is_shown_by_its_message() -> None:
     run = a_loss()
-    run = dataclasses.replace(run, causes=(LossCause(Cause.STOPPED_BUSY, 1, (), "", losses=run.ledger.losses),))
+    run = dataclasses.replace(run, inferred=(proofs.found(Cause.STOPPED_BUSY, 1, (), "", losses=run.ledger.losses),))
 
     assert "1. A task was stopped with in-flight requests (1 request lost)" in run_lines(summarize_run(run))
 

@@ -17,7 +17,7 @@ RECORDINGS = sorted((Path(__file__).parents[1] / "analysis/causes/recordings").i
 
 def diagnosed(recording):
     result = load_run(recording.ledger, operations_in(recording.ledger.phases))
-    return dataclasses.replace(result, causes=recording.causes())
+    return dataclasses.replace(result, inferred=recording.causes())
 
 
 def failing(*states, path="/list", status=500):

@@ -12,16 +12,16 @@ from pytest_swarm.analysis.audits.release.schema import SchemaAudit
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import SweepAudit, SweepProblem, TaskFailure
 from pytest_swarm.analysis.causes.advice import Cause
-from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.findings import RunFinding
 from pytest_swarm.cli.reporting import exit_status
 from pytest_swarm.measure.recording_file import read_recording
 from pytest_swarm.runtime.messages import KEYWORDS, Message
+from pytest_swarm.verdict.claims import Draft
 from pytest_swarm.verdict.conclusion import verdict_of, without_routine
-from pytest_swarm.verdict.drafts import Draft
 from pytest_swarm.verdict.explainer import Remark
 from pytest_swarm.verdict.problems import failing_problems
+from tests.unit.pytest_swarm import proofs
 from tests.unit.pytest_swarm.checks.sweeps.scripted_stack import Site
 from tests.unit.pytest_swarm.snapshots.runs import RECORDINGS, RELEASES, diagnosed, with_faulty_shutdown
 from tests.unit.pytest_swarm.verdict import releases
@@ -102,15 +102,15 @@ def swept_without_a_cause():
 def without_a_schema_change():
     schema = SchemaAudit(compared=("db",), unchanged=("db",))
     run = releases.release(Audits(schema=schema), (Cause.BOTH_VERSIONS_BROKEN, range(160, 170)))
-    advised = dataclasses.replace(run.causes[0], advice=Cause.BOTH_VERSIONS_BROKEN.advice)
-    return dataclasses.replace(run, causes=(advised,))
+    advised = proofs.revised(run.inferred[0], advice=Cause.BOTH_VERSIONS_BROKEN.advice)
+    return dataclasses.replace(run, inferred=(advised,))
 
 
 def lost_at_a_faulty_stop():
     """The load and the shutdown check have found the same stop."""
     run = with_faulty_shutdown("lost=0,abandoned=0")
-    stop = LossCause(Cause.STOPPED_BUSY, 1, (), "Shut down gracefully.", losses=run.ledger.losses, full_name="web")
-    return dataclasses.replace(run, causes=(stop,))
+    stop = proofs.found(Cause.STOPPED_BUSY, 1, (), "Shut down gracefully.", losses=run.ledger.losses, full_name="web")
+    return dataclasses.replace(run, inferred=(stop,))
 
 
 @pytest.mark.parametrize(

@@ -16,11 +16,11 @@ from pytest_swarm.analysis.audits.release.services import LoggedException, Servi
 from pytest_swarm.analysis.audits.release.skew import LoggedError, Method, SkewAudit, SkewProblem
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.causes.advice import Cause
-from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.loss_groups import group_losses
 from pytest_swarm.analysis.phases import Operation, split_into_phases
 from pytest_swarm.measure.result import ChangeOutcome, Result
+from tests.unit.pytest_swarm import proofs
 from tests.unit.pytest_swarm.books import record
 from tests.unit.pytest_swarm.rollouts import STARTED, load_run, revised
 
@@ -51,7 +51,7 @@ def release(
     ledger = balance(records, [], split_into_phases(STARTED, STARTED + 35, operations), len(records))
     by_id = {each.record.request_id: each for each in ledger.losses}
     findings = [
-        LossCause(cause, len(own), (), "Do this.", losses=[by_id[records[each].request_id] for each in own])
+        proofs.found(cause, len(own), (), "Do this.", losses=[by_id[records[each].request_id] for each in own])
         for cause, own in losses
     ]
     audits = revised(Audits(release=RELEASE).merged(audits))
@@ -59,7 +59,7 @@ def release(
     return dataclasses.replace(
         load_run(ledger, operations, budget=budget),
         verdicts=tuple(Budget.parse(budget).judge(ledger, audits.metrics(), covered)),
-        causes=tuple(findings),
+        inferred=tuple(findings),
         audits=audits,
         change=ChangeOutcome(failure),
     )

@@ -21,7 +21,7 @@ def test_an_update_that_fails_during_a_drain_does_not_blame_its_version(drained,
     (problem,) = problems_of(release(operations=(drain, FAILED), failure="the update was rolled back"))
 
     assert (problem.code, problem.title) == ("update-incomplete", title)
-    assert ("Make the new version start" in problem.fix) is (drained == 5)
+    assert ("Repeat the update without that step" in problem.fix) is (drained == 20)
 
 
 def test_a_crash_names_the_service_that_had_no_node():

@@ -17,7 +17,6 @@ from pytest_swarm.analysis.audits.writes import WritesAudit
 from pytest_swarm.analysis.baseline import parse_tolerances
 from pytest_swarm.analysis.budget import Budget, Verdict
 from pytest_swarm.analysis.causes.advice import Cause
-from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.findings import Code
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.load_settings.routes import RouteSettings
@@ -28,12 +27,11 @@ from pytest_swarm.measure.result import ChangeOutcome, Result, Undo
 from pytest_swarm.options import Options
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.progress import Progress
-from pytest_swarm.verdict.drafts import LoggedLine, merge
 from pytest_swarm.verdict.model import Conclusion, Problem, Word
 from pytest_swarm.verdict.problems import problems_of
-from pytest_swarm.verdict.stack_problems import StackProblem
 from pytest_swarm.verdict.text import WIDTH, brief
 from tests.support.printed import unwrapped
+from tests.unit.pytest_swarm import proofs
 from tests.unit.pytest_swarm.books import record
 from tests.unit.pytest_swarm.rollouts import load_run
 from tests.unit.pytest_swarm.verdicts import conclusion_of, evidence
@@ -199,19 +197,10 @@ def test_an_empty_message_is_printed(capsys: pytest.CaptureFixture[str]) -> None
     assert brief(Conclusion(result=Word.FAILED), [Problem(code="", title="")])[0].text == "FAILED"
 
 
-def test_an_exception_of_many_routes_is_kept_once() -> None:
-    """Each draft is compared with the exceptions of the earlier ones, so copies would take quadratic time."""
-    drafts = [
-        dataclasses.replace(StackProblem.STARVED(), logged=[LoggedLine("KeyError: 1", "old")]) for _ in range(100)
-    ]
-
-    assert [each.logged for each in merge(drafts, ())] == [[LoggedLine("KeyError: 1", "old")]]
-
-
 def test_losses_on_many_routes_are_one_problem() -> None:
     run = run_of(UPDATE, lost=range(60, 250))
     for number, each in enumerate(run.ledger.losses):
         each.record.path = f"/{'x' * number}"
-    finding = LossCause(Cause.NEW_VERSION_BROKEN, 190, (), "", losses=run.ledger.losses)
+    finding = proofs.found(Cause.NEW_VERSION_BROKEN, 190, (), "", losses=run.ledger.losses)
 
-    assert [each.lost for each in problems_of(dataclasses.replace(run, causes=(finding,)))] == [190]
+    assert [each.lost for each in problems_of(dataclasses.replace(run, inferred=(finding,)))] == [190]

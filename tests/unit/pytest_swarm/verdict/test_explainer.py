@@ -6,8 +6,8 @@ import dataclasses
 from collections.abc import Iterator
 
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
+from pytest_swarm.verdict.claims import Harm, ProblemKind, Rank
 from pytest_swarm.verdict.conclusion import verdict_of
-from pytest_swarm.verdict.drafts import Draft, ProblemKind, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section
 from tests.unit.pytest_swarm.rollouts import books, load_run
 
@@ -17,7 +17,7 @@ class CacheProblem(ProblemKind):
 
 
 class CacheExplainer(Explainer):
-    def symptoms(self, run: ExplainedRun) -> Iterator[Draft]:
+    def harms(self, run: ExplainedRun) -> Iterator[Harm]:
         yield CacheProblem.CACHE_EMPTIED()
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:

@@ -4,14 +4,15 @@ import dataclasses
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.causes.advice import Cause
-from pytest_swarm.verdict.drafts import ProblemCause
+from pytest_swarm.verdict.claims import ProblemCause
 from pytest_swarm.verdict.problems import failing_problems
+from tests.unit.pytest_swarm import proofs
 from tests.unit.pytest_swarm.verdict.releases import release
 
 
 def losing(cause, requests=range(160, 170), service="", budget="lost=0"):
     run = release(Audits(), (cause, requests), budget=budget)
-    return dataclasses.replace(run, causes=(dataclasses.replace(run.causes[0], service=service),))
+    return dataclasses.replace(run, inferred=(proofs.revised(run.inferred[0], service=service),))
 
 
 def test_the_number_and_the_time_of_the_losses_do_not_matter():

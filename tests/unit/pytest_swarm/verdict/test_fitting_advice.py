@@ -32,14 +32,13 @@ def test_only_a_timeout_during_a_shortage_is_blamed_on_the_machine(output, busy,
     problem = problem_of_unhealthy_task(describe_starvation(output, 100.0, busy_samples(busy)))
 
     assert problem.title.startswith("The machine was short of CPU") == is_starved
-    assert ("schema" in problem.fix) != is_starved
+    assert bool(problem.fix) == is_starved
 
 
 @pytest.mark.parametrize(
-    ("known", "is_ruled_out"),
-    [({"unchanged": ("db",)}, True), ({}, False), ({"unchanged": ("db",), "not_compared": {"db2": "timeout"}}, False)],
+    "schema", [None, SchemaAudit(compared=("db",), unchanged=("db",)), SchemaAudit(compared=("db",))]
 )
-def test_an_unchanged_schema_is_ruled_out(known, is_ruled_out):
-    problem = problem_of_unhealthy_task(schema=SchemaAudit(compared=("db",), **known))
+def test_only_a_schema_that_was_seen_to_change_is_blamed_for_the_exit_of_the_old_version(schema):
+    problem = problem_of_unhealthy_task(schema=schema)
 
-    assert problem.fix.startswith("The schema did not change") == is_ruled_out
+    assert ("newer schema" in problem.fix) == bool(schema and not schema.unchanged)

@@ -15,6 +15,7 @@ from pytest_swarm.analysis.connection_tracking import TaskPlace
 from pytest_swarm.analysis.phases import Replacement
 from pytest_swarm.verdict.problems import problems_of
 from swarm_loadgen.record import Shape
+from tests.unit.pytest_swarm import proofs
 from tests.unit.pytest_swarm.verdict.releases import UPDATE, logged, release
 from tests.unit.pytest_swarm.verdicts import evidence
 
@@ -24,9 +25,9 @@ from tests.unit.pytest_swarm.verdicts import evidence
 )
 def test_a_loss_at_a_stop_names_the_version_that_stopped(images: tuple[str, ...], version: str) -> None:
     run = release(Audits(), (Cause.STOPPED_BUSY, range(160, 165)))
-    finding = dataclasses.replace(run.causes[0], stopped_images=images, settings=[fixes.stop_signal("SIGINT")])
+    finding = proofs.revised(run.inferred[0], stopped_images=images, settings=[fixes.stop_signal("SIGINT")])
 
-    (problem,) = problems_of(dataclasses.replace(run, causes=(finding,)))
+    (problem,) = problems_of(dataclasses.replace(run, inferred=(finding,)))
 
     assert [line.text.partition(":")[0] for line in problem.evidence if line.label == "version"] == [version]
     assert problem.config == "stop_signal: SIGINT"
@@ -42,7 +43,7 @@ def test_a_loss_at_a_stop_names_the_version_that_stopped(images: tuple[str, ...]
 def test_the_warm_up_of_the_first_tasks_is_not_a_second_problem(cause: Cause, problems: list[tuple[str, int]]) -> None:
     run = release(Audits(), (cause, range(160, 165)), (cause, range(3)))
 
-    found = problems_of(dataclasses.replace(run, causes=run.causes[:1]))
+    found = problems_of(dataclasses.replace(run, inferred=run.inferred[:1]))
 
     assert [(problem.code, problem.lost) for problem in found] == problems
 
@@ -78,19 +79,19 @@ def test_a_pass_on_a_page_says_that_its_assets_were_not_requested(
 
 def test_a_service_that_was_down_behind_another_has_its_own_problem() -> None:
     run = release(Audits(), (Cause.ONE_REPLICA, range(160, 165)))
-    api = dataclasses.replace(run.causes[0], service="api", losses=())
-    web = dataclasses.replace(run.causes[0], service="web", hidden=(api,))
+    api = proofs.revised(run.inferred[0], service="api", losses=())
+    web = proofs.revised(run.inferred[0], service="web", hidden=(api,))
 
-    problems = problems_of(dataclasses.replace(run, causes=(web,)))
+    problems = problems_of(dataclasses.replace(run, inferred=(web,)))
 
     assert [(problem.title.partition(",")[0], problem.lost) for problem in problems] == [("At web", 5), ("At api", 0)]
 
 
 def test_an_exception_that_the_diagnosis_quotes_is_shown_once() -> None:
     run = logged(release(Audits(), (Cause.OWN_FAILURE, range(160, 165))), "OSError: refused")
-    quoting = dataclasses.replace(run.causes[0], evidence=(("log", "web: OSError: refused"),))
+    quoting = proofs.revised(run.inferred[0], evidence=(("log", "web: OSError: refused"),))
 
-    (problem,) = problems_of(dataclasses.replace(run, causes=(quoting,)))
+    (problem,) = problems_of(dataclasses.replace(run, inferred=(quoting,)))
 
     assert evidence(problem, "log") == ["web: OSError: refused"]
 
@@ -106,8 +107,8 @@ def test_losses_with_an_exception_are_not_called_unidentified() -> None:
 @pytest.mark.parametrize(("version", "lines"), [("shop:1", ["old: KeyError: a"]), ("shop:2", [])])
 def test_a_stop_quotes_only_the_version_that_stopped(version: str, lines: list[str]) -> None:
     run = logged(release(Audits(), (Cause.ERRORS_WHILE_STOPPING, range(160, 165))), "KeyError: a", version)
-    stop = dataclasses.replace(run.causes[0], stopped_images=("shop:1",))
+    stop = proofs.revised(run.inferred[0], stopped_images=("shop:1",))
 
-    (problem,) = problems_of(dataclasses.replace(run, causes=(stop,)))
+    (problem,) = problems_of(dataclasses.replace(run, inferred=(stop,)))
 
     assert evidence(problem, "log") == lines

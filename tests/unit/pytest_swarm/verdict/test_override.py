@@ -14,9 +14,10 @@ from pytest_swarm.analysis.causes.fixes import Fix, Form
 from pytest_swarm.analysis.stack_files import StackFiles
 from pytest_swarm.cluster.compose.compose_files import resolve
 from pytest_swarm.cluster.compose.plan import plan_stack
-from pytest_swarm.measure.override_file import save_override
+from pytest_swarm.measure.result_files import save_files
 from pytest_swarm.verdict.model import Problem
 from pytest_swarm.verdict.override import override_of
+from tests.unit.pytest_swarm import proofs
 from tests.unit.pytest_swarm.analysis.causes.scenes import IN_GAP, REFUSED, loss_in
 from tests.unit.pytest_swarm.verdict.releases import release
 
@@ -120,8 +121,8 @@ def test_the_verdict_and_the_file_say_what_to_edit_for_a_swarm(tmp_path):
 def saved(folder, setting, files=None):
     run = release(Audits(), (Cause.ONE_REPLICA, range(160, 165)))
     run = replace(run, service=replace(run.service, stack_files=files))
-    cause = replace(run.causes[0], settings=problem(setting).fixes)
-    return save_override(replace(run, causes=(cause,), config=replace(run.config, results=folder)))
+    cause = proofs.revised(run.inferred[0], settings=problem(setting).fixes)
+    return save_files(replace(run, inferred=(cause,), config=replace(run.config, results=folder)))
 
 
 def test_the_verdict_names_the_file_and_a_later_run_keeps_it(tmp_path):

@@ -9,6 +9,7 @@ from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.release import VersionNames
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.verdict.problems import problems_of
+from tests.unit.pytest_swarm import proofs
 from tests.unit.pytest_swarm.checks.shutdown.test_same_stop import AUDIT, FAULT
 from tests.unit.pytest_swarm.verdict.releases import RELEASE, release
 from tests.unit.pytest_swarm.verdicts import conclusion_of, evidence
@@ -18,7 +19,7 @@ FROM_MAIN = structs.replace(RELEASE, names=VersionNames("main", "the working tre
 
 def with_old_loss(cause, audits, **settings):
     run = release(audits, (cause, range(160, 165)), **settings)
-    return replace(run, causes=(replace(run.causes[0], preexisting="the same policy", full_name="web"),))
+    return replace(run, inferred=(proofs.revised(run.inferred[0], preexisting="the same policy", full_name="web"),))
 
 
 def test_a_preexisting_loss_names_the_ref_and_its_evidence_and_still_fails():
@@ -67,5 +68,5 @@ def test_a_problem_is_marked_only_if_all_its_symptoms_are_preexisting():
     run = with_old_loss(Cause.STOPPED_BUSY, Audits(shutdown=shutdown), budget="abandoned=0")
 
     assert [problem.already_in for problem in problems_of(run)] == ["the old version"]
-    run = replace(run, causes=(replace(run.causes[0], preexisting=""),))
+    run = replace(run, inferred=(proofs.revised(run.inferred[0], preexisting=""),))
     assert [problem.already_in for problem in problems_of(run)] == [""]

@@ -124,7 +124,7 @@ def test_a_failed_rollback_is_the_effect_of_an_old_version_that_cannot_start() -
     (found,) = problems_of(run)
 
     assert (found.code, found.lost, safety(run)) == ("restart", 90, ("safe", "unsafe"))
-    assert [each.label for each in found.evidence] == ["fails", "step", "service", "log"]
+    assert [each.label for each in found.evidence] == ["fails", "when", "step", "service", "log"]
 
 
 def test_a_failed_migration_quotes_its_exception() -> None:

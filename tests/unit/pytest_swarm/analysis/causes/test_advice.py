@@ -9,13 +9,13 @@ import pytest
 import yaml
 
 from pytest_swarm.analysis.causes.advice import Cause
-from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.causes.fixes import Form
 from pytest_swarm.analysis.causes.proxies import TRAEFIK
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts, TaskFacts, server_named
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.causes.stops import Ending, Stop
 from tests.support.advice import advice_for_cause
+from tests.unit.pytest_swarm import proofs
 
 FACTS = ServiceFacts(replicas=1, order="stop-first", has_healthcheck=False, target_port=8080, name="api")
 DEPLOYED = dataclasses.replace(FACTS, form=Form.DEPLOY)
@@ -29,12 +29,13 @@ def shutdown_advice(
 
 @pytest.mark.parametrize("cause", Cause)
 def test_each_cause_has_a_unique_code_a_message_and_advice(cause: Cause) -> None:
-    finding = LossCause(cause, 2, (), advice_for_cause(cause, FACTS, 1.0)[0])
+    finding = proofs.found(cause, 2, (), advice_for_cause(cause, FACTS, 1.0)[0])
 
     assert re.fullmatch(r"[a-z]+(-[a-z]+)*", finding.code)
     assert [each for each in Cause if each.code == finding.code] == [cause]
     # A time or a status alone shows no mechanism.
-    assert bool(finding.advice) is (cause not in (Cause.DURING_MIGRATION, Cause.REJECTED))
+    assert bool(finding.advice) is (finding.proof is not None)
+    assert bool(cause.advice) is bool(finding.advice)
     assert str(finding).startswith(f"2 lost because {cause.message}. {finding.advice}".rstrip())
 
 

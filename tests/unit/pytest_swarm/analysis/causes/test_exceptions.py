@@ -4,7 +4,6 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.exceptions import exception_kind, match_exceptions
 from pytest_swarm.analysis.causes.recording import RunRecording, to_json
 from tests.unit.pytest_swarm.analysis.causes.scenes import NEW, OTHER, WITHDRAWN, loss_in
@@ -102,15 +101,6 @@ def test_a_stop_explains_a_loss_just_outside_its_period():
     )
 
     assert found == {"errors-while-stopping": 2}
-
-
-def test_a_cause_that_a_sweep_has_shown_covers_the_other_routes_with_its_exception():
-    run = run_of([(26.1, "new", KEY_ERROR), (60.0, "new", KEY_ERROR)])
-    run.ledger.losses[1].record.path = "/export"
-
-    found = replace(run, swept={("GET", "/export", 500): Cause.NEW_VERSION_BROKEN}).causes()
-
-    assert [(cause.code, cause.count) for cause in found] == [("new-version-failed", 2)]
 
 
 def test_a_line_belongs_to_one_request_but_any_task_that_logged_then_may_have_had_it():

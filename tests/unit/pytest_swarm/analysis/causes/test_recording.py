@@ -33,12 +33,12 @@ def test_every_scene_has_the_same_causes_in_its_recording():
         assert diagnosis(stored(original)) == diagnosis(original), name
 
 
-def test_a_route_that_fails_in_a_sweep_is_no_fault_of_a_start():
+def test_an_older_recording_keeps_the_causes_that_its_sweeps_found():
     starting = recording_of({"outcome": 500, "has_healthcheck": True})
-    swept = replace(starting, swept={("GET", "/", 500): Cause.NEW_VERSION_BROKEN})
+    older = to_json(starting) | {"swept": [{"route": ["GET", "/", 500], "cause": Cause.NEW_VERSION_BROKEN.value}]}
 
     assert [cause.code for cause in starting.causes()] == ["healthy-too-early"]
-    assert [cause.code for cause in stored(swept).causes()] == ["new-version-failed"]
+    assert [cause.code for cause in from_json(older).causes()] == ["new-version-failed"]
 
 
 def test_known_secrets_are_masked_and_the_places_of_unknown_ones_are_left_out():

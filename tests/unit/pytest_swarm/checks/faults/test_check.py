@@ -10,10 +10,9 @@ from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.checks.faults.check import FaultsCheck, add_recovery
-from pytest_swarm.checks.faults.problems import FaultsExplainer
 from pytest_swarm.measure.result import Observation
-from pytest_swarm.verdict.cause_drafts import draft_of_cause
 from pytest_swarm.verdict.problems import problems_of
+from tests.unit.pytest_swarm import proofs
 from tests.unit.pytest_swarm.checks.budgets import SEARCH_FOR_HARM
 from tests.unit.pytest_swarm.measure.scripted_load import BEGAN, ScriptedLoad
 from tests.unit.pytest_swarm.rollouts import books, load_run
@@ -136,11 +135,10 @@ def test_a_task_that_the_test_kills_without_waiting_has_not_failed_by_itself(loa
 def test_a_cause_behind_expected_losses_goes_with_them(load, lost, codes):
     load.lose(*lost)
     result = load.measure(lambda: isolate(load, "n1"))
-    (explainer,) = [each for each in result.explainers if isinstance(each, FaultsExplainer)]
-    at_caller, behind = draft_of_cause(Cause.UNEXPLAINED), draft_of_cause(Cause.ALL_REPLICAS)
-    at_caller.losses = behind.hidden_by = list(result.ledger.losses)
+    behind = proofs.found(Cause.ALL_REPLICAS, 0, (), "")
+    at_caller = proofs.found(Cause.UNEXPLAINED, len(lost), (), "", losses=result.ledger.losses, hidden=(behind,))
 
-    assert [draft.code for draft in explainer.diagnose(result, [at_caller, behind])] == codes
+    assert [problem.code for problem in problems_of(dataclasses.replace(result, inferred=(at_caller,)))] == codes
 
 
 @pytest.mark.parametrize(("nodes", "expected"), [(("n1", "n2"), ({}, 1)), (("n2",), ({"task-node": 1}, 0))])

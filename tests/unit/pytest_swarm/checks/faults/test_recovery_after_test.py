@@ -121,13 +121,14 @@ class Stack:
         result = release(Audits(expected_losses=expected), *self.losses, operations=(UPDATE, KILL))
         for entry in result.ledger.losses:
             entry.record.status = self.status
-        explainer = FaultsExplainer()
-        explainer.expected = frozenset(entry.record.request_id for entry in result.ledger.losses[self.unexpected :])
-        config = dataclasses.replace(result.config, budget=self.budget, explainers=[explainer])
+        expected = frozenset(entry.record.request_id for entry in result.ledger.losses[self.unexpected :])
+        config = dataclasses.replace(result.config, budget=self.budget, explainers=[FaultsExplainer()])
         judged = self.budget.judge(result.ledger, result.audits.metrics(), has_fault=True)
         verdicts = tuple(verdict for verdict in judged if verdict.key != "unrecovered")  # the check defers it
         settings = dataclasses.replace(result.settings, cookies=True)
-        return dataclasses.replace(result, config=config, verdicts=verdicts, settings=settings)
+        return dataclasses.replace(
+            result, config=config, verdicts=verdicts, settings=settings, expected_losses=expected
+        )
 
     def _requests(self):
         self.failing_trials -= 1

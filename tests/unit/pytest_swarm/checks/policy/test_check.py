@@ -10,7 +10,7 @@ import pytest
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.budget import Budget
-from pytest_swarm.analysis.causes.causes import Cause, LossCause
+from pytest_swarm.analysis.causes.causes import Cause
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
 from pytest_swarm.checks.policy.check import PolicyCheck
@@ -18,6 +18,7 @@ from pytest_swarm.cluster.services.service_spec import version_of_tasks
 from pytest_swarm.measure.check import EndedLoad
 from pytest_swarm.measure.result import MeasureConfig
 from pytest_swarm.runtime import clock
+from tests.unit.pytest_swarm import proofs
 from tests.unit.pytest_swarm.books import record
 from tests.unit.pytest_swarm.checks.policy.histories import history, new, old
 from tests.unit.pytest_swarm.checks.policy.judging import kill
@@ -90,7 +91,7 @@ def checked(*services, budget="lost=0", nodes=lambda: NODES, operations=(), on_p
         ledger_of=None,
         operations=operations,
         audits=Audits(),
-        causes=(LossCause(Cause.ALL_REPLICAS, 1, (), "", losses=ledger.losses),),
+        causes=(proofs.found(Cause.ALL_REPLICAS, 1, (), "", losses=ledger.losses),),
         diagnosed=[(None, SimpleNamespace(full_name=name)) for name in on_path],
     )
     return check.after_diagnosis(ended)
@@ -119,7 +120,7 @@ def test_only_a_service_on_the_requests_path_is_blamed_for_their_loss(on_path, c
 
     assert blamed.cause is cause
     if cause is Cause.POLICY_BROKEN:
-        assert (blamed.full_name, blamed.advice) == ("web", str(cause.advice))
+        assert blamed.full_name == "web"
 
 
 def test_a_load_without_an_update_has_an_audit_only_if_the_budget_counts_the_replicas():

@@ -3,10 +3,11 @@
 import pytest
 
 from pytest_swarm.analysis.audits.policy import PolicyRule, PolicyViolation, ServicePolicy, ServingCount
-from pytest_swarm.analysis.causes.causes import Cause, LossCause
+from pytest_swarm.analysis.causes.causes import Cause
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
 from pytest_swarm.checks.policy.outages import blame_violations
+from tests.unit.pytest_swarm import proofs
 from tests.unit.pytest_swarm.books import record
 from tests.unit.pytest_swarm.checks.policy.histories import history, old
 
@@ -23,7 +24,7 @@ def blamed(times, lost, succeeded=(), blind=(0.0, 0.0)):
     policy = ServicePolicy(
         service="web", replacements=2, fewest_serving=0, replicas=1, violations=violations, serving=SERVING
     )
-    cause = LossCause(Cause.ALL_REPLICAS, len(lost), (), "", losses=ledger.losses)
+    cause = proofs.found(Cause.ALL_REPLICAS, len(lost), (), "", losses=ledger.losses)
     _, causes = blame_violations(policy, [cause], history(old("a1", 11.0, blind=blind)), ledger)
     return [entry.record.scheduled for each in causes if each.cause is Cause.POLICY_BROKEN for entry in each.losses]
 

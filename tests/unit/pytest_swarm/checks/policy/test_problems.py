@@ -8,7 +8,7 @@ import pytest
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.faults import ExpectedLossesAudit
 from pytest_swarm.analysis.budget import BadBudget, Budget, require_in_baselines
-from pytest_swarm.analysis.causes.causes import Cause, LossCause
+from pytest_swarm.analysis.causes.causes import Cause
 from pytest_swarm.analysis.cluster_lanes import ClusterLanes
 from pytest_swarm.analysis.leader_spans import LeaderSpan
 from pytest_swarm.analysis.ledger import balance
@@ -22,6 +22,7 @@ from pytest_swarm.measure.measurement import result_of
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, ServiceInfo
 from pytest_swarm.plugin.search.summary import HistoryOutcome, summary_lines
 from pytest_swarm.verdict.problems import problems_of
+from tests.unit.pytest_swarm import proofs
 from tests.unit.pytest_swarm.books import record
 from tests.unit.pytest_swarm.checks.budgets import SEARCH_FOR_HARM, STRICT_SEARCH
 from tests.unit.pytest_swarm.checks.policy.histories import (
@@ -45,7 +46,7 @@ def result(observed, *operations, budget="lost=0", lost=(), cause=Cause.ALL_REPL
     records = [record(at, "refused" if at in lost else "answered", at=at + 0.5, seconds=0.01) for at in range(40)]
     ledger = balance(records, [], split_into_phases(0.0, 40.0, operations), len(records))
     causes = (
-        [LossCause(cause, len(lost), (), "Use start-first.", losses=ledger.losses, full_name="web")] if lost else []
+        [proofs.found(cause, len(lost), (), "Use start-first.", losses=ledger.losses, full_name="web")] if lost else []
     )
     histories = [dataclasses.replace(observed, full_name="web"), *others]
     diagnosed = EndedLoad(

@@ -11,12 +11,13 @@ from msgspec import structs
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.schema import SchemaAudit, SchemaChange, TableUse, changes_named_in
 from pytest_swarm.analysis.audits.release.services import ServiceFailure, ServicesAudit
-from pytest_swarm.analysis.causes.causes import Cause, LossCause
+from pytest_swarm.analysis.causes.causes import Cause
 from pytest_swarm.checks.schema.check_constraints import is_implied
 from pytest_swarm.checks.schema.column_types import loses_characters, type_change
 from pytest_swarm.checks.schema.comparison import breaking_changes
 from pytest_swarm.stack.database.catalog import rows_of, snapshot_of
 from pytest_swarm.verdict.problems import problems_of
+from tests.unit.pytest_swarm import proofs
 from tests.unit.pytest_swarm.verdicts import audited, conclusion_of, evidence
 
 
@@ -167,9 +168,9 @@ def test_a_change_is_a_warning_unless_it_explains_an_exception() -> None:
 @pytest.mark.parametrize(("emptied", "warnings"), [("shop_db", 0), ("shop_redis", 1)])
 def test_a_database_on_an_empty_volume_has_dropped_no_table(emptied: str, warnings: int) -> None:
     run = audited(Audits(schema=SchemaAudit(compared=("db",), changes=CHANGES[3:4])))
-    cause = LossCause(Cause.EMPTY_VOLUME, 0, (), "", full_name=emptied)
+    cause = proofs.found(Cause.EMPTY_VOLUME, 0, (), "", full_name=emptied)
 
-    assert len(conclusion_of(dataclasses.replace(run, causes=(cause,))).warnings) == warnings
+    assert len(conclusion_of(dataclasses.replace(run, inferred=(cause,))).warnings) == warnings
 
 
 def test_incomplete_output_is_not_taken_for_dropped_tables() -> None:

@@ -23,6 +23,7 @@ from pytest_swarm.cluster.services.service_spec import Deployment
 from pytest_swarm.runtime.messages import KEYWORDS
 from pytest_swarm.verdict.conclusion import verdict_of
 from pytest_swarm.verdict.model import Step
+from tests.unit.pytest_swarm import proofs
 from tests.unit.pytest_swarm.rollouts import STARTED, books, load_run
 from tests.unit.pytest_swarm.verdict.releases import release
 
@@ -201,7 +202,7 @@ def test_outside_a_release_the_measured_service_meets_the_budget(faulty: set[str
 
 def cut_at_stop(result: Result) -> LossCause:
     losses = result.ledger.losses
-    return LossCause(
+    return proofs.found(
         Cause.STOPPED_BUSY, 1, (), "Stop gracefully.", losses=losses, stopped_images=("web:1",), full_name="web"
     )
 
@@ -213,7 +214,7 @@ def test_a_release_is_the_fix_if_only_the_old_version_fails(faulty: set[str], im
     cause = cut_at_stop(result)
     web = FakeService("web", ("web:1", BEFORE), ("web:2", DURING))
 
-    result = checked(dataclasses.replace(result, causes=(cause,)), web)
+    result = checked(dataclasses.replace(result, inferred=(cause,)), web)
 
     assert ("This release is the fix" in result.explain()) is is_the_fix
     assert "Stop gracefully." not in result.explain()

@@ -12,6 +12,7 @@ from pytest_swarm.analysis.audits.shutdown import ShutdownAudit, ShutdownFault, 
 from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.verdict.problems import problems_of
+from tests.unit.pytest_swarm import proofs
 from tests.unit.pytest_swarm.verdict.releases import release
 
 GRACE = fixes.stop_grace_period(30)
@@ -37,7 +38,7 @@ AUDIT = ShutdownAudit(service="web", abandoned=2, fault=FAULT, stops=(STOP,))
 def test_a_service_gets_one_setting_for_its_stop(cause: Cause, service: str, budget: str, problems: list) -> None:
     run = release(Audits(shutdown=AUDIT), (cause, range(160, 165)), budget=budget)
 
-    found = problems_of(replace(run, causes=(replace(run.causes[0], full_name=service, settings=LONG),)))
+    found = problems_of(replace(run, inferred=(proofs.revised(run.inferred[0], full_name=service, settings=LONG),)))
 
     assert [(problem.code, problem.lost, problem.fixes) for problem in found] == problems
 
@@ -47,9 +48,9 @@ def test_a_service_gets_one_setting_for_its_stop(cause: Cause, service: str, bud
 def test_the_grace_period_of_the_load_stays_unless_the_check_has_one(budget: str, of_check: tuple) -> None:
     audit = structs.replace(AUDIT, fault=structs.replace(FAULT, fixes=of_check))
     run = release(Audits(shutdown=audit), (Cause.STOPPED_BUSY, range(160, 165)), budget=budget)
-    cause = replace(run.causes[0], full_name="web", settings=[fixes.stop_grace_period(31)])
+    cause = proofs.revised(run.inferred[0], full_name="web", settings=[fixes.stop_grace_period(31)])
 
-    (problem,) = problems_of(replace(run, causes=(cause,)))
+    (problem,) = problems_of(replace(run, inferred=(cause,)))
 
     assert problem.config == f"stop_grace_period: {36 if of_check else 31}s"
 
@@ -75,7 +76,7 @@ def test_a_graceful_server_is_not_told_to_become_one(request_number: int, waited
     loss.record.nth_on_connection = request_number
     loss.record.reused = None
 
-    (problem,) = problems_of(replace(run, causes=(replace(run.causes[0], full_name="web"),)))
+    (problem,) = problems_of(replace(run, inferred=(proofs.revised(run.inferred[0], full_name="web"),)))
 
     assert problem.code == code
     assert fix in problem.fix + problem.config

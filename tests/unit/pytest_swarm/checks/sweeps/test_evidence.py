@@ -12,7 +12,7 @@ from pytest_swarm.checks.sweeps.judge import judge
 from pytest_swarm.cli.main import main
 from pytest_swarm.cluster.logs import log_archive
 from pytest_swarm.load.sweep_channel import SweepFailed
-from pytest_swarm.measure.recording_file import read_recording, save_recording
+from pytest_swarm.measure.recording_file import read_recording, save_input
 
 EXCEPTION = "KeyError: 'address'"
 SWEPT = (State.MIGRATED, State.NEW, State.OLD_WORKERS, State.OLD_WEB)
@@ -316,11 +316,11 @@ def test_code_that_is_live_before_its_migration_is_a_cause(stack):
 
 def test_the_rows_replay_from_the_recording(stack, tmp_path, capsys):
     rows = stack(fails_in(State.OLD_WEB)).release().rows
-    save_recording(None, file := tmp_path / "recording.json.gz", rows)
+    save_input(None, file := tmp_path / "recording.json.gz", rows)
 
     assert judge(read_recording(file)[1]) == judge(rows)
     assert main(["diagnose", str(file)]) == 0
-    assert "new-data: the old version cannot read" in capsys.readouterr().out
+    assert "1. The old version cannot read" in capsys.readouterr().out
 
 
 def test_a_logged_error_links_a_vanished_url_to_a_file_whose_name_reports_mask(stack):

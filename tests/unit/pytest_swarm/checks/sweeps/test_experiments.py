@@ -9,8 +9,6 @@ from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.sweeps import after_load
 from pytest_swarm.checks.sweeps.emptied_stores import EmptiedStores, StoreReading
 from pytest_swarm.checks.sweeps.experiments import investigator
-from pytest_swarm.cli.main import main
-from pytest_swarm.measure.recording_file import save_recording
 from pytest_swarm.stack.client.versions import CopyFailed
 from tests.unit.pytest_swarm.checks.sweeps.scripted_stack import Site
 
@@ -234,14 +232,6 @@ def test_a_migration_that_damages_something_unseen_gets_no_fix(stack):
     (problem,) = stack(signed_out_from(State.MIGRATED)).release().problems
 
     assert (problem.code, problem.fix) == ("data-lost", "")
-
-
-def test_diagnose_reaches_the_same_conclusion(stack, tmp_path, capsys):
-    site = stack(on_new, in_experiment=cured_by("cache")).release()
-    save_recording(None, file := tmp_path / "recording.json.gz", site.rows, site.audit.investigation)
-
-    assert main(["diagnose", str(file)]) == 0
-    assert f"old-data: {site.problems[0].title}" in capsys.readouterr().out
 
 
 def test_a_temporary_file_is_no_note(stack):

@@ -7,12 +7,13 @@ import pytest
 from msgspec import structs
 
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.causes.causes import Cause, LossCause
+from pytest_swarm.analysis.causes.causes import Cause
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.checks.sweeps.timeline import state_at
 from pytest_swarm.runtime.messages import KEYWORDS
 from pytest_swarm.verdict.conclusion import verdict_of
 from pytest_swarm.verdict.problems import problems_of
+from tests.unit.pytest_swarm import proofs
 from tests.unit.pytest_swarm.verdict.releases import of_one_service
 
 
@@ -106,8 +107,8 @@ def test_the_losses_of_a_fault_belong_to_no_step(stack):
     ledger = dataclasses.replace(result.ledger, entries=(lost, *result.ledger.entries[1:]))
 
     def steps_of(cause):
-        causes = (LossCause(cause, 1, (), "", losses=[lost]),)
-        (problem,) = problems_of(dataclasses.replace(result, ledger=ledger, causes=causes))
+        causes = (proofs.found(cause, 1, (), "", losses=[lost]),)
+        (problem,) = problems_of(dataclasses.replace(result, ledger=ledger, inferred=causes))
         return problem.affects
 
     assert steps_of(Cause.NODE_DIED) == ()

@@ -23,6 +23,7 @@ from pytest_swarm.analysis.causes.advice import VERSION_SKEW_CAUSES, Cause
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.runtime.messages import KEYWORDS
 from pytest_swarm.verdict.conclusion import verdict_of
+from tests.unit.pytest_swarm import proofs
 from tests.unit.pytest_swarm.verdict.releases import DROPPED, MISSING, logged, release
 
 GRANTS = TaskFailure(task="Agent.list", visitor=Visitor.NEW, route="GET /grants", status=500, detail="returns 500")
@@ -184,9 +185,9 @@ def test_a_shared_exception_outweighs_a_cause_that_only_timing_suggests(rests_on
     found = problem("new-version", State.NEW, structs.replace(GRANTS, route="GET /"), version="new", line="KeyError: a")
     run = logged(swept((Cause.HEALTHY_TOO_EARLY, range(160, 170)), problems=(found,)), "KeyError: a", "shop:2")
     evidence = (("tasks", "task 2 starting for 3.5 s"),)
-    cause = dataclasses.replace(run.causes[0], rests_on_timing=rests_on_timing, evidence=evidence)
+    cause = proofs.revised(run.inferred[0], rests_on_timing=rests_on_timing, evidence=evidence)
 
-    problems = verdict_of(dataclasses.replace(run, causes=(cause,)), KEYWORDS)[1]
+    problems = verdict_of(dataclasses.replace(run, inferred=(cause,)), KEYWORDS)[1]
 
     assert [each.lost for each in problems] == lost
     assert not any("starting" in each.text for each in problems[0].evidence)

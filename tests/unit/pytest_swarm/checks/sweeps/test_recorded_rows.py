@@ -39,7 +39,7 @@ CURES = {
 
 @pytest.mark.parametrize("file", sorted(Path(__file__).with_name("recordings").iterdir()), ids=lambda file: file.name)
 def test_a_recorded_release_keeps_its_judgment(file):
-    _, rows, investigation = read_recording(file)
+    _, rows, investigation, _ = read_recording(file)
 
     audit = audit_from(judge(rows), investigation=investigation)
 
@@ -50,7 +50,9 @@ def test_a_recorded_release_keeps_its_judgment(file):
 
 @pytest.mark.parametrize("name", CURES)
 def test_recorded_experiments_lead_to_the_true_cause(name):
-    _, rows, investigation = read_recording(Path(__file__).with_name("recordings_with_experiments") / f"{name}.json.gz")
+    _, rows, investigation, _ = read_recording(
+        Path(__file__).with_name("recordings_with_experiments") / f"{name}.json.gz"
+    )
 
     (problem,) = audit_from(judge(rows), investigation=investigation).problems
 

@@ -96,7 +96,7 @@ class Stack:
         result = release(Audits(rehearsal=self.audit), *losses, budget=budget, operations=(MIGRATION, UPDATE))
         causes = tuple(dataclasses.replace(cause, full_name="stock") for cause in result.causes)
         verdicts = tuple(each for each in result.verdicts if each.key != "abandoned")
-        result = dataclasses.replace(result, verdicts=verdicts, causes=causes, measures_update=True)
+        result = dataclasses.replace(result, verdicts=verdicts, inferred=causes, measures_update=True)
         self.result = add_audit(of_one_service(result), checked)
         conclusion, problems = verdict_of(self.result, KEYWORDS)
         return conclusion.safety[ReleaseStep.ROLLOUT], [problem.title for problem in problems], conclusion

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.analysis.causes.causes import Cause, LossCause
+from pytest_swarm.analysis.causes.causes import Cause
 from pytest_swarm.analysis.findings import Code
 from pytest_swarm.cli.release.advise import PolicyTrial, advise, candidates
 from pytest_swarm.cli.release.check_config import advise_config
@@ -20,6 +20,7 @@ from pytest_swarm.cluster.services.service_spec import Deployment
 from pytest_swarm.measure.result import Result
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.progress import Progress
+from tests.unit.pytest_swarm import proofs
 from tests.unit.pytest_swarm.cli.release.test_check import arguments
 from tests.unit.pytest_swarm.rollouts import books, load_run
 
@@ -75,9 +76,14 @@ def test_the_fastest_policy_that_always_passes_is_advised(capsys: pytest.Capture
 
 
 def test_if_every_policy_loses_requests_the_causes_are_printed_once(capsys: pytest.CaptureFixture[str]) -> None:
-    causes = (LossCause(Cause.STOPPED_BUSY, 3, (), "Drain."),)
+    causes = []
 
-    assert run(lambda policy, _: dataclasses.replace(result_of(policy, True), causes=causes))[0] == FAILED
+    def losing(policy, _):
+        result = result_of(policy, True)
+        causes.append(proofs.found(Cause.STOPPED_BUSY, 0, (), "Drain.").with_losses(result.ledger.losses))
+        return dataclasses.replace(result, inferred=(causes[-1],))
+
+    assert run(losing)[0] == FAILED
 
     assert capsys.readouterr().out.endswith(f"lost=0: the service needs another change.\n{causes[0]}\n")
 

@@ -21,7 +21,6 @@ from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.release import ReleaseAudit, ReleaseCode, ReleasedService
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.causes.advice import Cause
-from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.causes.fixes import Fix, render
 from pytest_swarm.analysis.causes.hidden_losses import HiddenLoss
 from pytest_swarm.analysis.findings import Code, RunFinding
@@ -41,6 +40,7 @@ from pytest_swarm.runtime.host.entry_point import UsageError
 from pytest_swarm.runtime.messages import Message
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.verdict.problems import problems_of
+from tests.unit.pytest_swarm import proofs
 from tests.unit.pytest_swarm.rollouts import books, load_run
 from tests.unit.pytest_swarm.verdicts import conclusion_of
 
@@ -309,7 +309,7 @@ def test_an_unclear_release_is_a_usage_error(words: str, message: str) -> None:
 def test_a_missing_migration_does_not_hide_the_causes(finding: RunFinding, is_shown: bool) -> None:
     result = result_of({150: "reset"}, finding)
     result = dataclasses.replace(
-        result, causes=(LossCause(Cause.STOPPED_BUSY, 1, (), "", losses=result.ledger.losses),)
+        result, inferred=(proofs.found(Cause.STOPPED_BUSY, 1, (), "", losses=result.ledger.losses),)
     )
 
     assert (Cause.STOPPED_BUSY.code in [each.code for each in problems_of(result)]) == is_shown

@@ -2,10 +2,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_swarm.analysis.causes.causes import Cause, LossCause, with_unobserved
+from pytest_swarm.analysis.causes.causes import Cause, with_unobserved
 from pytest_swarm.cluster.inspection_errors import NoSuchNode
 from pytest_swarm.measure.observers.outgoing import read_outgoing
 from pytest_swarm.measure.observers.unobserved import Unobserved
+from tests.unit.pytest_swarm import proofs
 
 TASK = {"Status": {"ContainerStatus": {"PID": 7}}}
 
@@ -17,7 +18,7 @@ def failing_swarm(error: Exception) -> Mock:
 @pytest.mark.parametrize("error", [RuntimeError, ConnectionError, NoSuchNode])
 def test_the_main_cause_names_a_failed_inspection_once(error: type[Exception]) -> None:
     unobserved = Unobserved()
-    causes = [LossCause(cause, 1, (), "") for cause in (Cause.UNEXPLAINED, Cause.PROXY)]
+    causes = [proofs.found(cause, 1, (), "") for cause in (Cause.UNEXPLAINED, Cause.PROXY)]
 
     read_outgoing(failing_swarm(error("no secret")), [TASK, TASK], unobserved)
     main, other = with_unobserved(causes, {"web": unobserved.reasons}, lambda text: text.replace("secret", "***"))

@@ -1,0 +1,56 @@
+"""Makes claims of the causes in the catalogues of losses, of version skew and of known errors. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from pytest_swarm.analysis.audits.release.skew import CODES, SkewProblem
+from pytest_swarm.analysis.audits.release.sweeps import SweepProblem
+from pytest_swarm.analysis.causes.advice import VAGUE_CAUSES, Cause
+from pytest_swarm.analysis.causes.known_errors import cause_of_error
+from pytest_swarm.analysis.causes.proof import Proof, Source
+from pytest_swarm.analysis.causes.skew_causes import SkewCause
+from pytest_swarm.analysis.log_errors import shows_missing_schema
+from pytest_swarm.runtime.messages import Message
+from pytest_swarm.verdict.claims import Claim, Harm, ProblemCause, Rank
+from pytest_swarm.verdict.wording import sentence
+
+_SKEW_CAUSES = {cause.message: cause for cause in SkewCause}
+_VAGUE = {cause.code for cause in VAGUE_CAUSES}
+
+
+def claim_of_cause(cause: Cause, proof: Proof | None) -> Claim:
+    """The load, the tests and the sweeps have their own codes for a version skew, but it is one cause."""
+    if proof and not proof.fix and isinstance(cause.advice, str):
+        proof = proof.with_fix(cause.advice)
+    rank = Rank.RELEASE if cause.skew else Rank.STEADY if cause is Cause.FAILS_ANYWAY else Rank.LOSSES
+    return Claim(ProblemCause(cause.skew or cause), rank, cause.code, Message("{cause.message}", cause=cause), proof)
+
+
+def harm_of_cause(cause: Cause, proof: Proof | None) -> Harm:
+    return Harm(claim_of_cause(cause, proof), age=cause.skew.version if cause.skew else "")
+
+
+def claim_of_skew(cause: SkewCause, proof: Proof, code: str | None = None) -> Claim:
+    title = Message("{cause.message}", cause=cause)
+    code = CODES[cause] if code is None else code
+    return Claim(ProblemCause(cause), Rank.RELEASE, code, title, proof.with_fix(sentence(cause.fix)))
+
+
+def claim_of_audited(problem: SkewProblem | SweepProblem, proof: Proof) -> Claim:
+    """A recording from another version may have a message that names no cause of today."""
+    kind = _SKEW_CAUSES.get(problem.message, problem.cause)
+    title = Message("{problem.message}", problem=problem)
+    fix = sentence(problem.fix) if problem.fix else ""
+    return Claim(ProblemCause(kind), Rank.RELEASE, problem.cause, title, proof.with_fix(fix))
+
+
+def known_errors(harms: Sequence[Harm]) -> Iterator[Claim]:
+    """Yield the causes that the quoted errors identify."""
+    for harm in harms:
+        # A missing column is a further fault, which the known fix would not repair.
+        if any(shows_missing_schema(logged.line) for logged in harm.logged):
+            continue
+        for logged in harm.logged if harm.rank is Rank.RELEASE or harm.code in _VAGUE else ():
+            if cause := cause_of_error(logged.line):
+                yield claim_of_skew(cause, Source.ERRORS("log", str(logged)), code="").about(harm)
