@@ -13,7 +13,7 @@ from pytest_swarm.analysis.causes.exceptions import error_ending
 from pytest_swarm.analysis.causes.fixes import render
 from pytest_swarm.analysis.causes.proof import Proof, Source
 from pytest_swarm.analysis.causes.slow_requests import cause_of_slow_requests, cpu_shortage
-from pytest_swarm.analysis.findings import Code, Severity
+from pytest_swarm.analysis.findings import Code, FindingKind, Severity
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect, Message
 from pytest_swarm.verdict.acceptance import accepting_line, line_for
 from pytest_swarm.verdict.cause_claims import known_errors
@@ -198,7 +198,7 @@ def _as_problem(draft: Draft, run: Measured, versions: Versions, dialect: Dialec
         already_in = versions.old_name
         evidence.append(Evidence("origin", draft.preexisting))
     title = claim.title.render(dialect)
-    starts_with_name = draft.rank is Rank.DOUBT and claim.title.template.startswith("{")
+    starts_with_name = isinstance(draft.kind, FindingKind) and draft.kind.value[1].startswith("{")
     fix = Message.join(" ", filter(None, [claim.proof and claim.proof.fix, *draft.when_to_accept]))
     settings = (*draft.settings, *draft.acceptance)
     return Problem(

@@ -38,6 +38,8 @@ def proof_of(cause: Cause, loss: Loss) -> Proof | None:
         return Source.FAULTS("fault", labels) if faults else None
     if cause in _IN_RESPONSES:
         return Source.RESPONSES("seen", _IN_RESPONSES[cause])
+    if cause is Cause.PROXY_DOWN and not loss.gap:
+        return Source.RESPONSES("seen", f"{loss.facts.name} refused the clients' connections")
     if cause.skew:
         return Source.RESPONSES("seen", _pattern_of(loss))
     return Source.TASKS(*_tasks_at(loss, loss.run))
