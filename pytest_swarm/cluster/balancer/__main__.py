@@ -1,4 +1,4 @@
-"""Applies Docker's endpoint table whenever the engine logs a change. The node's entrypoint restarts it after a crash.
+"""Applies Docker's endpoints whenever the engine logs a change. The node's entrypoint restarts it after a crash.
 
 python3 -m pytest_swarm.cluster.balancer DIAGNOSTIC_PORT API_SOCKET
 """
@@ -8,56 +8,64 @@ from __future__ import annotations
 import re
 import sys
 import time
+from collections import defaultdict
 from pathlib import Path
 
+from pytest_swarm.cluster.balancer import log_lines
+from pytest_swarm.cluster.balancer.endpoints import Endpoint
 from pytest_swarm.cluster.balancer.engine import Diagnostics, EngineLog
 from pytest_swarm.cluster.balancer.kernel import Nftables
-from pytest_swarm.cluster.balancer.log_lines import APPLIED, DECISION, ENGINE_LOG, ENGINE_START, NETWORK
 from pytest_swarm.cluster.balancer.namespaces import Namespaces, namespace_of
 
 _RETRY_SECONDS = 0.02
 _RECHECK_SECONDS = 5.0
-_FORGET_SECONDS = 60.0
 
 
 class Balancer:
-    """Copies the engine's endpoints to the kernel, for each network that the engine's log has named."""
+    """Copies the engine's endpoints to the kernel, and reads only those that the engine's log says have changed."""
 
     def __init__(self, diagnostics: Diagnostics, namespaces: Namespaces) -> None:
         self._diagnostics = diagnostics
         self._namespaces = namespaces
-        self._last_seen: dict[str, float] = {}
+        self._network_of: dict[str, str] = {}
+        self._endpoints: dict[str, dict[str, Endpoint]] = defaultdict(dict)
+        self._changed: set[str] = set()
 
-    def learn_networks(self, lines: str) -> None:
-        """Remember the networks in these lines. The API would list them, but it waits while there is no leader."""
-        for network in re.findall(NETWORK, lines):
-            self._last_seen[network] = time.monotonic()
+    def learn(self, lines: str) -> bool:
+        """Return whether the lines have a change. The API would list the tasks, but waits while there is no leader."""
+        self._network_of.update(re.findall(log_lines.ENDPOINT_AND_NETWORK, lines))
+        self._changed.update(self._network_of.keys() & re.findall(log_lines.CHANGED_ENDPOINT, lines))
+        if log_lines.ENGINE_START in lines:
+            self._changed.update(*self._endpoints.values())
+        return bool(re.search(f"{log_lines.DECISION}|{log_lines.ENGINE_START}", lines))
 
     def synchronize(self) -> bool:
         """Apply the current endpoints of all networks, and return whether each has its namespace. Raises OSError."""
         self._diagnostics.connect()
-        by_namespace = {}
-        for network, last_seen in list(self._last_seen.items()):
-            if endpoints := self._diagnostics.endpoints(network):
-                by_namespace[namespace_of(network, endpoints)] = endpoints
-            elif time.monotonic() - last_seen > _FORGET_SECONDS:
-                del self._last_seen[network]
-        return self._namespaces.apply(by_namespace)
+        for key in list(self._changed):
+            network = self._network_of[key]
+            if endpoint := self._diagnostics.endpoint(network, key):
+                self._endpoints[network][key] = endpoint
+            else:
+                self._endpoints[network].pop(key, None)
+            self._changed.remove(key)
+        in_use = {network: sorted(known.values()) for network, known in self._endpoints.items() if known}
+        return self._namespaces.apply({namespace_of(network, own): own for network, own in in_use.items()})
 
 
 def main(port: int, api_socket: str) -> None:
-    log = EngineLog(Path(ENGINE_LOG))
+    log = EngineLog(Path(log_lines.ENGINE_LOG))
     nftables = Nftables()
     balancer = Balancer(Diagnostics(port, api_socket), Namespaces(nftables))
-    triggers = re.compile(f"{DECISION}|{ENGINE_START}")
+    if (rotated := Path(f"{log_lines.ENGINE_LOG}.1")).exists():
+        balancer.learn(rotated.read_text(errors="replace"))
     due = time.monotonic()
     last_error = ""
     while True:
-        lines = log.read(max(due - time.monotonic(), 0.0))
-        balancer.learn_networks(lines)
-        if time.monotonic() < due and not triggers.search(lines):
-            continue
+        log.wait(max(due - time.monotonic(), 0.0))
         began = time.time()
+        if not balancer.learn(log.read()) and time.monotonic() < due:
+            continue
         try:
             is_complete = balancer.synchronize()
         except OSError as error:
@@ -66,7 +74,7 @@ def main(port: int, api_socket: str) -> None:
             last_error = str(error)
             due = time.monotonic() + _RETRY_SECONDS
         else:
-            _write(f"{APPLIED} {began:.6f} {time.time():.6f}")
+            _write(f"{log_lines.APPLIED} {began:.6f} {time.time():.6f}")
             last_error = ""
             due = time.monotonic() + (_RECHECK_SECONDS if is_complete else _RETRY_SECONDS)
         nftables.close_sockets()

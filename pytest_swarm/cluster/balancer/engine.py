@@ -1,4 +1,4 @@
-"""Reads from the node's engine: its log as it grows, and its endpoint table from its diagnostic port."""
+"""Reads from the node's engine: its log as it grows, and its endpoints from its diagnostic port."""
 
 from __future__ import annotations
 
@@ -31,12 +31,14 @@ class EngineLog:
         self._file = path.open("rb", buffering=0)
         self._partial_line = b""
 
-    def read(self, timeout: float) -> str:
-        """Return the new lines. If there are none, wait at most `timeout` seconds for some."""
+    def wait(self, timeout: float) -> None:
+        """Wait at most `timeout` seconds for new lines."""
         if os.fstat(self._file.fileno()).st_size == self._file.tell():
             readable, _, _ = select.select([self._changes], [], [], timeout)
             if readable:
                 os.read(self._changes, 65536)
+
+    def read(self) -> str:
         if os.fstat(self._file.fileno()).st_size < self._file.tell():
             self._file.seek(0)
         lines, _, self._partial_line = (self._partial_line + self._file.readall()).rpartition(b"\n")
@@ -61,11 +63,11 @@ class Diagnostics:
             self._reload_engine()
             raise
 
-    def endpoints(self, network: str) -> list[Endpoint]:
-        """Return the network's endpoints, as this node's engine knows them now."""
-        table = self._get(f"/gettable?tname=endpoint_table&nid={network}&json")
-        records = [base64.b64decode(entry["value"]) for entry in table["details"]["entries"] or ()]
-        return sorted(filter(None, map(decode_endpoint, records)))
+    def endpoint(self, network: str, key: str) -> Endpoint | None:
+        """Return the endpoint as this node's engine knows it now, or None if it is gone or has no virtual IP."""
+        # /gettable and a verbose inspection of the network read the table without its lock, which can crash the engine.
+        record = self._get(f"/getentry?tname=endpoint_table&nid={network}&key={key}&json")["details"].get("value")
+        return decode_endpoint(base64.b64decode(record)) if record else None
 
     def _get(self, path: str) -> Any:
         try:

@@ -8,7 +8,8 @@ DECISION = (
     "rmServiceBinding from [A-Za-z]+ START|addServiceBinding from handleEpTableEvent START|addServiceInfoToCluster END"
 )
 """Docker has added a task to its endpoint table, or has withdrawn or removed one. It would now change IPVS."""
-NETWORK = r"ServiceBinding from .* nid:([a-z0-9]+)"
+CHANGED_ENDPOINT = rf"(?:{DECISION}) for \S+ (\w+)"
+ENDPOINT_AND_NETWORK = r"ServiceBinding from \w+ START for \S+ (\w+) \S+ nid:(\w+)"
 ENGINE_START = "API listen on"
 APPLIED = "balancer applied"
-"""Followed by two times: when the balancer began to read the table, and when the kernel had its content."""
+"""Followed by two times: when the balancer began to read the log, and when the kernel had the decisions in it."""
