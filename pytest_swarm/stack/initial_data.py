@@ -1,7 +1,7 @@
 """Gives the old version its schema and its data, in a swarm and on a plain engine.
 
 The release's migration command may be the schema change itself, or unknown to the old version. So the old version
-runs it only if it has no tables, and a failure that leaves none is no error.
+runs it only if it has no tables.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from pytest_swarm.stack.migrations import is_schema_change
 from pytest_swarm.stack.release import MIGRATION_SECONDS
 
 __tracebackhide__ = is_expected
+_REMEDY = "make it succeed on an empty database, or guard a new script, as in sh -c '[ ! -e SCRIPT ] || SCRIPT'"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -42,9 +43,6 @@ class OldVersion(Protocol):
     def has_tables(self) -> bool: ...
 
     def migrate(self, command: Sequence[str]) -> TaskExit: ...
-
-    def skip_migration(self, reason: str) -> None:
-        """Go on after a migration that failed, and left no table."""
 
     def seed(self, command: Sequence[str]) -> TaskExit:
         """Run the command in a copy of its service."""
@@ -83,9 +81,8 @@ def _migrate(old: OldVersion, commands: InitialCommands) -> None:
     if not ended.failure:
         return
     message = ended.explain(f"the migration command failed in the old version of {commands.service}")
-    if old.has_tables():
-        raise OperationFailed(message)
-    old.skip_migration(f"the old version starts without a migration, because {message}")
+    first, newline, log = message.partition("\n")
+    raise OperationFailed(f"{first}; {_REMEDY}{newline}{log}")
 
 
 def _succeeds_in(server: Container, command: Sequence[str]) -> bool:

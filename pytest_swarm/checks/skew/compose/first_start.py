@@ -104,9 +104,6 @@ class ComposeStart:
         stack.notes.append("the database was empty, so the old version ran --migrate too")
         return TaskExit()
 
-    def skip_migration(self, reason: str) -> None:
-        raise NotForOldVersion(f"{reason}; {_USE_SEED}")
-
     def seed(self, command: Sequence[str]) -> TaskExit:
         return TaskExit(self._run(command))
 

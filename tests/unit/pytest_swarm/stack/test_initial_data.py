@@ -25,10 +25,10 @@ def test_only_an_empty_database_is_migrated_and_never_by_the_change_itself():
     assert steps("psql -c ALTER TABLE orders") == ""
 
 
-def test_a_failed_migration_is_an_error_only_if_it_left_tables():
-    assert steps("up", tables=[False, False], failure="exit 1").endswith("migrate skip_migration")
-    with pytest.raises(OperationFailed, match="failed in the old version of web: exit 1"):
-        steps("up", tables=[False, True], failure="exit 1")
+@pytest.mark.parametrize("leaves_tables", [False, True])
+def test_a_failed_migration_is_an_error_that_says_what_to_do(leaves_tables):
+    with pytest.raises(OperationFailed, match=r"failed in the old version of web: exit 1; make it succeed .*'$"):
+        steps("up", tables=[False, leaves_tables], failure="exit 1")
 
 
 def test_a_failed_seed_runs_again_beside_the_server():
