@@ -20,6 +20,7 @@ from pytest_swarm.runtime.host.containers import define_container, without_reape
 from pytest_swarm.runtime.host.engine_client import API_MOUNT, connect_node
 from pytest_swarm.runtime.host.ownership import Owner
 from pytest_swarm.runtime.host.subnets import ipv4_pool
+from pytest_swarm.runtime.one_line import failure_line
 from pytest_swarm.runtime.waiting import Done, NotYet
 
 if TYPE_CHECKING:
@@ -142,10 +143,9 @@ class Node:
     def run_command(self, command: list[str]) -> str:
         """Run a command in the node and return its output. Raises RuntimeError if it fails."""
         status, output = self.container.exec_run(command)
-        text = str(output.decode(errors="replace"))
-        if status != 0:
-            raise RuntimeError(f"{self.name}: {command} exited with status {status}: {text}")
-        return text
+        if status != 0:  # the arguments may be a probe's source, and the output its traceback
+            raise RuntimeError(f"{self.name}: {command[0]} exited with status {status}: {failure_line(output)}")
+        return str(output.decode(errors="replace"))
 
     def read_command(self, command: list[str]) -> str:
         """Run a read-only command that always prints something, and retry it if the output is empty.
@@ -156,7 +156,7 @@ class Node:
         for _ in range(_READ_ATTEMPTS):
             if text := self.run_command(command):
                 return text
-        raise RuntimeError(f"{self.name}: {command} printed nothing")
+        raise RuntimeError(f"{self.name}: {command[0]} printed nothing")
 
     def _open_socket_to_owner(self) -> None:
         """Do nothing: the API socket always belongs to the user who runs pytest. An earlier reference lists this."""

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.runtime.host.ownership import Owner
+from pytest_swarm.runtime.one_line import failure_line
 from pytest_swarm.runtime.signals import defer_interrupts
 
 if TYPE_CHECKING:
@@ -56,5 +57,7 @@ def output_of(client: docker.DockerClient, image: str, command: Sequence[str], *
         container.start()
         status = container.wait(timeout=_RUN_SECONDS)["StatusCode"]
         if status != 0:
-            raise ContainerError(container, status, command, image, container.logs(stdout=False, stderr=True))
+            # As in `Node.run_command`, the arguments may be a probe's source, and the output its traceback.
+            line = failure_line(container.logs(stdout=False, stderr=True))
+            raise ContainerError(container, status, options.get("entrypoint") or command[0], image, line)
         return bytes(container.logs(stdout=True, stderr=False))
