@@ -69,8 +69,8 @@ class Code(FindingKind):
     STAND_IN_UNREAD = _INVALID, "the stand-in for IPVS may have lagged: the engine's log on {nodes} could not be read"
     ENGINE_CRASHED = (
         _INVALID,
-        "the Docker Engine of {nodes} crashed during the load, which the stand-in for IPVS can provoke: repeat the "
-        "test, or load the kernel module ip_vs",
+        "{daemons} crashed, although the test injected no fault there, so the run says nothing about the services: "
+        "repeat the test",
     )
     LOG_INCOMPLETE = _INVALID, "{missing} of {total} successful requests are missing from the service's log{reason}"
     LOG_UNREADABLE = _INVALID, "the service's log could not be read{reason}"

@@ -18,7 +18,9 @@ from pytest_swarm.analysis.missed_moments import missed_moments
 from pytest_swarm.analysis.node_failures import unplanned_failures
 from pytest_swarm.analysis.phases import Operation, images_in_service, split_into_phases, with_first_served
 from pytest_swarm.analysis.reachability import ServiceRoute, route_findings
+from pytest_swarm.cluster.logs.swarm_logs import daemon_crashes
 from pytest_swarm.cluster.orchestration_log import audit_of
+from pytest_swarm.cluster.services.conditions import parse_timestamp
 from pytest_swarm.load.first_responses import diagnose
 from pytest_swarm.measure.check import Check, EndedLoad
 from pytest_swarm.measure.loss_causes import LossInspection
@@ -95,6 +97,8 @@ def observe(
     # The load's first and last request bound the decisions that can have affected it.
     stand_in = audit_stand_in(load.swarm, ledger.phases[0].started, ledger.phases[-1].finished, operations)
     findings += unplanned_failures(observers.nodes.failures, load.swarm.operations)
+    deployed = min(parse_timestamp(each.before["CreatedAt"]) for each in observers.watched)
+    findings += daemon_crashes(load.swarm, deployed)
     return Observation(
         _with_actual_users(workload, ended.output),
         ledger,

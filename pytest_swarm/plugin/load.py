@@ -84,6 +84,8 @@ class LoadRun(Run):
         except (InvalidRun, LoadFailed, DeadlineExceeded) as second:
             error.add_note(f"The load has no result: {second}")
             return
+        if self._result.status in self._invalid:
+            raise InvalidRun(self.explain()) from None
         error.add_note(self.explain())
 
     def revise(self, result: Result) -> None:

@@ -16,6 +16,7 @@ from pytest_swarm.cluster.compose.plan import StackPlan
 from pytest_swarm.cluster.compose.provisioning import StackCluster
 from pytest_swarm.cluster.compose.translation import BadStack, note
 from pytest_swarm.cluster.confidential import OutputFilter
+from pytest_swarm.cluster.logs.swarm_logs import daemon_crashes
 from pytest_swarm.cluster.services.conditions import OperationFailed, may_exit, state_of
 from pytest_swarm.cluster.services.disturbance import require_function
 from pytest_swarm.cluster.services.service import Service, removal_steps
@@ -24,6 +25,7 @@ from pytest_swarm.cluster.services.steps import Steps
 from pytest_swarm.cluster.services.update_moments import Moment
 from pytest_swarm.cluster.services.waits import QUOTED_LINES
 from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import ExpectedError, is_expected
 from pytest_swarm.runtime.values import Duration
@@ -326,9 +328,12 @@ def start_project(
     plan = project.plan
     project = project.with_images(image_settings(swarm, plan))
     first = FirstDeploy(swarm, plan, project.roles, project.initial_commands(), notices.warn, timeout, one_shot_timeout)
+    began = clock.now()
     try:
         request = first.run(project.request)
     except (OperationFailed, DeadlineExceeded) as error:
+        for crash in daemon_crashes(swarm, began):
+            raise OperationFailed(f"the run is invalid: {crash}") from None
         for reason in filter(None, [plan.hint, plan.stand_ins]):
             error.add_note(str(reason))
         raise

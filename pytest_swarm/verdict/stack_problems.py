@@ -12,6 +12,7 @@ from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.known_errors import rejects_rows
 from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
+from pytest_swarm.analysis.findings import Code
 from pytest_swarm.analysis.log_errors import relevant_line
 from pytest_swarm.analysis.operation_kinds import OperationKind, operation_name
 from pytest_swarm.analysis.phases import Operation, describe_period, of_kind
@@ -79,7 +80,7 @@ class StackProblem(ProblemKind):
     )
     DEPENDENCY_DOWN = (
         Rank.RELEASE,
-        "The service {subject[0]} {verb} while {subject[1]} had no task, because no node could run one",
+        "The service {subject[0]} {verb} while {subject[1]} had no task",
         "Let {subject[0]} retry its connections to {subject[1]} instead of exiting, or keep the node of {subject[1]} "
         "active.",
         "service-failed",
@@ -111,6 +112,8 @@ class ServicesExplainer(Explainer):
             yield step
 
     def complete(self, run: ExplainedRun, drafts: list[Draft], dialect: Dialect) -> list[Draft]:
+        if any(finding.kind is Code.ENGINE_CRASHED for finding in run.findings):
+            return [draft for draft in drafts if draft.kind is Code.ENGINE_CRASHED]
         for draft in drafts:
             if draft.has_failed_step and draft.keys:
                 draft.add("step", f"the {_last_step(run)} failed")

@@ -31,18 +31,17 @@ class StandInAudit(Audit, frozen=True, kw_only=True):
     median_lag_seconds: Annotated[float, Meta(description="The time from a decision until nftables applied it.")]
     max_lag_seconds: float
     unread_nodes: Annotated[tuple[str, ...], Meta(description="Running nodes whose lag is unknown.")] = ()
-    crashed_nodes: Annotated[tuple[str, ...], Meta(description="Those whose engine crashed during the load.")] = ()
+    crashed_nodes: Annotated[tuple[str, ...], Meta(description="No longer set: see the finding `engine-crashed`.")] = ()
     late_periods: Annotated[tuple[Period, ...], Meta(description="The lags beyond the limit.")] = ()
 
     @classmethod
-    def of(cls, lags: Sequence[Period], unread_nodes: Sequence[str], crashed_nodes: Sequence[str] = ()) -> StandInAudit:
+    def of(cls, lags: Sequence[Period], unread_nodes: Sequence[str]) -> StandInAudit:
         seconds = [lag.until - lag.since for lag in lags]
         return cls(
             decisions=len(lags),
             median_lag_seconds=statistics.median(seconds) if lags else 0.0,
             max_lag_seconds=max(seconds, default=0.0),
             unread_nodes=tuple(unread_nodes),
-            crashed_nodes=tuple(crashed_nodes),
             late_periods=tuple(lag for lag in lags if lag.until - lag.since > MAX_LAG_SECONDS),
         )
 
@@ -52,8 +51,6 @@ class StandInAudit(Audit, frozen=True, kw_only=True):
             findings.append(Code.STAND_IN_LAGGED(lag=self.max_lag_seconds, limit=MAX_LAG_SECONDS))
         if self.unread_nodes:
             findings.append(Code.STAND_IN_UNREAD(nodes=", ".join(self.unread_nodes)))
-        if self.crashed_nodes:
-            findings.append(Code.ENGINE_CRASHED(nodes=", ".join(self.crashed_nodes)))
         return findings
 
 

@@ -1,4 +1,4 @@
-"""Reads the logs of a swarm's services into its archive."""
+"""Reads the logs of a swarm's services into its archive, and finds the crashes of daemons in those of its nodes."""
 
 from __future__ import annotations
 
@@ -6,8 +6,12 @@ import threading
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NamedTuple
 
+from pytest_swarm.analysis.findings import RunFinding
+from pytest_swarm.analysis.node_failures import unplanned_restarts
 from pytest_swarm.cluster.logs.log_archive import MAX_READ_SECONDS, READ_SECONDS
 from pytest_swarm.cluster.logs.log_files import LogSource, RawLog
+from pytest_swarm.cluster.logs.task_logs import read_log
+from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services.conditions import ApiObject
 from pytest_swarm.cluster.services.service_spec import stack_of
 from pytest_swarm.cluster.swarm import Swarm
@@ -81,3 +85,11 @@ def keep_logs(
 
 def _has_started(task: ApiObject) -> bool:
     return bool((task["Status"].get("ContainerStatus") or {}).get("ContainerID"))
+
+
+def daemon_crashes(swarm: Swarm, since: float) -> list[RunFinding]:
+    """Return a finding if a daemon of a local cluster has crashed since this time without a fault."""
+    options = {"timestamps": 1, "since": int(since)}
+    nodes = {node.name: node.container for node in swarm.nodes if isinstance(node, Node)}
+    logs = {key: read_log(own.client.api, f"containers/{own.id}", options, READ_SECONDS) for key, own in nodes.items()}
+    return unplanned_restarts(logs, swarm.operations)

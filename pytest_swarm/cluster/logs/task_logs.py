@@ -1,4 +1,4 @@
-"""Reads the output of a service's tasks: their logs and their healthcheck results."""
+"""Reads the output of a service's tasks: their logs, their healthcheck results, and kills for lack of memory."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import re
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Any
+from typing import Any, Literal
 
 from pytest_swarm.analysis.audits.release.quotes import LogLine
 from pytest_swarm.cluster.access import SwarmNode
@@ -136,21 +136,35 @@ def failure_log(text: str, tasks: Sequence[ApiObject], count: int) -> list[str]:
 
 def healthcheck_output(nodes: Iterable[SwarmNode], service_id: str, redact: Callable[[str], str] = str) -> str:
     """Return the latest healthcheck output of an unhealthy task, such as a missing command, or ""."""
-    filters = {"label": f"{SERVICE_LABEL}={service_id}"}
     results: list[tuple[str, str]] = []
-    for node in nodes:
-        if node.is_down:
-            continue
-        try:
-            for container in node.client.api.containers(all=True, filters=filters):
-                health = node.client.api.inspect_container(container["Id"])["State"].get("Health") or {}
-                if health.get("Status") == "unhealthy":
-                    runs = health.get("Log") or ()
-                    results += [(str(run["End"]), " ".join(redact(run["Output"]).split())) for run in runs]
-        except engine_errors():  # a container may be removed meanwhile
-            continue
+    for container in _containers(nodes, f"{SERVICE_LABEL}={service_id}"):
+        health = container["State"].get("Health") or {}
+        if health.get("Status") == "unhealthy":
+            results += [(str(run["End"]), " ".join(redact(run["Output"]).split())) for run in health.get("Log") or ()]
     outputs = [output for _, output in sorted(results) if output]
     return outputs[-1][-_MAX_OUTPUT_CHARACTERS:] if outputs else ""
+
+
+def lack_of_memory(nodes: Iterable[SwarmNode], kind: Literal["service", "task"], key: str) -> str:
+    """Return the `memory_kill` of an ended container of the service or task with this ID, or ""."""
+    containers = _containers(nodes, f"com.docker.swarm.{kind}.id={key}")
+    return next(filter(None, (memory_kill(each) for each in containers if not each["State"].get("Running"))), "")
+
+
+def memory_kill(container: ApiObject) -> str:
+    """Describe the engine's record of a kill for lack of memory, or return "". Any SIGKILL gives exit code 137."""
+    if not container["State"].get("OOMKilled"):
+        return ""
+    limit = container["HostConfig"].get("Memory")
+    setting = f"a memory limit of {limit / 2**20:.0f} MiB" if limit else "no memory limit"
+    return f"the kernel killed a process for lack of memory, in a container with {setting}"
+
+
+def _containers(nodes: Iterable[SwarmNode], label: str) -> Iterator[ApiObject]:
+    for node in (node for node in nodes if not node.is_down):
+        with contextlib.suppress(*engine_errors()):  # a container may be removed meanwhile
+            for container in node.client.api.containers(all=True, filters={"label": label}):
+                yield node.client.api.inspect_container(container["Id"])
 
 
 def _without_frames(chunks: Iterable[bytes]) -> Iterator[bytes]:

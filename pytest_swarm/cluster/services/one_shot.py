@@ -17,7 +17,7 @@ from typing import Any
 from pytest_swarm.analysis.log_errors import SEARCHED_LINES, excerpt
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_log
-from pytest_swarm.cluster.logs.task_logs import last_lines
+from pytest_swarm.cluster.logs.task_logs import lack_of_memory, last_lines
 from pytest_swarm.cluster.services.conditions import (
     FAILED_STATES,
     ApiObject,
@@ -61,9 +61,10 @@ class TaskExit:
     """Whether all tasks were rejected, so that none has started."""
     is_server: bool = False
     """Whether the entrypoint has started the server instead of the command."""
+    lack_of_memory: str = ""
 
     def explain(self, subject: str) -> str:
-        reason = f"{subject}: {self.failure}"
+        reason = "; ".join(filter(None, [f"{subject}: {self.failure}", self.lack_of_memory]))
         return "\n    ".join([f"{reason}\nIts log ends:", *self.log]) if self.log else reason
 
 
@@ -122,9 +123,9 @@ def _attempt(swarm: Swarm, spec: Spec, timeout: float, stops_server: bool) -> Ta
         if not ended.failure:
             return ended
         lines = excerpt(last_lines(swarm.api, service_id, SEARCHED_LINES), _LOG_LINES, redact)
-        return TaskExit(
-            redact.mask_known(ended.failure), tuple(lines), _was_rejected(swarm, service_id), ended.is_server
-        )
+        failure = redact.mask_known(ended.failure)
+        memory = lack_of_memory(swarm.nodes, "service", service_id)
+        return TaskExit(failure, tuple(lines), _was_rejected(swarm, service_id), ended.is_server, memory)
     finally:
         # By name: an interrupted request may have created the service.
         remove_service(swarm, name)

@@ -9,7 +9,7 @@ from typing import TypeVar
 from pytest_swarm.analysis.log_errors import SEARCHED_LINES, excerpt
 from pytest_swarm.cluster.access import ServiceAccess
 from pytest_swarm.cluster.confidential import OutputFilter
-from pytest_swarm.cluster.logs.task_logs import healthcheck_output
+from pytest_swarm.cluster.logs.task_logs import healthcheck_output, lack_of_memory
 from pytest_swarm.cluster.services import conditions
 from pytest_swarm.cluster.services.conditions import OperationFailed
 from pytest_swarm.cluster.services.task_failures import lacks_image
@@ -42,6 +42,7 @@ def with_diagnostics(service: ServiceAccess, reason: str) -> str:
     with contextlib.suppress(*engine_errors()):  # the reason is useful without diagnostics
         redact = OutputFilter(service.inspect()["Spec"], service.cluster.confidential)
         reason = conditions.with_node_names(reason, service.cluster.node_ids())
+        reason = "; ".join(filter(None, [reason, lack_of_memory(service.cluster.nodes, "service", service.id)]))
         health = healthcheck_output(service.cluster.nodes, service.id, redact)
         log = excerpt(service.last_words(SEARCHED_LINES), QUOTED_LINES, redact)
     if lacks_image(reason):

@@ -20,8 +20,8 @@ from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.image_names import tag_or_digest
 from pytest_swarm.cluster.logs.swarm_logs import source_of
-from pytest_swarm.cluster.logs.task_logs import healthcheck_output, read_task_log
-from pytest_swarm.cluster.services.conditions import ApiObject, is_live, is_running, may_exit, state_of
+from pytest_swarm.cluster.logs.task_logs import healthcheck_output, lack_of_memory, read_task_log
+from pytest_swarm.cluster.services.conditions import ApiObject, is_live, is_running, may_exit, parse_timestamp, state_of
 from pytest_swarm.cluster.services.service_copy import COPY_LABEL
 from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL, stack_of
 from pytest_swarm.cluster.services.task_failures import changed_at, is_unplaced
@@ -33,6 +33,7 @@ from pytest_swarm.runtime.one_line import one_line
 _POLL_SECONDS = 2.0  # a poll costs the managers ten milliseconds, which must not show in the latency of an update
 _STABLE_SECONDS = 30.0
 _FINISH_SECONDS = 10.0
+_EXIT_REPORT_SECONDS = 3.0  # how late a node may date an exit
 _MAX_LOGS = 10  # per service and version
 _HOW: dict[str, How] = {"failed": "crashed", "rejected": "rejected", "complete": "exited"}
 
@@ -51,6 +52,19 @@ def short_name(service: ApiObject) -> str:
 
 def version_of(task: ApiObject) -> str:
     return tag_or_digest(task["Spec"]["ContainerSpec"]["Image"])
+
+
+def moving_services(tasks: Sequence[ApiObject], moment: float) -> set[str]:
+    """Return the services that had no task at this time of the swarm's clock, because theirs was changing its node."""
+    earlier = [task for task in tasks if parse_timestamp(task["CreatedAt"]) <= moment]
+    earlier.sort(key=lambda task: parse_timestamp(task["CreatedAt"]))
+    replaced = {task["ServiceID"]: task for task in earlier if task["DesiredState"] == "shutdown"}
+    # After a crash, the replaced task has failed. After an update, it has another specification.
+    stopped = {key: task["Spec"] for key, task in replaced.items() if state_of(task) in ("running", "shutdown")}
+    wanted = [task for task in earlier if task["DesiredState"] in ("ready", "running")]
+    moved = {task["ServiceID"] for task in wanted if task["Spec"] == stopped.get(task["ServiceID"])}
+    serving = [task for task in wanted if is_running(task) and changed_at(task) < moment - _EXIT_REPORT_SECONDS]
+    return moved - {task["ServiceID"] for task in serving}
 
 
 class StackTasks:
@@ -167,8 +181,12 @@ class StackTasks:
             how: How = "unhealthy" if "unhealthy" in status else _HOW[state]
             # The clock of an existing swarm may differ from this machine's.
             moment = min(max(changed_at(task), self._polled), now)
-            down = tuple(sorted(short_name(self._services[key]) for key in self._stranded - {service["ID"]}))
-            failed = FailedTask(short_name(service), version_of(task), moment, how, status, while_down=down)
+            absent = self._stranded | moving_services(self._last, changed_at(task))
+            down = tuple(sorted(short_name(self._services[key]) for key in absent - {service["ID"]}))
+            memory = lack_of_memory(self._swarm.nodes, "task", task["ID"]) if state == "failed" else ""
+            failed = FailedTask(
+                short_name(service), version_of(task), moment, how, status, while_down=down, lack_of_memory=memory
+            )
             self._failed[task["ID"]] = failed
             key = failed.service, failed.version
             if self._logs_read[key] < _MAX_LOGS and not self._is_one_shot(service):

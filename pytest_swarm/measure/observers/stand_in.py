@@ -21,7 +21,6 @@ _MAX_LINES = 50_000
 # The last word shows that the output is complete, even if no line matches.
 _READ = f'cat {ENGINE_LOG}.1 {ENGINE_LOG} 2>/dev/null | grep -aE "$0" | tail -n {_MAX_LINES} | cut -c-140; echo end'
 _ENGINE_LINE = re.compile(r'^time="([^"]+)" level=\w+ msg="(.*)', re.MULTILINE)
-_CRASH = "^(fatal error|panic): "
 _SYNCHRONIZATION = re.compile(rf"^{APPLIED} ([0-9.]+) ([0-9.]+)$", re.MULTILINE)
 
 
@@ -36,14 +35,7 @@ def audit_stand_in(swarm: Swarm, began: float, ended: float, operations: Sequenc
     faults = [operation.started for operation in operations if operation.is_fault]
     lags = [lag for log in logs for lag in lags_in_log(log, (began, ended), faults, now)]
     unread = [node.name for node, log in zip(nodes, logs, strict=True) if not log]
-    crashed = [node.name for node, log in zip(nodes, logs, strict=True) if has_crashed_since(log, began)]
-    return StandInAudit.of(lags, unread, crashed)
-
-
-def has_crashed_since(log: str, began: float) -> bool:
-    """Whether the engine has restarted after a crash. Go's report of one has no time, but the next start has."""
-    starts = (_ENGINE_LINE.search(log, crash.end()) for crash in re.finditer(_CRASH, log, re.MULTILINE))
-    return any(start and datetime.datetime.fromisoformat(start[1]).timestamp() >= began for start in starts)
+    return StandInAudit.of(lags, unread)
 
 
 def lags_in_log(log: str, period: tuple[float, float], faults: Sequence[float], now: float) -> list[Period]:
@@ -64,6 +56,6 @@ def lags_in_log(log: str, period: tuple[float, float], faults: Sequence[float], 
 def _read_log(node: Node) -> str:
     """Return the relevant lines of the node's engine log, or "" if it cannot be read."""
     try:
-        return node.read_command(["sh", "-c", _READ, f"{DECISION}|{ENGINE_START}|^{APPLIED}|{_CRASH}"])
+        return node.read_command(["sh", "-c", _READ, f"{DECISION}|{ENGINE_START}|^{APPLIED}"])
     except inspection_errors():
         return ""

@@ -37,14 +37,14 @@ class ServiceFailure(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     status: Annotated[str, Meta(description="The orchestrator's error, such as the exit code.")]
     line: Annotated[str, Meta(description="The line of the log or healthcheck that explains it; may be empty.")]
     starvation: Annotated[str, Meta(description="The machine's load, if that may have timed the healthcheck out.")] = ""
-    while_down: Annotated[tuple[str, ...], Meta(description="The services that then had no node to run on.")] = ()
+    while_down: Annotated[tuple[str, ...], Meta(description="The services that then were moving, or had no node.")] = ()
     lack_of_memory: Annotated[str, Meta(description="What shows that the kernel killed a task for that.")] = ""
 
     @property
     def error(self) -> str:
         if self.starvation:
             return f"its healthcheck timed out on a machine that was short of CPU ({self.starvation})"
-        return self.line or self.status
+        return self.lack_of_memory or self.line or self.status
 
 
 class LoggedException(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -34,7 +34,8 @@ class FailedTask:
     """None if its log was not read."""
     starvation: str | None = None
     while_down: tuple[str, ...] = ()
-    """The other services that had lost their last task, and found no node for a new one."""
+    """The other services that had lost their last task, and were moving or found no node for a new one."""
+    lack_of_memory: str = ""
 
     def resembles(self, other: FailedTask) -> bool:
         """Whether this failure repeats the `other`, earlier one. Across versions, only a logged line can show that."""
@@ -104,4 +105,5 @@ def _failure(tasks: Sequence[FailedTask], when: str) -> ServiceFailure:
         line=first.line or "",
         starvation=tasks[0].starvation or "",
         while_down=tasks[0].while_down,
+        lack_of_memory=max(failed.lack_of_memory for failed in tasks if failed.status == first.status),
     )

@@ -32,6 +32,7 @@ from pytest_swarm.checks.skew.compose.startup import is_placeholder, wait_until_
 from pytest_swarm.checks.skew.compose.suite_runner import SuiteRunner
 from pytest_swarm.checks.skew.core.backend import Copy
 from pytest_swarm.checks.skew.replay.suite import Suite, SuiteRun
+from pytest_swarm.cluster.logs.task_logs import memory_kill
 from pytest_swarm.cluster.services.conditions import OperationFailed
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.errors import ExpectedError
@@ -305,8 +306,9 @@ class ComposeBackend:
         lines = task.log(0.0, self.confidential)[-SEARCHED_LINES:] if failure else []
         log = tuple(map(mask, excerpt([line.text for line in lines], _LOG_LINES, lines[0].redact))) if lines else ()
         seconds = round(operation.seconds, 3)
+        memory = memory_kill(task.container.details) if failure else ""
         self._runs.append(
-            MigrationRun(template.service, template.image, bool(migration.command), seconds, failure, log)
+            MigrationRun(template.service, template.image, bool(migration.command), seconds, failure, log, memory)
         )
         if failure:
             line = task.explain_exit(self.confidential, mask)
@@ -369,4 +371,5 @@ class ComposeBackend:
                     tasks=count,
                     status=line,
                     line=line,
+                    lack_of_memory=memory_kill(task.container.details),
                 )

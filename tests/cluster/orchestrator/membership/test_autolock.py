@@ -89,7 +89,7 @@ def test_a_restarted_manager_is_locked_until_it_gets_the_key(
 
     wait_until(sealed, what="the keys to be sealed", timeout=10)
     with load(web, requests=None, expect_change=False) as run:
-        restart(node)
+        killed = swarm.kill_swarmd(node)
         wait_state(node, "locked")
         refused = docker(node, "node", "ls")
         assert (refused.status, LOCKED in refused.error) == (1, True), refused
@@ -98,6 +98,7 @@ def test_a_restarted_manager_is_locked_until_it_gets_the_key(
         assert state_of(node) == "locked"
         assert unlock(node, key).status == 0
         wait_state(node, "active")
+        killed.heal()
         assert "swarm is not locked" in unlock(node, key).error.lower()
     assert run.lost == 0, run.explain()
     swarm.wait_ready()

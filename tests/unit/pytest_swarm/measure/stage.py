@@ -172,6 +172,7 @@ class Stage:
             name="shop",
             published_ports=[8080],
             inspect=lambda: {
+                "CreatedAt": "2027-01-01T00:00:00Z",
                 "Spec": {"TaskTemplate": {"ContainerSpec": {"Image": "shop:1"}}},
                 "UpdatedAt": "2020-01-01T00:00:00Z",
             },

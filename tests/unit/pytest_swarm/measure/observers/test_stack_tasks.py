@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from unittest import mock
 
 import pytest
 
@@ -59,3 +60,54 @@ def test_a_crash_notes_the_service_that_has_not_run_since_it_lost_its_node(state
         (failure,) = watch.audit(began, []).failures
 
     assert failure.while_down == while_down
+
+
+def failure_of_web(swarm):
+    watch = StackTasks(swarm, "shop", [], cpu_samples=[])
+    began = time.time()
+    set_state(next(task for task in swarm.api.all_tasks if task["ServiceID"] == "web"), "failed", age=-1)
+    watch.stop()
+    watch.start()
+    (failure,) = watch.audit(began, []).failures
+    return failure
+
+
+@pytest.mark.parametrize(
+    ("old", "image", "new", "age", "while_down"),
+    [
+        ("running", "shop:1", "ready", 0, ("db",)),
+        ("shutdown", "shop:1", "starting", 0, ("db",)),
+        ("shutdown", "shop:1", "running", -2, ("db",)),
+        ("shutdown", "shop:1", "running", 10, ()),
+        ("shutdown", "shop:2", "starting", 0, ()),
+    ],
+    ids=["stops", "starts", "is back before the poll", "was back long before", "is updated"],
+)
+def test_a_crash_notes_the_service_that_was_moving(old: str, image: str, new: str, age: float, while_down) -> None:
+    with MemorySwarm() as swarm:
+        swarm.add("web")
+        swarm.add("db")
+        swarm.api.replace_tasks("db", new)
+        _, stopped, replacement = swarm.api.all_tasks
+        set_state(stopped, old)
+        set_state(replacement, new, age)
+        stopped["DesiredState"], replacement["DesiredState"] = "shutdown", "running"
+        replacement["Spec"] = {**stopped["Spec"], "ContainerSpec": {"Image": image}}
+
+        assert failure_of_web(swarm).while_down == while_down
+
+
+@pytest.mark.parametrize(
+    ("is_recorded", "limit", "ending"),
+    [(True, 384 * 2**20, "a memory limit of 384 MiB"), (True, 0, "no memory limit"), (False, 2**20, "")],
+)
+def test_only_the_engines_record_shows_a_lack_of_memory(is_recorded: bool, limit: int, ending: str) -> None:
+    node = mock.Mock(is_down=False)
+    node.client.api.containers.return_value = [{"Id": "a"}]
+    state = {"Running": False, "ExitCode": 137, "OOMKilled": is_recorded}
+    node.client.api.inspect_container.return_value = {"State": state, "HostConfig": {"Memory": limit}}
+    with MemorySwarm() as swarm:
+        swarm.nodes = [node]
+        swarm.add("web")
+
+        assert failure_of_web(swarm).lack_of_memory.rpartition(" with ")[2] == ending

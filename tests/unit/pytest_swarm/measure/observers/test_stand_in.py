@@ -9,7 +9,7 @@ from pytest_swarm.analysis.audits.stand_in import StandInAudit
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.downtime import Period
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
-from pytest_swarm.measure.observers.stand_in import has_crashed_since, lags_in_log
+from pytest_swarm.measure.observers.stand_in import lags_in_log
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, evaluate
 from tests.unit.pytest_swarm.rollouts import STARTED, books
 from tests.unit.pytest_swarm.verdict.releases import crash
@@ -40,18 +40,6 @@ def test_a_decision_that_was_never_applied_is_still_waiting():
 
 def test_decisions_outside_the_load_do_not_count():
     assert lags(engine(5, ADDED), engine(45, ADDED)) == []
-
-
-def test_only_a_crash_during_the_load_makes_it_invalid():
-    restart = engine(15, "API listen on /run/docker.sock")
-    log = "\n".join([engine(11, ADDED), "fatal error: concurrent map read and map write", restart])
-
-    assert has_crashed_since(log, 12)
-    assert not has_crashed_since(log, 16)
-    assert not has_crashed_since(restart, 12)
-    assert [(each.code, each.severity) for each in StandInAudit.of([], [], ["n1"]).findings()[1:]] == [
-        ("engine-crashed", "invalid")
-    ]
 
 
 def test_a_node_that_was_down_has_not_lagged():

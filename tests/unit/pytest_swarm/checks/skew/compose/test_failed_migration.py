@@ -46,6 +46,7 @@ def failing_container(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def backend_with(migrations: Sequence[PlannedMigration], no_entrance: NoEntrance | None = None) -> ComposeBackend:
     template = mock.Mock(service="web", image="shop:2", details={"Config": {"Entrypoint": None}})
+    template.engine.client.api.inspect_container.return_value = {"State": {}}
     template.launch.return_value = Task(template, "web")
     stack = mock.MagicMock(live={"web": mock.Mock(is_failing=lambda: False)}, dispensable=set(), failing={})
     stack.project.new = {"web": template}
