@@ -7,6 +7,7 @@ import pytest
 from msgspec import structs
 
 from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.rehearsal import RehearsalAudit, RehearsalOutcome, RehearsedService
 from pytest_swarm.analysis.audits.shutdown import Exemption, ShutdownAudit
 from pytest_swarm.analysis.load_settings.settings import parse_settings, until_stopped
 from pytest_swarm.runtime.messages import KEYWORDS
@@ -58,5 +59,15 @@ def test_two_changed_services_that_nothing_has_mixed_leave_the_rollout_partly_te
 @pytest.mark.parametrize(("reason", "rollout"), [(Exemption.UNUSED, "partly tested"), (Exemption.STORE, "safe")])
 def test_a_changed_server_that_no_request_reaches_has_an_untested_stop(reason, rollout):
     run = release(Audits(shutdown=ShutdownAudit(service="shop_web", not_tested=reason)))
+
+    assert conclusion_of(of_one_service(run)).safety["rollout"] == rollout
+
+
+@pytest.mark.parametrize(
+    ("outcome", "rollout"), [(RehearsalOutcome.UNTESTED, "partly tested"), (RehearsalOutcome.PASSED, "safe")]
+)
+def test_a_rehearsed_service_does_not_hide_an_untested_one(outcome, rollout):
+    web = RehearsedService(service="web", outcome=RehearsalOutcome.PASSED)
+    run = release(Audits(rehearsal=RehearsalAudit(services=(web, RehearsedService(service="api", outcome=outcome)))))
 
     assert conclusion_of(of_one_service(run)).safety["rollout"] == rollout

@@ -235,3 +235,22 @@ def test_a_fault_of_the_release_is_not_old_because_a_stop_seemed_so():
     failed = harm("stop", Source.TASKS, Rank.LOSSES, preexisting="in main")
 
     assert judge([failed], [claim("schema", Source.ERRORS).about(failed)])[0].preexisting == ""
+
+
+def test_losses_on_one_route_may_have_two_causes():
+    first = harm("a", Source.RESPONSES, routes={ROUTE}, losses=list(LOSSES[:3]))
+    second = harm("b", Source.RESPONSES, routes={ROUTE}, losses=list(LOSSES[3:]))
+
+    assert titles([first, second]) == ["a", "b"]
+
+
+def test_a_later_harm_of_one_cause_erases_nothing_of_the_first():
+    change = SchemaChange(service="db", database="app", kind="column-dropped", table="orders", column="note")
+    evidence = [Evidence("fails", "GET /"), Evidence("fails", "GET /list")]
+    first = harm("a", evidence=evidence[:1], routes={ROUTE}, has_failed_step=True)
+    first.hidden_by, first.known_changes = LOSSES, [change]
+
+    (draft,) = judge([first, harm("a", evidence=evidence[1:])], [])
+
+    assert (draft.evidence, draft.routes, draft.has_failed_step) == (evidence, {ROUTE}, True)
+    assert (draft.hidden_by, draft.known_changes) == (LOSSES, [change])

@@ -224,3 +224,8 @@ def test_an_avoidable_outage_gets_its_losses(stack, replicas, confined_by, title
     ended = stack(outages=(outage,), unexpected=40)
 
     assert (ended.titles, ended.problems[0].lost, ended.broken) == ([title], 40, {"unexpected_losses": 40})
+
+
+@pytest.mark.parametrize("budget", [SEARCH_FOR_HARM, Budget()], ids=["search", "no marker"])
+def test_a_surplus_task_excuses_no_other_fault(stack, budget):
+    assert "unrecovered" in stack(discrepancies=(SURPLUS, EMPTY), budget=budget).broken

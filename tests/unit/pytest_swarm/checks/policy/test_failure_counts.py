@@ -258,3 +258,11 @@ def test_only_docker_may_wait_for_the_delay_before_its_action(paused, engine, fo
     revisions = [revision(paused, "b", "paused", delay_seconds=3.0)]
 
     assert findings(history(*FAILED, revisions=revisions, delay_seconds=3.0), **engine) == found
+
+
+@pytest.mark.parametrize(("first", "then", "found"), [(5.0, 20.0, []), (20.0, 5.0, []), (20.0, 15.0, BROKEN)])
+def test_a_crash_requires_an_action_only_within_each_monitor_period_of_the_task_s_life(first, then, found):
+    tasks = old("a1", 10.0), failing("b1", 10.0, 24.0, ran=14.0)
+    revisions = [revision(16.0, "b", request="changed", monitor_seconds=then)]
+
+    assert findings(history(*tasks, revisions=revisions, monitor_seconds=first)) == found

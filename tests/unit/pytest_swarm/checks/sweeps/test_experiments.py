@@ -238,3 +238,15 @@ def test_a_temporary_file_is_no_note(stack):
     site = stack(new_files=("/tmp/php4kQ1xz",), keeps_new_files=False).release()
 
     assert not any("in no volume" in note for note in site.conclusion.notes)
+
+
+def test_a_request_that_a_fresh_copy_misses_does_not_void_its_experiment(stack):
+    missed = iter([502])
+
+    def respond(fresh, path, _):
+        return 500 if path == "/list" else next(missed, 200) if "db" in fresh else 200
+
+    (problem,) = stack(on_new, in_experiment=respond).release().problems
+
+    assert list(missed) == []
+    assert problem.title.endswith("by itself, also in a fresh installation")

@@ -194,3 +194,20 @@ def test_a_control_job_that_the_update_cuts_does_not_make_the_log_silent(taken, 
     witnesses = Witnesses(TASKS, {}, mentions, lambda at: State.OLD if at < 49 else State.UPDATE)
 
     assert deliveries_of([("redis", job) for job in jobs], witnesses)[-1].fate == fate
+
+
+@pytest.mark.parametrize("step", [State.UPDATE, State.ROLLBACK])
+def test_a_job_whose_worker_a_step_of_the_release_stops_is_lost(step):
+    job = Job(1, 1, "mail", Fate.RUNNING, 1.0, 1.0, consumer="old")
+
+    assert deliveries_of([("redis", job)], Witnesses(TASKS, TASKS, {}, lambda _: step))[0].fate == "lost"
+
+
+@pytest.mark.parametrize(("fails_anyway", "outcome"), [(False, "lost"), (True, "unknown")])
+def test_a_job_that_was_not_suspended_and_fails_only_at_a_stop_is_lost(fails_anyway, outcome):
+    job = Job(1, 1, "mail", Fate.FAILED, 8.0, 8.0)
+    taken = Delivery(job, "redis", State.WORKER_STOP, TASKS["copy"], job.fate, 11.0)
+
+    stop, fates = judge_stop(stop_of(outcome="unknown"), 10.0, [taken], fails_anyway=fails_anyway)
+
+    assert (stop.outcome, fates) == (outcome, {1: outcome})
