@@ -12,7 +12,6 @@ from enum import Enum
 from pytest_swarm.analysis.causes import fixes, node_advice, proxy_advice, start_advice, volume_advice
 from pytest_swarm.analysis.causes.advice_context import AdviceContext
 from pytest_swarm.analysis.causes.fixes import Advice as Advice
-from pytest_swarm.analysis.causes.keep_alive_race import retry_advice
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.causes.stops import Ending, Stop
 
@@ -205,7 +204,7 @@ class Cause(Enum):
         "a kept connection was closed just when a request was sent on it",
         "keep-alive-race",
         "a keep-alive connection was closed just as a request was sent on it",
-        lambda context: retry_advice(is_of_locust_file=context.is_of_locust_file),
+        proxy_advice.for_keep_alive_race,
     )
     IDLE_TIMEOUT = (
         "a request met the server's keep-alive timeout",

@@ -24,6 +24,7 @@ class Proxy:
     without_checks: str = "turn off the proxy's own checks"
     """What keeps it from marking an upstream as failed."""
     resolves_each_connection: bool = False
+    without_keep_alive: str = ""
 
 
 _RESOLVE_AND_RETRY = "Resolve the tasks every second, and retry on another task when one does not respond:"
@@ -33,6 +34,7 @@ TRAEFIK = Proxy(
     "",
     logging="--accesslog or --log.level=DEBUG",
     own_503=" (no available server|Service Unavailable)$",
+    without_keep_alive="start it with `--serversTransport.maxIdleConnsPerHost=-1`",
     resolves_each_connection=True,
 )
 NGINX = Proxy(
@@ -47,6 +49,7 @@ NGINX = Proxy(
     logging="`error_log stderr;`",
     own_503="(?!)",
     without_checks="add `max_fails=0` to each `server` of its `upstream` block",
+    without_keep_alive="remove `keepalive` from its `upstream` block, or set it to 0 since nginx 1.29.7",
 )
 NGINX_OTHER_PROTOCOL = "resolver 127.0.0.11 valid=1s;\nset $to {name}:{port};\n{protocol}_pass $to;"
 CADDY = Proxy(
@@ -57,6 +60,7 @@ CADDY = Proxy(
     logging="its default log on stderr",
     own_503="^ $",
     without_checks="remove `fail_duration` and `health_uri` from its `reverse_proxy`",
+    without_keep_alive="set `keepalive off` in the `transport http` of its `reverse_proxy`",
     resolves_each_connection=True,
 )
 HAPROXY = Proxy(
@@ -67,6 +71,7 @@ HAPROXY = Proxy(
     "  server-template {name} 10 tasks.{name}:{port} check inter 1s resolvers docker init-addr none",
     logging="`log stdout format raw local0` and `option httplog`",
     without_checks="remove `check` and `observe` from its `server` lines",
+    without_keep_alive="add `option http-server-close` to its `defaults`, with `mode http`",
 )
 VARNISH = Proxy(
     "Varnish",

@@ -11,6 +11,7 @@ from msgspec import structs
 from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.analysis.causes.advice_context import AdviceContext
 from pytest_swarm.analysis.causes.fixes import Advice, Fix, Form
+from pytest_swarm.analysis.causes.keep_alive_race import retry_advice
 from pytest_swarm.analysis.causes.proxies import NGINX, NGINX_OTHER_PROTOCOL, TRAEFIK, traefik_label
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts
 from pytest_swarm.analysis.causes.start_advice import for_missing_healthcheck, with_healthcheck
@@ -55,6 +56,14 @@ def for_marked_upstream(context: AdviceContext) -> Advice:
         return advice, []
     healthcheck_advice, healthcheck = for_missing_healthcheck(context)
     return f"{advice} {healthcheck_advice}", healthcheck
+
+
+def for_keep_alive_race(context: AdviceContext) -> Advice:
+    facts = context.facts
+    if not (facts.is_proxied and facts.proxy and facts.proxy.without_keep_alive):
+        return retry_advice(is_of_locust_file=context.is_of_locust_file)
+    kept = f"{facts.proxy.title} kept a connection to a stopping task of {facts.name}, which closed it"
+    return f"{kept}. Make it connect for each request: {facts.proxy.without_keep_alive}.", []
 
 
 def _will_catch_up(context: AdviceContext) -> bool:

@@ -11,7 +11,9 @@ from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.candidates.candidate import Candidate
 from pytest_swarm.analysis.causes.circumstances import Circumstances, Loss
 from pytest_swarm.analysis.causes.keep_alive_race import was_cut_on_reuse
+from pytest_swarm.analysis.causes.proxies import HAPROXY
 from pytest_swarm.analysis.causes.symptoms import Symptom, symptoms_of
+from pytest_swarm.analysis.causes.upstream_errors import Failure
 from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS, SIGNAL_SECONDS, TaskLifetime
 
 
@@ -19,16 +21,13 @@ def stops(run: Circumstances) -> Iterator[Candidate]:
     for task in run.tasks:
         since = task.left_service - task.near
         stop = Candidate(Cause.STOPPED_BUSY, Symptom.CUT, since, task.finished + NEAR_SECONDS, task)
-        is_no_cut = partial(_is_no_cut, task)
         yield dataclasses.replace(
             stop,
-            refuted_by=[is_no_cut, _was_idle],
+            refuted_by=[partial(_is_no_cut, task), _was_idle, partial(_is_proxys_race, task)],
             doubted_by=[partial(_was_routed_late, task)],
             unproven_by=[_is_in_a_series],
         )
-        yield dataclasses.replace(
-            stop, cause=Cause.CLOSED_IDLE, refuted_by=[is_no_cut, lambda loss: not _was_idle(loss)]
-        )
+        yield dataclasses.replace(stop, cause=Cause.CLOSED_IDLE, refuted_by=[partial(_is_no_race, task)])
         # A task's network may go before its connections are closed.
         yield dataclasses.replace(stop, symptoms=Symptom.TIMEOUT, refuted_by=[partial(_was_not_left_hanging, task)])
         yield dataclasses.replace(
@@ -57,11 +56,25 @@ def _is_in_a_series(loss: Loss) -> bool:
     return loss.outage.until - loss.outage.since > loss.record.seconds + NEAR_SECONDS
 
 
+def _is_no_race(task: TaskLifetime, loss: Loss) -> bool:
+    return not _is_proxys_race(task, loss) and (_is_no_cut(task, loss) or not _was_idle(loss))
+
+
 def _was_idle(loss: Loss) -> bool:
     """Whether the client's kernel or the service's log shows that the service never read the request."""
     if loss.record.is_unacknowledged and was_cut_on_reuse(loss.record):
         return True
     return bool(loss.record.reused) and loss.is_logged and not (loss.was_received or loss.is_from_proxy)
+
+
+def _is_proxys_race(task: TaskLifetime, loss: Loss) -> bool:
+    """Whether a stopping task closed a connection that the proxy had kept, and did not cut a request by its exit."""
+    # HAProxy logs nothing if it reused a connection: it closes the client's, so that the client retries.
+    is_cut = loss.failure is Failure.CUT or (loss.facts.proxy is HAPROXY and was_cut_on_reuse(loss.record))
+    # A virtual IP leads no new connection to a withdrawn task.
+    was_kept = not loss.run.may_keep_addresses and loss.was_sent_after_withdrawal(task) and task.signalled <= loss.ended
+    was_unread = not loss.was_received if loss.is_logged else loss.ended < task.finished - task.near
+    return bool(loss.facts.proxy) and is_cut and was_kept and was_unread and loss.failed_at_once
 
 
 def _was_routed_late(task: TaskLifetime, loss: Loss) -> bool:

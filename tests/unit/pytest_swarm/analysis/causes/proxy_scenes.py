@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from pytest_swarm.analysis.causes.advice import Cause
-from pytest_swarm.analysis.causes.proxies import CADDY, NGINX, TRAEFIK
+from pytest_swarm.analysis.causes.proxies import CADDY, HAPROXY, NGINX, TRAEFIK
 from pytest_swarm.analysis.causes.proxy_config import Routing
 from pytest_swarm.analysis.causes.service_facts import StaleAddress
 from pytest_swarm.analysis.causes.upstream_errors import Failure
@@ -56,6 +56,27 @@ fault(
     kept_connection=BY_NAME | {"tasks": [WITHDRAWN], "cause": Cause.STOPPED_BUSY},
     error_of_a_caller={"outcome": 500, "cause": Cause.STOPPED_BUSY},
     passed_on_by_a_proxy={"outcome": 500, "proxy": NGINX},
+)
+fault(
+    "haproxy_passed_on_a_close",
+    BY_NAME | {"proxy": HAPROXY, "tasks": [WITHDRAWN, OTHER], "reused": True, "seconds": 0.01},
+    Cause.CLOSED_IDLE,
+    new_connection={"reused": False},
+    another_proxy={"proxy": NGINX},
+    before_the_signal={"at": 22.5},
+    slow={"seconds": 3.0},
+    at_the_exit={"at": 34.9, "cause": Cause.STOPPED_BUSY},
+    received={"log": [0]},
+    finds_tasks={"routing": Routing(finds_tasks=True)},
+)
+fault(
+    "proxy_logged_a_close",
+    logged(Failure.CUT, seconds=0.01) | BY_NAME | {"proxy": NGINX, "tasks": [WITHDRAWN, OTHER]},
+    Cause.CLOSED_IDLE,
+    no_proxy={"proxy": None},
+    at_the_exit=logged(Failure.CUT, at=34.9, seconds=0.01) | {"cause": Cause.STOPPED_BUSY},
+    never_received=logged(Failure.CUT, at=34.9, seconds=0.01) | {"log": [1], "cause": Cause.CLOSED_IDLE},
+    in_flight=logged(Failure.CUT, at=22.5, seconds=0.9) | {"cause": Cause.STOPPED_BUSY},
 )
 fault(
     "caller_logged_no_upstream",

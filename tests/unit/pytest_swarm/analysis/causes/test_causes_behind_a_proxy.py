@@ -7,7 +7,8 @@ import dataclasses
 import pytest
 
 from pytest_swarm.analysis.causes.causes import Cause, find_causes
-from pytest_swarm.analysis.causes.proxies import NGINX, TRAEFIK, Proxy
+from pytest_swarm.analysis.causes.proxies import HAPROXY, NGINX, TRAEFIK, Proxy
+from pytest_swarm.analysis.causes.proxy_config import Routing
 from pytest_swarm.analysis.causes.service_facts import StaleAddress
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
@@ -90,6 +91,18 @@ def test_a_pause_is_advised_only_if_the_proxy_catches_up(recovers: bool, text: s
     assert finding.advice.startswith("nginx kept routing to a task for 7.0 s")
     assert text in finding.advice
     assert ("only at startup" in finding.advice) != recovers
+
+
+def test_a_connection_that_haproxy_kept_to_a_stopping_task_gets_the_fix_for_haproxy() -> None:
+    """HAProxy 2.6 logs nothing then, and closes its client's connection. Locust only counts a connection's requests."""
+    facts = dataclasses.replace(TWO, is_proxied=True, proxy=HAPROXY, routing=Routing(finds_tasks=False))
+    cut = dataclasses.replace(record(2, "closed-early", at=23.2, seconds=0.01), reused=None, nth_on_connection=9)
+    ledger = balance([record(1), cut, record(3, at=59.0)], [], split_into_phases(0.0, 61.0, [UPDATE]), 3)
+
+    (finding,) = find_causes(ledger, (dataclasses.replace(OLD, stop_requested=20.5), NEW, OTHER), facts)
+
+    assert finding.code == "keep-alive-race"
+    assert "option http-server-close" in finding.advice
 
 
 def test_a_page_that_the_proxy_serves_itself_does_not_show_that_it_caught_up() -> None:
