@@ -126,7 +126,8 @@ class ShutdownFault(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     title: str
     seen: Annotated[str, Meta(description="The observation that identifies this fault.")]
     cost: Annotated[str, Meta(description="What it costs in an update on the tested orchestrator.")]
-    fix: str
+    fix: Annotated[str, Meta(description="Empty if no observation shows a cause.")]
+    logged: Annotated[str, Meta(description="The error that the task logged at the stop, masked.")] = ""
     config: Annotated[str, Meta(description="The Dockerfile line, Compose key or keyword of the fix.")] = ""
     fixes: Annotated[tuple[Fix, ...], Meta(description="The same as data.")] = ()
     in_code: Annotated[str, Meta(description="The repair alone, if `config` is only a workaround.")] = ""
@@ -208,6 +209,7 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
         rows = [
             ("stop", str(self.stops[0])),
             ("seen", self.fault.seen),
+            ("log", self.fault.logged),
             ("change", self.fault.changed),
             ("times", self.stops[0].times),
             ("count", f"{self.request}, abandoned in each of {len(self.stops)} stops: {counts}"),
@@ -266,10 +268,8 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
             ```
         """
         rows = [*self.evidence(), *(("warning", text) for text in self.caveats())]
-        if self.fault is not None:
-            rows.append(("fix", self.fault.fix))
-        elif self.remedy:
-            rows.append(("fix", self.remedy))
+        if fix := self.fault.fix if self.fault else self.remedy:
+            rows.append(("fix", fix))
         headline = textwrap.fill(self.headline, _WIDTH, subsequent_indent="  ", break_on_hyphens=False)
         lines = [headline, *(_labelled(label, text) for label, text in rows)]
         if self.fault is not None and self.fault.config:

@@ -59,10 +59,7 @@ def _for_shutdown(context: AdviceContext) -> Advice:
     advice = f"{observed}Make the service shut down gracefully on {task.signal}"
     if ending is Ending.KILLED_SERVING:
         return f"{advice}: stop accepting requests, also on keep-alive connections, and then exit.", []
-    return (
-        f"{advice}. If it has a handler, run the server as the main process, without a launcher such as npm,"
-        f" and set its own shutdown timeout to at least {needed} s."
-    ), []
+    return f"{advice}, and exit only when its requests have finished.", []
 
 
 def _describe_ending(stop: Stop) -> str:

@@ -47,9 +47,7 @@ def for_all_replicas(context: AdviceContext) -> Advice:
 
 
 def for_proxy_down(context: AdviceContext) -> Advice:
-    if context.facts.was_replaced:
-        return for_all_replicas(context)
-    return "Read the proxy's log. If it was restarted, keep its healthcheck independent of the service behind it.", []
+    return for_all_replicas(context) if context.facts.was_replaced else ("Read the proxy's saved log.", [])
 
 
 def for_overload(context: AdviceContext) -> Advice:

@@ -9,6 +9,8 @@ from msgspec import structs
 
 from pytest_swarm.analysis.audits.shutdown import ShutdownFault
 from pytest_swarm.analysis.causes import fixes
+from pytest_swarm.analysis.log_errors import shortened
+from pytest_swarm.analysis.stop_log import CLOSED_POOL
 from pytest_swarm.checks.shutdown.definition import ServiceDefinition
 from pytest_swarm.checks.shutdown.diagnosis import (
     Diagnosis,
@@ -25,8 +27,9 @@ from pytest_swarm.checks.shutdown.server_settings import setting_of
 
 _CUTS_AND_STAYS = "the server cuts its requests at once, and then does not exit"
 _NO_HANDLER = "the server ignores the signal, because it is PID 1 and has no handler"
+_CLOSES_POOL = "the server closes a pool or a client that its requests still need"
 _BOTH_FIT = "either the server exits without finishing its requests, or it waits only for its handlers"
-_TEST_A_HANDLER = f"Test the shutdown on a route that uses the database, or takes {SLOW_SECONDS} s. If that fails too:"
+_TEST_A_HANDLER = f"Test the shutdown on a route that uses the database, or takes {SLOW_SECONDS} s."
 _OUTLAST_GRACE = (ShutdownCause.GRACE_TOO_SHORT, ShutdownCause.KEEP_ALIVE, ShutdownCause.HANGS)
 """The faults with which a server still waits for a request from before the signal."""
 _DOCKER_DELAY = "Docker signals a task 2 s after withdrawing it"
@@ -69,7 +72,8 @@ def fault_of(evidence: FaultEvidence, redact: Callable[[str], str]) -> ShutdownF
         title=_title(cause, evidence.stop) if is_certain else _BOTH_FIT,
         seen=_seen(cause, evidence.stop, evidence.direct),
         cost=_cost(cause, evidence.stop, evidence.definition.engine),
-        fix=remedy.text if is_certain else f"{_TEST_A_HANDLER} {remedy.text}",
+        logged=shortened(evidence.stop.logged, redact),
+        fix=remedy.text if is_certain else _after_a_test(remedy.text),
         config=fixes.render(settings),
         fixes=settings,
         in_code=remedy.in_code,
@@ -78,7 +82,13 @@ def fault_of(evidence: FaultEvidence, redact: Callable[[str], str]) -> ShutdownF
     )
 
 
+def _after_a_test(repair: str) -> str:
+    return f"{_TEST_A_HANDLER} If that fails too: {repair}" if repair else _TEST_A_HANDLER
+
+
 def _title(cause: ShutdownCause, stop: ObservedStop) -> str:
+    if cause is ShutdownCause.ERRORS and CLOSED_POOL.search(stop.logged):
+        return _CLOSES_POOL
     if cause is ShutdownCause.SIGNAL_NOT_RECEIVED and stop.launcher is None:
         return _NO_HANDLER
     return _CUTS_AND_STAYS if cause is ShutdownCause.EXITS_AT_ONCE and stop.was_killed else cause.value
@@ -117,7 +127,7 @@ def _with_launcher(launcher: ObservedProcess, remaining: ShutdownCause | None, e
     is_signal_confirmed = direct.has_evidence or remaining in _OUTLAST_GRACE
     signal = direct.signal if is_signal_confirmed else stop.signal
     text, settings = fix_launcher(launcher, stop, signal, evidence.definition)
-    if remaining is None:
+    if remaining is None or remaining is ShutdownCause.UNEXPLAINED:
         return Remedy(_risk_of_signal(stop, evidence.direct) + text, settings)
     survives = min(stop.first_loss, evidence.definition.grace)
     server = ServerFixes(direct, None, evidence.definition, survives)
@@ -129,8 +139,11 @@ def _with_launcher(launcher: ObservedProcess, remaining: ShutdownCause | None, e
     if known is not None and known.replaces_server:
         return Remedy(f"{repair.text} In a shell's command or a script, start it with `exec`.")
     in_server = _sentence(repair.text)
+    if grace := [fix for fix in repair.settings if fix.key == fixes.GRACE_PERIOD]:
+        limit = f" ({fixes.STOP_FIRST_LIMIT})" if fixes.exceeds_stop_first_limit(grace) else ""
+        in_server += f" That needs a grace period of {fixes.seconds_of(grace[0])} s{limit}."
     if stop.was_killed and not _is_certain(remaining, FaultEvidence(direct, evidence.definition)):
-        in_server = f"With the signal, {_BOTH_FIT}. {_TEST_A_HANDLER} {in_server}"
+        in_server = f"With the signal, {_BOTH_FIT}. {_after_a_test(in_server)}"
     # There are no lines to paste: on their own, they would let the signal cut requests that survive today.
     return Remedy(f"{in_server} Together with that: {_sentence(text)}")
 
@@ -200,8 +213,10 @@ def _behaviour(cause: ShutdownCause, stop: ObservedStop) -> str:
             return f"was waiting for {requests} when it was killed"
         case ShutdownCause.HANGS:
             return f"never finished requests that it had read, within {stop.exit_seconds:.0f} s"
-        case ShutdownCause.ERRORS:
+        case ShutdownCause.ERRORS if stop.errors or stop.trapped_clients or stop.failed_suspensions:
             return _errors(stop)
+        case ShutdownCause.ERRORS | ShutdownCause.UNEXPLAINED:
+            return f"ended in-flight requests without a complete response, after {stop.first_loss:.2f} s"
 
 
 def _errors(stop: ObservedStop) -> str:

@@ -7,6 +7,7 @@ import enum
 import re
 from collections.abc import Callable
 
+from pytest_swarm.analysis.stop_log import CLOSED_POOL, SHUTDOWN_TIMEOUT, SLOW_EXIT_SECONDS, TIMEOUT_OPTION
 from pytest_swarm.checks.shutdown.observation import (
     INSTANT_SECONDS,
     SLOW_SECONDS,
@@ -14,9 +15,7 @@ from pytest_swarm.checks.shutdown.observation import (
     WAITED_SECONDS,
     ObservedStop,
 )
-
-_SLOW_EXIT_SECONDS = 2.0
-_TIMEOUT_OPTION = re.compile(r"\S*(?:grace|shutdown|mercy|drain)\S*?[= ](\d+(?:\.\d+)?)s?(?!\S)", re.IGNORECASE)
+from pytest_swarm.checks.shutdown.server_settings import setting_of
 
 
 class ShutdownCause(enum.Enum):
@@ -32,6 +31,7 @@ class ShutdownCause(enum.Enum):
     OWN_TIMEOUT = "the server's own shutdown timeout is shorter than a request"
     PAUSE_TOO_SHORT = "the pause before the exit is shorter than a request"
     GRACE_TOO_SHORT = "the grace period ends before the shutdown does"
+    UNEXPLAINED = "the server ends requests without finishing them"
 
     @property
     def code(self) -> str:
@@ -76,15 +76,14 @@ def has_deliberate_pause(stop: ObservedStop) -> bool:
 
 def timeout_option(stop: ObservedStop) -> re.Match[str] | None:
     """Return the option in the server's command whose value, group 1, is the time until the first loss."""
-    options = _TIMEOUT_OPTION.finditer(" ".join(stop.server.argv))
+    options = TIMEOUT_OPTION.finditer(" ".join(stop.server.argv))
     return next((found for found in options if -0.1 <= stop.first_loss - float(found[1]) < WAITED_SECONDS), None)
 
 
 def may_wait_for_handlers(stop: ObservedStop, cause: ShutdownCause) -> bool:
     """Whether a correct server that waits only for its handlers, and not for slow clients, could have done the same."""
-    # An exit that merely takes a while looks like a short timeout.
-    is_slow_exit = cause is ShutdownCause.OWN_TIMEOUT and stop.first_loss < _SLOW_EXIT_SECONDS
-    is_exit = cause is ShutdownCause.EXITS_AT_ONCE or (is_slow_exit and not timeout_option(stop))
+    is_slow_exit = cause is ShutdownCause.UNEXPLAINED and stop.first_loss < SLOW_EXIT_SECONDS
+    is_exit = cause is ShutdownCause.EXITS_AT_ONCE or is_slow_exit
     return is_exit and stop.server_has_handler and not _had_handler_in_flight(stop)
 
 
@@ -108,9 +107,10 @@ def diagnose(stop: ObservedStop, direct: ObservedStop | None, grace: float) -> D
         remaining=_cause_without_launcher(stop, direct, grace),
         launcher_has_handler=stop.launcher.handles_signal,
         needs_other_signal=direct is not None and direct.signal != stop.signal,
+        was_bypassed=direct is not None,
     )
     found = (rule(launched) for rule in _LAUNCHER_RULES)
-    return next(filter(None, found), launched.blamed_for(ShutdownCause.PARENT_EXITS_FIRST))
+    return next(filter(None, found), Diagnosis(ShutdownCause.UNEXPLAINED))
 
 
 def _cause_without_launcher(stop: ObservedStop, direct: ObservedStop | None, grace: float) -> ShutdownCause | None:
@@ -129,6 +129,8 @@ class _Launched:
     remaining: ShutdownCause | None
     launcher_has_handler: bool
     needs_other_signal: bool
+    was_bypassed: bool
+    """Whether the server itself got the signal in another stop."""
 
     def blamed_for(self, cause: ShutdownCause) -> Diagnosis:
         return Diagnosis(cause, blames_launcher=True, remaining=self.remaining)
@@ -163,10 +165,12 @@ def _launcher_does_not_forward(task: _Launched) -> Diagnosis | None:
 
 
 def _launcher_stops_server_wrongly(task: _Launched) -> Diagnosis | None:
+    if task.launcher_has_handler and not task.was_bypassed:
+        return None
     # An early exit of PID 1 explains neither SIGKILL nor an error response.
     if task.stop.was_killed or task.own is ShutdownCause.ERRORS or task.needs_other_signal:
         return task.blamed_for(task.own)
-    return None
+    return task.blamed_for(ShutdownCause.PARENT_EXITS_FIRST)
 
 
 _LAUNCHER_RULES = (
@@ -176,20 +180,36 @@ _LAUNCHER_RULES = (
     _launcher_does_not_forward,
     _launcher_stops_server_wrongly,
 )
-"""The rules for a server below a launcher. The first match wins; without one, the launcher has exited first."""
+"""The rules for a server below a launcher. The first match wins."""
 
 
 def _cause_in_server(stop: ObservedStop, grace: float) -> ShutdownCause:
-    """Return the cause of the first matching rule. Without a match, the server has waited, and then given up."""
     rules = (*_ERROR_RULES, *(_KILL_RULES if stop.was_killed else ()), *_CUT_RULES)
-    return next((cause for matches, cause in rules if matches(stop, grace)), ShutdownCause.OWN_TIMEOUT)
+    return next((cause for matches, cause in rules if matches(stop, grace)), ShutdownCause.UNEXPLAINED)
 
 
-def _cancels_handlers_after_waiting(stop: ObservedStop, grace: float) -> bool:
-    suspension = stop.dependency_suspension
-    was_cancelled = suspension is not None and not suspension.was_released and not has_deliberate_pause(stop)
-    has_timeout = was_cancelled or timeout_option(stop) is not None
-    return has_timeout and bool(stop.errors or stop.failed_suspensions) and stop.first_loss >= WAITED_SECONDS
+def _states_its_timeout(stop: ObservedStop, grace: float) -> bool:
+    is_stated = timeout_option(stop) or SHUTDOWN_TIMEOUT.search(stop.logged)
+    return bool(is_stated) and _may_be_timeout(stop, WAITED_SECONDS)
+
+
+def _logs_closed_pool(stop: ObservedStop, grace: float) -> bool:
+    return CLOSED_POOL.search(stop.logged) is not None
+
+
+def _gives_up_waiting(stop: ObservedStop, grace: float) -> bool:
+    """Whether it ended a request that was still busy, too late for a slow exit, and logged no other reason."""
+    is_slow = stop.latency >= SLOW_SECONDS and any(failure.sent <= 0 for failure in stop.dropped)
+    was_busy = is_slow or any(not each.was_released for each in stop.lost_suspensions)
+    known = setting_of(stop.server.argv)
+    has_timeout = known is not None and known.is_timeout
+    return was_busy and _may_be_timeout(stop, SLOW_EXIT_SECONDS) and (has_timeout or not stop.logged)
+
+
+def _may_be_timeout(stop: ObservedStop, seconds: float) -> bool:
+    """Whether the first loss came after this time, and neither with SIGKILL nor at the end of a pause."""
+    is_by_kill = stop.was_killed and stop.is_near_exit(stop.first_loss)
+    return stop.first_loss >= seconds and not (is_by_kill or _cuts_as_pause_ends(stop, 0.0))
 
 
 def _returns_errors(stop: ObservedStop, grace: float) -> bool:
@@ -238,7 +258,7 @@ def _cuts_at_once(stop: ObservedStop, grace: float) -> bool:
 
 
 def _cuts_only_later_requests(stop: ObservedStop, grace: float) -> bool:
-    return not stop.lost_suspensions and all(failure.sent > 0 for failure in stop.dropped)
+    return not stop.lost_suspensions and all(failure.sent > 0 for failure in stop.dropped) and stop.last_reused > 0
 
 
 def _waits_only_for_query(stop: ObservedStop, grace: float) -> bool:
@@ -253,7 +273,9 @@ def _cuts_as_pause_ends(stop: ObservedStop, grace: float) -> bool:
 
 _Rules = tuple[tuple[Callable[[ObservedStop, float], bool], ShutdownCause], ...]
 _ERROR_RULES: _Rules = (
-    (_cancels_handlers_after_waiting, ShutdownCause.OWN_TIMEOUT),
+    (_states_its_timeout, ShutdownCause.OWN_TIMEOUT),
+    (_logs_closed_pool, ShutdownCause.ERRORS),
+    (_gives_up_waiting, ShutdownCause.OWN_TIMEOUT),
     (_returns_errors, ShutdownCause.ERRORS),
 )
 _KILL_RULES: _Rules = (

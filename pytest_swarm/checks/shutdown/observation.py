@@ -83,6 +83,10 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
     signal: str
     exit_seconds: float
     was_killed: bool
+    signalled: float = 0.0
+    """In seconds since the epoch."""
+    logged: str = ""
+    """The task's error at a stop that abandoned requests."""
     is_close_delimited: bool = False
     """Whether a cut body of the route would look complete."""
     server_header: str = ""

@@ -116,7 +116,8 @@ def _of_tested(run: Measured, audit: ShutdownAudit, dialect: Dialect) -> Iterato
 
 def _advice(fault: ShutdownFault) -> Iterator[str]:
     settings = [line for line in fault.config.splitlines() if not line.startswith("#")]
-    yield f"to fix the shutdown: {fault.fix} {' and '.join(settings)}"
+    if fault.fix:
+        yield f"to fix the shutdown: {fault.fix} {' and '.join(settings)}"
     if fixes.exceeds_stop_first_limit(fixes.preferred(fault.fixes)):
         yield fixes.STOP_FIRST_LIMIT
     yield fault.cost

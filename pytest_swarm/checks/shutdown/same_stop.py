@@ -26,7 +26,7 @@ _ENTRYPOINT = "entrypoint"
 _FIXED_BY_A_SHUTDOWN = (Cause.STOPPED_BUSY.code, Cause.ERRORS_WHILE_STOPPING.code)
 _ALREADY_GRACEFUL = (
     "If this release fixes the stop, allow these losses for this release. Otherwise, find out how the lost requests "
-    "differ from those that the new version finished: its own shutdown timeout may be too short for them."
+    "differ from those that the new version finished."
 )
 
 
@@ -115,4 +115,5 @@ def _with_grace(text: str, fixes: Sequence[Fix], of_load: Harm) -> Advice:
     grace = [fix for fix in of_load.settings if fix.key == GRACE_PERIOD]
     if _sets(fixes, GRACE_PERIOD) or not grace:
         return text, fixes
-    return f"{text.rstrip('.:')}. Its requests also need a longer grace period:", [*fixes, *grace]
+    lead = f"{text.rstrip('.:')}. Its requests also" if text else "Its requests"
+    return f"{lead} need a longer grace period:", [*fixes, *grace]

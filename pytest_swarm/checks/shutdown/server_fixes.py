@@ -20,6 +20,7 @@ _MIN_SECONDS = 5
 _MARGIN_SECONDS = 2
 _EXIT_SECONDS = 5
 """The part of the grace period that remains for the exit."""
+_TIMES = {ShutdownCause.OWN_TIMEOUT: "shutdown timeout", ShutdownCause.PAUSE_TOO_SHORT: "pause"}
 _BUSYBOX = "/bin/busybox"
 _ADD_SHELL = Fix(instruction=f"# in the Dockerfile, to add a shell\nCOPY --from=busybox:musl {_BUSYBOX} {_BUSYBOX}")
 _GRACEFUL_STEPS = (
@@ -46,7 +47,14 @@ class ServerFixes:
     """How long a request survives today, if that is longer than in `stop`."""
 
     def repair(self, cause: ShutdownCause) -> Remedy:
-        return self.setting(cause) or Remedy(self._in_code(cause))
+        if setting := self.setting(cause):
+            return setting
+        if what := _TIMES.get(cause):
+            seconds = self._needed_seconds
+            grace = self._grace_for(seconds)
+            text = f"Raise the {what} of {self.stop.server.title} (about {self.stop.first_loss:.0f} s) to {seconds} s"
+            return Remedy(text + (":" if grace else "."), grace)
+        return Remedy("" if cause is ShutdownCause.UNEXPLAINED else self._in_code(cause))
 
     def setting(self, cause: ShutdownCause) -> Remedy | None:
         """Return a repair that needs no change in the server's code."""
@@ -79,12 +87,6 @@ class ServerFixes:
         stop = self.stop
         program = stop.server.title
         known = stop.server.known_server
-        if cause in (ShutdownCause.OWN_TIMEOUT, ShutdownCause.PAUSE_TOO_SHORT):
-            what = "shutdown timeout" if cause is ShutdownCause.OWN_TIMEOUT else "pause"
-            return (
-                f"Raise the {what} of {program} (about {stop.first_loss:.0f} s) to {self._needed_seconds} s, and keep "
-                "it below the grace period."
-            )
         if cause is ShutdownCause.KEEP_ALIVE:
             steps = "send `Connection: close` with each response, and close its idle connections"
             fix = f"After {stop.signal}, make {program} {steps}."
@@ -106,7 +108,8 @@ class ServerFixes:
             needed = self.stop.longest_request + _MARGIN_SECONDS
         else:
             needed = max(_MIN_SECONDS, 2 * self.stop.latency)
-        return math.ceil(max(needed, self.survives_seconds))
+        too_short = 0.0 if self.stop.was_killed else self.stop.first_loss
+        return math.ceil(max(needed, self.survives_seconds, too_short + _MARGIN_SECONDS))
 
     def _grace_for(self, seconds: int) -> list[Fix]:
         needed = seconds + _EXIT_SECONDS
@@ -130,8 +133,6 @@ class ServerFixes:
         if known.is_timeout:
             settings += self._grace_for(seconds)
         text = known.text.format(seconds=seconds, port=self.stop.port)
-        if settings and command is None:
-            text += ", and raise the grace period"
         return Remedy(text + (":" if settings else "."), settings)
 
     def _longer_time(self, cause: ShutdownCause) -> Remedy | None:
@@ -160,13 +161,10 @@ class ServerFixes:
                 f"After {stop.signal}, serve requests as usual until their connections are closed. Only a health route "
                 "should return an error."
             )
-        fix = (
+        return (
             f"On {stop.signal}, first let the server finish its in-flight requests. Only then cancel their context, "
             "close pools and clients, or stop the processes that they use."
         )
-        if stop.first_loss < WAITED_SECONDS or stop.was_killed or stop.lost_suspensions:
-            return fix
-        return f"{fix} If the server has a shutdown timeout of about {stop.first_loss:.0f} s, raise it."
 
 
 def _repairs(setting: ServerSetting, cause: ShutdownCause) -> bool:

@@ -11,13 +11,16 @@ from typing import Any, cast
 from msgspec import structs
 
 from pytest_swarm.analysis.causes.fixes import Form
+from pytest_swarm.analysis.stop_log import error_at_stop
 from pytest_swarm.checks.shutdown.confirmation import StopVariation
 from pytest_swarm.checks.shutdown.definition import ServiceDefinition
 from pytest_swarm.checks.shutdown.observation import ObservedStop
 from pytest_swarm.checks.shutdown.task_stop import RunningTask, stop
 from pytest_swarm.checks.shutdown.traffic import CandidateRequests
+from pytest_swarm.cluster.logs.log_lines import parse_lines
+from pytest_swarm.cluster.logs.swarm_logs import source_of
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.cluster.services.conditions import AT_REST, is_running
+from pytest_swarm.cluster.services.conditions import AT_REST, ApiObject, is_running
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.service_copy import copy_spec, has_writable_volume
 from pytest_swarm.cluster.services.service_spec import Spec, stack_of, stop_grace_seconds
@@ -77,9 +80,8 @@ class TaskStopper:
         if attempt.control_seconds > _UNNOTICED_SECONDS:
             self._uses_own_tasks = False
         if (own := self._own_task()) is not None:
-            task_id, task = own
-            observation = self._stop_task(task, attempt)
-            self.stopped_tasks.append(task_id)
+            observation = self._stop_task(*own, attempt)
+            self.stopped_tasks.append(own[0]["ID"])
             if observation.was_killed or not (observation.was_signalled_again and observation.abandoned):
                 return observation
             # Many servers exit at once on a second signal. A copy has no healthcheck, so it gets only one.
@@ -89,16 +91,21 @@ class TaskStopper:
                 "no task runs this version at the end; with the budget key abandoned, one is started"
             )
         with self._copy() as copy:
-            return self._stop_task(copy, attempt)
+            return self._stop_task(*copy, attempt, "copy")
 
-    def _stop_task(self, task: RunningTask, attempt: StopVariation) -> ObservedStop:
-        self.container_config = task.container["Config"]
-        observation = stop(task, self.traffic, attempt)
-        self.traffic = dataclasses.replace(self.traffic, port=observation.port)
-        return structs.replace(observation, path_lacks_keep_alive=self.traffic.lacks_keep_alive)
+    def _stop_task(self, task: ApiObject, running: RunningTask, attempt: StopVariation, role: str = "") -> ObservedStop:
+        self.container_config = running.container["Config"]
+        seen = stop(running, self.traffic, attempt)
+        seen = structs.replace(seen, path_lacks_keep_alive=self.traffic.lacks_keep_alive)
+        self.traffic = dataclasses.replace(self.traffic, port=seen.port)
+        if not seen.abandoned:
+            return seen
+        source = source_of(task, self._subject.spec, role)
+        self._swarm.log_archive.read(self._swarm.api, [source], is_final=True)
+        lines = [line for log in self._swarm.log_archive.logs() if log.source.path == source.path for line in log.lines]
+        return structs.replace(seen, logged=error_at_stop(parse_lines(lines), seen.signalled))
 
-    def _own_task(self) -> tuple[str, RunningTask] | None:
-        """Return a running task of this version, with its ID."""
+    def _own_task(self) -> tuple[ApiObject, RunningTask] | None:
         wanted = self._subject.spec["TaskTemplate"]["ContainerSpec"]
         for task in self._reachable_tasks() if self._uses_own_tasks else ():
             if task["Spec"]["ContainerSpec"] != wanted:
@@ -108,7 +115,7 @@ class TaskStopper:
                 running = RunningTask.of(task, self._node_of(task), self._subject.start_seconds)
                 if running.container["State"]["Running"]:
                     self._node_id = task["NodeID"]
-                    return task["ID"], running
+                    return task, running
         return None
 
     def _reachable_tasks(self) -> Iterator[dict[str, Any]]:
@@ -127,7 +134,7 @@ class TaskStopper:
         return self._swarm.service(self._swarm.create_service(private))
 
     @contextlib.contextmanager
-    def _copy(self) -> Iterator[RunningTask]:
+    def _copy(self) -> Iterator[tuple[ApiObject, RunningTask]]:
         """Start a task of this version that receives no other requests."""
         copy = self._prepared or self._create_copy()
         self._prepared = None
@@ -137,7 +144,7 @@ class TaskStopper:
             if task is None:
                 raise ShutdownNotTested("a new task of this version exits at once")
             running = RunningTask.of(task, self._node_of(task), START_SECONDS)
-            yield dataclasses.replace(running, grace=stop_grace_seconds(self._subject.spec))
+            yield task, dataclasses.replace(running, grace=stop_grace_seconds(self._subject.spec))
         finally:
             copy.remove()
 

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from msgspec import structs
 
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit, ShutdownFault
+from pytest_swarm.analysis.causes.exceptions import exception_kind
 from pytest_swarm.checks.shutdown.advice import FaultEvidence, fault_of
 from pytest_swarm.checks.shutdown.confirmation import (
     StopVariation,
@@ -19,7 +20,7 @@ from pytest_swarm.checks.shutdown.confirmation import (
     will_likely_recur,
 )
 from pytest_swarm.checks.shutdown.definition import ServiceDefinition
-from pytest_swarm.checks.shutdown.diagnosis import diagnose, signal_to_try
+from pytest_swarm.checks.shutdown.diagnosis import ShutdownCause, diagnose, signal_to_try
 from pytest_swarm.checks.shutdown.observation import ObservedStop
 from pytest_swarm.checks.shutdown.summary import processes_shown, summarize
 from pytest_swarm.checks.shutdown.tasks import CheckedVersion, TaskStopper
@@ -127,7 +128,10 @@ class ShutdownTrial:
             return fault
         # Neither diagnosis uses the direct stop, because only the new version had one.
         cause = diagnose(first, None, definition.grace).cause
-        return structs.replace(fault, is_in_old=diagnose(old.stop, None, old.definition.grace).cause is cause)
+        is_same = diagnose(old.stop, None, old.definition.grace).cause is cause
+        if cause is ShutdownCause.UNEXPLAINED:
+            is_same &= exception_kind(old.stop.logged) == exception_kind(first.logged)
+        return structs.replace(fault, is_in_old=is_same)
 
     def _stop_old_version(self, first: ObservedStop) -> _OldStop | None:
         """Stop a copy of the old version once. Return None if there is no old version, or it cannot be stopped."""

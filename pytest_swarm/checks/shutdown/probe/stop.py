@@ -109,6 +109,7 @@ class ProbedStop:
             "processes": [dataclasses.asdict(process) for process in self._processes],
             "later_processes": [dataclasses.asdict(process) for process in self._later_processes],
             "shell": shell,
+            "signalled": time.time() - (time.monotonic() - clients.signalled),
             "exit_seconds": exit_seconds,
             "was_killed": was_killed,
             "suspensions": [_described(each, clients.signalled) for each in suspensions],

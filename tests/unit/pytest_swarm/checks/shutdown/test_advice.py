@@ -368,7 +368,41 @@ def test_a_cut_handler_or_a_signal_that_works_leaves_one_explanation() -> None:
     ],
 )
 def test_no_delay_is_offered_where_it_could_cut_a_request_that_survives_today(stop: ObservedStop) -> None:
-    assert fault(stop).config == ""
+    assert [fix.key for fix in fault(stop).fixes] in ([], ["stop_grace_period"])
+
+
+def test_a_raised_timeout_gets_the_grace_period_that_it_needs() -> None:
+    found = fault(cutting_suspensions(after=7.0, longest_request=8.0))
+
+    assert found.fix == "Raise the shutdown timeout of `node server.js` (about 7 s) to 10 s:"
+    assert found.config == "stop_grace_period=15"
+
+
+def test_a_timeout_is_never_raised_to_less_than_it_is() -> None:
+    assert "(about 7 s) to 9 s" in fault(cut(after=7.0, latency=0.5)).fix
+
+
+def test_a_timeout_behind_a_shell_is_not_advised_to_equal_the_grace_period() -> None:
+    processes = tree(SHELL_FORM, NODE)
+
+    found = fault(serving_until_killed(processes), cutting_suspensions(processes, 6.0))
+
+    assert "(about 6 s) to 10 s. That needs a grace period of 15 s. Together" in found.fix
+
+
+def test_an_unexplained_fault_quotes_the_masked_error_and_has_no_fix() -> None:
+    found = fault(at_dependency(0, 1.2, logged="KeyError: hunter2"))
+
+    assert (found.code, found.is_certain, found.logged) == ("unexplained", True, "KeyError: ***")
+    assert (found.fix, found.config) == ("", "")
+
+
+def test_a_pool_that_the_log_shows_closed_is_no_timeout() -> None:
+    found = fault(at_dependency(0, 1.2, logged="SQLException: HikariDataSource (HikariPool-1) has been closed."))
+
+    assert "closes a pool" in found.title
+    assert "close pools" in found.fix
+    assert "timeout" not in found.fix + found.seen
 
 
 def test_a_timeout_behind_a_shell_is_raised_to_what_survives_today() -> None:
@@ -376,7 +410,7 @@ def test_a_timeout_behind_a_shell_is_raised_to_what_survives_today() -> None:
 
     found = fault(serving_until_killed(processes), cutting_suspensions(processes, 3.0))
 
-    assert found.fix.startswith("Start hypercorn with `--graceful-timeout=10`, and raise the grace period. Together")
+    assert found.fix.startswith("Start hypercorn with `--graceful-timeout=10`. That needs a grace period of 15 s. Tog")
     assert found.config == ""
 
 

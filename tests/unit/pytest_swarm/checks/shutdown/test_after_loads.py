@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import re
 from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 
@@ -82,8 +83,11 @@ def update(fates: dict[int, str] | None = None) -> Result:
     return load_run(ledger, [operation])
 
 
-def checked(result: Result, measured: FakeService, *others: FakeService, **keywords: object) -> Result:
+def checked(
+    result: Result, measured: FakeService, *others: FakeService, archive: object = None, **keywords: object
+) -> Result:
     swarm = SimpleNamespace(services=[*others, measured], network="network", nodes=[SimpleNamespace(address="n1")])
+    vars(swarm).update(log_archive=archive or mock.Mock(), confidential=())
     return add_audit(result, shutdown.ShutdownAfterLoads(swarm).audit_of(result, measured, measured, **keywords))
 
 
@@ -200,6 +204,16 @@ def test_outside_a_release_the_measured_service_meets_the_budget(faulty: set[str
     assert (result.audits.shutdown.image, result.broken) == ("web:1", [])
 
 
+@pytest.mark.parametrize("images", [set(), {"web:2"}])
+def test_the_logs_are_saved_again_only_after_a_fault(faulty: set[str], images: set[str]) -> None:
+    faulty |= images
+    archive = mock.Mock()
+
+    checked(update(), FakeService("web", ("web:1", BEFORE), ("web:2", DURING)), archive=archive)
+
+    assert archive.save.called is bool(images)
+
+
 def cut_at_stop(result: Result) -> LossCause:
     losses = result.ledger.losses
     return proofs.found(
@@ -253,6 +267,7 @@ def test_after_a_blue_green_switch_the_successor_decides(faulty: set[str], green
     services = [proxy, FakeService("worker", ("web:2", DURING)), FakeService("green", green)]
     swarm = SimpleNamespace(services=services, network="network", nodes=[SimpleNamespace(address="n1")])
 
+    vars(swarm).update(log_archive=mock.Mock(), confidential=())
     audit = shutdown.ShutdownAfterLoads(swarm).audit_of(under_budget(), blue, proxy)
 
     assert audit.metrics().get("abandoned") == abandoned

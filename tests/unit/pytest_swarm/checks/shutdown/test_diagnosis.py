@@ -27,6 +27,8 @@ SHELL = tree("sh start", NODE)
 NPM = tree("npm start", NODE)
 DEAF = tree(NODE, handles=False)
 WITH_TIMEOUT = tree("server --graceful-timeout 2")
+POOL = "java.sql.SQLException: HikariDataSource HikariDataSource (HikariPool-1) has been closed."
+TIMED_OUT = "ERROR: Cancel 1 running task(s), timeout graceful shutdown exceeded"
 CUT = cut().failures[0]
 LATE_CUT = FailedRequest(2.98, 2.99, 3.0, 0, False, previous=2.9)
 
@@ -52,10 +54,20 @@ IN_SERVER = {
     "cuts at once, and stays": (cutting_suspensions(**KILLED), "exits-at-once"),
     "cuts a slow route at once, and stays": (cut(latency=6.0, **KILLED), "exits-at-once"),
     "waits only for the query": (at_dependency(0), "exits-at-once"),
-    "gives up on a handler": (at_dependency(0, 1.2), "own-timeout"),
-    "gives up on a slow route": (cut(after=3.0), "own-timeout"),
-    "gives up after the release": (clean(**released_and_cut(2.0)), "own-timeout"),
-    "cancels a handler after waiting": (at_dependency(500, 1.2), "own-timeout"),
+    "gives up on a slow client": (cutting_suspensions(after=3.0), "own-timeout"),
+    "gives up, and stays": (cutting_suspensions(after=3.0, **KILLED), "own-timeout"),
+    "gives up on a slow route": (cut(after=3.0, latency=4.0), "own-timeout"),
+    "gives up with an error": (cut(after=3.0, latency=4.0, logged="KeyError: 1"), "unexplained"),
+    "the same in a known server": (cutting_suspensions(tree("gunicorn"), 3.0, logged="ERROR"), "own-timeout"),
+    "the same in one without a timeout": (cutting_suspensions(tree("daphne"), 3.0, logged="ERROR"), "unexplained"),
+    "may only exit slowly": (at_dependency(0, 1.2), "unexplained"),
+    "logs its timeout": (at_dependency(0, 1.2, logged=TIMED_OUT), "own-timeout"),
+    "logs a timeout without waiting": (cut(logged=TIMED_OUT), "exits-at-once"),
+    "logs a closed pool": (at_dependency(0, 1.2, logged=POOL), "errors"),
+    "cuts a fast route late": (cut(after=3.0), "unexplained"),
+    "cuts after the release": (clean(**released_and_cut(2.0)), "unexplained"),
+    "cancels a handler after a second": (at_dependency(500, 1.2), "errors"),
+    "cancels a handler at its timeout": (at_dependency(500, 1.2, logged=TIMED_OUT), "own-timeout"),
     "errors at its timeout": (clean(WITH_TIMEOUT, failures=(error(2.1),)), "own-timeout"),
     "errors before its timeout": (clean(WITH_TIMEOUT, failures=(error(1.0),)), "errors"),
     "errors after its timeout": (clean(WITH_TIMEOUT, failures=(error(4.0),)), "errors"),
@@ -64,7 +76,11 @@ IN_SERVER = {
     "closes its pool first": (at_dependency(500), "errors"),
     "an error among cuts": (cut(failures=(CUT, CUT, error())), "exits-at-once"),
     "an error among the cuts of SIGKILL": (cut(failures=(CUT, CUT, error()), **KILLED), "errors"),
-    "cuts only later requests": (clean(exit_seconds=3.0, failures=(LATE_CUT,)), "keep-alive"),
+    "cuts only later requests": (clean(exit_seconds=3.0, last_reused=2.98, failures=(LATE_CUT,)), "keep-alive"),
+    "the same on a slow route": (clean(latency=0.2, last_reused=2.98, failures=(LATE_CUT,)), "keep-alive"),
+    "the same without reused connections": (clean(exit_seconds=3.0, failures=(LATE_CUT,)), "unexplained"),
+    "cuts earlier requests too": (cut(after=3.0, last_reused=2.98), "unexplained"),
+    "cuts a suspension too": (cutting_suspensions(after=1.2, last_reused=1.1), "unexplained"),
     "serves connections until SIGKILL": (serving_until_killed(listens=False), "keep-alive"),
     "the same after dropping its handler": (serving_until_killed(DEAF, listens=False), "keep-alive"),
     "pauses": (cutting_suspensions(WITH_TIMEOUT, 2.0, **accepting(2.0)), "pause-too-short"),
@@ -101,12 +117,13 @@ BELOW_LAUNCHER = {
     "forwards in vain": (serving_until_killed(NPM), serving_until_killed(NPM), ("signal-ignored", False, None)),
     "both exit at once": (cut(NPM), cut(NPM), ("exits-at-once", True, "exits-at-once")),
     "no handler": (cut(tree("npm", NODE, handles=False)), None, ("exits-at-once", True, "exits-at-once")),
-    "the same below a shell": (cut(SHELL, 3.0), cut(SHELL, 3.0), ("own-timeout", True, "own-timeout")),
+    "the same below a shell": (*[cut(SHELL, 3.0, latency=4.0)] * 2, ("own-timeout", True, "own-timeout")),
+    "was not bypassed": (cut(NPM), None, ("unexplained", False, None)),
     "stops a backend first": (clean(NPM, failures=(error(),)), clean(NPM), ("errors", True, None)),
     "sends the wrong signal": (cut(NPM), clean(NPM, signal="SIGQUIT"), ("exits-at-once", True, None)),
     "kills the server, and stays": (cut(NPM, **KILLED), clean(NPM), ("exits-at-once", True, None)),
     "pauses": (cutting_suspensions(NPM, 3.0, **accepting(3.0)), None, ("pause-too-short", False, None)),
-    "is merely slow": (cutting_suspensions(NPM, 1.0, **accepting(1.0)), None, ("parent-exits-first", True, None)),
+    "is merely slow": (cutting_suspensions(NPM, 1.0, **accepting(1.0)), clean(NPM), ("parent-exits-first", True, None)),
     "sends nothing after a pause": (
         serving_until_killed(NPM, **sleeping(3)),
         None,
@@ -135,6 +152,7 @@ MAY_BE_CORRECT = {
     "cuts a handler": (at_dependency(0, 0.01), False),
     "has no handler": (cutting_suspensions(DEAF), False),
     "waits for slow clients": (cutting_suspensions(after=3.0), False),
+    "cuts slow clients late, with an error": (cutting_suspensions(after=3.0, logged="KeyError: 1"), False),
     "has that timeout": (cutting_suspensions(tree("server --grace 1"), 1.0), False),
     "returns errors": (clean(latency=0.001, failures=(error(),)), False),
 }

@@ -165,7 +165,7 @@ def test_the_longest_request_finds_a_short_timeout_on_an_instant_route(stopped: 
     seen = stopped("own-timeout", 0.0, longest_request="20s")
 
     assert diagnose(seen, None, 30.0).cause is ShutdownCause.OWN_TIMEOUT
-    assert 1.0 <= seen.waited_seconds < 10.0
+    assert 2.0 <= seen.waited_seconds < 10.0
 
 
 def test_a_server_with_one_worker_finishes_its_suspension(stopped: Stop) -> None:

@@ -15,6 +15,8 @@ from pytest_swarm.checks.shutdown import trial as check
 from pytest_swarm.checks.shutdown.confirmation import StopVariation
 from pytest_swarm.checks.shutdown.observation import FailedRequest, ObservedStop, SuspendedRequest
 from pytest_swarm.checks.shutdown.traffic import traffic_of_keywords
+from pytest_swarm.cluster.logs import log_archive
+from pytest_swarm.cluster.logs.log_files import RawLog
 from pytest_swarm.cluster.services.service_spec import with_container
 from tests.unit.pytest_swarm.checks.shutdown.observations import (
     NODE,
@@ -45,6 +47,7 @@ def checked(monkeypatch: pytest.MonkeyPatch, copies: list[int]) -> Iterator[Chec
         replicas: int = 3,
         has_old: bool = False,
         lacks_keep_alive: bool = False,
+        log: tuple[str, ...] = (),
         **rights: bool,
     ) -> tuple[ShutdownAudit, list[str]]:
         used: list[str] = []
@@ -68,6 +71,7 @@ def checked(monkeypatch: pytest.MonkeyPatch, copies: list[int]) -> Iterator[Chec
 
         monkeypatch.setattr(tasks.RunningTask, "of", running_task)
         monkeypatch.setattr(tasks, "stop", stop)
+        monkeypatch.setattr(log_archive, "_read", lambda _, source, __: RawLog(source, log))
         monkeypatch.setattr(swarm, "node_of", lambda task: SimpleNamespace(is_down=False))
         web = swarm.add("web", replicas=replicas)
         spec = web.inspect()["Spec"]
@@ -128,6 +132,16 @@ def test_an_unconfirmed_finding_is_no_pass(checked: Check) -> None:
     audit, _ = checked(cut(), ShutdownNotTested("the task accepts no connection"), replicas=1)
 
     assert (audit.metrics(), audit.not_tested) == ({}, "the task accepts no connection")
+
+
+def test_the_stopped_tasks_error_is_quoted_without_secrets(checked: Check) -> None:
+    stop = at_dependency(0, 1.2)
+
+    audit, _ = checked(stop, stop, log=("2027-01-05T12:00:00.000000000Z KeyError: of$the-image",))
+
+    assert "log      KeyError: " in audit.explain()
+    assert "the-image" not in audit.explain()
+    assert (audit.abandoned, "\n  fix " in audit.explain()) == (1, False)
 
 
 def test_secrets_in_the_commands_of_processes_are_masked(checked: Check) -> None:
