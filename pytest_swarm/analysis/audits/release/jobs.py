@@ -8,6 +8,7 @@ from typing import Annotated, Literal
 from msgspec import Meta, Struct
 
 from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.analysis.stop_log import SHUTDOWN_TIMEOUT, SLOW_EXIT_SECONDS
 from pytest_swarm.runtime.messages import counted
 
 FAILED_JOB = "failed"
@@ -52,6 +53,7 @@ class StopCause(enum.StrEnum):
     NO_EXIT = "job-no-exit"
     OWN_TIMEOUT = "job-own-timeout"
     EXITS_AT_ONCE = "job-exits-at-once"
+    UNEXPLAINED = "jobs-lost"
 
 
 class WorkerStop(_JobPart, frozen=True, kw_only=True):
@@ -71,6 +73,8 @@ class WorkerStop(_JobPart, frozen=True, kw_only=True):
     later_jobs: Annotated[int, Meta(description="The jobs that it took long after the signal, until SIGKILL.")] = 0
     other_signal: Annotated[str, Meta(description="The signal that a further copy got, after a lost job.")] = ""
     other_exit_seconds: Annotated[float | None, Meta(description="Absent unless that copy stopped correctly.")] = None
+    logged: Annotated[str, Meta(description="The error that it logged at a stop that lost a job, masked.")] = ""
+    sets_timeout: Annotated[bool, Meta(description="Whether its command has an option for a shutdown timeout.")] = False
     outcome: Annotated[
         Literal["finished", "returned", "lost", "waited", "unknown", "no job"],
         Meta(
@@ -89,7 +93,10 @@ class WorkerStop(_JobPart, frozen=True, kw_only=True):
         if self.was_killed:
             has_long_job = self.outcome == "lost" or self.longest_job_seconds > self.grace_seconds
             return StopCause.GRACE_TOO_SHORT if has_long_job else StopCause.NO_EXIT
-        return StopCause.EXITS_AT_ONCE if self.exit_seconds < _AT_ONCE_SECONDS else StopCause.OWN_TIMEOUT
+        has_waited = self.exit_seconds >= (_AT_ONCE_SECONDS if self.sets_timeout else SLOW_EXIT_SECONDS)
+        if SHUTDOWN_TIMEOUT.search(self.logged) or (has_waited and not self.logged):
+            return StopCause.OWN_TIMEOUT
+        return StopCause.EXITS_AT_ONCE if self.exit_seconds < _AT_ONCE_SECONDS else StopCause.UNEXPLAINED
 
     @property
     def is_correct(self) -> bool:

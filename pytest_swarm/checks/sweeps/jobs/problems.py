@@ -27,6 +27,7 @@ _TITLES = {
     StopCause.GRACE_TOO_SHORT: "the grace period ends before the job does",
     StopCause.OWN_TIMEOUT: "the worker's own shutdown timeout is shorter than a job",
     StopCause.EXITS_AT_ONCE: "the worker exits at once",
+    StopCause.UNEXPLAINED: "the worker ends a job without finishing it",
 }
 _OF_A_PASS = {
     "finished": "finished its job",
@@ -38,11 +39,7 @@ _IF_FIXED = "If this release fixes the stop, accept them, once. Otherwise, give 
 
 
 class JobProblem(ProblemKind):
-    JOBS_LOST = (
-        Rank.DATA,
-        "The stop of {subject} loses jobs",
-        "Make the worker finish its jobs within its grace period, or put them back.",
-    )
+    JOBS_LOST = Rank.DATA, "The stop of {subject} loses jobs"
     FAULTY_STOP = Rank.DATA, "The stop of {subject[0]} loses jobs: {why}"
 
 
@@ -75,44 +72,49 @@ def _jobs_of(run: Measured) -> JobsAudit:
 
 def _of_losses(service: str, cells: Sequence[Cell], jobs: JobsAudit) -> Harm:
     stop = next((stop for stop in jobs.stops if stop.service == service), None)
-    harm = Harm(_claim_of(service, stop, cells[0].what), keys={JOBS_LOST_KEY})
+    harm = Harm(_claim_of(service, stop), keys={JOBS_LOST_KEY})
     harm.steps = {Step.ROLLBACK if cell.state is State.ROLLBACK else Step.ROLLOUT for cell in cells}
     harm.add("lost", ", and ".join(f"{counted(cell.failures, 'job')} {cell.state.description}" for cell in cells))
     harm.add("seen", cells[0].what)
     return harm
 
 
-def _claim_of(service: str, stop: WorkerStop | None, seen: str) -> Claim:
+def _claim_of(service: str, stop: WorkerStop | None) -> Claim:
     if stop is not None and (stop.outcome == "lost" or stop.was_killed):
         held = f"; the test kept a job waiting for its database for {stop.held_seconds:.1f} s of that"
         is_held = round(stop.held_seconds, 1) and stop.handles_signal and not stop.later_jobs
         text, settings = _advice(stop)
         proof = Source.STOPS("stop", f"{stop}{held if is_held else ''}").with_fix(
-            f"{text} If the library runs such jobs again later, accept them.",
+            text and f"{text} If the library runs such jobs again later, accept them.",
             fixes.for_service(settings, service, fixes.Form.COMPOSE),
         )
         claim = JobProblem.FAULTY_STOP.claim((service, stop.cause), proof, why=_TITLES[stop.cause])
+        claim = claim.citing("log", stop.logged)
         if stop.other_signal and stop.other_exit_seconds is None:
             claim = claim.citing("tried", f"with {stop.other_signal}, a copy was not seen to stop correctly either")
         return dataclasses.replace(claim, code=stop.cause.value)
     if stop is not None and stop.is_correct:
         proof = Source.STOPS("stop", f"the new version {_OF_A_PASS[stop.outcome]}: {stop}")
         return JobProblem.JOBS_LOST.claim(service, proof.with_fix(f"{_IF_FIXED} {fixes.STOP_FIRST_LIMIT}."))
-    return JobProblem.JOBS_LOST.claim(service, Source.STATES("seen", seen))
+    return JobProblem.JOBS_LOST.claim(service)
 
 
 def _advice(stop: WorkerStop) -> fixes.Advice:
     longest = f", which took {stop.longest_job_seconds:.1f} s" if stop.longest_job_seconds else ""
-    if stop.program in SHELLS:
+    if stop.program in SHELLS and stop.cause not in (StopCause.OWN_TIMEOUT, StopCause.UNEXPLAINED):
         return "Start the worker with `exec`, so that it replaces the shell and gets the signal.", []
     if stop.other_exit_seconds is not None:
         result = f"a copy lost no job, and exited after {stop.other_exit_seconds:.1f} s"
         return f"Stop the worker with {stop.other_signal}: {result}.", [fixes.stop_signal(stop.other_signal)]
+    seconds = math.ceil(max(_MIN_GRACE_SECONDS, 2 * stop.grace_seconds, 2 * stop.longest_job_seconds))
+    timeout = f"Make the worker's shutdown timeout longer than the longest job{longest}, and shorter than"
     match stop.cause:
         case StopCause.GRACE_TOO_SHORT:
-            seconds = math.ceil(max(_MIN_GRACE_SECONDS, 2 * stop.grace_seconds, 2 * stop.longest_job_seconds))
             return fixes.longer_grace_period(f"Make the grace period longer than the longest job{longest}.", seconds)
+        case StopCause.OWN_TIMEOUT if max(stop.longest_job_seconds, stop.exit_seconds) + 1 >= stop.grace_seconds:
+            return fixes.longer_grace_period(f"{timeout} this grace period.", seconds)
         case StopCause.OWN_TIMEOUT:
-            limit = f"and shorter than the grace period, now {stop.grace_seconds:g} s"
-            return f"Make the worker's shutdown timeout longer than the longest job{longest}, {limit}.", []
+            return f"{timeout} the grace period, now {stop.grace_seconds:g} s.", []
+        case StopCause.UNEXPLAINED:
+            return "", []
     return f"On {stop.signal}, make the worker stop taking jobs, and exit only when the running ones have ended.", []

@@ -7,9 +7,13 @@ import json
 import statistics
 from typing import Any, NamedTuple
 
+from msgspec.structs import replace
+
 from pytest_swarm.analysis.audits.release.jobs import WorkerStop
 from pytest_swarm.analysis.causes.service_facts import INITS
+from pytest_swarm.analysis.log_errors import SEARCHED_LINES, shortened
 from pytest_swarm.analysis.single_instances import STORE_PORTS
+from pytest_swarm.analysis.stop_log import TIMEOUT_OPTION, error_at_stop
 from pytest_swarm.analysis.task_lifetimes import DEFAULT_STOP_SIGNAL
 from pytest_swarm.checks.shutdown.observation import SUSPENSION_SECONDS
 from pytest_swarm.checks.sweeps.jobs.brokers.probe.job import Fate
@@ -17,6 +21,8 @@ from pytest_swarm.checks.sweeps.jobs.containers import WorkerContainer
 from pytest_swarm.checks.sweeps.jobs.job_watch import JobWatch
 from pytest_swarm.checks.sweeps.jobs.ledger import Delivery
 from pytest_swarm.checks.sweeps.jobs.stop_outcome import PENDING_FETCH_SECONDS, judge_stop
+from pytest_swarm.cluster.confidential import OutputFilter
+from pytest_swarm.cluster.logs.log_lines import parse_lines
 from pytest_swarm.cluster.node_program import NodeProgram
 from pytest_swarm.cluster.services.conditions import service_addresses
 from pytest_swarm.cluster.services.service_spec import stop_grace_seconds
@@ -121,6 +127,7 @@ class StopTrial:
             service=self.service,
             grace_seconds=self._grace,
             longest_job_seconds=round(max(self._durations), 3),
+            sets_timeout=bool(TIMEOUT_OPTION.search(" ".join(self._details["Args"]))),
             outcome="unknown",
             **seen,
         )
@@ -135,10 +142,15 @@ class StopTrial:
         if self._variation.signal:  # the release does not send that signal, so it loses none of these jobs
             fates = {number: Fate.UNKNOWN if fate is Fate.LOST else fate for number, fate in fates.items()}
         self._watch.at_stops |= fates
-        return stop
+        return replace(stop, logged=self._error_since(signalled)) if stop.outcome == "lost" else stop
 
     def close(self) -> None:
         self._probe.close()
+
+    def _error_since(self, signalled: float) -> str:
+        log = self._copy.node.client.api.logs(self._copy.id, timestamps=True, tail=SEARCHED_LINES)
+        redact = OutputFilter(new_spec_of(self._release, self.service), self._release.swarm.confidential)
+        return shortened(error_at_stop(parse_lines(log.decode(errors="replace").splitlines()), signalled), redact)
 
     def _taken(self) -> list[Delivery]:
         return [each for each in self._watch.deliveries if each.worker and each.worker.id == self._copy.task]

@@ -73,6 +73,9 @@ def test_a_sweep_is_repeated_if_a_paused_worker_took_its_job(stack):
         ({"handles_signal": False, "was_killed": True, "program": "sh"}, "job-signal-not-received", "with `exec`"),
         ({"was_killed": True}, "job-grace-too-short", "stop_grace_period: 30s"),
         ({}, "job-own-timeout", "the worker's shutdown timeout"),
+        ({"exit_seconds": 1.2, "logged": "shutdown timeout exceeded"}, "job-own-timeout", "shutdown timeout"),
+        ({"exit_seconds": 1.94, "sets_timeout": True}, "job-own-timeout", "shutdown timeout"),
+        ({"exit_seconds": 0.1, "sets_timeout": True}, "job-exits-at-once", "stop taking jobs"),
         ({"exit_seconds": 0.1}, "job-exits-at-once", "stop taking jobs"),
         ({"exit_seconds": 0.1, "signal": "SIGQUIT"}, "job-exits-at-once", "On SIGQUIT, make the worker stop"),
         ({"was_killed": True, "later_jobs": 2}, "job-signal-ignored", "stop taking jobs"),
@@ -90,6 +93,21 @@ def test_a_lost_job_has_its_cause_and_a_way_to_green(stack, stop, code, fix):
     assert ("stop_grace_period" in problem.config) is (code == "job-grace-too-short")
     assert problem.accepted_by == '@pytest.mark.loss_budget(jobs_lost="any")'
     assert stack(**settings).release("jobs_lost=any").rollout == "within budget"
+
+
+@pytest.mark.parametrize("stop", [{"exit_seconds": 1.2}, {"logged": "KeyError: 1"}], ids=["slow exit", "error"])
+def test_a_lost_job_without_an_observed_cause_has_no_fix(stack, stop):
+    (problem,) = stack(cut_by_update=2, stop={"outcome": "lost"} | stop).release().problems
+
+    assert (problem.code, problem.fix, problem.is_allowed) == ("jobs-lost", "", False)
+    assert ("KeyError" in str(problem.evidence)) is ("logged" in stop)
+
+
+def test_a_workers_timeout_is_not_advised_to_outlast_its_grace_period(stack):
+    (problem,) = stack(cut_by_update=2, stop={"outcome": "lost", "longest_job_seconds": 20}).release().problems
+
+    assert problem.code == "job-own-timeout"
+    assert "stop_grace_period: 40s" in problem.config
 
 
 @pytest.mark.parametrize(

@@ -7,6 +7,7 @@ import pytest
 
 from pytest_swarm.analysis.audits.release.jobs import WorkerStop
 from pytest_swarm.checks.sweeps import worker_stops
+from pytest_swarm.checks.sweeps.jobs import worker_stop
 from pytest_swarm.checks.sweeps.jobs.worker_stop import StopTrial, Variation
 
 CORRECT = {"outcome": "finished"}
@@ -63,3 +64,32 @@ def test_a_copy_is_stopped_during_a_job_that_an_earlier_sweep_has_left(taken, is
     trial.stop_if_busy()
 
     assert trial.is_stopping is is_stopped
+
+
+@pytest.mark.parametrize(
+    ("arguments", "after_signal", "cause", "logged"),
+    [
+        (["tasks"], "INFO stopping", "jobs-lost", ""),
+        (["tasks", "--worker-shutdown-timeout", "25"], "INFO stopping", "job-own-timeout", ""),
+        (["tasks", "--worker-shutdown-timeout", "25"], "KeyError: the-password", "jobs-lost", "KeyError: *"),
+    ],
+)
+def test_the_cause_of_a_lost_job_comes_from_the_copys_command_and_log(
+    monkeypatch, arguments, after_signal, cause, logged
+):
+    seen = {"signal": "SIGTERM", "exit_seconds": 1.94, "program": "worker", "handles_signal": True, "was_killed": False}
+    job = Fake(job=Fake(number=1, taken=9, queue="q"), worker=Fake(id="copy"), is_due=True, is_open=True, ended=0)
+    watch = mock.Mock(deliveries=[job], at_stops={})
+    watch.brokers.tables.names = ()
+    copy = mock.Mock(task="copy")
+    log = f"1970-01-01T00:00:09.000000000Z OSError: earlier\n1970-01-01T00:00:11.000000000Z {after_signal}\n"
+    copy.node.client.api.logs.return_value = log.encode()
+    monkeypatch.setattr(worker_stop, "new_spec_of", lambda *_: {"TaskTemplate": {"ContainerSpec": {}}})
+    trial = StopTrial.__new__(StopTrial)
+    vars(trial).update(service="worker", _watch=watch, _copy=copy, _variation=OWN, _details={"Args": arguments})
+    vars(trial).update(_release=Fake(swarm=Fake(confidential={"the-password"})), _grace=20, _durations=[2], _earlier=[])
+    vars(trial).update(_response=lambda _: seen | {"signalled": 10.0})
+
+    stop = trial.result()
+
+    assert (stop.outcome, stop.cause, stop.logged) == ("lost", cause, logged)
