@@ -11,7 +11,7 @@ from swarm_loadgen.ids import without_ids
 SLOW_EXIT_SECONDS = 2.0
 """How long a program may take to exit although it waits for nothing. Only a longer wait shows a timeout."""
 TIMEOUT_OPTION = re.compile(r"\S*(?:grace|shutdown|mercy|drain)\S*?[= ](\d+(?:\.\d+)?)s?(?!\S)", re.IGNORECASE)
-SHUTDOWN_TIMEOUT = re.compile(r"(?i)^(?=.*(?:shut ?down|graceful|drain)).*(?:timed out|(?:timeout|deadline).*exceeded)")
+SHUTDOWN_TIMEOUT = re.compile(r"(?i)^(?=.*\b(shut ?down|graceful|drain)).*(timed out|(timeout|deadline).*exceeded)")
 CLOSED_POOL = re.compile(r"(?i)(?:(?:pool|datasource).{0,60}|database |client )(?:is|has been) closed|closed pool")
 
 

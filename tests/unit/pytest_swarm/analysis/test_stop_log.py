@@ -17,6 +17,7 @@ TIMEOUT = "WARN shutdown timeout exceeded"
         ([], ["OSError: first", POOL], POOL),
         ([], [POOL, TIMEOUT], TIMEOUT),
         ([TIMEOUT], [], ""),
+        ([], ["INFO [JettyShutdownThread] a ping timed out", POOL], POOL),
     ],
 )
 def test_the_new_error_that_says_most_is_quoted(before: list[str], after: list[str], expected: str) -> None:
