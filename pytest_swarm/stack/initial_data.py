@@ -21,7 +21,7 @@ from pytest_swarm.stack.migrations import is_schema_change
 from pytest_swarm.stack.release import MIGRATION_SECONDS
 
 __tracebackhide__ = is_expected
-_REMEDY = "make it succeed on an empty database, or guard a new script, as in sh -c '[ ! -e SCRIPT ] || SCRIPT'"
+_REMEDY = "if only the new version has its script, guard that, as in sh -c '[ ! -e SCRIPT ] || SCRIPT'"
 
 
 @dataclasses.dataclass(frozen=True)
