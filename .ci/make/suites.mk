@@ -72,7 +72,7 @@ search: environment
 search-bugs: environment
 	.venv/bin/python -m tests.simulation.search --first $(FIRST_SEED) --count $(SEEDS) --bugs
 
-## Mutate the code that decides the verdict, and fail if the quick tests kill under 90 %. OPTIONS="--part dns" runs one part.
+## Mutate the code that decides the verdict, and fail if the quick tests kill under 90 % in a module. OPTIONS=PATH runs a part.
 mutation: environment
 	@UV_SYSTEM_CERTS=true .venv/bin/uv run --quiet --no-project --python .venv/bin/python \
 	  --with-requirements .ci/mutation_versions.txt python -m tests.mutation $(OPTIONS)

@@ -1,4 +1,4 @@
-"""Runs mutmut on the code that decides the verdict, and prints the survivors and the score of each part."""
+"""Runs mutmut on the code that decides the verdict, and prints the survivors and the score of each module."""
 
 from __future__ import annotations
 
@@ -11,19 +11,20 @@ import os
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Sequence
 from pathlib import Path
 
 from mutmut.mutation.data import SourceFileMutationData
 from mutmut.mutation.diff_apply import get_diff_for_mutant
 from mutmut.stats import status_by_exit_code
 
-from tests.mutation.parts import PARTS, ROOT, Part
 from tests.mutation.rewriting import rewrite
+from tests.mutation.selection import PLUGIN_TESTS, ROOT, deciding_modules, selections_for
 
 MIN_SCORE = 0.9
 _COPIED = ("pytest_swarm", "orchestrator", "workloads", "tests", "docs")
 _CONTEXT_CHARACTERS = 55
+_LOG_LINES = 30
 _DETECTED = ("killed", "timeout")
 _PLUGINS = ("swarm_rollout", "hypothesispytest", "syrupy", "no:cacheprovider")
 _PYTEST_OPTIONS = (
@@ -37,29 +38,28 @@ _PYTEST_OPTIONS = (
 @dataclasses.dataclass(frozen=True)
 class Mutant:
     name: str
-    module: str
+    module: Path
     status: str
 
 
-def copy_project(part: Part, folder: Path) -> None:
+def copy_project(module: Path, folder: Path) -> None:
     """Start from a new copy: mutmut would keep its results although a fixture or another module has changed."""
     shutil.rmtree(folder, ignore_errors=True)
     for name in _COPIED:
         shutil.copytree(ROOT / name, folder / name, ignore=shutil.ignore_patterns("__pycache__"))
     shutil.copy(ROOT / "pyproject.toml", folder)
-    for module in part.modules:
-        (folder / module).write_text(rewrite((ROOT / module).read_text("utf-8")), "utf-8")
+    (folder / module).write_text(rewrite((ROOT / module).read_text("utf-8")), "utf-8")
 
 
-def configure(part: Part, folder: Path) -> None:
-    tests = [str(path.relative_to(ROOT)) for pattern in part.tests for path in sorted(ROOT.glob(pattern))]
-    plugins = [f"-p{name}" for name in (*_PLUGINS, *part.plugins)]
+def configure(module: Path, tests: Sequence[Path], folder: Path) -> None:
+    has_inner_runs = any(test.is_relative_to(PLUGIN_TESTS) for test in tests)
+    plugins = [f"-p{name}" for name in (*_PLUGINS, *(["tests.mutation.inner_runs"] if has_inner_runs else []))]
     settings = configparser.ConfigParser()
     settings["mutmut"] = {
-        "source_paths": "\n".join(part.modules),
+        "source_paths": str(module),
         "also_copy": "\n".join(_COPIED),
         "pytest_add_cli_args": "\n".join([*_PYTEST_OPTIONS, *plugins]),
-        "pytest_add_cli_args_test_selection": "\n".join(tests),
+        "pytest_add_cli_args_test_selection": "\n".join(map(str, tests)),
         # Each string also gets other text. Two more mutants of it would only inflate the score.
         "disable_mutation_types": "string.lower\nstring.upper",
         "use_git_change_detection": "false",
@@ -74,15 +74,17 @@ def run_mutmut(folder: Path, jobs: int) -> None:
     with log.open("w") as output:
         done = subprocess.run(command, cwd=folder, stdout=output, stderr=subprocess.STDOUT)
     if done.returncode:
-        sys.exit(f"{log.read_text('utf-8')}\nmutmut failed in {folder}")
+        print(*log.read_text("utf-8").splitlines()[-_LOG_LINES:], f"mutmut failed: see {log}", sep="\n", flush=True)
 
 
-def read_mutants(part: Part) -> Iterator[Mutant]:
-    for module in part.modules:
+def read_mutants(module: Path, folder: Path) -> list[Mutant]:
+    """If mutmut has failed, its mutants are "not checked", and count as survivors."""
+    with contextlib.chdir(folder):
         results = SourceFileMutationData(path=module)
+        if not results.meta_path.exists():
+            sys.exit(f"mutmut could not mutate {module}")
         results.load()
-        for name, exit_code in results.exit_code_by_key.items():
-            yield Mutant(name, module, status_by_exit_code[exit_code])
+    return [Mutant(name, module, status_by_exit_code[code]) for name, code in results.exit_code_by_key.items()]
 
 
 def describe(mutant: Mutant) -> str:
@@ -94,31 +96,60 @@ def describe(mutant: Mutant) -> str:
     return f"{mutant.name}: {mutant.status}\n  - {old[shown]}\n  + {new[shown]}"
 
 
-def report(part: Part, folder: Path) -> tuple[int, int]:
-    """Print the survivors. Return the numbers of the killed mutants and of all."""
+def survivors_of(mutants: Sequence[Mutant]) -> list[Mutant]:
+    return [mutant for mutant in mutants if mutant.status not in _DETECTED]
+
+
+def is_enough(mutants: Sequence[Mutant]) -> bool:
+    return len(mutants) - len(survivors_of(mutants)) >= MIN_SCORE * len(mutants)
+
+
+def check(module: Path, jobs: int) -> bool:
+    """Print the module's survivors and its score. Return whether its tests kill enough mutants."""
+    selections = selections_for(module)
+    if not selections:
+        print(f"{module}: no tests", flush=True)
+        return False
+    folder = ROOT / "build/mutation" / module.with_suffix("")
+    for tests in selections:
+        copy_project(module, folder)
+        configure(module, tests, folder)
+        run_mutmut(folder, jobs)
+        mutants = read_mutants(module, folder)
+        if is_enough(mutants):
+            break
+    survivors = survivors_of(mutants)
     with contextlib.chdir(folder):
-        mutants = list(read_mutants(part))
-        survivors = [mutant for mutant in mutants if mutant.status not in _DETECTED]
         for survivor in survivors:
-            print(describe(survivor), flush=True)
-    return len(mutants) - len(survivors), len(mutants)
+            print(describe(survivor))
+    for name in (*_COPIED, "mutants"):
+        shutil.rmtree(folder / name)
+    killed = len(mutants) - len(survivors)
+    timeouts = sum(mutant.status == "timeout" for mutant in mutants)
+    score = f"{killed} of {len(mutants)} mutants killed, {killed / len(mutants):.1%}" if mutants else "no mutants"
+    print(f"{module}: {score} (timeouts: {timeouts}, test files: {len(tests)})", flush=True)
+    return is_enough(mutants)
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--part", action="append", choices=PARTS, help="a part to mutate (default: all)")
+    parser.add_argument("paths", nargs="*", type=Path, help="modules or folders (default: all that decide the verdict)")
+    parser.add_argument("--list", action="store_true", help="only print the modules")
     parser.add_argument("--jobs", type=int, default=os.cpu_count(), help="the number of processes (default: the CPUs)")
     options = parser.parse_args()
-    counts = {}
-    for name in options.part or PARTS:
-        folder = ROOT / "build/mutation" / name
-        copy_project(PARTS[name], folder)
-        configure(PARTS[name], folder)
-        run_mutmut(folder, options.jobs)
-        counts[name] = report(PARTS[name], folder)
-    for name, (killed, total) in counts.items():
-        print(f"{name}: {killed} of {total} mutants killed, {killed / total:.1%} (required: {MIN_SCORE:.0%})")
-    return int(any(killed / total < MIN_SCORE for killed, total in counts.values()))
+    deciding = deciding_modules()
+    modules = []
+    for path in options.paths or [ROOT]:
+        within = [module for module in deciding if (ROOT / module).resolve().is_relative_to(path.resolve())]
+        if not within:
+            parser.error(f"no module in {path} decides the verdict: see --list")
+        modules += [module for module in within if module not in modules]
+    if options.list:
+        print(*modules, sep="\n")
+        return 0
+    failed = [module for module in modules if not check(module, options.jobs)]
+    print(f"{len(failed)} of {len(modules)} modules are below {MIN_SCORE:.0%}", *failed, sep="\n  ")
+    return int(bool(failed))
 
 
 if __name__ == "__main__":

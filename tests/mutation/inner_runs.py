@@ -1,4 +1,4 @@
-"""A pytest plugin for a part whose tests run an inner pytest."""
+"""A pytest plugin for a module whose tests run an inner pytest."""
 
 import importlib
 
