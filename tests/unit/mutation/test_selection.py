@@ -46,13 +46,16 @@ def test_the_rules_still_match_the_plugin():
 
 
 def test_a_module_gets_its_own_tests_and_then_those_of_its_folder_and_those_that_import_it(tmp_path):
-    own = {f"{MIRROR}/test_limit.py": "", f"{MIRROR}/test_limit_edges.py": ""}
+    own = {f"{MIRROR}/test_limit.py": "", f"{MIRROR}/test_quota_limit_edges.py": ""}
     near = {
-        f"{MIRROR}/test_check.py": "",
+        f"{MIRROR}/test_limiter.py": "",
         "tests/plugin/test_a.py": "from pytest_swarm.checks.quota.limit import decide",
         "tests/unit/test_b.py": "from pytest_swarm.checks.quota import (\n    check,\n    limit,\n)",
     }
-    unrelated = {"tests/unit/test_limit.py": "from pytest_swarm.checks.quota import limits"}
+    unrelated = {
+        "tests/unit/test_limit.py": "from pytest_swarm.checks.quota import limits",
+        "tests/unit/test_c.py": "TEXT = 'from pytest_swarm.checks.quota import limit'",
+    }
     write(tmp_path, own | near | unrelated)
 
     assert selections_for(MODULE, tmp_path) == [sorted(map(Path, own)), sorted(map(Path, own | near))]
