@@ -7,6 +7,12 @@ SOAK := soak-parts soak-updates soak-changes soak-faults soak-clusters soak-kern
 CHANGES := $(addprefix tests/cluster/orchestrator/test_, $(addsuffix .py, planned_changes failing_versions single_replica \
   slow_requests healthcheck source_ports traffic_shapes edge http_ingress)) \
   $(addprefix tests/cluster/, test_scale_and_drain.py proxies/test_updates.py proxies/test_advice.py)
+# Mutating all that `make mutation` finds takes hours, so `make weekly` runs only these.
+WEEKLY_MUTATED := $(addprefix pytest_swarm/, $(addsuffix .py, verdict/judge verdict/claims plugin/ending cluster/dns/ledger \
+  $(addprefix analysis/, ledger budget guards) checks/schema/row_history checks/sweeps/experiments/decisions \
+  $(addprefix checks/faults/, check expected_losses redundancy application discrepancies lasting_failures recovery) \
+  $(addprefix checks/shutdown/, check confirmation observation))) \
+  $(filter-out %/__init__.py %/problems.py %/recorder.py, $(wildcard pytest_swarm/checks/policy/*.py))
 FAULTS ?= 20
 SEEDS ?= 500
 # The current time, so that no two searches run the same seeds.
@@ -82,7 +88,7 @@ weekly: images
 	SIMULATION_TIMES=10 FUZZ_TIMES=10 $(PYTEST) -p schemathesis tests/simulation tests/fuzz
 	$(PYTEST) -m weekly tests/unit tests/architecture tests/plugin
 	$(CLUSTER) -m weekly $(call MARKED,weekly,tests/cluster tests/article)
-	@$(MAKE) --no-print-directory --keep-going clusters-limited search mutation
+	@$(MAKE) --no-print-directory --keep-going clusters-limited search mutation OPTIONS="$(WEEKLY_MUTATED)"
 
 ## Run the long and the repeated tests. Takes hours.
 # Each part can also run by itself, for example `make soak-faults`.
