@@ -268,6 +268,7 @@ def crash_after_an_update(load):
 
     in_a_stack(load)
     load.patch.setattr("pytest_swarm.measure.observers.stack_tasks.read_task_log", lambda *_: [])
+    load.patch.setattr("pytest_swarm.measure.observers.stack_tasks.lack_of_memory", lambda *_: "")
     load.patch.setattr("pytest_swarm.cluster.logs.log_archive.LogArchive.read", lambda *_, **__: None)
     return load.measure(change)
 

@@ -152,7 +152,8 @@ class ScriptedLoad:
         return list(self._tasks.values())
 
     def _inspect(self):
-        return {"ID": "service", "Spec": self.spec, "UpdatedAt": "2020-01-01T00:00:00Z", **self._of_update}
+        times = dict.fromkeys(("CreatedAt", "UpdatedAt"), "2020-01-01T00:00:00Z")
+        return {"ID": "service", "Spec": self.spec, **times, **self._of_update}
 
 
 def _success(second):
