@@ -22,9 +22,10 @@ from tests.mutation.rewriting import rewrite
 from tests.mutation.selection import PLUGIN_TESTS, ROOT, deciding_modules, selections_for
 
 MIN_SCORE = 0.9
-_COPIED = ("pytest_swarm", "orchestrator", "workloads", "tests", "docs")
+_COPIED = subprocess.check_output(["git", "ls-tree", "--name-only", "HEAD"], cwd=ROOT, text=True).splitlines()
+"""A test may read any file of the project."""
 _CONTEXT_CHARACTERS = 55
-_LOG_LINES = 30
+_LOG_LINES = 8
 _DETECTED = ("killed", "timeout")
 _PLUGINS = ("swarm_rollout", "hypothesispytest", "syrupy", "no:cacheprovider")
 _PYTEST_OPTIONS = (
@@ -45,9 +46,12 @@ class Mutant:
 def copy_project(module: Path, folder: Path) -> None:
     """Start from a new copy: mutmut would keep its results although a fixture or another module has changed."""
     shutil.rmtree(folder, ignore_errors=True)
+    folder.mkdir(parents=True)
     for name in _COPIED:
-        shutil.copytree(ROOT / name, folder / name, ignore=shutil.ignore_patterns("__pycache__"))
-    shutil.copy(ROOT / "pyproject.toml", folder)
+        if (ROOT / name).is_dir():
+            shutil.copytree(ROOT / name, folder / name, ignore=shutil.ignore_patterns("__pycache__"))
+        else:
+            shutil.copy(ROOT / name, folder)
     (folder / module).write_text(rewrite((ROOT / module).read_text("utf-8")), "utf-8")
 
 
@@ -68,21 +72,15 @@ def configure(module: Path, tests: Sequence[Path], folder: Path) -> None:
         settings.write(file)
 
 
-def run_mutmut(folder: Path, jobs: int) -> None:
-    log = folder / "mutmut.log"
+def run_mutmut(folder: Path, log: Path, jobs: int) -> bool:
     command = [sys.executable, "-c", "from mutmut.__main__ import cli; cli()", "run", f"--max-children={jobs}"]
     with log.open("w") as output:
-        done = subprocess.run(command, cwd=folder, stdout=output, stderr=subprocess.STDOUT)
-    if done.returncode:
-        print(*log.read_text("utf-8").splitlines()[-_LOG_LINES:], f"mutmut failed: see {log}", sep="\n", flush=True)
+        return subprocess.run(command, cwd=folder, stdout=output, stderr=subprocess.STDOUT).returncode == 0
 
 
 def read_mutants(module: Path, folder: Path) -> list[Mutant]:
-    """If mutmut has failed, its mutants are "not checked", and count as survivors."""
     with contextlib.chdir(folder):
         results = SourceFileMutationData(path=module)
-        if not results.meta_path.exists():
-            sys.exit(f"mutmut could not mutate {module}")
         results.load()
     return [Mutant(name, module, status_by_exit_code[code]) for name, code in results.exit_code_by_key.items()]
 
@@ -111,10 +109,14 @@ def check(module: Path, jobs: int) -> bool:
         print(f"{module}: no tests", flush=True)
         return False
     folder = ROOT / "build/mutation" / module.with_suffix("")
+    log = folder.with_suffix(".log")
     for tests in selections:
         copy_project(module, folder)
         configure(module, tests, folder)
-        run_mutmut(folder, jobs)
+        if not run_mutmut(folder, log, jobs):
+            print(*log.read_text("utf-8").splitlines()[-_LOG_LINES:], sep="\n")
+            print(f"{module}: not measured, because mutmut failed: see {log}", flush=True)
+            return False
         mutants = read_mutants(module, folder)
         if is_enough(mutants):
             break
@@ -122,8 +124,7 @@ def check(module: Path, jobs: int) -> bool:
     with contextlib.chdir(folder):
         for survivor in survivors:
             print(describe(survivor))
-    for name in (*_COPIED, "mutants"):
-        shutil.rmtree(folder / name)
+    shutil.rmtree(folder)
     killed = len(mutants) - len(survivors)
     timeouts = sum(mutant.status == "timeout" for mutant in mutants)
     score = f"{killed} of {len(mutants)} mutants killed, {killed / len(mutants):.1%}" if mutants else "no mutants"
@@ -148,7 +149,7 @@ def main() -> int:
         print(*modules, sep="\n")
         return 0
     failed = [module for module in modules if not check(module, options.jobs)]
-    print(f"{len(failed)} of {len(modules)} modules are below {MIN_SCORE:.0%}", *failed, sep="\n  ")
+    print(f"{len(failed)} of {len(modules)} modules have not reached {MIN_SCORE:.0%}", *failed, sep="\n  ")
     return int(bool(failed))
 
 
