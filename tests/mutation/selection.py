@@ -41,7 +41,7 @@ def deciding_modules(root: Path = ROOT) -> list[Path]:
 def selections_for(module: Path, root: Path = ROOT) -> list[list[Path]]:
     """Return the test files to try in turn: the module's own, and then all that are near it. None is empty.
 
-    The near ones are in the folder that mirrors the module's, or import it. Its own have its name in theirs.
+    The near ones are in the folder that mirrors the module's, or import it. Its own are in that folder, with its name.
     """
     files = sorted(
         path.relative_to(root) for top in (_UNIT_TESTS, PLUGIN_TESTS) for path in (root / top).rglob("test_*.py")
@@ -53,5 +53,5 @@ def selections_for(module: Path, root: Path = ROOT) -> list[list[Path]]:
     package = r"\.".join(module.parent.parts)
     importing = re.compile(rf"^ *from {package}(\.| import (\([^)]*|.*)\b){module.stem}\b", re.MULTILINE)
     near = [file for file in files if file.parent == mirror or importing.search((root / file).read_text("utf-8"))]
-    own = [file for file in near if f"_{module.stem}_" in f"{file.stem}_"]
+    own = [file for file in near if file.parent == mirror and f"_{module.stem}_" in f"{file.stem}_"]
     return [selection for selection in (own if own != near else [], near) if selection]

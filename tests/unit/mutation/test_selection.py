@@ -51,7 +51,7 @@ def test_a_module_gets_its_own_tests_and_then_those_of_its_folder_and_those_that
     near = {
         f"{MIRROR}/test_limiter.py": "",
         "tests/plugin/test_a.py": "from pytest_swarm.checks.quota.limit import decide",
-        "tests/unit/test_b.py": "from pytest_swarm.checks.quota import (\n    check,\n    limit,\n)",
+        "tests/unit/test_limit_keys.py": "from pytest_swarm.checks.quota import (\n    check,\n    limit,\n)",
     }
     unrelated = {
         "tests/unit/test_limit.py": "from pytest_swarm.checks.quota import limits",

@@ -18,6 +18,7 @@ from pytest_swarm.analysis.budget import (
     Verdict,
     breach_report,
     by_subject,
+    downtime_key,
     figures_of,
     format_measured,
     is_broken_by_downtime,
@@ -356,3 +357,74 @@ def test_a_measured_value_is_rounded_for_its_unit(verdict: Verdict, text: str) -
 
 def test_a_figure_without_a_limit_has_four_digits_unless_it_is_a_count() -> None:
     assert (format_measured(12345, "count"), format_measured(1.23456, "seconds")) == ("12345", "1.235 s")
+
+
+@pytest.mark.parametrize(
+    ("text", "keywords"),
+    [
+        ("lost=2,ratio=0.5,p99=1.5s,changed=any", 'lost=2, ratio=0.5, p99="1.5s", changed="any"'),
+        ("downtime.db=10s,downtime.mq=any", 'downtime={"db": "10s", "mq": "any"}'),
+        ("rows_lost=3,rows_lost.public.a=1", 'rows_lost=3, **{"rows_lost.public.a": 1}'),
+        ("rows_lost.public.a=1", 'rows_lost={"public.a": 1}'),
+    ],
+)
+def test_a_budget_is_written_as_the_arguments_of_a_marker(text: str, keywords: str) -> None:
+    assert Budget.parse(text).as_keywords() == keywords
+
+
+def test_a_printed_budget_has_the_default_for_losses_and_omits_what_is_only_measured() -> None:
+    assert str(Budget.parse("p99=any,p50=1s")) == "p50=1 s, lost=0"
+
+
+@pytest.mark.parametrize(
+    ("text", "key"),
+    [
+        ("lost=0", "rows_lost.orders"),
+        ("rows_lost=1", "rows_lost"),
+        ("rows_lost=1,rows_lost.orders=2", "rows_lost.orders"),
+    ],
+)
+def test_a_table_is_judged_by_the_total_only_if_the_budget_names_just_that(text: str, key: str) -> None:
+    assert Budget.parse(text).key_for("rows_lost", "orders") == key
+
+
+def test_a_changed_default_leaves_the_limits_and_the_other_defaults_and_survives_an_override() -> None:
+    limits = Budget.parse("p99=2s").over(Budget.parse("jobs_lost=1").with_defaults({"routes_failed": 2}))
+
+    assert exceeded(limits, {"routes_failed": 2, "jobs_lost": 1, "tests_failed": 1}) == {"tests_failed"}
+
+
+def test_audits_are_allowed_unless_they_exceed_a_key_that_is_not_covered() -> None:
+    assert not Budget().allows({"jobs_lost": 1}, ())
+    assert Budget().allows({"jobs_lost": 1}, ("jobs_lost",))
+
+
+@pytest.mark.parametrize(
+    ("text", "is_limited"),
+    [("p99=2s", True), ("lost=any", False), ("lost=any,p99=2s", False), ("lost=any,reset=3", True)],
+)
+def test_losses_are_limited_unless_every_key_of_them_is_only_measured(text: str, is_limited: bool) -> None:
+    assert Budget.parse(text).limits_losses == is_limited
+
+
+def test_a_downtime_belongs_to_the_service_that_it_names() -> None:
+    limits = Budget.of({downtime_key("shop.db"): "10s", "p99": "2s", "rows_lost": {"orders": 1}})
+
+    assert limits.downtimes == {"shop.db": 10.0}
+    assert limits.limit_of("downtime.shop.db") == 10.0
+
+
+@pytest.mark.parametrize("text", ["downtime=10s", "downtime.=10s", "downtime.a b.c=10s"])
+def test_a_downtime_needs_the_name_of_a_service(text: str) -> None:
+    with pytest.raises(BadBudget, match="downtime needs the name of a service"):
+        Budget.parse(text)
+
+
+def test_only_what_a_baseline_contains_can_have_a_tolerance() -> None:
+    figures = figures_of(ledger_of("answered", "reset"))
+
+    assert (figures["lost"], figures["p99"], "jobs_lost" in figures) == (1, 1.0, False)
+    for key in figures:
+        require_in_baselines(key)
+    with pytest.raises(BadBudget, match="p42 is not saved in baselines: use one of p50, p90, p95, p99"):
+        require_in_baselines("p42")
