@@ -15,6 +15,7 @@ from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.measure.check import Check
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, evaluate
 from pytest_swarm.measure.result_files import save_files
+from pytest_swarm.runtime.one_line import one_line
 
 
 class Target(Protocol):
@@ -26,8 +27,8 @@ class Target(Protocol):
     def finish(self, change: ChangeOutcome) -> Observation:
         """Let the load end after the change, and collect the evidence."""
 
-    def abort(self, error: BaseException) -> None:
-        """Stop the load at once, and discard its results."""
+    def abort(self, error: BaseException) -> Observation | None:
+        """Stop the load at once. After Ctrl-C or SIGTERM, also during `finish`, return the evidence so far, if any."""
 
     def close(self) -> None:
         """Wait until the load generator has exited. Locust writes its reports after `finish` has returned."""
@@ -44,6 +45,8 @@ class Measurement(Generic[T]):
         self.workload = workload
         self.config = config
         self._checks = checks
+        self.interrupted: Result | None = None
+        """What the run had proved when Ctrl-C or SIGTERM ended it."""
 
     def run(self, change: Callable[[T], ChangeOutcome]) -> Result:
         """Apply the change under load."""
@@ -51,7 +54,7 @@ class Measurement(Generic[T]):
         try:
             outcome = change(self.target)
         except BaseException as error:
-            self.target.abort(error)
+            self.abort(error)
             raise
         try:
             return self.finish(outcome)
@@ -66,7 +69,25 @@ class Measurement(Generic[T]):
 
     def finish(self, outcome: ChangeOutcome) -> Result:
         __tracebackhide__ = True
-        return save_files(result_of(self.target.finish(outcome), self.config, outcome, self._checks))
+        try:
+            return self._judge(self.target.finish(outcome), outcome)
+        except KeyboardInterrupt as error:
+            self.abort(error, outcome)
+            raise
+
+    def abort(self, error: BaseException, outcome: ChangeOutcome | None = None) -> None:
+        """Stop the load at once. The caller raises the error again, so no other may replace it."""
+        try:
+            if observed := self.target.abort(error):
+                self.interrupted = self._judge(observed, (outcome or ChangeOutcome()).as_interrupted())
+        except Exception as second:
+            if not isinstance(error, KeyboardInterrupt):
+                raise
+            error.add_note(f"The load has no result: {one_line(second)}")
+
+    def _judge(self, observed: Observation, outcome: ChangeOutcome) -> Result:
+        __tracebackhide__ = True
+        return save_files(result_of(observed, self.config, outcome, self._checks))
 
 
 def result_of(observed: Observation, config: MeasureConfig, change: ChangeOutcome, checks: Sequence[Check]) -> Result:

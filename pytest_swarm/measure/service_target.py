@@ -34,6 +34,7 @@ from pytest_swarm.measure.service_load import ServiceLoad
 from pytest_swarm.measure.service_observation import CollectedLoad, observe
 from pytest_swarm.measure.service_observers import ServiceObservers
 from pytest_swarm.runtime import clock
+from pytest_swarm.runtime.signals import defer_interrupts
 from swarm_loadgen.sent_secrets import secrets_of
 
 _MIN_COOLDOWN_SECONDS = 1.0
@@ -90,6 +91,8 @@ class ServiceTarget:
         self._operations_end: int | None = None
         self._during_change = contextlib.ExitStack()
         self._parts: _Parts | None = None
+        self._has_ended = False
+        self._observed: Observation | None = None
         self._releases: list[Callable[[], ReleaseAudit]] = []
 
     @property
@@ -178,15 +181,24 @@ class ServiceTarget:
 
     def _finish(self, change: ChangeOutcome) -> Observation:
         __tracebackhide__ = True
-        load, observers = self._started
         self._end_change()
         try:
             with self._timed("cooldown"):
                 output, route = self._end_early() if change.test_error else self._cool_down()
                 self._during_load.close()
+        except KeyboardInterrupt:
+            raise  # `abort` follows
         except BaseException as error:
             self._discard(error)
             raise
+        with defer_interrupts():
+            self._observed = self._collect(output, route, change.audits)
+        return self._observed
+
+    def _collect(self, output: LoadOutput, route: ServiceRoute, audits: Audits) -> Observation:
+        __tracebackhide__ = True
+        load, observers = self._started
+        self._has_ended = True
         # The shutdown check repeats these requests, whose secrets may be beyond the load's quotas.
         for read in output.reads:
             self.swarm.confidential.update(secret.value for secret in secrets_of(read.headers, b"", read.path))
@@ -200,7 +212,7 @@ class ServiceTarget:
             route=route,
             operations=self.operations,
             warmed_up=self._warmed_up,
-            audits=change.audits,
+            audits=audits,
         )
         with self._timed("diagnosis"):
             observed = observe(load, observers, collected, self._checks)
@@ -214,15 +226,26 @@ class ServiceTarget:
             observed = dataclasses.replace(observed, findings_if_passing=[Code.NO_CHANGE_DURING_LOAD()])
         return dataclasses.replace(observed, findings=[*observed.findings, *self._save_logs()])
 
-    def abort(self, error: BaseException) -> None:
+    def abort(self, error: BaseException) -> Observation | None:
+        if self._has_ended:
+            return self._observed
         self._end_change()
         if isinstance(error, KeyboardInterrupt):
-            self.swarm.progress(f"{self._name} was interrupted: {self._started.load.status.line()}")
-        if not isinstance(error, Exception):
+            return self._collect_so_far()
+        if isinstance(error, Exception):
+            with self._unless_interrupted():
+                self._discard(error)
+        else:
             self._discard(error)
-            return
-        with self._unless_interrupted():
-            self._discard(error)
+        return None
+
+    def _collect_so_far(self) -> Observation:
+        load = self._started.load
+        self.swarm.progress(f"{self._name} was interrupted: {load.status.line()}")
+        self.swarm.progress("judging what has run so far; Ctrl-C skips that")
+        load.generator.stop_sending()
+        self._during_load.close()
+        return self._collect(load.generator.partial_output(), ServiceRoute(self._shown_name), Audits())
 
     def close(self) -> None:
         if self._parts is not None:

@@ -26,7 +26,7 @@ from pytest_swarm.runtime.errors import SwarmError
 from pytest_swarm.runtime.host.error_format import format_error
 
 _ERRORS_OF_A_TEST = (Exception, pytest.fail.Exception)
-"""Any other exception, such as that of Ctrl-C or of a skip, stops the load without a result."""
+"""Any other exception, such as that of Ctrl-C or of a skip, stops the load without waiting for its requests."""
 
 
 class BudgetBroken(SwarmError, AssertionError):
@@ -62,7 +62,7 @@ class Run:
             self._end_after(error)
             return
         if error is not None:
-            self._measurement.target.abort(error)
+            self._measurement.abort(error)
             return
         result = self._result = self._measurement.finish(self._outcome)
         if result.status in self._invalid:
@@ -95,14 +95,14 @@ class Run:
     @property
     def has_ended(self) -> bool:
         """Whether the load has ended, and has a result."""
-        return self._result is not None
+        return (self._result or self._measurement.interrupted) is not None
 
     @property
     def result(self) -> Result:
         """The immutable result. Raises RuntimeError while the load is running."""
-        if self._result is None:
+        if (result := self._result or self._measurement.interrupted) is None:
             raise RuntimeError("the load is still running: read its results after the with block")
-        return self._result
+        return result
 
     @property
     def ledger(self) -> Ledger:

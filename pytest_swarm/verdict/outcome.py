@@ -76,6 +76,9 @@ class ChangeOutcome:
     """The type of the exception that left a test's `with` block. The load then ends without a cooldown."""
     audits: Audits = dataclasses.field(default_factory=Audits)
 
+    def as_interrupted(self) -> ChangeOutcome:
+        return dataclasses.replace(self, was_interrupted=True, cut_short="the run was interrupted")
+
 
 class Status(enum.StrEnum):
     """The outcome of a measurement. If several apply, the first one wins."""

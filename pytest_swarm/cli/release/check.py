@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import functools
 from collections.abc import Iterator
 
@@ -20,6 +21,7 @@ from pytest_swarm.measure.result import Result
 from pytest_swarm.measure.result_files import save_files
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.errors import message_of
+from pytest_swarm.runtime.host.entry_point import INTERRUPTED
 from pytest_swarm.stack.release import take_steps
 from pytest_swarm.stack.release_change import ReleaseChange
 
@@ -28,7 +30,13 @@ def check(deploying: Deploying, config: CheckConfig, reporter: Reporter) -> int:
     """Apply the release under load, report, and return the exit status."""
     # Print the verdict before the slow teardown, and the reports after it: they mention the cluster if it was kept.
     with deploying as deployment:
-        status = _measure(deployment, config, reporter)
+        try:
+            status = _measure(deployment, config, reporter)
+        except KeyboardInterrupt:
+            if deployment.so_far is None:
+                raise
+            change = deployment.so_far.change.as_interrupted()
+            status = reporter.record(dataclasses.replace(deployment.so_far, change=change), INTERRUPTED)
     return reporter.write(status or (PASSED if deployment.is_restored else FAILED))
 
 

@@ -61,9 +61,17 @@ class DeployedStack:
     hint: str = ""  # a note that suggests --reuse
     is_restored: bool = True
     """Set to False at the end if a service of an existing swarm could not be restored."""
+    so_far: Result | None = None
+    """The result of the last measurement, also if it was interrupted."""
 
     def measure(self, change: Callable[[ServiceTarget], ChangeOutcome]) -> Result:
-        return self.series.add(self.service, self.workload, self.through).run(change)
+        measurement = self.series.add(self.service, self.workload, self.through)
+        try:
+            self.so_far = measurement.run(change)
+        except KeyboardInterrupt:
+            self.so_far = measurement.interrupted
+            raise
+        return self.so_far
 
 
 Deploying = contextlib.AbstractContextManager[DeployedStack]

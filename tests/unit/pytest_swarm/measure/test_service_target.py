@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import json
 import math
+import signal
 from pathlib import Path
 from typing import Any
 
@@ -20,7 +22,9 @@ from pytest_swarm.load.generator import cooldown_for
 from pytest_swarm.load.launcher import CONFIG_FILE
 from pytest_swarm.measure.service_load import ServiceLoad
 from pytest_swarm.measure.service_target import cooldown_after, cooldown_after_checks
+from pytest_swarm.runtime.messages import KEYWORDS
 from pytest_swarm.runtime.waiting import DeadlineExceeded
+from pytest_swarm.verdict.conclusion import verdict_of
 from swarm_loadgen.record import ClientRecord
 from tests.unit.pytest_swarm.measure.stage import Stage, behind_a_proxy
 
@@ -132,11 +136,46 @@ def test_an_exception_drains_the_load_and_keeps_its_result(stage: Stage, error: 
     ]
 
 
-def test_ctrl_c_stops_the_load_without_a_result(stage: Stage) -> None:
+def _interrupt(*_: object) -> None:
+    raise KeyboardInterrupt
+
+
+def _signal_once(*_: object) -> list[Any]:
+    signal.raise_signal(signal.SIGTERM)
+    return []
+
+
+@pytest.mark.parametrize("phase", ["change", "cooldown", "logs"])
+def test_an_interrupted_run_keeps_what_it_has_proved(stage: Stage, phase: str) -> None:
     stage.end("answered")
 
+    def change() -> None:
+        (first,) = stage.target._started.load.generator.reader.records()
+        stage.end_with([first, dataclasses.replace(first, request_id="load1-000002", request_class="refused")], {})
+        if phase == "change":
+            _interrupt()
+        elif phase == "cooldown":
+            stage.target._cool_down = _interrupt
+        else:
+            stage.logs.finish = _signal_once
+
     with pytest.raises(KeyboardInterrupt), stage.run:
+        change()
+    stage.target.close()
+
+    conclusion, problems = verdict_of(stage.run.result, KEYWORDS)
+    assert (conclusion.result, conclusion.totals) == ("interrupted", "1 of 2 lost so far.")
+    assert [problem.lost for problem in problems] == [1]
+    assert set(ENDED[1:]) <= set(stage.actions)
+
+
+def test_an_error_of_the_diagnosis_does_not_replace_the_interruption(stage: Stage) -> None:
+    stage.end("answered")
+    stage.logs.fails = True
+
+    with pytest.raises(KeyboardInterrupt, match="The load has no result: no logs today"), stage.run:
         raise KeyboardInterrupt
+    stage.target.close()
 
     assert not stage.run.has_ended
     assert sorted(stage.actions[-3:]) == ENDED
