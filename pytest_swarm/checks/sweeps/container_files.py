@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import contextlib
+import re
 import time
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from pathlib import PurePosixPath
 
 from pytest_swarm.checks.sweeps.jobs.containers import WorkerContainer
@@ -12,6 +13,8 @@ from pytest_swarm.cluster.services.submission import api_errors
 from swarm_loadgen.ids import is_id
 
 _ADDED = 1  # a kind of change in the Engine API
+_ANONYMOUS = re.compile("[0-9a-f]{64}")
+_LIST = 'cd "$1" && timeout 5 find . -mindepth 1 | head -n "$2"; echo .'
 _MAX_FILES = 10_000
 _MAX_FOLDERS = 3
 _TEMPORARY_SECONDS = 0.5
@@ -67,10 +70,19 @@ class ContainerFiles:
         for service, containers in self._containers.items():
             for container in containers:
                 # Without the list, a vanished URL is still reported, only without this cause.
-                with contextlib.suppress(*api_errors()):
+                with contextlib.suppress(*api_errors(RuntimeError)):
                     changes = container.node.client.api.diff(container.id) or ()
                     added |= {change["Path"]: service for change in changes if change["Kind"] == _ADDED}
+                    added |= dict.fromkeys(_in_anonymous_volumes(container), service)
         return added
+
+
+def _in_anonymous_volumes(container: WorkerContainer) -> Iterator[str]:
+    """Each task gets an empty volume for an image's `VOLUME`, and the engine's list of changes omits it."""
+    for mount in container.node.client.api.inspect_container(container.id)["Mounts"]:
+        if _ANONYMOUS.fullmatch(mount.get("Name") or ""):
+            listed = container.node.read_command(["sh", "-c", _LIST, "sh", mount["Source"], str(_MAX_FILES)])
+            yield from (str(PurePosixPath(mount["Destination"], path)) for path in listed.splitlines()[:-1])
 
 
 def _is_within(path: str, folders: Collection[str]) -> bool:
