@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import contextlib
 import functools
+from collections import Counter
+from collections.abc import Sequence
 
 from pytest_swarm.analysis.audits.rehearsal import RehearsalAudit
 from pytest_swarm.analysis.audits.release.experiments import Investigation
@@ -12,6 +14,7 @@ from pytest_swarm.analysis.audits.release.observations import (
     CRASHED,
     NOT_UPDATED,
     Aspect,
+    Cell,
     Example,
     Subject,
     Weight,
@@ -21,12 +24,14 @@ from pytest_swarm.analysis.audits.release.observations import (
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.responses.changes import format_paths
 from pytest_swarm.checks.sweeps.call_graph import CallGraph
+from pytest_swarm.checks.sweeps.controls import of_mixes_only, recurs
 from pytest_swarm.checks.sweeps.errors import sweep_errors
+from pytest_swarm.checks.sweeps.experiments.decisions import Question
 from pytest_swarm.checks.sweeps.experiments.investigator import Investigator
 from pytest_swarm.checks.sweeps.experiments.parts import find_parts
 from pytest_swarm.checks.sweeps.experiments.private_stack import PrivateStack
 from pytest_swarm.checks.sweeps.judge import judge
-from pytest_swarm.checks.sweeps.plan import Mix, plan_mixes, unmixed_pairs
+from pytest_swarm.checks.sweeps.plan import Mix, Tiers, plan_mixes, unmixed_pairs
 from pytest_swarm.checks.sweeps.reasons import open_questions
 from pytest_swarm.checks.sweeps.rehearsal.rehearser import Rehearser
 from pytest_swarm.checks.sweeps.service_roles import observe_calls
@@ -39,7 +44,10 @@ from pytest_swarm.measure.observers.task_spans import name_in_stack
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.stack.client.versions import CopyFailed
-from pytest_swarm.stack.copies import await_removed_copies
+from pytest_swarm.stack.copies import SwarmCopy, await_removed_copies
+from swarm_loadgen.user_file.accepted import route_of
+
+_CONTROL_SWEEPS = 3
 
 
 class AfterLoad:
@@ -54,9 +62,11 @@ class AfterLoad:
         self._trials = sweeps.trials
         self._guard = sweeps.guard
         self._mixes = sweeps.mixes
-        self._unstarted: dict[tuple[str, ...], str] = {}
-        """Why the copy of these servers cannot run."""
+        self._unstarted: dict[tuple[str, ...], Subject] = {}
+        """The service that keeps the copy of these servers from running."""
+        self._unswept: dict[State, Subject] = {}
         self._failed_starts: dict[Subject, Mix] = {}
+        self._tiers = Tiers()
 
     @functools.cached_property
     def _graph(self) -> CallGraph:
@@ -77,8 +87,17 @@ class AfterLoad:
                 with self._sweeps.attempt(mix.state), self._guard.sweeping(mix.state):
                     self._sweep_mix(mix, keeps_copy=any(later.servers == mix.servers for later in planned[position:]))
             for subject, mix in self._failed_starts.items():
+                reason = f"the old version of {subject.name} did not start"
                 with self._sweeps.attempt(State.ROLLBACK):
-                    self._confirm_failed_start(subject, mix)
+                    if self._starts_again(subject, mix):
+                        reason = f"the old version of {subject.name} started only later, without other copies"
+                states = [state for state, cause in self._unswept.items() if cause == subject]
+                self._sweeps.rows += [gap(state, Subject(Aspect.STATE, subject.name), reason) for state in states]
+            failed = of_mixes_only(judge(self._sweeps.rows))
+            for state in (State.OLD_COPIES, State.NEW_COPIES):
+                if failed:
+                    with self._sweeps.attempt(state), self._guard.sweeping(state):
+                        failed = self._control(state, failed, planned)
 
     def stop_workers(self, obstacle: str | None) -> None:
         """Stop a copy of each new worker during a job, unless there is an `obstacle`, and complete the ledger."""
@@ -130,7 +149,7 @@ class AfterLoad:
         """Find out what the failures on the new version depend on. Nothing that follows is judged."""
         sweeps = self._sweeps
         cells = judge(sweeps.rows)
-        questions = open_questions(cells)
+        questions = open_questions(cells, {each.location or each.route for each in self._files.early_failures})
         if not questions:
             return
         if obstacle := self._obstacle_to_copies():
@@ -148,10 +167,25 @@ class AfterLoad:
                 stack = find_parts(self._release, self._graph, entrance, workers, sweeps.with_schema)
                 private_stack = functools.partial(PrivateStack, self._cluster, self._release, sweeps.load, stack)
                 is_rolled_back = sweeps.reached[-1] is State.ROLLED_BACK
-                investigator = Investigator(self._files, private_stack, failing, is_rolled_back=is_rolled_back)
+                investigator = Investigator(
+                    self._files,
+                    private_stack,
+                    failing,
+                    is_rolled_back=is_rolled_back,
+                    runs=self._runs_so_far(questions),
+                    exceptions_since=sweeps.logs.exceptions_since,
+                )
                 sweeps.investigation = investigator.investigate(questions, tuple(stack.sources))
         except sweep_errors() as error:
             sweeps.investigation = Investigation(interruption=f"no experiment ran: {one_line(error)}")
+
+    def _runs_so_far(self, questions: Sequence[Question]) -> int:
+        """Return how often the stack has had its most frequent request that writes, or that a failing task sends."""
+        counts = Counter(map(route_of, self._sweeps.load.generator.reader.records()))
+        swept = [row for row in self._sweeps.rows if row.subject.aspect is Aspect.STATUS and row.subject.task]
+        counts.update(row.subject.name for row in swept if row.attempts)
+        own = {row.subject.name for row in swept if any(row.subject.task in each.tasks for each in questions)}
+        return max((counts[route] for route in counts if route in own or not route.startswith("GET ")), default=1)
 
     def _obstacle_to_copies(self, state: State = State.NEW) -> str | None:
         if removed := [added for added in self._release.added if added not in self._release.services]:
@@ -171,10 +205,10 @@ class AfterLoad:
         mixes = self._mixes
         if mix.state.is_span and not self._trials.tasks_to_span():
             return
-        if reason := self._unstarted.get(mix.servers):
-            self._sweeps.leave_untested(mix.state, reason)
+        if subject := self._unstarted.get(mix.servers):
+            self._unswept[mix.state] = subject
             return
-        workers = WorkerCopies(self._cluster, self._release, self._background.jobs, mixes.worker_specs(mix))
+        workers = WorkerCopies(self._cluster, self._release, self._background.jobs, mixes.worker_specs(mix.workers))
 
         def check_copies() -> None:
             workers.check()
@@ -202,6 +236,51 @@ class AfterLoad:
                 )
                 self._sweeps.rows.append(gap(mix.state, Subject(Aspect.QUEUE, earlier.service), reason))
 
+    def _control(self, state: State, failed: list[Cell], planned: Sequence[Mix]) -> list[Cell]:
+        """Repeat the set-up of the mixes with these failures on one version. Return those that recur."""
+        mixes = [mix for mix in planned if any(cell.state is mix.state for cell in failed)]
+        services = self._release.services
+        if (state is State.NEW_COPIES) == (self._sweeps.reached[-1] is State.NEW):  # the stack's own version
+            servers, needs_servers = (), any(mix.servers for mix in mixes)
+            specs = {name: services[name].inspect()["Spec"] for mix in mixes for name in mix.workers}
+        else:
+            servers, needs_servers = self._tiers.servers, True
+            mixes_workers = any(mix.state in (State.OLD_WORKERS, State.OLD_WEB) for mix in mixes)
+            specs = self._mixes.worker_specs(self._tiers.workers if mixes_workers else ())
+        is_span = all(mix.state.is_span for mix in mixes)
+        workers = WorkerCopies(self._cluster, self._release, self._background.jobs, specs)
+        copies: list[SwarmCopy] = []
+
+        def check_copies() -> None:
+            workers.check()
+            for copy in copies:
+                copy.check()
+
+        self._mixes.close()
+        await_removed_copies(self._cluster)
+        self._sweeps.logs.begin_mix()
+        with contextlib.ExitStack() as running:
+            running.callback(self._trials.forget_effects, state)
+            try:
+                count = needs_servers + bool(is_span and servers)
+                copies += [running.enter_context(self._mixes.separate_copy(servers)) for _ in range(count)]
+                running.enter_context(workers.running())
+                target, other, *_ = *(copy.address for copy in copies), "", ""
+                setting = Setting(target, True, workers.release_locks, check_copies, other)
+                for _ in range(_CONTROL_SWEEPS):
+                    if failed and is_span:
+                        self._trials.span(state, setting, is_copy_old=False)
+                    elif failed:
+                        self._trials.sweep(state, clock.now(), setting)
+                    cells = judge(self._sweeps.rows)
+                    failed = [cell for cell in failed if recurs(cell, state, cells)]
+            except CopyFailed as error:
+                for name in (name for name, service in services.items() if service.name == error.crashed):
+                    example = Example(f"crashed: {error}")
+                    self._sweeps.rows.append(failure(state, Subject(Aspect.EXIT, name), CRASHED, example, Weight.PROOF))
+                raise
+        return failed
+
     def _on_exit(self, mix: Mix, error: CopyFailed, *, has_started: bool) -> None:
         """Record the exit of a copied version as a result. Raises the error if it is a failure of the set-up."""
         copied = {self._release.services[name].name: name for name in (*mix.servers, *mix.workers)}
@@ -219,23 +298,23 @@ class AfterLoad:
         if self._mixes.use_spare(mix):
             self._sweep_mix(mix, keeps_copy=True)
         else:
-            reason = f"the old version of {name} did not start"
             if not is_worker:
-                self._unstarted[mix.servers] = reason
-            self._sweeps.leave_untested(mix.state, reason)
+                self._unstarted[mix.servers] = subject
+            self._unswept[mix.state] = subject
 
-    def _confirm_failed_start(self, subject: Subject, mix: Mix) -> None:
-        """Start the old version again without other copies, and then the new one in its place, as the control."""
+    def _starts_again(self, subject: Subject, mix: Mix) -> bool:
+        """Start the old version without other copies. If it exits, record that, with the new one as the control."""
         name = subject.name
-        old = self._exit_at_start(subject, mix.servers, self._mixes.worker_specs(mix).get(name))
+        old = self._exit_at_start(subject, mix.servers, self._mixes.worker_specs(mix.workers).get(name))
         if old is None:
-            return
+            return True
         if self._exit_at_start(subject, (), self._release.services[name].inspect()["Spec"]) is None:
             example = Example(f"cannot start after the release: {old}", version="old")
             self._sweeps.rows.append(failure(State.ROLLBACK, subject, CANNOT_START, example, Weight.HINT))
         else:
             reason = f"a rollback of {name} was not tested: neither version starts beside its running tasks ({old})"
             self._sweeps.rows.append(gap(State.ROLLBACK, subject, reason))
+        return False
 
     def _exit_at_start(self, subject: Subject, servers: tuple[str, ...], worker: Spec | None) -> CopyFailed | None:
         """Start a copy with the old version of these servers, or with this worker, and return its failure."""
@@ -247,7 +326,8 @@ class AfterLoad:
                 with copies.running():
                     copies.check()
             else:
-                self._mixes.start_once(servers)
+                with self._mixes.separate_copy(servers) as copy:
+                    copy.check()
         except CopyFailed as error:
             if not error.crashed:
                 raise
@@ -261,6 +341,7 @@ class AfterLoad:
         live = self._sweeps.reached[-1]
         is_rolled_back = live is State.ROLLED_BACK
         tiers = mixes.find_tiers(workers, self._graph, is_rolled_back=is_rolled_back, is_held=self._release.is_held)
+        self._tiers = tiers
         if mixes.left_out:
             reason = "a data store is not copied, nor a server that the requests do not reach"
             self._sweeps.limits.append(f"the versions of {format_paths(mixes.left_out)} were not mixed: {reason}")

@@ -13,7 +13,7 @@ from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import ServiceError, SweepProblem, TaskFailure
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.log_errors import shows_wrong_schema
-from pytest_swarm.checks.sweeps.reasons import Reason, Reasons
+from pytest_swarm.checks.sweeps.reasons import Reason, Reasons, of_mix
 from swarm_loadgen.sweep.messages import start_of
 
 _PART_OF = {
@@ -59,7 +59,7 @@ def problems_of(failed: Sequence[Cell], suspect: Sequence[Cell], reasons: Reason
     explained = {cell.key: firsts[cell.state] for cell, _ in errors if cell.state in firsts}
     for cell, error in errors:
         of_request = None if error.is_of_job else firsts.get(cell.state, explained.get(cell.key))
-        group = of_request or groups.of(Reason(_cause_of_error(error, is_of_job=error.is_of_job)))
+        group = of_request or groups.of(_reason_of_error(cell, failed))
         group.states.update(error.states)
         if cell.subject.aspect is Aspect.EXIT:
             group.crashes.append(cell.what)
@@ -117,8 +117,7 @@ def _add_jobs(groups: _Groups, cells: Sequence[Cell]) -> None:
                 for group in groups.by_cause.values()
                 if any(error.service == cell.example.worker and cell.state in error.states for error in group.errors)
             )
-            own = Reason(_cause_of_error(service_error(cell, (cell.state,)), is_of_job=True))
-            homes[queue] = next(logged, None) or groups.of(own)
+            homes[queue] = next(logged, None) or groups.of(_reason_of_error(cell, cells))
             homes[queue].jobs.append(cell)
         homes[queue].states.add(cell.state)
 
@@ -163,19 +162,24 @@ def _order(failure: TaskFailure, first: Cell, reason: Reason) -> tuple[int, ...]
     return list(State).index(first.state), *is_dependent, failure.is_of_old_file, list(Visitor).index(failure.visitor)
 
 
-def _cause_of_error(error: ServiceError, *, is_of_job: bool) -> SkewCause:
-    if error.version and shows_wrong_schema(error.line):
-        return SkewCause.MIGRATION if error.version == "old" else SkewCause.NEW_VERSION
-    match error.states[0]:
+def _reason_of_error(cell: Cell, failed: Sequence[Cell]) -> Reason:
+    """`cell` is the first of a logged error, a crash or a failing queue."""
+    version, is_of_job = cell.example.version, cell.subject.is_worker
+    if version and shows_wrong_schema(cell.example.text):
+        return Reason(SkewCause.MIGRATION if version == "old" else SkewCause.NEW_VERSION)
+    match cell.state:
         case State.MIGRATED:
-            return SkewCause.MIGRATION
-        case State.NEW:
-            return SkewCause.NEW_VERSION if error.version or not is_of_job else SkewCause.SERVICES
+            return Reason(SkewCause.MIGRATION)
+        case State.NEW if version or not is_of_job:
+            return Reason(SkewCause.NEW_VERSION)
+        # An unchanged worker that fails the new version's jobs is a mix too, and the state `old` is its control.
+        case State.NEW if any(each.state is State.NEW and each.subject.aspect is Aspect.JOB for each in failed):
+            return Reason(SkewCause.SERVICES)
         case State.ROLLED_BACK:
-            return SkewCause.NEW_DATA
-        case State.OLD_WEB if not is_of_job and error.version != "new":
-            return SkewCause.NEW_DATA
-    return SkewCause.SERVICES
+            return Reason(SkewCause.NEW_DATA)
+        case State.OLD_WEB if not is_of_job and version != "new":
+            return Reason(SkewCause.NEW_DATA)
+    return of_mix(cell)
 
 
 def _as_observed(group: _Group) -> SkewCause:

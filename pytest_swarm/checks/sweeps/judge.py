@@ -95,12 +95,13 @@ class _Trial:
         return self.log_ratio(attempts) > settled
 
     def log_ratio(self, attempts: int) -> float:
-        usual = max(_rate(self.control), _MIN_USUAL_RATE)
+        usual = _rate(self.control)
         return log_ratio(self.samples, attempts, usual) if usual < 1 and self.samples else -math.inf
 
 
-def log_ratio(failures: int, attempts: int, usual: float = _MIN_USUAL_RATE) -> float:
+def log_ratio(failures: int, attempts: int, usual: float) -> float:
     """Return how much likelier these attempts are for a broken subject than for one with the usual rate."""
+    usual = max(usual, _MIN_USUAL_RATE)
     broken = (1 + usual) / 2
     return failures * math.log(broken / usual) + (attempts - failures) * math.log(1 / 2)
 

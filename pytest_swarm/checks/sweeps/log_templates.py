@@ -9,6 +9,7 @@ from __future__ import annotations
 import dataclasses
 import re
 from collections import defaultdict
+from collections.abc import Iterable
 
 from pytest_swarm.analysis.log_errors import shows_wrong_schema
 
@@ -69,6 +70,13 @@ class Templates:
         self._count += 1
         self._groups[_group(words)].append(LogTemplate(self._count, words))
         return self._count
+
+
+def share_a_kind(lines: Iterable[str], others: Iterable[str]) -> bool:
+    templates = Templates()
+    for line in lines:
+        templates.add(words_in(line))
+    return any(templates.closest(words_in(line)) for line in others)
 
 
 def _group(words: list[str]) -> tuple[int, str]:

@@ -108,16 +108,18 @@ class Mixes:
             self._servers[mix.servers] = SwarmCopy(path, f"a copy of {mix.servers[0]}", is_new=True)
             self._servers[mix.servers].start()
 
-    def start_once(self, servers: tuple[str, ...]) -> None:
-        """Start a copy that has these servers in the other version, wait until it serves, and remove it."""
+    @contextlib.contextmanager
+    def separate_copy(self, servers: tuple[str, ...]) -> Iterator[SwarmCopy]:
+        """Run a copy that has these servers in the other version, and that no mix shares."""
         assert self._path is not None
         path = dataclasses.replace(self._path, new_specs=self._by_full_name(servers))
         with contextlib.closing(SwarmCopy(path, f"a copy of {self._measured.name}", is_new=True)) as copy:
             copy.start()
             self._await(copy)
+            yield copy
 
-    def worker_specs(self, mix: Mix) -> dict[str, Spec]:
-        return {name: self._specs[name] for name in mix.workers}
+    def worker_specs(self, names: Collection[str]) -> dict[str, Spec]:
+        return {name: self._specs[name] for name in names}
 
     @contextlib.contextmanager
     def running(self, mix: Mix, *, keeps_copy: bool) -> Iterator[str]:

@@ -76,7 +76,7 @@ class SweptProblem(ProblemKind):
     OLD_CANNOT_START = (
         Rank.RELEASE,
         "A rollback would fail: the old version of {subject} cannot start after the release",
-        "First release a version that starts on the new schema and data, and only then change those.",
+        "First release a version that starts on what this release leaves in the stores, and only then change those.",
     )
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import time
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from itertools import groupby
@@ -108,6 +109,19 @@ class StackLogs:
         for change in self._release.changes.values():
             lines = self._release.swarm.log_archive.lines_of(change.service.name)
             yield from (logged.text for logged in failures_in([line.text for line in lines if line.time >= moment]))
+
+    def exceptions_since(self, moment: float) -> tuple[str, ...]:
+        """Read the logs, and return the masked exceptions of all services and copies but the workers."""
+        release = self._release
+        time.sleep(LOG_DELAY_SECONDS)
+        read_logs(release.swarm, release.services[release.main], _READ_SECONDS)
+        names = {service.name for name, service in release.services.items() if name not in self._workers}
+        found: list[str] = []
+        for log in release.swarm.log_archive.logs():
+            if log.source.spec["Name"] in names:
+                logged = failures_in([line.text for line in parse_lines(log.lines) if line.time >= moment])
+                found += [shortened(each.quote, self._filter(log)) for each in logged if each.is_exception]
+        return tuple(dict.fromkeys(found))
 
     def _of_task(self, name: str, log: RawLog, attempt: SweepAttempt, stopped: float) -> Iterator[Row]:
         read_until = self._read_until.get(log.source.path, 0.0)

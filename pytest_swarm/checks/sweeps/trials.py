@@ -53,6 +53,8 @@ class Setting(NamedTuple):
     has_overlap: bool = True
     release_locks: Callable[[], None] = lambda: None
     check_copies: Callable[[], None] = lambda: None
+    other_target: str = ""
+    """The other side of a span, if that is not the stack itself."""
 
 
 class Hanging(RuntimeError):
@@ -147,7 +149,8 @@ class Trials:
 
     def tasks_to_span(self) -> set[str]:
         """Return the tasks with several requests, except for those that already fail without a change of versions."""
-        failed = [cell for cell in judge(self.rows) if cell.judgment is Judgment.FAILED and not cell.state.is_span]
+        failed = [cell for cell in judge(self.rows) if cell.judgment is Judgment.FAILED]
+        failed = [cell for cell in failed if not (cell.state.is_span or cell.state.is_control)]
         # A failed start keeps its user from all tasks.
         prefixes = tuple(
             cell.subject.task.removesuffix(START) for cell in failed if cell.subject.task.endswith(f".{START}")
@@ -159,7 +162,7 @@ class Trials:
         """Let the tasks begin on one version, and end on the other. One of those is the copy of the `setting`."""
         tasks = self.tasks_to_span()
         begins_on_copy = is_copy_old == (state is State.OLD_TO_NEW)
-        targets = (setting.target, "") if begins_on_copy else ("", setting.target)
+        targets = (setting.target, setting.other_target)[:: 1 if begins_on_copy else -1]
 
         def unreached() -> list[str]:
             return sorted(tasks - {cell.subject.task for cell in self.cells(state)})
@@ -167,7 +170,7 @@ class Trials:
         def attempt() -> None:
             self._require_time()
             since = clock.now()
-            rows = self._files.span(state, tasks, *targets)
+            rows = self._files.span(state, tasks, targets[0], targets[1])
             self.rows += rows
             time.sleep(LOG_DELAY_SECONDS)
             has_failed = any(row.failures for row in rows)
@@ -219,6 +222,10 @@ class Trials:
         """Forget the sweep of this state, whose first row has the index `since`."""
         self.rows[since:] = [row for row in self.rows[since:] if row.state.is_step]
         self.refusals = {number: row for number, row in self.refusals.items() if row.state is not state}
+        self.forget_effects(state)
+
+    def forget_effects(self, state: State) -> None:
+        """Judge neither the responses' shapes nor the jobs and queues of this state any further."""
         self._files.responses.discard(state)
         self._background.discard(state)
 

@@ -14,6 +14,7 @@ from pytest_swarm.analysis.audits.release.replay import MissingAsset
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import KEY_OF, STILL, SweepAudit, SweptTask
 from pytest_swarm.analysis.responses.changes import format_paths
+from pytest_swarm.checks.sweeps.controls import with_controls
 from pytest_swarm.checks.sweeps.diagnosis import problems_of, service_error
 from pytest_swarm.checks.sweeps.reasons import Reasons
 from pytest_swarm.checks.sweeps.suspects import is_only_evidence, unexplained_suspects
@@ -23,6 +24,7 @@ def audit_from(
     cells: Sequence[Cell], budget_keys: Collection[str] = (), investigation: Investigation = NO_INVESTIGATION
 ) -> SweepAudit:
     """Return the audit, as far as the cells and the experiments determine it."""
+    cells = with_controls(cells, investigation)
     untested = {cell.state: cell.example.text for cell in cells if cell.subject.aspect is Aspect.STATE}
     # The reason of a state that no request reached stands for all its requests.
     cells = [cell for cell in cells if not (cell.state in untested and cell.symptom == UNSERVED and cell.subject.task)]
@@ -75,6 +77,10 @@ def _limits(cells: Sequence[Cell]) -> Iterator[str]:
     untested = [cell for cell in cells if cell.judgment is Judgment.UNTESTED]
     gaps = [cell for cell in untested if not cell.failures]
     yield from (cell.example.text for cell in gaps if cell.subject.aspect not in (Aspect.STATE, Aspect.TASK))
+    for doubt in dict.fromkeys(cell.doubt for cell in untested if cell.doubt):
+        excused = dict.fromkeys(cell.what for cell in untested if cell.doubt == doubt)
+        yield f"not tested, and not counted against the release: {format_paths(list(excused))}; {doubt}"
+    untested = [cell for cell in untested if not cell.doubt]
     tasks = {cell.subject.task for cell in gaps}
     if failing := dict.fromkeys(cell.what for cell in untested if cell.failures and cell.subject.task not in tasks):
         yield f"the sweeps did not test what also fails in their control: {format_paths(list(failing))}"

@@ -38,10 +38,13 @@ class Recurrence(Struct, frozen=True, omit_defaults=True):
     attempts: _Count = 0
     failures: _Count = 0
     successes: _Count = 0
+    usual: Annotated[float, Meta(ge=0, le=1, description="Its rate before the release.")] = 0.0
+    errors: Annotated[tuple[str, ...], Meta(description="The exceptions that were logged for one recurrence.")] = ()
+    earlier_successes: Annotated[_Count, Meta(description="In the runs that filled the stores.")] = 0
 
 
 class Experiment(Struct, frozen=True, omit_defaults=True):
-    """Some runs of the failing Locust tasks on the new version."""
+    """Some runs of the failing Locust tasks on one version."""
 
     fresh: Annotated[tuple[Part, ...], Meta(description="What was replaced; nothing for the stack itself.")] = ()
     users: Annotated[Visitor, Meta(description="All but new users have started on the stack's own tasks.")] = (
@@ -51,6 +54,8 @@ class Experiment(Struct, frozen=True, omit_defaults=True):
     side_effects: Annotated[tuple[str, ...], Meta(description="What failed only here.")] = ()
     obstacle: Annotated[str, Meta(description="Why it has no result.")] = ""
     seconds: float = 0.0
+    is_old: Annotated[bool, Meta(description="Whether the old version ran, as a control.")] = False
+    filling_runs: Annotated[_Count, Meta(description="How often all tasks were to run first, as on the stack.")] = 0
 
     def recurrence_of(self, key: FailureKey) -> Recurrence:
         return next((each for each in self.tallies if each.key == key), Recurrence(key))
@@ -59,6 +64,7 @@ class Experiment(Struct, frozen=True, omit_defaults=True):
         where = f"with fresh {', '.join(map(str, self.fresh))}" if self.fresh else "on the stack"
         results = [f"{each.key[1]} failed {each.failures} of {each.attempts} times" for each in self.tallies]
         results += [f"{name} failed only here" for name in self.side_effects]
+        where += " of the old version" * self.is_old + ", filled first" * bool(self.filling_runs)
         return f"{self.users}, {where}: {self.obstacle or '; '.join(results)}"
 
 

@@ -138,6 +138,7 @@ class Cell(Struct, frozen=True, kw_only=True, omit_defaults=True):
     control_attempts: int = 0
     control_failures: int = 0
     is_open: Annotated[bool, Meta(description="Whether more attempts could change the judgment.")] = False
+    doubt: Annotated[str, Meta(description="What the control of its set-up showed, unless that passed.")] = ""
 
     @property
     def key(self) -> tuple[Aspect, str, str]:

@@ -32,6 +32,8 @@ class State(enum.StrEnum):
     NEW_CALLEES = "new-callees"
     OLD_TO_NEW = "old-to-new"
     NEW_TO_OLD = "new-to-old"
+    OLD_COPIES = "old-copies"
+    NEW_COPIES = "new-copies"
     WORKER_STOP = "worker-stop"
 
     @property
@@ -50,7 +52,12 @@ class State(enum.StrEnum):
 
     @property
     def is_mix(self) -> bool:
-        return self.mixes_servers or self.is_span or self in (State.OLD_WORKERS, State.OLD_WEB)
+        return self.mixes_servers or self.is_span or self.is_control or self in (State.OLD_WORKERS, State.OLD_WEB)
+
+    @property
+    def is_control(self) -> bool:
+        """Whether it repeats the set-up of a failed mix, with one version on both sides."""
+        return self in (State.OLD_COPIES, State.NEW_COPIES)
 
     @property
     def is_span(self) -> bool:
@@ -88,5 +95,7 @@ _VERSIONS = {
     State.NEW_CALLEES: _Versions(False, True, True, "with old servers that call new ones"),
     State.OLD_TO_NEW: _Versions(True, False, True, "in tasks that begin on the old version and end on the new one"),
     State.NEW_TO_OLD: _Versions(False, True, True, "in tasks that begin on the new version and end on the old one"),
+    State.OLD_COPIES: _Versions(False, False, False, "with the old version on both sides"),
+    State.NEW_COPIES: _Versions(True, True, True, "with the new version on both sides"),
     State.WORKER_STOP: _Versions(True, True, True, "at the test's stop of a new worker"),
 }

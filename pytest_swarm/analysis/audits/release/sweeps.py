@@ -19,6 +19,7 @@ from pytest_swarm.analysis.audits.release.observations import (
     Aspect,
     Cell,
     Judgment,
+    Subject,
     Visitor,
 )
 from pytest_swarm.analysis.audits.release.replay import MissingAsset
@@ -341,7 +342,9 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
             yield _warning(kind, cells)
 
     def _gaps(self) -> Iterator[RunFinding]:
-        for reason in dict.fromkeys(self.untested.values()):
+        unstartable = {Subject(Aspect.STATE, cell.subject.name) for cell in self.failed_starts()}
+        stated = {cell.state for cell in self.cells if cell.subject in unstartable}  # by that problem
+        for reason in dict.fromkeys(reason for state, reason in self.untested.items() if state not in stated):
             states = [state.description for state in self.untested if self.untested[state] == reason]
             yield SweepFinding.STATE_NOT_SWEPT(states=", nor ".join(states), reason=reason)
         for reason in dict.fromkeys(task.not_judged for task in self.tasks if task.not_judged):

@@ -3,6 +3,8 @@
 The parts of a stack have an order, and an experiment of level N replaces the first N of them. So neighbouring levels
 differ in one thing, and a bisection finds the level that cures the failure. Caches and brokers come before databases,
 so that a fresh database never meets the stack's cache, nor sends its jobs to the stack's workers.
+
+The controls follow: the old version runs in the set-ups that would blame the release, and a fresh store is filled.
 """
 
 from __future__ import annotations
@@ -11,13 +13,16 @@ import enum
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from pytest_swarm.analysis.audits.release.experiments import Experiment, FailureKey, Investigation, Part, Recurrence
 from pytest_swarm.analysis.audits.release.observations import Aspect, Row, Visitor
 from pytest_swarm.analysis.responses.significance import Share, is_significant
 from pytest_swarm.checks.sweeps.judge import DECISIVE_LOG_RATIO, FISHER_LEVEL, log_ratio
+from pytest_swarm.checks.sweeps.log_templates import share_a_kind
 
 _MAX_RUNS = 3
-"""How often the cure is repeated with its control, if the failure is rare."""
+"""How often a decisive experiment runs, if the failure is rare."""
 
 
 class Effect(enum.Enum):
@@ -29,12 +34,16 @@ class Effect(enum.Enum):
 class SetUp(NamedTuple):
     level: int
     users: Visitor = Visitor.NEW
+    is_old: bool = False
+    is_filled: bool = False
+    """Whether the tasks first run as often as they did on the stack."""
 
 
 _STACK = SetUp(0)
 _ONE_TASK = SetUp(1)
 _MOVED = SetUp(1, Visitor.FROM_NEW)
 """The users start on the stack's own tasks, and go on at a new one."""
+_OLD_ON_SAME_STORES = SetUp(1, is_old=True)
 
 
 class Question(NamedTuple):
@@ -44,6 +53,12 @@ class Question(NamedTuple):
     tasks: frozenset[str]
     may_be_local: bool = False
     """Whether the new tasks were seen to keep files that they do not share."""
+    usual: float = 0.0
+    """Its rate before the release."""
+    has_control: bool = False
+    """Whether the old version can serve these tasks."""
+    has_cause: bool = False
+    """Whether the states show its cause, so that it needs only the controls."""
 
 
 class Dependence(enum.Enum):
@@ -53,6 +68,12 @@ class Dependence(enum.Enum):
     PARTS = enum.auto()
     OTHER_TASK = enum.auto()
     """It fails for users who have started on another task of the same version."""
+    FILLING = enum.auto()
+    """It works with fresh parts, until the new version has filled them."""
+    EMPTINESS = enum.auto()
+    """It works with fresh parts, but no experiment could fill them."""
+    BOTH_VERSIONS = enum.auto()
+    """It works with fresh parts, and the old version fails on the stack's own too."""
 
 
 class Inference(NamedTuple):
@@ -74,20 +95,38 @@ def with_run(prior: Recurrence, rows: Sequence[Row]) -> Recurrence:
     related = [row for row in rows if row.subject.task == name] if aspect is Aspect.TASK else own
     has_recurred = any(row.failures and row.symptom == symptom for row in own)
     has_succeeded = not any(row.failures for row in related)
-    return Recurrence(prior.key, prior.attempts + 1, prior.failures + has_recurred, prior.successes + has_succeeded)
+    failures, successes = prior.failures + has_recurred, prior.successes + has_succeeded
+    return replace(prior, attempts=prior.attempts + 1, failures=failures, successes=successes)
 
 
 def outcome_of(recurrence: Recurrence) -> Effect:
     """Apply the sweeps' test of rates. Another kind of failure is no cure."""
-    if log_ratio(recurrence.failures, recurrence.attempts) >= DECISIVE_LOG_RATIO:
+    attempts, usual = recurrence.attempts, recurrence.usual
+    if log_ratio(recurrence.failures, attempts, usual) >= DECISIVE_LOG_RATIO:
         return Effect.FAILS
-    has_ended = log_ratio(recurrence.attempts - recurrence.successes, recurrence.attempts) <= -DECISIVE_LOG_RATIO
-    return Effect.WORKS if has_ended and not recurrence.failures else Effect.UNCLEAR
+    has_ended = log_ratio(attempts - recurrence.successes, attempts, usual) <= -DECISIVE_LOG_RATIO
+    return Effect.WORKS if has_ended and (usual or not recurrence.failures) else Effect.UNCLEAR
 
 
 def next_set_up(questions: Iterable[Question], investigation: Investigation) -> SetUp | None:
     """Return the experiment that the first open question needs, or None if none needs one."""
-    return next(filter(None, (_Evidence(each.key, investigation).needed_for(each) for each in questions)), None)
+    needed = (_Evidence(each.key, investigation).needed_for(each) for each in questions if not each.has_cause)
+    return next(filter(None, needed), None)
+
+
+def next_control(questions: Iterable[Question], investigation: Investigation) -> SetUp | None:
+    """Return the next control of what the experiments have shown. One that fills its stores needs them unused."""
+    needed = [set_up for each in questions for set_up in _Evidence(each.key, investigation).controls_for(each)]
+    untried = [set_up for set_up in needed if set_up not in map(_set_up_of, investigation.experiments)]
+    return min(untried, key=lambda set_up: (set_up != _OLD_ON_SAME_STORES, not set_up.is_filled), default=None)
+
+
+def without_release(key: FailureKey, investigation: Investigation) -> Recurrence | None:
+    """Return the failure of the old version alone, if the tasks bring it about there too, as by using up a quota.
+
+    That the old version fails on the stack's own stores is not enough, because the release may have damaged them.
+    """
+    return _Evidence(key, investigation).without_release()
 
 
 def conclude(key: FailureKey, investigation: Investigation) -> Inference:
@@ -101,6 +140,9 @@ class _Evidence:
         self._key = key
         self._parts = investigation.parts
         self._experiments = investigation.experiments
+        self._all_fresh = SetUp(len(self._parts))
+        self._old_fresh = SetUp(len(self._parts), is_old=True)
+        self._old_filled = SetUp(len(self._parts), is_old=True, is_filled=True)
 
     def needed_for(self, question: Question) -> SetUp | None:
         if question.may_be_local and (local := self._needed_for_locality()):
@@ -116,7 +158,31 @@ class _Evidence:
             return SetUp(untried[len(untried) // 2])
         if working == _ONE_TASK.level and (local := self._needed_for_locality()):
             return local
+        if failing == len(self._parts):
+            failures, attempts = self._share(self._all_fresh)
+            return self._all_fresh if len(self._runs(self._all_fresh)) < _MAX_RUNS - (failures == attempts) else None
         return self._needed_for_proof(SetUp(working), SetUp(failing))
+
+    def controls_for(self, question: Question) -> Iterable[SetUp]:
+        found = self.conclusion()
+        needs_new_task = found.cure == self._parts[:1]
+        fails_on_both = self._outcome(_OLD_ON_SAME_STORES) is Effect.FAILS
+        if question.has_control and not (
+            self._outcome(_STACK) is Effect.WORKS or found.dependence is Dependence.OTHER_TASK
+        ):
+            yield _OLD_ON_SAME_STORES
+            if fails_on_both or needs_new_task:
+                yield self._old_filled
+            elif self._outcome(self._all_fresh) is Effect.FAILS:
+                yield self._old_fresh
+        if found.cure and not (fails_on_both or needs_new_task):
+            yield SetUp(self._bounds()[1], is_filled=True)
+
+    def without_release(self) -> Recurrence | None:
+        if self._outcome(self._old_filled) is not Effect.FAILS:
+            return None
+        tally = self._tallies(self._old_filled)[0]
+        return tally if tally.earlier_successes else None
 
     def conclusion(self) -> Inference:
         if self._is_proven(_ONE_TASK, _MOVED):
@@ -125,13 +191,32 @@ class _Evidence:
         tried = self._parts[: max(failing, 0)]
         before = self._share(SetUp(failing))
         if self._parts and failing == len(self._parts):
-            return Inference(Dependence.NONE, (), tried, before)
+            return self._with_all_fresh(before)
         # Without a failing copy, the cure may be the new tasks, or any of the further parts.
         is_separated = failing > 0 or working == _ONE_TASK.level
         if is_separated and self._is_proven(SetUp(working), SetUp(failing)):
             cure = self._parts[failing:working]
-            return Inference(Dependence.PARTS, cure, tried, before, self._share(SetUp(working)))
+            return Inference(self._of_cure(working), cure, tried, before, self._share(SetUp(working)))
         return Inference(Dependence.UNKNOWN, (), tried)
+
+    def _with_all_fresh(self, before: Share) -> Inference:
+        """The set-up may be at fault if the old version fails in it too, or if the error is another one."""
+        controls = {self._outcome(self._old_fresh), self._outcome(self._old_filled)}
+        is_same = not any(map(self._has_other_error, self._runs(self._all_fresh)))
+        if Effect.FAILS in controls or not (is_same or Effect.WORKS in controls):
+            return Inference(Dependence.UNKNOWN)
+        return Inference(Dependence.NONE, (), self._parts if is_same else (), before)
+
+    def _of_cure(self, level: int) -> Dependence:
+        filled = SetUp(level, is_filled=True)
+        if level > _ONE_TASK.level and self._outcome(_OLD_ON_SAME_STORES) is Effect.FAILS:
+            return Dependence.BOTH_VERSIONS
+        if self._outcome(filled) is Effect.FAILS:
+            return Dependence.FILLING
+        is_similar = all(
+            2 * run.recurrence_of(self._key).earlier_successes >= run.filling_runs for run in self._runs(filled)
+        )
+        return Dependence.PARTS if is_similar else Dependence.EMPTINESS
 
     def _levels(self) -> list[int]:
         """Migrations and seeds would change the stack's own stores, so they run only when all parts are fresh."""
@@ -170,7 +255,8 @@ class _Evidence:
         if not (self._differ(cure, control) and self._is_controlled(cure, control)):
             return False
         failures, attempts = self._share(control)
-        return is_significant(failures, attempts, self._share(cure).total, 0, FISHER_LEVEL)
+        remaining, total = self._share(cure)
+        return is_significant(failures, attempts, total, remaining, FISHER_LEVEL)
 
     def _differ(self, cure: SetUp, control: SetUp) -> bool:
         return self._outcome(cure) is Effect.WORKS and self._outcome(control) is Effect.FAILS
@@ -187,17 +273,27 @@ class _Evidence:
         for experiment in self._runs(set_up):
             outcome = outcome_of(experiment.recurrence_of(self._key))
             # A set-up that breaks other requests may cause this symptom too.
-            is_broken = outcome is Effect.FAILS and set_up.level > _ONE_TASK.level and experiment.side_effects
-            yield Effect.UNCLEAR if is_broken or experiment.obstacle else outcome
+            is_broken = set_up.level > _ONE_TASK.level and experiment.side_effects and not set_up.is_old
+            is_other = self._has_other_error(experiment) and set_up not in (self._all_fresh, self._old_fresh)
+            is_void = experiment.obstacle or (outcome is Effect.FAILS and (is_broken or is_other))
+            yield Effect.UNCLEAR if is_void else outcome
+
+    def _has_other_error(self, experiment: Experiment) -> bool:
+        errors = experiment.recurrence_of(self._key).errors
+        on_stack = [error for tally in self._tallies(_STACK) for error in tally.errors]
+        return bool(errors and on_stack) and not share_a_kind(on_stack, errors)
+
+    def _tallies(self, set_up: SetUp) -> list[Recurrence]:
+        return [experiment.recurrence_of(self._key) for experiment in self._runs(set_up)]
 
     def _outcome(self, set_up: SetUp) -> Effect:
         outcomes = set(self._outcomes(set_up))
         return outcomes.pop() if len(outcomes) == 1 else Effect.UNCLEAR
 
     def _share(self, set_up: SetUp) -> Share:
-        recurrences = [experiment.recurrence_of(self._key) for experiment in self._runs(set_up)]
+        recurrences = self._tallies(set_up)
         return Share(sum(each.failures for each in recurrences), sum(each.attempts for each in recurrences))
 
 
 def _set_up_of(experiment: Experiment) -> SetUp:
-    return SetUp(len(experiment.fresh), experiment.users)
+    return SetUp(len(experiment.fresh), experiment.users, experiment.is_old, bool(experiment.filling_runs))

@@ -1,4 +1,4 @@
-"""Runs the new version beside the stack, with fresh stores and volumes in the place of some of the stack's own.
+"""Runs one version beside the stack, with fresh stores and volumes in the place of some of the stack's own.
 
 The copies find a fresh store through `/etc/hosts`, which applies from their first instruction on.
 """
@@ -6,6 +6,7 @@ The copies find a fresh store through `/etc/hosts`, which applies from their fir
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import secrets
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -20,7 +21,7 @@ from pytest_swarm.cluster.services.conditions import ApiObject, is_live, is_runn
 from pytest_swarm.cluster.services.listening_ports import listening_ports
 from pytest_swarm.cluster.services.one_shot import run_once, with_command
 from pytest_swarm.cluster.services.service_copy import copy_spec
-from pytest_swarm.cluster.services.service_spec import Spec, mounts_of, with_container
+from pytest_swarm.cluster.services.service_spec import Spec, mounts_of, pinned_image_of, with_container, with_image
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.services.task_ports import connection_tables, socket_tables
 from pytest_swarm.measure.service_load import ServiceLoad
@@ -31,6 +32,7 @@ from pytest_swarm.stack.copy_specs import host_entries
 from pytest_swarm.stack.release import Release
 
 _POLL_SECONDS = 0.2
+_ADOPT = '[ ! -d "$1" ] || { chown "$(stat -Lc %u:%g "$1")" "$2" && chmod "$(stat -Lc %a "$1")" "$2"; }'
 
 
 class PrivateStack:
@@ -44,7 +46,14 @@ class PrivateStack:
         stack: StackParts,
         fresh: Sequence[Part],
         deadline: float,
+        *,
+        is_old: bool = False,
     ) -> None:
+        if is_old:
+            specs = {**stack.specs, **{name: change.old_spec for name, change in release.changes.items()}}
+            helpers = [name for name in stack.helpers if name not in release.added]
+            stack = dataclasses.replace(stack, specs=specs, helpers=helpers)
+        self._is_old = is_old
         self._cluster = cluster
         self._release = release
         self._load = load
@@ -64,6 +73,7 @@ class PrivateStack:
     def start(self) -> str:
         """Start the copies in the order of a first deploy, and return the address of their entrance."""
         stack = self._stack
+        self._adopt_owners()
         self._start_stores([name for name in self._stores if name in stack.inner_stores])
         self._start_stores([name for name in self._stores if name not in stack.inner_stores])
         # Only then can these commands not reach the stack's own data.
@@ -76,7 +86,9 @@ class PrivateStack:
             for name, service in zip(stack.servers, services, strict=True)
         }
         path = RequestPath(self._cluster, services, specs, {}, self._load.workload)
-        self._servers = servers = SwarmCopy(path, "the copy of the new version", is_new=True)
+        self._servers = servers = SwarmCopy(
+            path, f"the copy of the {'old' if self._is_old else 'new'} version", is_new=True
+        )
         servers.start()
         for name in stack.helpers if len(self._fresh) > 1 else ():
             self._create(name)
@@ -85,6 +97,7 @@ class PrivateStack:
         self._tasks |= {
             name: servers.containers[service.name].task for name, service in zip(stack.servers, services, strict=True)
         }
+        self._adopt_owners()  # again, because Docker fills an empty volume from the image, with the image's owner
         self._run(after)
         await_copy(servers, self._load.entrance, self._load.workload)
         return servers.address
@@ -112,6 +125,14 @@ class PrivateStack:
     def _time_left(self) -> float:
         return max(round(self._deadline - time.monotonic()), 1)
 
+    def _adopt_owners(self) -> None:
+        """Give each volume that replaces a bind mount the owner and the mode of that folder."""
+        for source, name in self._volumes.items():
+            for node in self._cluster.nodes:
+                if source.startswith("/") and not node.is_down:
+                    volume = node.client.api.create_volume(name, labels=dict(STACK_LABELS))
+                    node.run_command(["sh", "-c", _ADOPT, "sh", source, volume["Mountpoint"]])
+
     def _start_stores(self, names: Sequence[str]) -> None:
         for name in names:
             self._create(name)
@@ -138,17 +159,20 @@ class PrivateStack:
         return wait_until(listens, what=f"a fresh {name}", timeout=self._time_left, interval=_POLL_SECONDS)
 
     def _installation(self) -> tuple[list[Spec], list[Spec]]:
-        """Return what a first deploy of the new version runs once: before its servers start, and after that."""
+        """Return what a first deploy of the version runs once: before its servers start, and after that."""
         release = self._release
         stack = self._stack
 
         def created(name: str) -> float:
             return parse_timestamp(release.services[name].inspect()["CreatedAt"])
 
-        changed = {migration.name for migration in release.migrations if not migration.is_command}
+        migrations = [each for each in release.migrations if each.is_command or not self._is_old]
+        changed = {migration.name for migration in migrations if not migration.is_command}
         unchanged = [name for name in stack.one_shots if name not in changed]
         early = [name for name in unchanged if created(name) < created(release.main)]
-        before = [*(stack.specs[name] for name in early), *(migration.spec for migration in release.migrations)]
+        before = [stack.specs[name] for name in early]
+        for each in migrations:
+            before.append(with_image(each.spec, pinned_image_of(stack.specs[each.name])) if self._is_old else each.spec)
         after = [stack.specs[name] for name in unchanged if name not in early]
         seeds = self._cluster.stack_facts[self._load.service.deployment.stack].seeds
         for command in seeds.commands:

@@ -93,6 +93,12 @@ class Locust:
     def receive(self):
         site = self.site
         state = State.OLD_WEB if self.order.target else State.OLD_WORKERS if site.has_worker_copy else site.live
+        if self.order.target == "new copy:80" or (site.worker_copy == "new worker" and site.has_worker_copy):
+            state = State.NEW_COPIES
+        elif self.order.target and site.has_worker_copy:
+            state = State.OLD_COPIES
+        if self.order.target.startswith("old"):
+            return Result(1, self.tasks, steps=self._steps(self._respond_in_control, "copy"))
         if self.order.target.startswith("fresh"):
             return Result(1, self.tasks, steps=self._steps(self._respond_in_experiment, "copy"))
         steps = self._steps(functools.partial(site.respond, state), state)
@@ -132,6 +138,9 @@ class Locust:
             return self.site.respond(State.NEW, path, State.NEW)
         return self.site.in_experiment(set(self.order.target.split()[1:]), path, started)
 
+    def _respond_in_control(self, path, _):
+        return self.site.in_control(set(self.order.target.split()[1:]), path)
+
 
 @dataclasses.dataclass
 class Site:
@@ -155,6 +164,8 @@ class Site:
     parts: tuple = (Part(PartKind.TASKS), Part(PartKind.STORE, "cache"), Part(PartKind.STORE, "db", needs_setup=True))
     in_experiment: object = None
     """As `respond`, with the names of the fresh parts in place of the state. By default, they change nothing."""
+    in_control: object = lambda *_: 200
+    """The old version in an experiment. Gets the names of the fresh parts, and the path."""
     form: object = None
     """If it is set, each task also posts a form. Gets the versions of the page and the post, and returns a status."""
     has_migration: bool = True
@@ -355,8 +366,10 @@ class Site:
         replace(after_load, "find_parts", lambda *_: Fake(sources=self.parts))
         replace(after_load, "PrivateStack", self._private_stack)
 
-    def _private_stack(self, *arguments):
+    def _private_stack(self, *arguments, is_old=False):
         names = [part.name or "tasks" for part in arguments[-2]]
+        if is_old:
+            return Fake(start=lambda: " ".join(["old", *names]), check=nothing, close=nothing)
         self.private_stacks.append(names)
         return Fake(start=lambda: " ".join(["fresh", *names]), check=nothing, close=lambda: self.closed.append(names))
 
@@ -370,6 +383,7 @@ class Site:
                 raise CopyFailed("the lock is held", has_exited=True, crashed="web")
 
         copy = Fake(ready=ready, check=nothing, was_reached=lambda: True, address="copy:80", is_removed=False)
+        copy.address = "copy:80" if path.new_specs or self.live is not State.NEW else "new copy:80"
         copy.start = lambda: self.copies.append(copy)
         copy.close = lambda: setattr(copy, "is_removed", True)
         return copy
@@ -379,6 +393,7 @@ class Site:
 
     def _copy_worker(self, spec):
         self.has_worker_copy = True
+        self.worker_copy_state = "running"
         self.worker_copy = f"{spec['TaskTemplate']['ContainerSpec']['Image'].partition(':')[2]} worker"
 
     def _spec(self, name, version):

@@ -132,9 +132,9 @@ def test_a_copy_that_does_not_start_is_named_and_removed(stack, monkeypatch):
     def refuse():
         raise CopyFailed("db exited")
 
-    def without_database(site, *arguments):
-        copy = private_stack(site, *arguments)
-        copy.start = refuse if "db" in site.private_stacks[-1] else copy.start
+    def without_database(site, *arguments, **version):
+        copy = private_stack(site, *arguments, **version)
+        copy.start = refuse if site.parts[-1] in arguments[-2] else copy.start
         return copy
 
     monkeypatch.setattr(Site, "_private_stack", without_database)

@@ -16,8 +16,8 @@ def test_an_old_version_that_cannot_start_makes_the_rollback_unsafe(stack, servi
     (problem,) = site.problems
     assert problem.title == f"A rollback would fail: the old version of {service} cannot start after the release"
     assert (site.result.status, site.rollout, site.rollback) == ("over-budget", "partly tested", "unsafe")
-    (untested,) = site.conclusion.warnings
-    assert untested.startswith("the Locust tasks were not swept")
+    assert site.conclusion.warnings == ()
+    assert "schema" not in problem.fix
 
 
 def test_a_copy_from_before_the_update_still_tests_the_rollout(stack):
