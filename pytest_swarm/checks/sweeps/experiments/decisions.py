@@ -23,6 +23,8 @@ from pytest_swarm.checks.sweeps.log_templates import share_a_kind
 
 _MAX_RUNS = 3
 """How often a decisive experiment runs, if the failure is rare."""
+_MAX_LEAD = 1.5
+"""If the old version lasts longer than this, relative to the new one, the release uses something up sooner."""
 
 
 class Effect(enum.Enum):
@@ -122,7 +124,7 @@ def next_control(questions: Iterable[Question], investigation: Investigation) ->
 
 
 def without_release(key: FailureKey, investigation: Investigation) -> Recurrence | None:
-    """Return the failure of the old version alone, if the tasks bring it about there too, as by using up a quota.
+    """Return the failure of the old version alone, if the tasks bring it about as soon there, as by using up a quota.
 
     That the old version fails on the stack's own stores is not enough, because the release may have damaged them.
     """
@@ -175,14 +177,17 @@ class _Evidence:
                 yield self._old_filled
             elif self._outcome(self._all_fresh) is Effect.FAILS:
                 yield self._old_fresh
-        if found.cure and not (fails_on_both or needs_new_task):
-            yield SetUp(self._bounds()[1], is_filled=True)
+        if (found.cure and not needs_new_task) or self._outcome(self._old_filled) is Effect.FAILS:
+            yield SetUp(self._fresh_level(), is_filled=True)
 
     def without_release(self) -> Recurrence | None:
         if self._outcome(self._old_filled) is not Effect.FAILS:
             return None
-        tally = self._tallies(self._old_filled)[0]
-        return tally if tally.earlier_successes else None
+        old = self._tallies(self._old_filled)[0]
+        level = self._fresh_level()
+        new = [*self._tallies(SetUp(level)), *self._tallies(SetUp(level, is_filled=True))]
+        lasted = sum(each.earlier_successes + each.successes for each in new)
+        return old if 0 < old.earlier_successes <= _MAX_LEAD * lasted else None
 
     def conclusion(self) -> Inference:
         if self._is_proven(_ONE_TASK, _MOVED):
@@ -209,10 +214,10 @@ class _Evidence:
 
     def _of_cure(self, level: int) -> Dependence:
         filled = SetUp(level, is_filled=True)
-        if level > _ONE_TASK.level and self._outcome(_OLD_ON_SAME_STORES) is Effect.FAILS:
-            return Dependence.BOTH_VERSIONS
         if self._outcome(filled) is Effect.FAILS:
             return Dependence.FILLING
+        if level > _ONE_TASK.level and self._outcome(_OLD_ON_SAME_STORES) is Effect.FAILS:
+            return Dependence.BOTH_VERSIONS
         is_similar = all(
             2 * run.recurrence_of(self._key).earlier_successes >= run.filling_runs for run in self._runs(filled)
         )
@@ -230,6 +235,9 @@ class _Evidence:
         working = min((level for level in outcomes if outcomes[level] is Effect.WORKS), default=len(self._parts) + 1)
         failing = [level for level in outcomes if outcomes[level] is Effect.FAILS and level < working]
         return max(failing, default=-1), working
+
+    def _fresh_level(self) -> int:
+        return min(self._bounds()[1], len(self._parts))
 
     def _has_ended_by_itself(self) -> bool:
         """Whether the stack no longer fails, or a control did not repeat, as when a cache entry has expired."""

@@ -201,6 +201,7 @@ class Site:
         self.live = State.OLD
         self.has_worker_copy = False
         self.worker_copy = ""
+        self.worker_copies = 0
         self.copies = []
         """The copies of the web service that have not exited."""
         self.lines = {}
@@ -321,7 +322,8 @@ class Site:
 
     def write_line(self, service, version, line, role=""):
         stamp = datetime.datetime.fromtimestamp(self.advance(), datetime.UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
-        self.lines.setdefault((service, version, role), []).append(f"{stamp} {line}")
+        number = self.worker_copies if role and service == "worker" else ""
+        self.lines.setdefault((service, version, role, number), []).append(f"{stamp} {line}")
 
     def _replace_the_cluster(self):
         replace = self.patch.setattr
@@ -393,6 +395,7 @@ class Site:
 
     def _copy_worker(self, spec):
         self.has_worker_copy = True
+        self.worker_copies += 1
         self.worker_copy_state = "running"
         self.worker_copy = f"{spec['TaskTemplate']['ContainerSpec']['Image'].partition(':')[2]} worker"
 
@@ -409,8 +412,8 @@ class Site:
         return service
 
     def _read_logs(self, *_):
-        for (name, version, role), lines in self.lines.items():
-            source = LogSource(name, name, f"tasks/{name}{version}{role}", self._spec(name, version), role)
+        for (name, version, role, number), lines in self.lines.items():
+            source = LogSource(name, name, f"tasks/{name}{version}{role}{number}", self._spec(name, version), role)
             self.cluster.log_archive.add([bounded_log(source, lines)])
 
 
