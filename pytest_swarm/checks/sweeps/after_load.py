@@ -240,11 +240,12 @@ class AfterLoad:
         """Repeat the set-up of the mixes with these failures on one version. Return those that recur."""
         mixes = [mix for mix in planned if any(cell.state is mix.state for cell in failed)]
         services = self._release.services
-        if (state is State.NEW_COPIES) == (self._sweeps.reached[-1] is State.NEW):  # the stack's own version
-            servers, needs_servers = (), any(mix.servers for mix in mixes)
+        is_as_stack = (state is State.NEW_COPIES) == (self._sweeps.reached[-1] is State.NEW)
+        servers = () if is_as_stack else self._tiers.servers
+        needs_servers = not is_as_stack or any(mix.servers for mix in mixes)
+        if is_as_stack:
             specs = {name: services[name].inspect()["Spec"] for mix in mixes for name in mix.workers}
         else:
-            servers, needs_servers = self._tiers.servers, True
             mixes_workers = any(mix.state in (State.OLD_WORKERS, State.OLD_WEB) for mix in mixes)
             specs = self._mixes.worker_specs(self._tiers.workers if mixes_workers else ())
         is_span = all(mix.state.is_span for mix in mixes)

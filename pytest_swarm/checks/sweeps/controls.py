@@ -23,8 +23,7 @@ _OF_TRAFFIC = "the old version alone fails too after as many requests, so the te
 def of_mixes_only(cells: Sequence[Cell]) -> list[Cell]:
     """Return the failed cells that need a control, because the stack itself does not fail in that way."""
     failed = [cell for cell in cells if cell.judgment is Judgment.FAILED and not cell.state.is_control]
-    seen = [cell for cell in cells if cell.judgment in (Judgment.FAILED, Judgment.SUSPECT)]
-    on_stack = {cell.key for cell in seen if not (cell.state.is_mix or cell.state.is_step)}
+    on_stack = {cell.key for cell in failed if not cell.state.is_mix}
     return [cell for cell in failed if cell.key not in on_stack]
 
 
@@ -54,8 +53,10 @@ def with_controls(cells: Sequence[Cell], investigation: Investigation) -> list[C
             judged[cell] = replace(judged[cell], doubt=f"it also fails {State.OLD_COPIES.description}")
         elif gaps:
             judged[cell] = replace(judged[cell], doubt=f"its control has no result: {gaps[0].example.text}")
+    # The stack itself may have begun to fail after its own sweeps.
+    late = {cell.key for cell in cells if cell.judgment is Judgment.SUSPECT and cell.state is State.NEW}
     for cell in of_mixes_only(cells):
-        if judged[cell].doubt and recurs(cell, State.NEW_COPIES, cells):
+        if judged[cell].doubt and cell.key not in late and recurs(cell, State.NEW_COPIES, cells):
             excuse(cell, _OF_SET_UP)
     for cell in cells:
         if cell.state is State.NEW and cell.failures and (tally := without_release(cell.key, investigation)):
