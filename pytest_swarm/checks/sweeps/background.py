@@ -64,7 +64,7 @@ class BackgroundWork:
     @contextlib.contextmanager
     def watching(self, state: State) -> Iterator[None]:
         """Wrap the sweeps of one state."""
-        began = clock.now()
+        began = self._periods[state][0] if state.is_control and state in self._periods else clock.now()
         self._periods[state] = began, math.inf
         self._brokers.begin_period()
         try:
@@ -94,7 +94,8 @@ class BackgroundWork:
     def discard(self, state: State) -> None:
         """Forget the sweeps of this state. Their jobs get no rows."""
         self._counted.update(each.job.number for each in self.jobs.deliveries if each.state is state)
-        self._periods.pop(state, None)
+        if not state.is_control:  # whose jobs would otherwise seem to be the stack's own
+            self._periods.pop(state, None)
         self._backlogs = {key: None for key in self._backlogs if key[1] is not state}
         self.queues.discard(state)
 

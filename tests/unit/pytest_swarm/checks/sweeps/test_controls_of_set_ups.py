@@ -139,6 +139,15 @@ def test_a_mix_is_untested_if_each_version_fails_in_it_alone(stack):
     assert (site.problems, site.rollout) == ([], "partly tested")
 
 
+def test_jobs_that_fail_in_each_copy_are_untested(stack):
+    site = stack(jobs=lambda state: ["failed" if state in (State.OLD_WORKERS, *COPIES) else "finished"]).release()
+
+    assert (site.problems, site.rollout) == ([], "partly tested")
+    failed = {counts.state: counts.failed for counts in site.audit.jobs.counts if counts.failed}
+    assert failed.keys() == {State.OLD_WORKERS, *COPIES}
+    assert site.audit.jobs.failed == failed[State.OLD_WORKERS]
+
+
 def test_a_span_is_not_blamed_on_the_versions_if_the_old_one_fails_it_alone(stack):
     site = stack(form=lambda page, post: 500 if site.copies and page == "old" and is_spanning() else 200)
 
