@@ -84,6 +84,6 @@ images: environment
 
 ## Remove what crashed runs left behind in Docker. The images stay, because they are the cache.
 clean: environment
-	@.venv/bin/pytest-swarm-cleanup
+	@.venv/bin/swarm-rollout cluster prune
 
 .PHONY: help help-all demo bench setup example test integration checks lint environment reference site images clean

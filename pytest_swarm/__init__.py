@@ -8,8 +8,6 @@ from __future__ import annotations
 import importlib
 from typing import TYPE_CHECKING, Any
 
-from pytest_swarm.compat.finder import install as _install_compat
-
 if TYPE_CHECKING:
     from pytest_swarm.analysis.audits.collection import Audits as Audits
     from pytest_swarm.analysis.audits.downtime import DowntimeAudit as DowntimeAudit
@@ -148,8 +146,6 @@ _EXPORTS = {
 }
 _MODULE_OF = {name: module for module, names in _EXPORTS.items() for name in names}
 __all__ = sorted(_MODULE_OF)
-
-_install_compat()
 
 
 def _load(name: str) -> Any:

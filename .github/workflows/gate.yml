@@ -176,4 +176,4 @@ jobs:
           if-no-files-found: ignore
       - name: Clean up
         if: always() && steps.install.outcome == 'success'
-        run: pytest-swarm-cleanup
+        run: swarm-rollout cluster prune

@@ -24,7 +24,6 @@ from pytest_swarm.analysis.phases import Phase, of_kind, operations_in
 from pytest_swarm.analysis.responses.changes import Change
 from pytest_swarm.analysis.responses.classification import DEFAULT_RULES, Rules, classify
 from pytest_swarm.analysis.responses.rejections import rejection_notes
-from pytest_swarm.runtime.aliases import with_aliases
 from pytest_swarm.runtime.messages import counted
 from swarm_loadgen.reading_limits import limit_caveats
 from swarm_loadgen.record import ANSWERED, CLASSES, DUPLICATE, LOST_CLASSES, UNSENT, ClientRecord
@@ -48,7 +47,6 @@ class TaskCounts:
     finished: int
 
 
-@with_aliases(kinds_line="_kinds_line")
 @dataclasses.dataclass(frozen=True)
 class Ledger:
     """All requests of a run and their outcomes."""

@@ -15,7 +15,6 @@ from pytest_swarm.cluster.images.unpacked import VOLUME_MOUNT, Unpacked
 from pytest_swarm.cluster.lifecycle.link import SOCKET_NAME as SOCKET_NAME
 from pytest_swarm.cluster.lifecycle.link import Link, socket_mount, volume_mount
 from pytest_swarm.cluster.services.submission import api_errors
-from pytest_swarm.runtime.aliases import with_aliases
 from pytest_swarm.runtime.host.containers import define_container, without_reaper
 from pytest_swarm.runtime.host.engine_client import API_MOUNT, connect_node
 from pytest_swarm.runtime.host.ownership import Owner
@@ -64,7 +63,6 @@ class NodePlan:
     address: str | None = None
 
 
-@with_aliases(open_socket_to_owner="_open_socket_to_owner")
 class Node:
     """A node of a local cluster: a container that runs a Docker engine."""
 

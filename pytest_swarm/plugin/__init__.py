@@ -26,8 +26,6 @@ if TYPE_CHECKING:
 
 _SECTION_KEY = pytest.StashKey[list[str]]()
 """The lines of the section `swarm` in pytest's summary."""
-_FIXTURES_NAME = "pytest_swarm.fixtures"
-"""Projects may name this plugin in `pytest_plugins` or with -p."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -41,8 +39,7 @@ class StepReport:
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
     options.register(parser)
-    if not pluginmanager.is_registered(fixtures):
-        pluginmanager.register(fixtures, _FIXTURES_NAME)
+    pluginmanager.register(fixtures)
     locust_plugin.block(parser, pluginmanager)
 
 

@@ -21,7 +21,6 @@ from pytest_swarm.cluster.logs.log_archive import LOGS_FOLDER
 from pytest_swarm.load.generator import InvalidRun
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.result import ChangeOutcome, Location, Result, Status
-from pytest_swarm.runtime.aliases import with_aliases
 from pytest_swarm.runtime.errors import SwarmError
 from pytest_swarm.runtime.host.error_format import format_error
 
@@ -33,7 +32,6 @@ class BudgetBroken(SwarmError, AssertionError):
     """The run exceeded its loss budget; the message has the limits, the measured values and the first losses."""
 
 
-@with_aliases(gaps="unproven_reasons", unproven="not_checked", results="folder")
 class Run:
     """One measurement. The load runs inside the `with` block, and the results are available after it."""
 

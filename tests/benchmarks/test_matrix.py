@@ -56,7 +56,9 @@ def test_what_is_lost(swarm: Cluster, load: Load, result_log: ResultLog, scenari
     row["causes"] = causes_of(run)
     if stand_in := run.result.audits.stand_in:
         row["lag"] = {"median": stand_in.median_lag_seconds, "max": stand_in.max_lag_seconds}
-    result_log.add("matrix", {**row, **figures(run), "note": run.verdict if run.violations or run.gaps else ""})
+    result_log.add(
+        "matrix", {**row, **figures(run), "note": run.verdict if run.violations or run.unproven_reasons else ""}
+    )
 
 
 def causes_of(run: LoadRun) -> dict[str, int]:

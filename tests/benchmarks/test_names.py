@@ -32,7 +32,7 @@ pytestmark = [
 ]
 
 FIGURES = (
-    "samples", "stale_seconds", "stale_answers", "wrong_answers", "incomplete_answers", "gaps", "longest_gap",
+    "samples", "stale_seconds", "stale_answers", "wrong_answers", "incomplete_answers", "longest_gap",
     "shortest_warning",
 )  # fmt: skip
 CHANGE_SECONDS = 90.0
@@ -100,7 +100,7 @@ def record_row(result_log: ResultLog, swarm: Cluster, change: str, observed: Obs
         "ttl": max(sample.ttl for sample in observed.samples),
         "settled": max(last_changes) - began if is_settled(observed) else None,
     }
-    result_log.add("names", row | {figure: getattr(ledger, figure) for figure in FIGURES})
+    result_log.add("names", row | {figure: getattr(ledger, figure) for figure in FIGURES} | {"gaps": ledger.outages})
     print(f"{swarm.engine.name}, {change}: {ledger.explain()}")  # noqa: T201
 
 
@@ -116,7 +116,7 @@ def is_settled(observed: Observed) -> bool:
 def assert_correct_responses(swarm: Cluster, ledger: DnsLedger) -> None:
     """Assert that the orchestrator's responses are correct during planned changes. Docker's are only recorded."""
     if swarm.engine.name == "orchestrator":
-        faults = (ledger.stale_answers, ledger.wrong_answers, ledger.incomplete_answers, ledger.gaps)
+        faults = (ledger.stale_answers, ledger.wrong_answers, ledger.incomplete_answers, ledger.outages)
         assert faults == (0, 0, 0, 0), ledger.explain()
 
 

@@ -6,6 +6,7 @@ import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from pytest_swarm.cli.main import main
 from pytest_swarm.cluster.lifecycle.cleanup import find_run_resources
 from pytest_swarm.runtime.host.ownership import LABEL, PREFIX, Owner
 
@@ -47,3 +48,8 @@ def find_dead_owners(client: docker.DockerClient, *, standing: bool = False) -> 
     """
     remains = find_run_resources(client)
     return [each.owner for each in remains if not each.reason_to_keep(is_named=False, standing=standing)]
+
+
+def prune(arguments: list[str]) -> int:
+    """Run `swarm-rollout cluster prune`, and return its exit status."""
+    return main(["cluster", "prune", *arguments])

@@ -42,7 +42,7 @@ def test_a_service_without_a_log_has_lanes_and_versions(swarm: Cluster, load: Lo
         web.update(image=NEXT_IMAGE)
 
     assert run.versions == {f"{IMAGE}:1", NEXT_IMAGE}, run.explain()
-    assert not any("names a version" in each for each in run.unproven)
+    assert not any("names a version" in each for each in run.not_checked)
     lanes = build_timeline(run.ledger, run.operations).lanes
     assert len(lanes) == 4, lanes
     assert all(lane.node and lane.task.startswith("web.") for lane in lanes), lanes

@@ -49,7 +49,7 @@ def test_dns_of_ten_tasks(swarm: Cluster, order: str) -> None:
     assert ledger.stale_seconds == 0, ledger.explain()
     assert ledger.wrong_answers == 0, ledger.explain()
     assert ledger.incomplete_answers == 0, ledger.explain()
-    assert ledger.gaps == 0, ledger.explain()
+    assert ledger.outages == 0, ledger.explain()
 
 
 def test_dns_while_scaling_down(swarm: Cluster) -> None:
@@ -70,7 +70,7 @@ def test_dns_while_scaling_down(swarm: Cluster) -> None:
 
     ledger = watch.ledger
     assert ledger.changes >= len(swarm.nodes), ledger.explain()
-    assert (ledger.stale_seconds, ledger.faults, ledger.gaps) == (0, (), 0), ledger.explain()
+    assert (ledger.stale_seconds, ledger.faults, ledger.outages) == (0, (), 0), ledger.explain()
     assert ledger.shortest_warning is not None, "the watch must have seen the containers end"
 
 
@@ -105,4 +105,4 @@ def test_dns_keeps_the_virtual_ip(swarm: Cluster) -> None:
 
     ledger = watch.ledger
     assert len({sample.addresses for sample in watch.samples}) == 1, ledger.explain()
-    assert (ledger.stale_seconds, ledger.faults, ledger.gaps) == (0, (), 0), ledger.explain()
+    assert (ledger.stale_seconds, ledger.faults, ledger.outages) == (0, (), 0), ledger.explain()

@@ -17,11 +17,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from pytest_swarm.cluster.lifecycle.cleanup import main as clean_up
 from pytest_swarm.cluster.lifecycle.cleanup import remove_owned
 from pytest_swarm.runtime.host.ownership import Owner
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
-from tests.cluster.run_resources import find_dead_owners, folders, labelled, runs_of
+from tests.cluster.run_resources import find_dead_owners, folders, labelled, prune, runs_of
 
 if TYPE_CHECKING:
     import docker
@@ -82,13 +81,13 @@ def test_a_killed_pytest_leaves_nothing_after_the_clean_up(
 ) -> None:
     with pytest_under_load(swarm_host, tmp_path) as process:
         (run,) = runs_of(swarm_host, process.pid)
-        assert clean_up([run]) == 0
+        assert prune([run]) == 0
         assert capsys.readouterr().out == "nothing to clean up\n", "a live run must not be touched"
         process.kill()
         process.wait(STOP_SECONDS)
     assert set(labelled(swarm_host, run)) == {"containers", "networks", "volumes"}
 
-    assert clean_up([run]) == 0
+    assert prune([run]) == 0
 
     assert f"run {run} of process {process.pid}, which is gone" in capsys.readouterr().out
     assert labelled(swarm_host, run) == {}

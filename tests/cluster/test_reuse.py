@@ -9,8 +9,7 @@ from collections.abc import Iterator
 import docker
 import pytest
 
-from pytest_swarm.cluster.lifecycle import cleanup
-from tests.cluster.run_resources import find_dead_owners
+from tests.cluster.run_resources import find_dead_owners, prune
 
 pytestmark = pytest.mark.cluster
 
@@ -35,7 +34,7 @@ def name(swarm_host: docker.DockerClient) -> Iterator[str]:
     yield unique
     new = {owner.run for owner in find_dead_owners(swarm_host)} - before
     assert new
-    assert cleanup.main(sorted(new)) == 0
+    assert prune(sorted(new)) == 0
 
 
 def run_session(pytester: pytest.Pytester, name: str, *arguments: str) -> pytest.RunResult:

@@ -16,7 +16,6 @@ from orchestrator.agent.agent import SHUTDOWN_POLL_INTERVAL_S
 from orchestrator.assignments.network_configuration import tasks_for
 from orchestrator.control.loop import Reconciler
 from orchestrator.control.plan import Plan, ReconcileContext
-from orchestrator.deprecated import configuration_for
 from orchestrator.manager.access_rules import is_member
 from orchestrator.manager.agent_session_rules import AgentSession
 from orchestrator.manager.dispatch_rules import DispatcherCore, Observations, Proposals
@@ -34,6 +33,7 @@ from orchestrator.state.levels import MAX_FEATURE_LEVEL
 from tests.fakes.invariants import Invariants
 from tests.fakes.simulated_agent import Conditions, SimulatedAgent
 from tests.fakes.simulated_clock import SimulatedClock
+from tests.support.whole_configuration import configuration_for
 
 MANAGERS = 3
 

@@ -30,7 +30,6 @@ from orchestrator.api.wire.swarm import FileSpec, NetworkCreate, NodeSpec, Swarm
 from orchestrator.control.constraints import node_matches, parse_constraints
 from orchestrator.control.loop import reconcile
 from orchestrator.control.plan import Plan
-from orchestrator.deprecated import configuration_for
 from orchestrator.executor.container_rules import create_body
 from orchestrator.model.cluster import ClusterSpec
 from orchestrator.model.errors import ClusterError
@@ -41,6 +40,7 @@ from orchestrator.state.codec import decode_state, encode_state
 from tests.fuzz.bounds import bounded
 from tests.fuzz.json_strategies import JSON, TEXTS, anything_like
 from tests.support.builders import Scene, make_node
+from tests.support.whole_configuration import configuration_for
 
 REJECTIONS = (ClusterError, RequestError)
 MANY_TASKS = 50

@@ -69,7 +69,9 @@ def examples(language: str, documents: Iterable[Path] = DOCUMENTS) -> list[Examp
 def examples_at(commit: str, language: str, folder: Path) -> list[Example]:
     """The examples in the manual of an earlier commit, which is extracted into the folder."""
     extract(source_at(commit, "", "README.md", "docs"), folder)
-    return examples(language, sorted(folder.rglob("*.md")))
+    found = examples(language, sorted(folder.rglob("*.md")))
+    # The other blocks of the API page are signatures.
+    return [example for example in found if example.path.name != API_PAGE.name or "def test_" in example.source]
 
 
 def languages() -> set[str]:

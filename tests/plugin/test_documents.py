@@ -320,7 +320,7 @@ LABELS = {"swarm.readiness", "swarm.withdraw", "swarm.drain", "swarm.ingress", "
 @functools.cache
 def names_of(owner: str) -> set[str]:
     """The attributes of the classes that the manual calls by this name."""
-    return {name for cls in OWNERS[owner] for name in (*attribute_names(cls), *getattr(cls, "_aliases", ()))}
+    return {name for cls in OWNERS[owner] for name in attribute_names(cls)}
 
 
 def test_the_workflows_call_only_make_targets_that_exist() -> None:

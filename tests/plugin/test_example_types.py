@@ -1,4 +1,4 @@
-"""The Python examples of the docstrings and of all manuals agree with the types of today's package."""
+"""The Python examples of the docstrings and of today's and the last release's manual agree with the types."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import pytest
 
 from tests.manual.api import docstring_examples, fixture_types
 from tests.manual.documents import CHECKOUT, Example, examples, examples_at
-from tests.support.earlier_code import MANUALS
+from tests.support.earlier_code import RELEASED
 
 pytestmark = pytest.mark.integration
 
@@ -50,11 +50,10 @@ def test_mistakes(swarm, load, watch, record):
 MISSPELT = ["Klaster", "keep_alife", "ratee", "hedline"]
 
 
-def test_the_examples_of_all_manuals_agree_with_the_types_of_the_plugin(tmp_path: Path) -> None:
+def test_the_examples_of_the_manuals_agree_with_the_types_of_the_plugin(tmp_path: Path) -> None:
     """One run of mypy, which is slow to start. The planted mistakes show that it sees the types."""
     manuals = {"today": examples("python"), "docstrings": list(docstring_examples().values())}
-    for commit in MANUALS:
-        manuals[commit[:7]] = examples_at(commit, "python", tmp_path / commit)
+    manuals["released"] = examples_at(RELEASED, "python", tmp_path / "released")
     names = {annotated(Example(Path("mistakes"), 1, "python", MISTAKES)): "mistakes"}
     for version, found in manuals.items():
         assert len(found) > 5, version

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_swarm.runtime import engine_variables
-
 NO_DOCKER = "unix:///nonexistent/docker.sock"
 
 USES_A_CLUSTER = """
@@ -222,19 +220,6 @@ def test_an_unused_plugin_imports_little_and_prints_nothing(project: pytest.Pyte
     assert result.errlines == []
 
 
-@pytest.mark.integration
-def test_the_cleanup_reports_a_missing_engine(
-    request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    from pytest_swarm.cluster.lifecycle.cleanup import main
-
-    monkeypatch.setenv("DOCKER_HOST", NO_DOCKER)
-    request.addfinalizer(engine_variables.pin())
-
-    assert main([]) == 1
-    assert capsys.readouterr().err.startswith("pytest-swarm-cleanup: cannot connect to the Docker Engine at")
-
-
 def test_each_test_runs_on_every_engine_grouped_by_engine(pytester: pytest.Pytester) -> None:
     pytester.makeconftest(
         """
@@ -306,12 +291,3 @@ def test_each_test_runs_on_every_engine_grouped_by_engine(pytester: pytest.Pytes
         "scale on docker",
         "removed docker",
     ]
-
-
-@pytest.mark.integration
-@pytest.mark.parametrize("arguments", [["-p", "pytest_swarm.fixtures"], []])
-def test_a_project_may_name_the_fixtures_as_a_plugin(pytester: pytest.Pytester, run_apart, arguments) -> None:
-    pytester.makeconftest('pytest_plugins = ["pytest_swarm.fixtures"]')
-    pytester.makepyfile("def test_it(swarm_images): assert swarm_images == {}")
-
-    run_apart(*arguments).assert_outcomes(passed=1)

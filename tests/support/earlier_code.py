@@ -14,21 +14,13 @@ from tests.support.archives import extract
 
 CHECKOUT = Path(__file__).parents[2]
 OLDEST = "bcf1e5443f82eb84a98bcb5b8b0fe8054de8e24d"
-"""The oldest version with which every later version is compatible."""
+"""The oldest version whose stored state every later version reads."""
 FIRST_LEVEL = "71513b5fc8e9fa4d11684809d1e7181e13714782"
 """The last version whose managers do not advertise a feature level; see `orchestrator/state/levels.py`."""
 THIRD_LEVEL = "bae5aaa9a3a4df07bf8f7b73632527d4e9a03e89"
-"""A version at level 3. Clusters that it created must work with every later version."""
-PUBLISHED = "aadecd6586f8b92ce4d1853924952dc366127c77"
-"""The version whose interface every later version keeps. Only its identifiers differ, not its wire names."""
-LAST_GENERATED = "5b3a3b3c6fd8300b699b2235a6b1889772289129"
-"""The last version whose `docs/reference.md` spells out each signature. Later ones take them from the code."""
-REFERENCES = ("f9e499754e2470ce91f76766da29b724ecf62427", "ed73db28b75c9774fb08c5fe5b5753c268058598")
-"""Versions whose `docs/reference.md` promised every public member, including those that it no longer lists."""
-FLAT_MANUAL = "5b3a3b3c6fd8300b699b2235a6b1889772289129"
-"""The last version whose manual had all pages in one folder."""
-MANUALS = (OLDEST, PUBLISHED, *REFERENCES, FLAT_MANUAL)
-"""Versions whose manual users may have copied examples from."""
+"""A version at level 3. The state of a cluster that it created opens in every later version."""
+RELEASED = "5407b40da4e6e45971f35a35e7576fc0c2e1af2e"
+"""The last release. The examples of its manual keep working, and its nodes work beside today's."""
 PACKAGE = "orchestrator"
 
 

@@ -9,7 +9,7 @@ from tests.support.prefixes import group_of
 _PLUGIN = "tests/unit/pytest_swarm/"
 _GENERATOR = "tests/unit/workloads/generator/swarm_loadgen/"
 _REASONS = {
-    "swarmd runs only there": ("tests/unit/", "tests/simulation/", "tests/fuzz/", f"{_PLUGIN}compat/"),
+    "swarmd runs only there": ("tests/unit/", "tests/simulation/", "tests/fuzz/"),
     "they import the tests of swarmd": ("tests/plugin/test_by_hand",),
     "they run a node's programs": (
         f"{_PLUGIN}checks/shutdown/probe/",

@@ -162,4 +162,4 @@ runs:
     - name: Clean up
       if: always() && steps.install.outcome == 'success'
       shell: bash
-      run: pytest-swarm-cleanup
+      run: swarm-rollout cluster prune

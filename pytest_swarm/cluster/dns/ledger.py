@@ -114,7 +114,7 @@ class DnsLedger:
     """The number of responses with an address of no started container, or of an unready task while another served."""
     incomplete_answers: int
     """The number of responses that omitted the address of a running container."""
-    gaps: int
+    outages: int
     """The number of periods in which a watcher received no address."""
     longest_gap: float
     """The duration of the longest gap, in seconds."""
@@ -152,11 +152,6 @@ class DnsLedger:
         return "\n".join([self.summary, *watchers, *(str(fault) for fault in self.faults[:most])])
 
     @property
-    def outages(self) -> int:
-        """The number of periods in which a watcher received no address."""
-        return self.gaps
-
-    @property
     def summary(self) -> str:
         """The results in one line."""
         lead = self.shortest_warning
@@ -166,7 +161,7 @@ class DnsLedger:
         return (
             f"{self.samples} queries, {self.stale_answers} stale for {self.stale_seconds:.3f} s, "
             f"{self.wrong_answers} wrong, {self.incomplete_answers} incomplete, "
-            f"{self.gaps} gaps (longest {self.longest_gap:.3f} s), {self.changes} changes, {exits}"
+            f"{self.outages} gaps (longest {self.longest_gap:.3f} s), {self.changes} changes, {exits}"
         )
 
 
@@ -225,7 +220,7 @@ def _evaluate_watcher(
         stale_answers=len({fault.sample for _, fault in stale}),
         wrong_answers=len({fault.sample for fault in wrong}),
         incomplete_answers=len({fault.sample for fault in incomplete}),
-        gaps=len(gaps),
+        outages=len(gaps),
         longest_gap=max(gaps, default=0.0),
         changes=len(changed),
         last_change=max(changed, default=None),
@@ -237,7 +232,7 @@ def _evaluate_watcher(
 def _sum(by_watcher: Mapping[str, DnsLedger]) -> DnsLedger:
     ledgers = by_watcher.values()
     lead_times = [ledger.shortest_warning for ledger in ledgers if ledger.shortest_warning is not None]
-    added = ("samples", "stale_seconds", "stale_answers", "wrong_answers", "incomplete_answers", "gaps", "changes")
+    added = ("samples", "stale_seconds", "stale_answers", "wrong_answers", "incomplete_answers", "outages", "changes")
     return DnsLedger(
         **{name: sum(getattr(ledger, name) for ledger in ledgers) for name in added},
         longest_gap=max((ledger.longest_gap for ledger in ledgers), default=0.0),

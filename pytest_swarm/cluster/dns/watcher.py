@@ -133,7 +133,7 @@ class DnsWatch:
             wrong=ledger.wrong_answers,
             stale=ledger.stale_answers,
             incomplete=ledger.incomplete_answers,
-            gaps=ledger.gaps,
+            gaps=ledger.outages,
         )
 
     def _create_probe(self) -> str:

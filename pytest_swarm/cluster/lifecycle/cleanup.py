@@ -1,4 +1,4 @@
-"""Removes the resources of a run: when it ends, or with `pytest-swarm-cleanup` if it crashed or kept its cluster."""
+"""Removes the resources of a run: when it ends, or with `cluster prune` if it crashed or kept its cluster."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from pytest_swarm.cluster.lifecycle.folder import (
 )
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.runtime.host.engine_address import engine_address
-from pytest_swarm.runtime.host.entry_point import run_command, with_engine
+from pytest_swarm.runtime.host.entry_point import with_engine
 from pytest_swarm.runtime.host.folders import new_folder, owned_folders, remove_folders
 from pytest_swarm.runtime.host.ownership import DIRECTORY_LABEL, LABEL, Owner, OwnerState, owner_state
 from pytest_swarm.runtime.one_line import one_line
@@ -185,15 +185,6 @@ def prune_command(client: docker.DockerClient, options: argparse.Namespace, prog
     return prune(client, options)
 
 
-def main(arguments: list[str] | None = None) -> int:
-    """Run `pytest-swarm-cleanup` and return its exit status."""
-    parser = argparse.ArgumentParser(prog="pytest-swarm-cleanup", description=DESCRIPTION)
-    add_arguments(parser)
-    options = parser.parse_args(arguments)
-    silent = Progress(None)
-    return run_command(lambda: prune_command(options, silent), silent, "pytest-swarm-cleanup: ")
-
-
 def _prune_run(client: docker.DockerClient, run: RunResources, *, dry_run: bool) -> int:
     owner = run.owner
     state = "is gone" if run.life is OwnerState.DEAD else "is not visible from here"
@@ -203,7 +194,7 @@ def _prune_run(client: docker.DockerClient, run: RunResources, *, dry_run: bool)
     try:
         removed = remove_owned(client, owner)
     except api_errors(DeadlineExceeded) as error:
-        sys.stderr.write(f"pytest-swarm-cleanup: run {owner.run} was not fully removed: {one_line(error)}\n")
+        sys.stderr.write(f"run {owner.run} was not fully removed: {one_line(error)}\n")
         return 1
     sys.stdout.writelines(f"  removed {name}\n" for name in removed)
     return 0
@@ -219,7 +210,7 @@ def _prune_volume(client: docker.DockerClient, name: str, *, dry_run: bool) -> i
         with contextlib.suppress(NotFound):  # another process removed it first
             client.api.remove_volume(name)
     except APIError as error:
-        sys.stderr.write(f"pytest-swarm-cleanup: volume {name} was not removed: {one_line(error)}\n")
+        sys.stderr.write(f"volume {name} was not removed: {one_line(error)}\n")
         return 1
     return 0
 

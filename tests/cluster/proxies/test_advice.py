@@ -37,7 +37,7 @@ def update(load: Load, web: Service, front: Service, *, is_advised: bool = True)
         with run:
             web.update(image=NEXT_IMAGE)
     except InvalidRun:
-        if is_advised or not run.gaps or run.violations:
+        if is_advised or not run.unproven_reasons or run.violations:
             raise
     print(f"{front.name}: {run.explain()}")  # noqa: T201
     return run

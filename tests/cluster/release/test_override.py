@@ -53,7 +53,7 @@ def test_the_override_file_makes_the_next_run_pass(swarm, load, shop):
         stack.release()
     stack.remove()
 
-    (override,) = run.results.glob("compose.fixes-*.yml")
+    (override,) = run.folder.glob("compose.fixes-*.yml")
     assert 'version: "3.8"' in override.read_text()  # `docker stack deploy` refuses any other
     stack = swarm.deploy_stack("compose.yml", override, from_ref="main")
     with load(stack, rate=20) as run:
@@ -77,7 +77,7 @@ def test_a_single_writer_is_not_advised_to_start_first(swarm, load, shop):
     (cause,) = run.causes
     assert "exclusive lock on /data/store" in cause.advice
     assert "(environment)" in cause.advice
-    assert not list(run.results.glob("*.yml"))
+    assert not list(run.folder.glob("*.yml"))
 
 
 def test_the_recipe_for_a_swarm_of_one_node_loses_nothing(swarm, tmp_path, request):

@@ -183,7 +183,7 @@ def after_test(load, check):
 @fails(dns_wrong=1, dns_stale=2, dns_incomplete=3, dns_gaps=4)
 def bad_dns_responses(load):
     ledger = dataclasses.replace(
-        check_responses([], []), wrong_answers=1, stale_answers=2, incomplete_answers=3, gaps=4
+        check_responses([], []), wrong_answers=1, stale_answers=2, incomplete_answers=3, outages=4
     )
     record = OrchestrationRecord(BEGAN, BEGAN + 20, DnsWatch._counts(Fake(name="shop", samples=(), ledger=ledger)))
     return load.measure(lambda: load.cluster.orchestration.records.append(record))

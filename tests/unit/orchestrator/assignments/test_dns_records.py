@@ -6,7 +6,6 @@ from typing import Any
 import pytest
 
 from orchestrator.control.withdrawal import DNS_CACHE_WAIT_S, reconcile
-from orchestrator.deprecated import common_names, configuration_for, names_for
 from orchestrator.model.container import ContainerSpec, DNSConfig
 from orchestrator.model.dns_records import TTL_S, DnsClient, DnsZone, ServiceRecords
 from orchestrator.model.network import Network
@@ -23,6 +22,7 @@ from orchestrator.state.actions import (
 )
 from orchestrator.state.levels import STARTED_DNS_LEVEL
 from tests.support.builders import Scene, make_node, make_spec
+from tests.support.whole_configuration import common_names, configuration_for, names_for
 
 NET = Network("net1", "webnet", "10.0.1.0/24", 4097)
 MESH = Network("mesh", "ingress", "10.0.0.0/24", 4096, ingress=True)

@@ -4,7 +4,6 @@ import pytest
 
 from orchestrator.assignments.network_configuration import tasks_for
 from orchestrator.control import loop
-from orchestrator.deprecated import balanced_services, configuration_for
 from orchestrator.model.http_ingress import HttpPort
 from orchestrator.model.network import Peer
 from orchestrator.model.node import NodeState
@@ -20,6 +19,7 @@ from orchestrator.state.actions import (
     UpdateService,
 )
 from tests.support.builders import Scene, make_node, make_spec
+from tests.support.whole_configuration import balanced_services, configuration_for
 
 
 def a_scene() -> Scene:

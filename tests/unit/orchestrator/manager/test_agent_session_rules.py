@@ -4,7 +4,6 @@ import pytest
 
 from orchestrator.assignments.network_configuration import tasks_for
 from orchestrator.control.loop import reconcile
-from orchestrator.deprecated import configuration_for
 from orchestrator.manager.agent_session_rules import AgentSession
 from orchestrator.manager.dispatch_rules import DispatcherCore, Observations
 from orchestrator.model.assembly import AssignmentAssembler, MissedDelta
@@ -14,6 +13,7 @@ from orchestrator.model.session import AssignmentsDelta
 from orchestrator.model.task import TaskState
 from orchestrator.state.actions import CreateNetwork, RemoveService, SetDesiredState
 from tests.support.builders import Scene, make_node, make_spec
+from tests.support.whole_configuration import configuration_for
 
 NODES = {"n1": "10.9.0.1", "n2": "10.9.0.2"}
 

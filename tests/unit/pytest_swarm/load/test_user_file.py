@@ -67,7 +67,7 @@ def test_the_credentials_for_the_shutdown_check_leave_the_results(tmp_path, monk
 
     assert run.result.reads[0].headers == read["headers"]
     assert "otter" in run.cluster.confidential
-    assert not (run.results / "reads.json").exists()
+    assert not (run.folder / "reads.json").exists()
 
 
 def test_printed_errors_lose_the_values_of_dotenv_and_of_requests(tmp_path, monkeypatch) -> None:

@@ -103,7 +103,7 @@ def test_losses_before_the_update_are_not_attributed_to_it(stage: Stage) -> None
     stage.end("refused")
     run = updated(stage, ["refused", "refused", "answered"], BudgetBroken, ("shop:1", "shop:2"))
 
-    assert (run.lost, run.ledger.lost_before, run.gaps) == (2, 1, [])
+    assert (run.lost, run.ledger.lost_before, run.unproven_reasons) == (2, 1, [])
     assert run.verdict == "2 of 3 lost, 1 of them before the change began"
     assert sum(cause.count for cause in run.causes) == 1
 
@@ -185,7 +185,7 @@ def test_a_load_that_ends_too_early_to_detect_stale_upstreams_has_a_caveat(
 
     assert run.doubt == "it is unknown whether front still sends requests to stopped tasks of web"
     assert run.verdict.endswith(f"; {run.doubt}")
-    assert run.doubt in run.unproven
+    assert run.doubt in run.not_checked
     assert run.explain().count(run.doubt) == 1
 
 

@@ -202,7 +202,7 @@ def test_the_reports_get_the_tasks_and_the_changes(stage: Stage) -> None:
         run.cluster.operations.append(Operation("n2 paused", 1.5, math.inf, is_fault=True))
 
     assert run.result.task_spans == (TaskSpan("n1", "shop.1.abc", 1.0, math.inf),)
-    assert (run.results / "locust.html").read_text().count("n2 paused") == 1
+    assert (run.folder / "locust.html").read_text().count("n2 paused") == 1
 
 
 def test_locust_s_own_reports_are_not_awaited(stage: Stage) -> None:

@@ -8,9 +8,9 @@ from typing import cast
 
 import pytest
 
-from pytest_swarm.compat.removed import scenario_of
+from pytest_swarm.analysis.scenario_names import by_itself
 from pytest_swarm.report.model import RunSummary
-from pytest_swarm.report.terminal import repetition_table
+from pytest_swarm.report.terminal import repetition_table, without_repetition
 
 
 def run(
@@ -55,7 +55,7 @@ def cells(runs: Sequence[RunSummary]) -> list[list[str]]:
     ],
 )
 def test_a_scenario_is_the_test_without_its_repetition(test: str, scenario: str) -> None:
-    assert scenario_of(test) == scenario
+    assert by_itself(without_repetition(test)) == scenario
 
 
 def test_runs_of_a_scenario_are_added_up() -> None:

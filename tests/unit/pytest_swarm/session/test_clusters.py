@@ -15,7 +15,7 @@ from pytest_swarm.cluster.compose.compose_files import BadStack
 from pytest_swarm.cluster.engines import Orchestrator
 from pytest_swarm.cluster.images.distribution import Distribution
 from pytest_swarm.cluster.images.services import Archive, BadImage
-from pytest_swarm.cluster.lifecycle.reuse import changed_images, note_images
+from pytest_swarm.cluster.lifecycle.folder import changed_images, record_images
 from pytest_swarm.runtime.host.entry_point import INTERRUPTED, run_command
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.session import clusters as module
@@ -59,7 +59,7 @@ def test_one_to_reuse_gets_what_it_lacks_and_stays(monkeypatch: pytest.MonkeyPat
         "shop:2": SimpleNamespace(id="sha256:2", attrs={}),
     }
     if runs:
-        note_images(tmp_path, {"shop:1": images["shop:1"]})
+        record_images(tmp_path, {"shop:1": images["shop:1"]})
     claim = SimpleNamespace(directory=tmp_path) if runs else None
     distribution = SimpleNamespace(load=lambda images, ids: distributed.append(list(images)))
     cluster = SimpleNamespace(directory=tmp_path, engine=Orchestrator(), _distribution=lambda: distribution)

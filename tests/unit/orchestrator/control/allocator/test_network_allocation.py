@@ -11,7 +11,6 @@ from orchestrator.control.allocator.allocator import FIRST_NODE_TIMEOUT_S
 from orchestrator.control.allocator.allocator import reconcile as allocate
 from orchestrator.control.allocator.networks import attachment_prefix_length, free_subnet
 from orchestrator.control.loop import STATE_CONTROLLERS, reconcile
-from orchestrator.deprecated import balanced_services, configuration_for
 from orchestrator.model.cluster import Cluster
 from orchestrator.model.errors import AlreadyExists, FailedPrecondition, Forbidden, NotFound
 from orchestrator.model.network import Network
@@ -38,6 +37,7 @@ from orchestrator.state.actions import (
     UpdateService,
 )
 from tests.support.builders import Scene, make_node, make_spec
+from tests.support.whole_configuration import balanced_services, configuration_for
 
 
 def a_network(name: str = "front", number: int = 1, **options: object) -> Network:

@@ -79,20 +79,20 @@ def test_an_unassigned_address_is_wrong() -> None:
 def test_a_gap_lasts_until_the_next_usable_response() -> None:
     samples = [sample(1, NEW), sample(2, code=3), sample(2.5), sample(3, NEW), sample(4, code=-1)]
     ledger = check_responses(samples, (Life(NEW, "web.1.new", 0.0),))
-    assert ledger.outages == ledger.gaps == 2
+    assert ledger.outages == 2
     assert ledger.longest_gap == pytest.approx(1.01)
 
 
 def test_a_watcher_that_falls_silent_has_a_gap() -> None:
     lives = (Life(NEW, "web.1.new", 0.0),)
     ledger = check_responses([sample(1, NEW), sample(60, NEW)], lives)
-    assert ledger.gaps == 1
+    assert ledger.outages == 1
     assert ledger.longest_gap == pytest.approx(59.0)
     span = Span(("n1", "n2", "n3"), 1.0, 61.0)
     samples = [sample(at, NEW, watcher="n1") for at in range(1, 61)] + [sample(2, NEW, watcher="n2")]
     ledger = check_responses(samples, lives, span=span)
     # n2 ended at 2 s, and n3 never sent a query.
-    assert ledger.gaps == 2
+    assert ledger.outages == 2
     assert ledger.longest_gap == pytest.approx(60.0)
 
 
@@ -165,7 +165,7 @@ def test_a_watcher_whose_first_queries_are_missing_has_a_gap() -> None:
 
     ledger = check_responses([after_restart], [Life("10.0.1.5", "web.1", 0.0)], span=Span(("n4",), 100.0, 115.0))
 
-    assert (ledger.gaps, ledger.longest_gap) == (1, 14.5)
+    assert (ledger.outages, ledger.longest_gap) == (1, 14.5)
 
 
 def instant(at: float, *addresses: str, code: int = 0) -> Sample:
@@ -227,7 +227,7 @@ def test_a_pause_over_two_seconds_is_a_gap_at_the_start_the_middle_and_the_end(
 
     ledger = check_responses(samples, LIVES, span=Span(("n1",), 0.0, 3 * pause))
 
-    assert (ledger.gaps, ledger.longest_gap) == (gaps, longest)
+    assert (ledger.outages, ledger.longest_gap) == (gaps, longest)
 
 
 def test_a_gap_at_the_end_begins_with_its_first_failure() -> None:

@@ -21,7 +21,7 @@ from pytest_swarm.runtime.host import entry_point
 from pytest_swarm.runtime.host.folders import cache_directory, new_folder, staging_folder
 from pytest_swarm.runtime.host.ownership import LABEL, Owner, OwnerState
 from pytest_swarm.runtime.progress import Progress
-from tests.cluster.run_resources import find_dead_owners
+from tests.cluster.run_resources import find_dead_owners, prune
 
 # The process id exists, but another process has reused it.
 DEAD = dataclasses.replace(Owner.current(), run="0badcafe", process_id=1, start_ticks=7)
@@ -111,11 +111,9 @@ def test_a_refusal_is_one_line(monkeypatch: pytest.MonkeyPatch, capsys: pytest.C
     engine = Engine(network=refusal(403, "network swarm has active endpoints"))
     monkeypatch.setattr(entry_point, "connect_host", lambda: engine)
 
-    assert cleanup.main([]) == 1
+    assert prune([]) == 1
 
-    assert capsys.readouterr().err == (
-        "pytest-swarm-cleanup: run 0badcafe was not fully removed: network swarm has active endpoints\n"
-    )
+    assert capsys.readouterr().err == ("run 0badcafe was not fully removed: network swarm has active endpoints\n")
     assert engine.closed
 
 
@@ -132,7 +130,7 @@ def test_the_storage_of_a_node_is_removed_once_its_container_is_gone(
     engine.used_volumes = ["used"]
 
     for arguments, left in ((["--dry-run"], 3), (["0badcafe"], 3), ([], 2)):
-        assert cleanup.main(arguments) == 0
+        assert prune(arguments) == 0
         assert len(engine.own_volumes) == left
 
     assert [each["Name"] for each in engine.own_volumes] == ["used", "images"]
@@ -149,7 +147,7 @@ def test_the_folder_of_a_dead_run_is_found_without_other_resources(
     (draft / "half a download").write_text("half")
     living = new_folder(Owner.current())
 
-    assert cleanup.main([]) == 0
+    assert prune([]) == 0
 
     assert not temporary.exists()
     assert not draft.exists()
@@ -192,7 +190,7 @@ def test_the_run_of_another_machine_is_listed_and_kept_unless_named(
     folder, standing = new_folder(ELSEWHERE), new_folder(DEAD)
     mark_persistent(standing)
 
-    assert cleanup.main([]) == 0
+    assert prune([]) == 0
 
     output = capsys.readouterr()
     assert output.out == "nothing to clean up\n"
@@ -203,7 +201,7 @@ def test_the_run_of_another_machine_is_listed_and_kept_unless_named(
     ]
     assert folder.exists()
 
-    assert cleanup.main(["0cafe000"]) == 0
+    assert prune(["0cafe000"]) == 0
 
     assert not folder.exists()
     assert standing.exists()
@@ -216,7 +214,7 @@ def test_a_run_whose_folder_is_locked_stays_though_it_is_named(
     folder = new_folder(ELSEWHERE)
 
     with lock_cluster(folder, as_owner=True):
-        assert cleanup.main(["0cafe000"]) == 0
+        assert prune(["0cafe000"]) == 0
 
     assert folder.exists()
     assert capsys.readouterr().err.startswith("run 0cafe000 is kept: a session uses it")
@@ -251,10 +249,10 @@ def test_a_folder_that_cannot_be_removed_is_reported(
 
     monkeypatch.setattr("pytest_swarm.runtime.host.folders.shutil.rmtree", refuse)
 
-    assert cleanup.main([]) == 1
+    assert prune([]) == 1
 
     assert capsys.readouterr().err == (
-        f"pytest-swarm-cleanup: run 0badcafe was not fully removed: [Errno 13] Permission denied: '{folder}'\n"
+        f"run 0badcafe was not fully removed: [Errno 13] Permission denied: '{folder}'\n"
     )
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 import socket
 import tempfile
@@ -13,12 +12,7 @@ from typing import Any
 from unittest.mock import MagicMock
 
 import pytest
-import testcontainers.core.docker_client
-from testcontainers.core.config import testcontainers_config
-from testcontainers.core.container import DockerContainer, Reaper
-from testcontainers.core.labels import LABEL_SESSION_ID, create_labels
 
-from pytest_swarm.compat import removed
 from pytest_swarm.runtime.host import engine_client
 from pytest_swarm.runtime.host.engine_address import EngineAddress, EngineEndpoint
 from pytest_swarm.runtime.host.engine_client import DockerUnavailable, connect_host
@@ -212,54 +206,6 @@ def test_a_node_of_a_cluster_hosts_no_cluster(monkeypatch: pytest.MonkeyPatch) -
     connect_host()
 
     assert addresses == ["unix:///var/run/docker.sock"]
-
-
-@pytest.fixture
-def known_version(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A new client of docker-py would ask the engine for its version."""
-    monkeypatch.setattr("docker.APIClient.version", lambda *_, **__: {"ApiVersion": "1.41"})
-
-
-@pytest.mark.usefixtures("known_version")
-@pytest.mark.parametrize("context", [None, "tcp://127.0.0.1:1"], ids=["a-node", "a-context"])
-def test_containers_and_networks_are_made_where_the_cluster_is(
-    monkeypatch: pytest.MonkeyPatch, context: str | None
-) -> None:
-    """Not where testcontainers would: at the node that `cluster env` put into the shell, or a context's engine."""
-    node = f"unix://{tempfile.gettempdir()}/swarm-0badcafe-x/n1/docker.sock"
-    monkeypatch.setenv("DOCKER_HOST", node)
-    if context is not None:
-        monkeypatch.setattr(testcontainers.core.docker_client, "get_docker_host", lambda: context)
-
-    for made in (removed.new_container("image"), removed.new_network("network", {})):
-        assert made._docker.client.api.base_url == "http+docker://localhost"
-        assert made._docker.client.api.get_adapter("http+docker://localhost").socket_path == "/var/run/docker.sock"
-        made._docker.client.close()
-
-    assert os.environ["DOCKER_HOST"] == node
-
-
-@pytest.mark.usefixtures("known_version")
-def test_the_reaper_of_the_user_s_own_containers_stays(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The user's own testcontainers are still reaped, and ours are left alone."""
-    monkeypatch.setattr(testcontainers_config, "_ryuk_disabled", False)
-    reapers: list[str] = []
-    made: dict[str, dict[str, str]] = {}
-
-    def create(client: object, image: str, labels: dict[str, str] | None = None, **options: object) -> MagicMock:
-        made[image] = create_labels(image, labels)
-        return MagicMock()
-
-    monkeypatch.setattr(Reaper, "get_instance", lambda: reapers.append("reaper"))
-    monkeypatch.setattr(testcontainers.core.docker_client.DockerClient, "create", create)
-
-    removed.start_container(removed.new_container("node:1"))
-    assert reapers == []
-    DockerContainer("database:1").start()
-
-    assert reapers == ["reaper"]
-    assert LABEL_SESSION_ID in made["database:1"]
-    assert LABEL_SESSION_ID not in made["node:1"]
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from pytest_swarm.cli import main
-from pytest_swarm.cluster.lifecycle import cleanup, preflight
+from pytest_swarm.cluster.lifecycle import preflight
 from pytest_swarm.runtime.host.entry_point import USAGE, UsageError, run_command
 from pytest_swarm.runtime.messages import Dialect, Message
 from pytest_swarm.runtime.progress import Progress
@@ -56,10 +56,9 @@ def rollout(words: str) -> Callable[[], int]:
         rollout("cluster rm swarm"),
         rollout("cluster prune"),
         rollout("clean"),
-        lambda: cleanup.main([]),
         preflight.main,
     ],
-    ids=["check", "advise", "create", "ls", "env", "load", "rm", "prune", "clean", "cleanup", "images"],
+    ids=["check", "advise", "create", "ls", "env", "load", "rm", "prune", "clean", "images"],
 )
 def test_an_engine_error_is_one_line(
     engine: FakeEngine,

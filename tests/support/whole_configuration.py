@@ -1,16 +1,7 @@
-"""Functions that commit bcf1e54 exported, and that the orchestrator no longer uses.
+"""A node's whole network configuration, computed from scratch: the reference for the leader's deltas."""
 
-`pytest_swarm/compat/tables.py` maps their old import paths to this module.
-"""
+from collections.abc import Mapping
 
-from collections.abc import Iterable, Mapping, Sequence
-from functools import partial
-from pathlib import Path
-
-from orchestrator.api.convert.service import resources_to_wire
-from orchestrator.api.convert.units import convert_struct, map_optional
-from orchestrator.api.wire import common
-from orchestrator.api.wire.service import Limit, ResourceRequirements
 from orchestrator.assignments.dns_records import dns_records_of_service, zones_for_node
 from orchestrator.assignments.network_configuration import (
     down_nodes,
@@ -19,65 +10,11 @@ from orchestrator.assignments.network_configuration import (
     peers,
     services_with_endpoints,
 )
-from orchestrator.control.scheduler.filters import explain as explain
-from orchestrator.control.scheduler.filters import first_failing_filter as refused_by
-from orchestrator.control.scheduler.node_load import NodeLoad
-from orchestrator.control.scheduler.ranking import branches_of, least_loaded_branch
-from orchestrator.control.scheduler.ranking import rank as rank
-from orchestrator.durable_files import sync_path
-from orchestrator.executor.container_rules import bridge_network_name
-from orchestrator.executor.engine_client import EngineClient
-from orchestrator.executor.image_puller import ImagePuller
 from orchestrator.model.dns_records import DnsZone, TaskRecords
-from orchestrator.model.network import AttachedNetwork, LoadBalancedService, Network, NetworkConfiguration, other_peers
+from orchestrator.model.network import LoadBalancedService, NetworkConfiguration, other_peers
 from orchestrator.model.node import Node
 from orchestrator.model.replacing import replace
-from orchestrator.model.service import LogDriver, NetworkReference, Resources
-from orchestrator.model.task import Task
 from orchestrator.state.cluster_state import ClusterState
-
-
-def admitted(loads: Iterable[NodeLoad], task: Task) -> list[NodeLoad]:
-    """Return the nodes that pass the scheduler's filters for the task, in the given order."""
-    return [load for load in loads if refused_by(load, task) is None]
-
-
-def narrow_to_branch(loads: Sequence[NodeLoad], task: Task) -> Sequence[NodeLoad]:
-    """Return the nodes in the branch of the spread preferences that has the fewest of the service's tasks."""
-    branch = least_loaded_branch(branches_of(loads, task, now=0.0))
-    return [load for load in loads if branch is not None and branch.has(load)]
-
-
-async def pull_image(client: EngineClient, image: str, registry_auth: str = "") -> None:
-    await ImagePuller(client, prefers_offline=False).pull(image, registry_auth)
-
-
-def engine_name(network: AttachedNetwork) -> str:
-    """Return the name that the network gets in the Docker Engine, unless another network has that name."""
-    return network.name if network.standalone_ip_range else bridge_network_name(network.network_id)
-
-
-def make_durable(path: Path) -> None:
-    """Fsync a file and its directory. Raises `OSError`."""
-    sync_path(path)
-    sync_path(path.parent)
-
-
-NetworkWish = partial(Network, "", subnet="", vni=0)
-limits_from_wire = partial(convert_struct, kind=Resources)
-log_driver_from_wire = partial(convert_struct, kind=LogDriver)
-log_driver_to_wire = partial(convert_struct, kind=common.Driver)
-network_from_wire = partial(convert_struct, kind=NetworkReference)
-port_to_wire = partial(convert_struct, kind=common.PortConfig)
-
-
-def requirements_to_wire(limits: Resources | None, reservations: Resources | None) -> ResourceRequirements:
-    """Convert a task's resource limits and reservations to the Engine API's format."""
-    return ResourceRequirements(
-        limits=map_optional(partial(convert_struct, kind=Limit), limits),
-        reservations=map_optional(resources_to_wire, reservations),
-    )
-
 
 CommonNames = Mapping[str, DnsZone]
 """The DNS records that are the same on every node, by network ID."""
