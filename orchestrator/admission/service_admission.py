@@ -4,14 +4,13 @@ Behaves as swarmkit's `manager/controlapi/service.go`. `state.apply` rechecks wh
 produces Docker's error messages. Pure.
 """
 
-from orchestrator.model.errors import ClusterError, FailedPrecondition, InvalidArgument, NotSupported
+from orchestrator.model.errors import FailedPrecondition, InvalidArgument, NotSupported
 from orchestrator.model.network import Network
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import PublishMode, Service, ServiceSpec, with_defaults
 from orchestrator.state.actions import UpdateService
 from orchestrator.state.apply_files import check_files_exist
 from orchestrator.state.apply_network import check_networks_exist
-from orchestrator.state.apply_service import check_references
 from orchestrator.state.cluster_state import ClusterState
 from orchestrator.state.levels import ADDED_IN_LEVEL
 from orchestrator.state.ports import port_conflicts
@@ -61,20 +60,12 @@ def update_actions(state: ClusterState, service: Service, version: int, spec: Se
     """The batch that updates the service while keeping the last different version as the rollback target.
 
     In Docker, a rollback after a no-op update, such as a second `stack deploy`, is also a no-op. Here such an update is
-    marked as a redeploy, so the state keeps the rollback target. A two-action batch is rejected with
-    `OutOfSequence` if another batch is committed first.
+    marked as a redeploy, so the state keeps the rollback target.
     """
     update = UpdateService(service.id, version, spec)
-    previous = service.previous_spec
-    if previous is None or spec.is_job or not _is_redeploy(service, spec):
+    if service.previous_spec is None or spec.is_job or state.level < ADDED_IN_LEVEL["UpdateService.repeats"]:
         return (update,)
-    if state.level >= ADDED_IN_LEVEL["UpdateService.repeats"]:
-        return (replace(update, is_redeploy=True),)
-    if not _has_valid_references(state, service.id, previous):
-        return (update,)
-    # A manager below that level always makes the current spec the previous one. So the batch first restores the
-    # previous spec, which sets the service's version to the batch's index.
-    return UpdateService(service.id, version, previous), replace(update, version=state.index + 1)
+    return (replace(update, is_redeploy=_is_redeploy(service, spec)),)
 
 
 def _is_redeploy(service: Service, spec: ServiceSpec) -> bool:
@@ -90,11 +81,3 @@ def _normalized(spec: ServiceSpec) -> ServiceSpec:
     """The spec with defaults filled in, and without registry credentials."""
     full = with_defaults(spec)
     return replace(full, task=replace(full.task, container=replace(full.task.container, registry_auth="")))
-
-
-def _has_valid_references(state: ClusterState, service_id: str, spec: ServiceSpec) -> bool:
-    try:
-        check_references(state, spec, service_id)
-    except ClusterError:
-        return False
-    return True

@@ -146,8 +146,6 @@ class Agent:
             self._worker.statuses,
             subnets=await self._subnets(),
             is_shutting_down=self._is_shutting_down,
-            tracks_dns_clients=True,
-            tracks_all_dns_clients=True,
         )
 
     async def _subnets(self) -> tuple[str, ...]:

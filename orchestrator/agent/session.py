@@ -201,7 +201,13 @@ class Session:
     async def _run_session(self, socket: aiohttp.ClientWebSocketResponse, address: str) -> None:
         self._outbox = asyncio.Queue(OUTBOX_SIZE)
         self.connected_to = address
-        hello = replace(await self._handler.hello(), supports_deltas=True, level=MAX_FEATURE_LEVEL)
+        hello = replace(
+            await self._handler.hello(),
+            supports_deltas=True,
+            tracks_dns_clients=True,
+            tracks_all_dns_clients=True,
+            level=MAX_FEATURE_LEVEL,
+        )
         self._assembler = AssignmentAssembler(hello.node_id, hello.address)
         await socket.send_bytes(encode_message(hello))
         try:

@@ -10,7 +10,7 @@ Four components take a step each, and each step waits for the one before it:
 
 Clients that look up tasks by name may cache a DNS response until its TTL expires. A task therefore stays that long
 after the last response with its address, plus a margin to detect a last connection. Each node counts such clients among
-the connections, unless it runs an older version.
+the connections.
 
 A host-mode port is behind none of our load balancers. An external load balancer learns of the withdrawal from the API
 and cannot acknowledge it, so such a task keeps running for a fixed time.
@@ -66,10 +66,8 @@ class _ReportSummary(Struct):
     connections, other nodes only those that they forward."""
     recently_resolved: set[str] = field(default_factory=set)
     """Ids of the tasks that a client may just have resolved by DNS."""
-    all_track_dns_clients: bool = True
-    """Whether every node counts clients with a cached DNS response for the task (`Hello.tracks_dns_clients`)."""
-    all_track_all_dns_clients: bool = True
-    """Whether every node also does so for services whose clients retry requests (`Hello.tracks_all_dns_clients`)."""
+    do_all_report: bool = True
+    """Whether every ready node has a recent heartbeat."""
 
 
 def _summarize_reports(context: ReconcileContext) -> _ReportSummary:
@@ -81,11 +79,8 @@ def _summarize_reports(context: ReconcileContext) -> _ReportSummary:
                 summary.min_ready_revision, -1 if observation is None else observation.revision
             )
             # An unresponsive node may have returned the task in a DNS response just before its heartbeats stopped.
-            summary.all_track_dns_clients &= has_recent_heartbeat(context, node.id)
-            summary.all_track_all_dns_clients &= has_recent_heartbeat(context, node.id)
+            summary.do_all_report &= has_recent_heartbeat(context, node.id)
         if observation is not None and has_recent_heartbeat(context, node.id):
-            summary.all_track_dns_clients &= observation.tracks_dns_clients
-            summary.all_track_all_dns_clients &= observation.tracks_all_dns_clients
             summary.min_reported_revision = min(summary.min_reported_revision, observation.revision)
             for task_id, count in observation.flows:
                 summary.flows[task_id] = max(summary.flows.get(task_id, (0, "")), (count, node.id))
@@ -224,9 +219,8 @@ def _may_be_in_dns_cache(state: ClusterState, task: Task, settings: ZeroLossSett
 
 
 def _has_no_dns_clients(task: Task, settings: ZeroLossSettings, reports: _Reports) -> bool:
-    if settings.clients_retry:
-        return reports.summary.all_track_all_dns_clients and task.id not in reports.summary.recently_resolved
-    return reports.summary.all_track_dns_clients
+    summary = reports.summary
+    return summary.do_all_report and not (settings.clients_retry and task.id in summary.recently_resolved)
 
 
 def _confirm(context: ReconcileContext, task: Task, settings: ZeroLossSettings, reports: _Reports) -> Plan:

@@ -11,9 +11,8 @@ from msgspec.structs import fields
 
 from orchestrator.assignments.network_configuration import tasks_for
 from orchestrator.manager.catalog_rules import Catalog, CatalogService
-from orchestrator.model.assembly import AssignmentAssembler
 from orchestrator.model.deltas import ServiceDelta
-from orchestrator.model.session import Assignments, AssignmentsDelta, Hello
+from orchestrator.model.session import Assignments, AssignmentsDelta
 from orchestrator.model.task import Task
 from orchestrator.state.cluster_state import ClusterState
 
@@ -26,8 +25,6 @@ class AgentSession(Struct, eq=False):
     """The agent's view of its assignments, once it has read every message sent so far."""
 
     node_id: str
-    assembler: AssignmentAssembler | None = None
-    """For an older agent that does not support deltas: assembles the full assignments that it is sent instead."""
     _version: int = 0
     """`Catalog.version` at the last update."""
     equivalent_revisions: tuple[int, int] = (-1, -1)
@@ -38,13 +35,6 @@ class AgentSession(Struct, eq=False):
     _tasks: dict[str, Task] = field(default_factory=dict)
     """The task last sent, by id."""
     _other_fields: Assignments | None = None
-
-    @staticmethod
-    def from_hello(hello: Hello) -> "AgentSession":
-        """Create the session that `hello` opens."""
-        return AgentSession(
-            hello.node_id, None if hello.supports_deltas else AssignmentAssembler(hello.node_id, hello.address)
-        )
 
     def next(
         self,

@@ -10,7 +10,7 @@ import contextlib
 from collections.abc import Callable, Iterable, Iterator
 
 from orchestrator import clock
-from orchestrator.model.session import Assignments, AssignmentsDelta
+from orchestrator.model.session import AssignmentsDelta
 from orchestrator.supervision import wait_set
 
 SENDS_PER_YIELD = 5
@@ -60,9 +60,6 @@ def batching_delay(took: float, agents: int) -> float:
     return min(took, agents * BATCHING_DELAY_PER_AGENT_S, MAX_BATCHING_DELAY_S)
 
 
-AgentUpdate = Assignments | AssignmentsDelta
-
-
 class Outbox:
     """One agent's pending update. A broadcast queues it with `offer`, and the sender waits for it with `next`.
 
@@ -71,13 +68,13 @@ class Outbox:
     """
 
     def __init__(self) -> None:
-        self._update: AgentUpdate | None = None
+        self._update: AssignmentsDelta | None = None
         self._is_sending = False
         self._has_missed_broadcast = False
         """Whether a broadcast was skipped during a send, so that further changes may be pending."""
         self._changed = asyncio.Event()
 
-    def offer(self, compute_update: Callable[[], AgentUpdate | None]) -> bool:
+    def offer(self, compute_update: Callable[[], AssignmentsDelta | None]) -> bool:
         """Queue the result of `compute_update`, unless an update is queued or in flight. Returns whether it did."""
         if self._is_sending or self._update is not None:
             self._has_missed_broadcast = True
@@ -88,7 +85,7 @@ class Outbox:
         self._changed.set()
         return True
 
-    async def next(self, due_at: float) -> AgentUpdate | None:
+    async def next(self, due_at: float) -> AssignmentsDelta | None:
         """Wait for a queued update. Returns None at `due_at` or after a skipped broadcast: the caller computes one."""
         await wait_set(self._changed, due_at - clock.monotonic())
         self._changed.clear()

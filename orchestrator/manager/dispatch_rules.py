@@ -82,13 +82,8 @@ class Observations:
         return (before.revision, before.flows, before.period, before.memory is None) != reported
 
     def record_hello(self, node_id: str, hello: Hello) -> None:
-        """Record what a node reports once per session: its host subnets and its capabilities."""
-        self.by_node[node_id] = replace(
-            self.by_node[node_id],
-            subnets=hello.subnets,
-            tracks_dns_clients=hello.tracks_dns_clients,
-            tracks_all_dns_clients=hello.tracks_all_dns_clients,
-        )
+        """Record what a node reports once per session: its host subnets."""
+        self.by_node[node_id] = replace(self.by_node[node_id], subnets=hello.subnets)
 
     def record_host_probe(self, node_id: str, probed_at: float, host_probe: HostProbe | None) -> bool:
         """Record the result of probing an unresponsive node's host, or None if not probed; True if it changed.
@@ -159,17 +154,13 @@ class DispatcherCore:
         """
         return self._catalog.sync(self._state())
 
-    def next_assignments(
-        self, session: AgentSession, *, is_heartbeat_due: bool
-    ) -> Assignments | AssignmentsDelta | None:
+    def next_assignments(self, session: AgentSession, *, is_heartbeat_due: bool) -> AssignmentsDelta | None:
         """The message to send now: the changes, or a heartbeat once per period. None if nothing is due."""
         delta = session.next(self._catalog, self._state(), self._other_fields_for, is_heartbeat_due=is_heartbeat_due)
         self._equivalent_revisions[session.node_id] = session.equivalent_revisions
         if self._observations.fast_forward(session.node_id, session.equivalent_revisions):
             self._wake_controllers()
-        if delta is None or session.assembler is None:
-            return delta
-        return session.assembler.apply(delta)
+        return delta
 
     def register(self, node_id: str, hello: Hello) -> Proposals:
         """Register a session from its first message, which `is_valid_hello` has validated."""

@@ -114,7 +114,7 @@ class Dispatcher:
         await socket.prepare(request)
         hello = await self._receive_hello(node_id, socket)
         if hello is not None:
-            await self._serve(_Connection(AgentSession.from_hello(hello), socket), hello)
+            await self._serve(_Connection(AgentSession(node_id), socket), hello)
         return socket
 
     async def _serve(self, connection: _Connection, hello: Hello) -> None:
@@ -158,6 +158,10 @@ class Dispatcher:
         if not isinstance(hello, Hello) or not is_valid_hello(node_id, hello):
             logger.warning("rejected a session that did not identify itself as node %s", node_id)
             await socket.close(message=b"the first message must be this node's hello")
+            return None
+        if not hello.tracks_all_dns_clients:
+            logger.warning("rejected node %s, whose swarmd is older than 0.1.0: upgrade it", node_id)
+            await socket.close(message=b"this node's swarmd is too old")
             return None
         return hello
 

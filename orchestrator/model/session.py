@@ -88,7 +88,6 @@ class Hello(Struct, frozen=True):
     statuses: tuple[tuple[str, TaskStatus], ...] = ()
     """(task id, status) of all tasks that the agent still tracks, because a new leader may have missed reports."""
     supports_deltas: bool = field(default=False, name="takes_differences")
-    """Whether the agent supports deltas (`AssignmentsDelta`). Older agents receive only full `Assignments`."""
     subnets: tuple[str, ...] = ()
     """The subnets of the node's interfaces, excluding cluster networks: "192.168.1.0/24"."""
     level: int = 1
@@ -96,9 +95,8 @@ class Hello(Struct, frozen=True):
     is_shutting_down: bool = False
     """Whether the node's host is shutting down, so that its tasks must be rescheduled first."""
     tracks_dns_clients: bool = field(default=False, name="counts_askers")
-    """Whether `flows` includes tasks whose address a client may have cached from the node's DNS server."""
     tracks_all_dns_clients: bool = field(default=False, name="counts_all_askers")
-    """Whether `tracks_dns_clients` also covers tasks whose clients retry their requests (`swarm.drain-idle=0s`)."""
+    """Since 0.1.0, every agent sets this flag, the one above and `supports_deltas`. A leader of 0.1.0 reads them."""
 
 
 class Heartbeat(Struct, frozen=True):
@@ -283,10 +281,6 @@ class NodeObservation(Struct, frozen=True):
     """When the node's heartbeats last resumed after it was unresponsive; 0 if it never was."""
     subnets: tuple[str, ...] = ()
     """The subnets of the node's interfaces, from its last `Hello`."""
-    tracks_dns_clients: bool = False
-    """From the node's last `Hello`."""
-    tracks_all_dns_clients: bool = False
-    """From the node's last `Hello`."""
     memory: MemoryUse | None = None
     """From the node's last heartbeat."""
     recently_resolved: tuple[str, ...] | None = None

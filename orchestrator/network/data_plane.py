@@ -34,6 +34,7 @@ from orchestrator.network.balancing.port_claims import PortClaims
 from orchestrator.network.commands import CommandFailed
 from orchestrator.network.dns.server import NameServer
 from orchestrator.network.host_subnets import explain_overlaps, host_subnets
+from orchestrator.network.http.config_rules import PORT as HAPROXY_PORT
 from orchestrator.network.http.http_ingress import HttpIngress
 from orchestrator.network.nftables import RuleTable, any_set_element, ruleset_generation
 from orchestrator.network.overlay.bridge_addresses import BridgeAddresses, announce_new_owner
@@ -71,8 +72,6 @@ class KernelDataPlane(DataPlane):
         self._dns_firewall = RuleTable(firewall_rules.DNS_TABLE)
         self._tunnel_firewall = RuleTable(firewall_rules.TUNNELS_TABLE)
         self._frame_filter = FrameFilter()
-        self._legacy_filter = RuleTable("swarm", "bridge")
-        """The frame filter of earlier versions, which an upgraded node still has."""
         self._tables = (self._ingress, self._frame_filter, self._dns_firewall, self._tunnel_firewall)
         self._intact_generation = b""
         """The latest nftables generation at which all of our rules were intact."""
@@ -139,10 +138,6 @@ class KernelDataPlane(DataPlane):
         if self._name_server is not None:
             await self._name_server.apply(alive, unavailable=self._rejected)
         await self._flows.sync(alive)
-        if self._applied is None:
-            await self._legacy_filter.remove()
-            # This comes last, because the rules of an earlier version depend on these sysctls.
-            await asyncio.to_thread(sysctls.restore_legacy_sysctls)
         self._applied = configuration
         return self._rejected
 
@@ -180,10 +175,8 @@ class KernelDataPlane(DataPlane):
 
     async def _apply_balancers(self, configuration: NetworkConfiguration) -> None:
         configuration = await self._ports.permitted(configuration)
-        http_ports, dnat_target = frozenset[int](), ""
-        if self._http_ingress is not None:
-            http_ports, dnat_target = await self._http_ingress.apply(configuration), self._http_ingress.dnat_target
-        script_for = partial(ingress_script, configuration, http_ports, dnat_target, self._released.present)
+        http_ports = frozenset[int]() if self._http_ingress is None else await self._http_ingress.apply(configuration)
+        script_for = partial(ingress_script, configuration, http_ports, f":{HAPROXY_PORT}", self._released.present)
         if await self._ingress.apply(script_for, has_http=bool(http_ports)):
             logger.info("balancers changed", extra={"revision": configuration.revision})
 
@@ -284,7 +277,7 @@ class KernelDataPlane(DataPlane):
             if self._name_server is not None:
                 await self._name_server.close()
             await asyncio.to_thread(lambda: self._addresses.prune(()))
-            for table in (*self._tables, self._legacy_filter):
+            for table in self._tables:
                 await table.remove()
             if self._http_ingress is not None:
                 await self._http_ingress.remove()

@@ -32,9 +32,6 @@ add set ip {TUNNELS_TABLE} {UNKNOWN_SOURCES} {{ type ipv4_addr; flags dynamic,ti
 flush table ip {TUNNELS_TABLE}
 flush set ip {TUNNELS_TABLE} nodes
 %(nodes)s
-# Earlier versions filtered in this chain.
-add chain ip {TUNNELS_TABLE} prerouting
-delete chain ip {TUNNELS_TABLE} prerouting
 table ip {TUNNELS_TABLE} {{
   chain input {{
     type filter hook input priority -300; policy accept;

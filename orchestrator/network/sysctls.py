@@ -4,7 +4,6 @@ The original values are saved, and restored when the node is removed.
 """
 
 import json
-from collections.abc import Mapping
 from pathlib import Path
 
 from orchestrator.durable_files import write_atomically
@@ -25,11 +24,6 @@ _NODE_SYSCTLS = {
     # send all traffic for that address to the first backend that it was balanced to.
     "ipv4/conf/all/send_redirects": "0",
 }
-_LEGACY_SYSCTLS = {
-    # This disables the firewall on all bridges, and with it Docker's `icc=false`. See `bridge_netfilter_rules`.
-    "bridge/bridge-nf-call-iptables": "0",
-}
-"""Sysctls that earlier versions set, and that an upgraded node may still have."""
 _BRIDGE_SYSCTLS = {
     # Lets clients on the node's loopback reach tasks; the rules drop loopback addresses that come in from outside.
     "route_localnet": "1",
@@ -57,17 +51,12 @@ def set_node_sysctls() -> None:
 
 def restore_node_sysctls() -> None:
     """Restore the original values, except where another program has since changed them. Raises `OSError`."""
-    _restore(_NODE_SYSCTLS | _LEGACY_SYSCTLS, _read_originals())
-    _ORIGINALS_FILE.unlink(missing_ok=True)
-
-
-def restore_legacy_sysctls() -> None:
-    """Restore, once, the settings that only earlier versions changed. Raises `OSError`."""
     originals = _read_originals()
-    remaining = {name: original for name, original in originals.items() if name not in _LEGACY_SYSCTLS}
-    if remaining != originals:
-        _restore(_LEGACY_SYSCTLS, originals)
-        write_atomically(_ORIGINALS_FILE, json.dumps(remaining).encode())
+    for name, value in _NODE_SYSCTLS.items():
+        path = _NET / name
+        if path.exists() and _read(path) == value:
+            _write(path, originals.get(name, value))
+    _ORIGINALS_FILE.unlink(missing_ok=True)
 
 
 def has_node_sysctls() -> bool:
@@ -79,13 +68,6 @@ def set_bridge_sysctls(bridge: str) -> None:
     """Set the sysctls of one cluster bridge. Raises `OSError`."""
     for name, value in _BRIDGE_SYSCTLS.items():
         _write(_NET / "ipv4" / "conf" / bridge / name, value)
-
-
-def _restore(sysctls: Mapping[str, str], originals: Mapping[str, str]) -> None:
-    for name, value in sysctls.items():
-        path = _NET / name
-        if path.exists() and _read(path) == value:
-            _write(path, originals.get(name, value))
 
 
 def _read_originals() -> dict[str, str]:

@@ -20,7 +20,7 @@ from orchestrator.manager.dispatch_rules import DispatcherCore, Observations
 from orchestrator.model.network import FIRST_VNI, Network
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import NetworkReference, UpdateConfig, UpdateOrder
-from orchestrator.model.session import Assignments, AssignmentsDelta, Heartbeat, Hello, StatusReport
+from orchestrator.model.session import Assignments, AssignmentsDelta, Heartbeat, StatusReport
 from orchestrator.model.task import Task, TaskState, TaskStatus
 from orchestrator.state.actions import Action, CreateNetwork, UpdateService
 from tests.benchmarks.result_log import print_uncaptured
@@ -55,10 +55,7 @@ class Leader:
         self._ids = count(1)
         self._wake_at: float | None = None
         self._sent: deque[tuple[str, Assignments | AssignmentsDelta]] = deque()
-        self._sessions = {
-            node.id: AgentSession.from_hello(Hello(node.id, node.description, node.address, supports_deltas=True))
-            for node in self.scene.state.nodes.values()
-        }
+        self._sessions = {node.id: AgentSession(node.id) for node in self.scene.state.nodes.values()}
         self._send_heartbeats(self.scene.state.network_revision)
 
     def apply(self, *actions: Action) -> None:

@@ -155,11 +155,6 @@ class SimulatedAgent:
         if runner is not None and runner.operation and runner.operation.kind is OperationKind.AWAIT_EXIT:
             self._exit(runner, container)
 
-    @property
-    def supports_deltas(self) -> bool:
-        """Whether the agent supports incremental assignments. Every second one does not, as during an upgrade."""
-        return int(self.node_id[-1]) % 2 == 1
-
     def hello(self) -> Hello:
         """Start a session and return its first message."""
         heartbeat = self.heartbeat
@@ -171,18 +166,14 @@ class SimulatedAgent:
             heartbeat.revision,
             heartbeat.flows,
             self._tasks.statuses,
-            self.supports_deltas,
             is_shutting_down=self.is_shutting_down,
-            tracks_dns_clients=self.supports_deltas,
-            tracks_all_dns_clients=self.supports_deltas,
         )
 
     @property
     def heartbeat(self) -> Heartbeat:
         """The agent's current heartbeat."""
         draining = draining_in(self._network.desired) if self._network.desired is not None else frozenset[str]()
-        is_expected = draining and self.supports_deltas
-        return replace(self._network.heartbeat, memory=self.memory_use(draining) if is_expected else None)
+        return replace(self._network.heartbeat, memory=self.memory_use(draining) if draining else None)
 
     def memory_use(self, task_ids: Set[str]) -> MemoryUse:
         """The free memory, and the constant memory use of those of the tasks that are on this node."""
@@ -199,13 +190,13 @@ class SimulatedAgent:
         """Whether clients have connections to the task through this node."""
         return self._kernel.has_connections(task_id)
 
-    def receive(self, message: Assignments | AssignmentsDelta, term: int) -> bool:
+    def receive(self, message: AssignmentsDelta, term: int) -> bool:
         """Apply assignments from the leader of `term`. Returns False if that leader is fenced off."""
         admits = self._fence.admits_leader(term)
         self._persisted_term = self._fence.term
         if not admits:
             return False
-        assignments = self._assembler.apply(message) if isinstance(message, AssignmentsDelta) else message
+        assignments = self._assembler.apply(message)
         self.assignments = assignments
         if self._fence.admits(assignments):
             if self._network.set_desired(assignments.network):

@@ -277,7 +277,7 @@ class SimulatedCluster:
                 self._connect_soon(agent)
                 return
             hello = agent.hello()
-            session = self._sessions[agent.node_id] = _Session(agent, AgentSession.from_hello(hello), self._term)
+            session = self._sessions[agent.node_id] = _Session(agent, AgentSession(agent.node_id), self._term)
             self._send_to_leader(session, hello)
             self._push_soon(session)
             self._send_heartbeats(session)

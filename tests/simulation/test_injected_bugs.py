@@ -19,7 +19,7 @@ from orchestrator.model import deltas
 from orchestrator.model.deltas import ServiceDelta
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import UpdateOrder
-from orchestrator.model.session import Assignments, AssignmentsDelta, Heartbeat
+from orchestrator.model.session import AssignmentsDelta, Heartbeat
 from orchestrator.model.task import EndpointState, Task, TaskState
 from orchestrator.state import apply_task
 from orchestrator.state.actions import CreateTask, ReportTaskStatus
@@ -133,7 +133,7 @@ def send_assignments_only_once(patch: pytest.MonkeyPatch) -> None:
 
     def next_assignments(
         dispatch: DispatcherCore, session: AgentSession, *, is_heartbeat_due: bool
-    ) -> Assignments | AssignmentsDelta | None:
+    ) -> AssignmentsDelta | None:
         if session in served:
             return None
         served.add(session)

@@ -134,21 +134,12 @@ class Scene:
         *node_ids: str,
         revision: int | None = None,
         flows: tuple[tuple[str, int], ...] = (),
-        tracks_dns_clients: bool = False,
-        tracks_all_dns_clients: bool = False,
         memory: MemoryUse | None = None,
     ) -> None:
         """Record a heartbeat that acknowledges `revision` (default: the latest) from these nodes (default: all)."""
         revision = self.state.network_revision if revision is None else revision
         for node_id in node_ids or tuple(self.state.nodes):
-            self.observations[node_id] = NodeObservation(
-                self.now,
-                revision,
-                flows,
-                tracks_dns_clients=tracks_dns_clients,
-                tracks_all_dns_clients=tracks_all_dns_clients,
-                memory=memory,
-            )
+            self.observations[node_id] = NodeObservation(self.now, revision, flows, memory=memory)
 
     @property
     def context(self) -> ReconcileContext:

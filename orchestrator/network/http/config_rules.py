@@ -20,8 +20,6 @@ from orchestrator.model.http_ingress import DEFAULT_QUEUE_TIMEOUT_S
 PORT = 7947
 """haproxy's port, on all addresses. The kernel redirects connections to published ports there. Only the port is
 translated: a redirect to the loopback would need `route_localnet`, which exposes the loopback to neighbouring hosts."""
-_LEGACY_BIND_ADDRESS = "127.0.0.1"
-"""The bind address of a haproxy that an earlier version of `swarmd` may have started."""
 
 PORTS_MAP = "virt@ports"
 RETRYING_PORTS = "virt@repeating"
@@ -168,11 +166,6 @@ def render_config(admin_socket: str, key: str) -> str:
         for queue_timeout in _BACKENDS
         for name in _names(queue_timeout)
     )
-
-
-def dnat_target_of(config: str) -> str:
-    """The nftables DNAT target for a haproxy with this configuration file."""
-    return f"{_LEGACY_BIND_ADDRESS if f'bind {_LEGACY_BIND_ADDRESS}:' in config else ''}:{PORT}"
 
 
 def backends_for(queue_timeout: float) -> tuple[str, ...]:

@@ -46,14 +46,6 @@ class HaproxyProcess:
         """Whether this or an earlier `swarmd` started haproxy and has not killed it since."""
         return self._pid_file.exists()
 
-    @property
-    def dnat_target(self) -> str:
-        """The DNAT target for haproxy's connections. It depends on the version of `swarmd` that started haproxy."""
-        try:
-            return config_rules.dnat_target_of(self._config_file.read_text())
-        except FileNotFoundError:
-            return config_rules.dnat_target_of("")
-
     async def start(self) -> None:
         """Start haproxy, and wait until it listens. Raises `OSError`."""
         self._directory.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -105,11 +97,6 @@ class HttpIngress:
         self._busy: frozenset[str] = frozenset()
         self._monitor: asyncio.Task[None] | None = None
         self._lock = asyncio.Lock()
-
-    @property
-    def dnat_target(self) -> str:
-        """The DNAT target for connections to the ports that haproxy serves."""
-        return self._haproxy.dnat_target
 
     async def apply(self, configuration: NetworkConfiguration) -> frozenset[int]:
         """Route every new request by the configuration, and return the published ports that haproxy can serve.

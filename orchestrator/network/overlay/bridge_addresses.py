@@ -41,7 +41,7 @@ class BridgeAddresses:
     def prune(self, desired: Collection[BridgeAddress]) -> None:
         """Remove every virtual IP that is not in `desired` from its bridge."""
         bridges = indexes(BRIDGE, BRIDGE_PREFIX)
-        for bridge, address in sorted(_present(bridges).keys() - set(desired)):
+        for bridge, address in sorted(_present(bridges) - set(desired)):
             rtnetlink.remove_address(bridges[bridge], address)
 
     def has(self, desired: Collection[BridgeAddress]) -> bool:
@@ -51,7 +51,6 @@ class BridgeAddresses:
     def add(self, desired: Collection[BridgeAddress]) -> None:
         """Add missing addresses to their bridges. Addresses without a bridge are skipped."""
         for index, (_, address) in _missing(desired):
-            rtnetlink.remove_address(index, address)  # an earlier version has added it with the host's scope
             rtnetlink.add_address(index, address)
 
     def take_over(self, released: Mapping[BridgeAddress, float]) -> None:
@@ -67,15 +66,14 @@ class BridgeAddresses:
 def _missing(desired: Collection[BridgeAddress]) -> list[tuple[int, BridgeAddress]]:
     """The sorted addresses that are missing from their bridge, each with the bridge's index."""
     bridges = indexes(BRIDGE, BRIDGE_PREFIX)
-    present = _present(bridges)
-    missing = {pair for pair in desired if present.get(pair) != rtnetlink.SCOPE_GLOBAL}
+    missing = set(desired) - _present(bridges)
     return [(bridges[pair[0]], pair) for pair in sorted(missing) if pair[0] in bridges]
 
 
-def _present(bridges: dict[str, int]) -> dict[BridgeAddress, int]:
-    """The scope of each virtual IP on these bridges."""
+def _present(bridges: dict[str, int]) -> set[BridgeAddress]:
+    """The virtual IPs on these bridges."""
     names = {index: name for name, index in bridges.items()}
-    return {(names[each.index], each.address): each.scope for each in rtnetlink.addresses() if is_virtual(each, names)}
+    return {(names[each.index], each.address) for each in rtnetlink.addresses() if is_virtual(each, names)}
 
 
 def is_virtual(address: rtnetlink.Address, bridge_indexes: Collection[int]) -> bool:

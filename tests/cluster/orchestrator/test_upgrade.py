@@ -1,10 +1,9 @@
-"""A cluster of an earlier version is upgraded node by node: nothing is lost, and old and new nodes work together."""
+"""A cluster of the last release is upgraded node by node: nothing is lost, and old and new nodes work together."""
 
 from __future__ import annotations
 
 import contextlib
 import io
-import platform
 import secrets
 import subprocess
 import sys
@@ -18,7 +17,6 @@ import pytest
 from orchestrator.state.levels import MAX_FEATURE_LEVEL
 from pytest_swarm import Load
 from pytest_swarm.cluster.images.node import ENTRYPOINT, SITE_PACKAGES
-from pytest_swarm.cluster.images.packages import download
 from pytest_swarm.cluster.lifecycle import persistent
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.node import Node
@@ -38,22 +36,7 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.cluster
 
-VERSIONS = (
-    earlier_code.THIRD_LEVEL,
-    *(
-        pytest.param(commit, marks=pytest.mark.soak)
-        for commit in (earlier_code.OLDEST, earlier_code.FIRST_LEVEL, earlier_code.PUBLISHED)
-    ),
-)
-NODE_IMAGE = {
-    earlier_code.OLDEST: "pytest_swarm/node_image",
-    earlier_code.FIRST_LEVEL: "pytest_swarm/images/node_image",
-    earlier_code.THIRD_LEVEL: "pytest_swarm/images/node_image",
-    earlier_code.PUBLISHED: "pytest_swarm/images/node_image",
-}
-"""The path of the node image's files in each version."""
-OLD_PACKAGES = {"aiodocker": "0.27.0", "pyroute2": "0.9.8"}
-"""Packages that the two oldest versions import and the current node image lacks."""
+NODE_IMAGE = "pytest_swarm/cluster/images/node_image"
 READ = "import sys; print(*(open(path).read() for path in sys.argv[1:]), end='')"
 CURRENT = earlier_code.CHECKOUT / earlier_code.PACKAGE
 UPGRADE_SECONDS = 60.0
@@ -69,24 +52,9 @@ def current_source() -> bytes:
     return archive.getvalue()
 
 
-def old_packages(folder: Path) -> bytes:
-    """An archive of the packages without their dependencies, which the image has."""
-    download([f"{name}=={version}" for name, version in OLD_PACKAGES.items()], platform.machine(), folder)
-    archive = io.BytesIO()
-    with tarfile.open(fileobj=archive, mode="w") as files:
-        for name in OLD_PACKAGES:
-            files.add(folder / name, name)
-    return archive.getvalue()
-
-
-@pytest.fixture(scope="module", params=VERSIONS, ids=lambda commit: str(commit)[:7])
-def swarm_node_image(
-    request: pytest.FixtureRequest,
-    swarm_node_image: str,
-    swarm_host: docker.DockerClient,
-    tmp_path_factory: pytest.TempPathFactory,
-) -> Iterator[str]:
-    """The node image with the orchestrator and the entrypoint of that version."""
+@pytest.fixture(scope="module")
+def swarm_node_image(swarm_node_image: str, swarm_host: docker.DockerClient) -> Iterator[str]:
+    """The node image with the orchestrator and the entrypoint of the last release."""
     site = f"/{SITE_PACKAGES}/orchestrator"
     # Replace file by file: if the whole folder is replaced, its old files reappear in the committed image.
     move = f"find {site} -type f -delete; cp -r /old/. {site} && install /old-image/entrypoint.sh /{ENTRYPOINT}"
@@ -94,20 +62,19 @@ def swarm_node_image(
         swarm_node_image, ["-ec", move], entrypoint=["sh"], network_mode="none", labels=Owner.current().labels
     )
     try:
-        for folder, path in (("old", "orchestrator"), ("old-image", NODE_IMAGE[request.param])):
+        for folder, path in (("old", "orchestrator"), ("old-image", NODE_IMAGE)):
             empty = io.BytesIO()
             with tarfile.open(fileobj=empty, mode="w") as archive:
                 directory = tarfile.TarInfo(folder)
                 directory.type, directory.mode = tarfile.DIRTYPE, 0o755
                 archive.addfile(directory)
             container.put_archive("/", empty.getvalue())
-            container.put_archive(f"/{folder}", earlier_code.source_at(request.param, path))
-        container.put_archive(f"/{SITE_PACKAGES}", old_packages(tmp_path_factory.mktemp("packages")))
+            container.put_archive(f"/{folder}", earlier_code.source_at(earlier_code.RELEASED, path))
         container.start()
         assert container.wait(timeout=60)["StatusCode"] == 0, container.logs()
         entrypoint = f'ENTRYPOINT ["/{ENTRYPOINT}"]'
         image = container.commit(
-            "swarm-rollout-old", request.param[:12], changes=[entrypoint, f"LABEL {LABEL}=node-image"]
+            "swarm-rollout-old", earlier_code.RELEASED[:12], changes=[entrypoint, f"LABEL {LABEL}=node-image"]
         )
     finally:
         container.remove(force=True)
@@ -137,7 +104,7 @@ def install(container: Any) -> None:
     site = f"/{SITE_PACKAGES}/orchestrator"
     assert container.exec_run(["find", site, "-type", "f", "-delete"])[0] == 0
     assert container.put_archive(site, current_source())
-    # Precompile, as the package does. The oldest version's leader marks a node down if its daemon starts slowly.
+    # Precompile, as the package does.
     assert container.exec_run(["python3", "-m", "compileall", "-qf", site])[0] == 0
 
 
@@ -235,7 +202,6 @@ def test_a_cluster_is_upgraded_node_by_node(swarm: Cluster, deploy: Callable[...
     service_id = populate(swarm.api)
     container = wait_for_populated_task(swarm.nodes[0].client, service_id)
     web = deploy(replicas=3, env=QUICK)
-    # Old nodes ignore the label, so their mesh serves the port.
     api = swarm.deploy(
         f"{IMAGE}:1", name="api", command=COMMAND, env=QUICK, publish={8081: 8080}, labels={"swarm.ingress": "http"}
     )
@@ -263,9 +229,6 @@ def test_a_cluster_is_upgraded_node_by_node(swarm: Cluster, deploy: Callable[...
     for run in (web_run, api_run):
         assert run.lost == 0, run.explain()
         assert run.duplicates == 0, run.explain()
-    for node in swarm.nodes:
-        assert "bridge swarm" not in node.read_command(["nft", "list", "tables"])
-        assert "prerouting" not in node.read_command(["nft", "list", "table", "ip", "swarm_tunnels"])
     wait_for_identical_state(swarm)
     assert contents(swarm.api) == before
     # The service's task was not replaced, and its next task also gets the secret and the config.
@@ -281,7 +244,7 @@ def test_a_persistent_cluster_keeps_its_objects_across_an_upgrade(
     """The nodes of a cluster from an earlier `cluster create` restart with the current version."""
     import docker
 
-    extract(earlier_code.source_at(earlier_code.THIRD_LEVEL, ""), tmp_path)
+    extract(earlier_code.source_at(earlier_code.RELEASED, ""), tmp_path)
     name = f"kept-{secrets.token_hex(4)}"
     command = [sys.executable, "-m", "pytest_swarm", "cluster"]
     try:

@@ -7,7 +7,6 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-import msgspec
 import pytest
 
 from orchestrator.model.container import ContainerSpec, FileReference, HealthConfig, Mount
@@ -16,8 +15,7 @@ from orchestrator.model.network import NetworkConfiguration
 from orchestrator.model.node import NodeRole
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import PortConfig, ServiceSpec, UpdateConfig
-from orchestrator.model.session import Assignments, Heartbeat, Hello, MemoryUse, StatusReport
-from orchestrator.model.task import TaskStatus
+from orchestrator.model.session import Assignments, Hello, StatusReport
 from orchestrator.node.membership_storage import MemberSettings, MembershipStorage
 from orchestrator.pki.authority import NodeIdentity
 from orchestrator.raft import snapshots
@@ -89,28 +87,6 @@ def through_earlier_version(earlier: str, tmp_path: Path) -> Callable[[Path], Pa
         return returned
 
     return read_and_write
-
-
-def test_an_earlier_version_has_a_port_waited_for_that_nobody_served(tmp_path: Path) -> None:
-    """Its managers pass on what nodes report, its nodes report what they were told and have waited for."""
-    status = TaskStatus().with_listening_ports([8080], closed_ports=[8443])
-    with earlier_code.imported(earlier_code.unpack(earlier_code.THIRD_LEVEL, tmp_path)):
-        from orchestrator.model import task
-
-        assert str(tmp_path) in str(task.__file__)
-    read = msgspec.json.decode(msgspec.json.encode(status), type=task.TaskStatus)
-    returned = msgspec.json.encode(task.TaskStatus().listening_on(read.listens_on))
-    assert msgspec.json.decode(returned, type=TaskStatus) == TaskStatus().with_listening_ports([8080, 8443])
-
-
-def test_an_earlier_leader_takes_a_heartbeat_that_tells_of_memory(tmp_path: Path) -> None:
-    said = codec.encode_message(Heartbeat(3, (("t1", 2),), MemoryUse(1 << 30, (("t1", 1 << 20),))))
-    with earlier_code.imported(earlier_code.unpack(earlier_code.THIRD_LEVEL, tmp_path)):
-        from orchestrator.state import codec as earlier
-
-        assert str(tmp_path) in str(earlier.__file__)
-        read = earlier.encode_message(earlier.decode_message(said))
-    assert codec.decode_message(read) == Heartbeat(3, (("t1", 2),))
 
 
 def test_both_versions_read_what_the_other_wrote(

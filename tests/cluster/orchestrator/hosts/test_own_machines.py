@@ -18,7 +18,7 @@ from tests.cluster.orchestrator.hosts.plain_hosts import (
     until_ready,
     until_running,
 )
-from tests.support.earlier_code import unpack
+from tests.support.earlier_code import RELEASED, unpack
 
 if TYPE_CHECKING:
     from tests.cluster.orchestrator.hosts.conftest import LoadContext
@@ -32,8 +32,6 @@ sysctl --all --pattern '^net.*(ip_forward|all.send_redirects|tcp_be_liberal|time
 iptables-save | grep -v '^[#:]' | sort; nft list tables; ip route; ip -brief link | sed '/^veth/d; s/ .*//'
 """
 """Lists everything that `swarmd` could leave behind."""
-EARLIER = "9211c75"
-"""The first version that can be installed as documented and runs with the current Python dependencies."""
 PLAIN = "docker run --detach --name plain --publish 8000:8080 --env BLOCK_SECONDS=0.05 docker-swarm-test:1"
 STARTED = "docker inspect --format '{{.State.StartedAt}}' plain"
 CREATE = "docker service create --quiet --replicas 3 --env BLOCK_SECONDS=0.2"
@@ -83,7 +81,7 @@ def test_updates_and_restarts_lose_nothing(hosts: Hosts, package: Path, no_reque
 
 
 def test_an_upgrade_loses_nothing(hosts: Hosts, package: Path, no_request_lost: LoadContext, tmp_path: Path) -> None:
-    earlier = build(tmp_path, unpack(EARLIER, tmp_path) / "orchestrator", version="0.0.1")
+    earlier = build(tmp_path, unpack(RELEASED, tmp_path) / "orchestrator", version="0.0.1")
     first, second, outside = (hosts.make(number) for number in range(7, 10))
     for host in (first, second):
         host.install(earlier)

@@ -270,7 +270,7 @@ def withdrawn(scene: DnsScene, **labels: str) -> None:
 
 def test_release_waits_longer_than_the_dns_ttl() -> None:
     scene = DnsScene()
-    withdrawn(scene)
+    withdrawn(scene, **{"swarm.drain": "off"})
     confirmed = scene.now
     assert reconcile(scene.context).actions == ()
     assert reconcile(scene.context).wake_at == confirmed + DNS_CACHE_WAIT_S
@@ -280,22 +280,22 @@ def test_release_waits_longer_than_the_dns_ttl() -> None:
     assert reconcile(scene.context).actions == (ReleaseEndpoint("task4"),)
 
 
-def test_release_skips_the_ttl_wait_when_nodes_track_dns_clients() -> None:
+def test_release_skips_the_ttl_wait_when_no_node_reports_a_dns_client() -> None:
     scene = DnsScene()
     withdrawn(scene)
-    scene.record_heartbeats("n1", flows=(("task4", 1),), tracks_dns_clients=True)
-    scene.record_heartbeats("n2", tracks_dns_clients=True)
+    scene.record_heartbeats("n1", flows=(("task4", 1),))
+    scene.record_heartbeats("n2")
     assert reconcile(scene.context).actions == ()
-    scene.record_heartbeats(tracks_dns_clients=True)
+    scene.record_heartbeats()
     assert reconcile(scene.context).actions == (ReleaseEndpoint("task4"),)
 
 
-@pytest.mark.parametrize("labels", [{"swarm.drain": "off"}, {"swarm.drain-timeout": "2s"}, {"swarm.drain-idle": "0s"}])
+@pytest.mark.parametrize("labels", [{"swarm.drain": "off"}, {"swarm.drain-timeout": "2s"}])
 def test_ttl_wait_applies_when_the_drain_does_not_cover_dns_clients(labels: dict[str, str]) -> None:
     scene = DnsScene()
     withdrawn(scene, **labels)
     confirmed = scene.now
-    scene.record_heartbeats(tracks_dns_clients=True)
+    scene.record_heartbeats()
     assert reconcile(scene.context).wake_at == confirmed + DNS_CACHE_WAIT_S
 
 
@@ -305,10 +305,10 @@ def test_with_retrying_clients_ttl_wait_lasts_only_while_another_node_reports_fl
     confirmed = scene.now
     own = scene.state.task("task4").node_id
     other = next(node_id for node_id in scene.state.nodes if node_id != own)
-    scene.record_heartbeats(tracks_dns_clients=True, tracks_all_dns_clients=True)
-    scene.record_heartbeats(other, flows=(("task4", 1),), tracks_dns_clients=True, tracks_all_dns_clients=True)
+    scene.record_heartbeats()
+    scene.record_heartbeats(other, flows=(("task4", 1),))
     assert reconcile(scene.context).wake_at == confirmed + DNS_CACHE_WAIT_S
-    scene.record_heartbeats(other, tracks_dns_clients=True, tracks_all_dns_clients=True)
+    scene.record_heartbeats(other)
     assert reconcile(scene.context).actions == (ReleaseEndpoint("task4"),)
 
 
@@ -320,25 +320,17 @@ def test_load_balanced_connection_is_not_mistaken_for_a_dns_client(
     scene = DnsScene()
     withdrawn(scene, **{"swarm.drain-idle": "0s"})
     other = next(node_id for node_id in scene.state.nodes if node_id != scene.state.task("task4").node_id)
-    scene.record_heartbeats(tracks_dns_clients=True, tracks_all_dns_clients=True)
+    scene.record_heartbeats()
     scene.observations[other] = replace(scene.observations[other], flows=(("task4", 1),), recently_resolved=resolved)
     assert bool(reconcile(scene.context).actions) == is_released
-
-
-def test_ttl_wait_applies_with_a_node_of_an_older_version() -> None:
-    scene = DnsScene()
-    withdrawn(scene)
-    confirmed = scene.now
-    scene.record_heartbeats("n1", tracks_dns_clients=True)
-    assert reconcile(scene.context).wake_at == confirmed + DNS_CACHE_WAIT_S
 
 
 def test_ttl_wait_applies_while_a_node_is_unresponsive() -> None:
     scene = DnsScene()
     withdrawn(scene)
-    scene.record_heartbeats(tracks_dns_clients=True)
+    scene.record_heartbeats()
     scene.now += 60.0
-    scene.record_heartbeats("n1", tracks_dns_clients=True)
+    scene.record_heartbeats("n1")
     with scene.state.transaction():
         scene.state.put(replace(scene.state.task("task4"), confirmed_at=scene.now))
     assert reconcile(scene.context).wake_at == scene.now + DNS_CACHE_WAIT_S

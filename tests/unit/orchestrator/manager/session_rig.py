@@ -51,7 +51,9 @@ class AgentStub:
         self.term = 0
 
     async def hello(self) -> Hello:
-        return Hello(self.node_id, NodeDescription("n1"), "10.1.0.5", statuses=self.statuses)
+        return Hello(
+            self.node_id, NodeDescription("n1"), "10.1.0.5", statuses=self.statuses, tracks_all_dns_clients=True
+        )
 
     def progress(self) -> Heartbeat:
         return self.heartbeat

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable
 
 from orchestrator import clock
-from orchestrator.manager.broadcaster import AgentUpdate, Outbox
+from orchestrator.manager.broadcaster import Outbox
 from orchestrator.model.session import AssignmentsDelta
 from tests.support import virtual_time
 
@@ -12,7 +12,7 @@ FIRST, SECOND = AssignmentsDelta(1, 0), AssignmentsDelta(2, 0)
 PERIOD_S = 5.0
 
 
-def finding(*found: AgentUpdate | None) -> Callable[[], AgentUpdate | None]:
+def finding(*found: AssignmentsDelta | None) -> Callable[[], AssignmentsDelta | None]:
     """A callback that returns these values in order, and fails on any further call."""
     return iter(found).__next__
 

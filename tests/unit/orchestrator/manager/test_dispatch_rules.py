@@ -113,23 +113,6 @@ def test_a_second_hello_is_ignored() -> None:
     assert leader.commit_all(leader.dispatch.receive("n1", Hello("n1", NodeDescription("other"), "10.1.0.9"))) == []
 
 
-def test_an_older_agent_gets_full_assignments_on_changes_and_once_per_period() -> None:
-    leader = Leader()
-    session = AgentSession.from_hello(Hello("n1", NodeDescription("n1"), "10.1.0.5", supports_deltas=False))
-    first = leader.next_message(session)
-    assert isinstance(first, Assignments)
-    assert [task.id for task in first.tasks] == ["t1", "t2"]
-    assert leader.next_message(session) is None
-    assert leader.next_message(session, is_heartbeat_due=True) == first
-    # A change that does not affect the node is not sent.
-    leader.commit([act.CreateTask(Task("t3", "s1", "web", 3, SPEC, leader.state.service("s1").spec_version))])
-    assert leader.next_message(session) is None
-    leader.commit([act.SetDesiredState("t1", S.SHUTDOWN)])
-    changed = leader.next_message(session)
-    assert isinstance(changed, Assignments)
-    assert changed.tasks[0].dispatched_state is S.SHUTDOWN
-
-
 def test_an_unchanged_heartbeat_does_not_wake_the_controllers() -> None:
     leader = Leader()
     leader.commit([act.SetNodeState("n1", leader.state.node("n1").state.READY)])
@@ -144,11 +127,11 @@ def test_a_host_may_shut_down_once_its_tasks_have_terminated() -> None:
     node = leader.state.node("n1")
     leader.commit([act.SetNodeState("n1", NodeState.READY)])
     leader.commit([act.UpdateNodeSpec("n1", leader.state.node("n1").version, replace(node.spec, labels=(("a", "b"),)))])
-    hello = Hello("n1", node.description, node.address, supports_deltas=True)
+    hello = Hello("n1", node.description, node.address)
 
     def may_shut_down(hello: Hello) -> bool | None:
         leader.commit_all(leader.dispatch.register("n1", hello))
-        first = leader.next_message(AgentSession.from_hello(hello))
+        first = leader.next_message(AgentSession(hello.node_id))
         assert isinstance(first, AssignmentsDelta)
         assert first.other_fields is not None
         return first.other_fields.may_shut_down
@@ -170,10 +153,10 @@ def test_a_host_may_shut_down_once_its_tasks_have_terminated() -> None:
 def test_the_shutdown_flag_is_ignored_below_its_feature_level() -> None:
     leader = Leader()
     leader.state.level = SHUTDOWN_LEVEL - 1
-    hello = Hello("n1", NodeDescription("n1"), "10.1.0.5", supports_deltas=True, is_shutting_down=True)
+    hello = Hello("n1", NodeDescription("n1"), "10.1.0.5", is_shutting_down=True)
     assert leader.commit_all(leader.dispatch.register("n1", hello)) == [1]
     assert not leader.state.node("n1").is_shutting_down
-    first = leader.next_message(AgentSession.from_hello(hello))
+    first = leader.next_message(AgentSession(hello.node_id))
     assert isinstance(first, AssignmentsDelta)
     assert first.other_fields is not None
     assert first.other_fields.may_shut_down is None

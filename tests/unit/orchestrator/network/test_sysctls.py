@@ -1,7 +1,5 @@
 """The sysctls that a node changes, with temporary files in place of /proc/sys/net."""
 
-import json
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -9,7 +7,6 @@ import pytest
 from orchestrator.network import sysctls
 from orchestrator.network.sysctls import (
     has_node_sysctls,
-    restore_legacy_sysctls,
     restore_node_sysctls,
     set_node_sysctls,
 )
@@ -84,31 +81,13 @@ def test_reboot_discards_the_saved_values(net: Path) -> None:
 def test_bridge_filtering_is_left_unchanged(net: Path, original: str) -> None:
     (net / FILTERING).write_text(original)
     set_node_sysctls()
-    restore_legacy_sysctls()
     assert has_node_sysctls()
     assert settings(net)[FILTERING] == original
 
 
-def run_earlier_version(net: Path) -> None:
-    set_node_sysctls()
-    record = net.parent / "run" / "found.json"
-    record.write_text(json.dumps(json.loads(record.read_text()) | {FILTERING: "1"}))
-    (net / FILTERING).write_text("0")
-
-
-@pytest.mark.parametrize("restore", [restore_legacy_sysctls, restore_node_sysctls])
-def test_filtering_that_an_earlier_version_disabled_is_restored_once(net: Path, restore: Callable[[], None]) -> None:
-    run_earlier_version(net)
-    restore()
-    assert settings(net)[FILTERING] == "1"
-    (net / FILTERING).write_text("0")
-    restore_node_sysctls()
-    assert settings(net) == ORIGINAL | {FILTERING: "0"}
-
-
 def test_sysctl_of_an_unloaded_module_is_skipped(net: Path) -> None:
-    run_earlier_version(net)
-    (net / "bridge/bridge-nf-call-iptables").unlink()
+    set_node_sysctls()
+    (net / "netfilter/nf_conntrack_tcp_be_liberal").unlink()
     restore_node_sysctls()
     assert (net / "ipv4/conf/all/send_redirects").read_text() == "1"
-    assert not (net / "bridge/bridge-nf-call-iptables").exists()
+    assert not (net / "netfilter/nf_conntrack_tcp_be_liberal").exists()
