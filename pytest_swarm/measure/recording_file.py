@@ -28,7 +28,6 @@ _ROWS = "observations"
 _INVESTIGATION = "investigation"
 _RESULT = "result"
 _MAX_MEGABYTES = 100
-_GZIP_MAGIC = b"\x1f\x8b"
 
 
 class RecordingFinding(FindingKind):
@@ -92,13 +91,13 @@ def read_recording(file: Path) -> SavedRun:
 
 def _read(file: Path) -> Any:
     limit = _MAX_MEGABYTES * 1_000_000
-    with file.open("rb") as raw:
-        # A browser may have unpacked the file.
-        source = gzip.GzipFile(fileobj=raw) if raw.peek().startswith(_GZIP_MAGIC) else raw
-        try:
+    try:
+        with gzip.open(file) as source:
             content = source.read(limit + 1)
-        except (EOFError, gzip.BadGzipFile, zlib.error):
-            raise BadRecording("it is incomplete or damaged") from None
+    except gzip.BadGzipFile:
+        raise BadRecording("it is not a valid gzip file: if a browser has unpacked it, run gzip on it") from None
+    except (EOFError, zlib.error):
+        raise BadRecording("it is incomplete or damaged") from None
     if len(content) > limit:
         raise BadRecording(f"it has more than {_MAX_MEGABYTES} MB")
     try:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import os
 import re
 import tomllib
@@ -42,16 +41,14 @@ def _of_pyproject() -> dict[str, Any]:
 
 def _read(file: Path) -> str:
     try:
-        content = file.read_bytes()
+        return file.read_text("utf-8-sig")
     except OSError as error:
         raise UsageError(f"{file} cannot be read: {error.strerror}") from None
-    is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    return content.decode("utf-16" if is_utf16 else "utf-8-sig", errors="replace")
+    except UnicodeDecodeError:
+        raise UsageError(f"{file} is not valid UTF-8: save the file as UTF-8") from None
 
 
 def _parse(file: Path, text: str) -> dict[str, Any]:
-    if "\N{REPLACEMENT CHARACTER}" in text or "\0" in text:
-        raise UsageError(f"{file} is not valid UTF-8: save the file as UTF-8")
     try:
         return tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:

@@ -5,7 +5,6 @@ That command needs no engine. It merges the files, substitutes variables and mak
 
 from __future__ import annotations
 
-import codecs
 import contextlib
 import dataclasses
 import json
@@ -369,10 +368,11 @@ class _Compose:
 
 
 def _read_text(file: Path) -> str:
-    """Decode a file as Compose does, replacing invalid bytes."""
-    content = file.read_bytes()
-    is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    return content.decode("utf-16" if is_utf16 else "utf-8", errors="replace")
+    try:
+        return file.read_text("utf-8")
+    except UnicodeDecodeError as error:
+        number = error.object.count(b"\n", 0, error.start) + 1
+        raise BadStack(f"{file}, line {number} is not valid UTF-8: save the file as UTF-8") from None
 
 
 def _character_error(files: Sequence[Path], problem: str) -> str:
@@ -380,9 +380,6 @@ def _character_error(files: Sequence[Path], problem: str) -> str:
     reported = _ERROR_LINE.search(problem)
     for file in files:
         lines = ["", *_read_text(file).splitlines(), ""]
-        for number, line in enumerate(lines):
-            if "\N{REPLACEMENT CHARACTER}" in line:
-                return f"{file}, line {number} is not valid UTF-8: save the file as UTF-8"
         number = int(reported[1]) if reported else len(lines)
         if number >= len(lines):
             continue

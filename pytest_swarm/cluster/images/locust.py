@@ -15,7 +15,7 @@ GENERATOR_MOUNT = "/opt/generator"
 """The node image has the generator for its bytecode. Each load copies the source again, as the image may be older."""
 LOCUST_MOUNT = "/opt/locust"
 """Its folder in the node image. `swarmd` does not import from there."""
-GENERATOR_PACKAGES = ("lxml", "webencodings")  # what the load generator imports, and Locust does not install
+GENERATOR_PACKAGES = ("lxml",)  # what the load generator imports, and Locust does not install
 LOAD_PACKAGES = ("locust", *GENERATOR_PACKAGES)
 
 

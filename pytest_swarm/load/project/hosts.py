@@ -6,14 +6,15 @@ import argparse
 import ast
 import os
 import re
+import tomllib
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
+from pytest_swarm.analysis.load_settings.settings import BadLoad
 from pytest_swarm.load.project.scan import parse_module, scan_project
 from swarm_loadgen.user_file.site import Address, address_of
 
 _HOST_SETTING = re.compile(r"""^\s*host\s*[=:]\s*["']?([^\s"']+)""", re.MULTILINE)
-_LOCUST_TABLE = re.compile(r"^\[tool\.locust\](.*?)(?:^\[|\Z)", re.MULTILINE | re.DOTALL)
 _MAX_DEPTH = 8
 
 
@@ -37,12 +38,20 @@ def _configured_host(options: Sequence[str], variables: Mapping[str, str]) -> st
     if host := given.host or variables.get("LOCUST_HOST"):
         return str(host)
     for name in filter(os.path.isfile, [given.config or "", "pyproject.toml", "locust.conf"]):
-        text = Path(name).read_text("utf-8-sig", "replace")
-        if name.endswith(".toml"):
-            text = "".join(_LOCUST_TABLE.findall(text))
-        if found := _HOST_SETTING.search(text):
-            return found[1]
+        if host := _host_in(Path(name)):
+            return host
     return ""
+
+
+def _host_in(settings: Path) -> str:
+    """Raises BadLoad."""
+    try:
+        text = settings.read_text("utf-8-sig")
+        if settings.suffix == ".toml":
+            return str(tomllib.loads(text).get("tool", {}).get("locust", {}).get("host", ""))
+    except (UnicodeDecodeError, tomllib.TOMLDecodeError) as error:
+        raise BadLoad(f"Locust's settings in {settings} cannot be read ({error}): correct the file") from None
+    return found[1] if (found := _HOST_SETTING.search(text)) else ""
 
 
 def hosts_in(modules: Sequence[ast.Module], variables: Mapping[str, str]) -> list[str]:

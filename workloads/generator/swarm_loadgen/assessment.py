@@ -7,7 +7,6 @@ import functools
 import http.client
 import re
 from collections.abc import Iterable, Mapping
-from typing import AnyStr
 
 from swarm_loadgen.browser_rules import cors_rejection, redirect_rejection
 from swarm_loadgen.content import Body, BodyCache
@@ -113,12 +112,12 @@ def _classify(record: ClientRecord, response: Response, body: Body, request: Req
         # This is valid HTTP: a server that shuts down may end its streams early.
         record.request_class = TRUNCATED
         record.error = WITHOUT_END
-        record.detail = f"status {status}, ended without {shorten(request.until, _MAX_TEXT_LENGTH)!r}"
+        record.detail = f"status {status}, ended without {_describe(request.until, body)}"
         return
     elif not _has_text(response, body, request.contains, at_end=False):
         record.request_class = HTTP_ERROR
         record.error = WITHOUT_TEXT
-        record.detail = f"status {status}, without {shorten(request.contains, _MAX_TEXT_LENGTH)!r}"
+        record.detail = f"status {status}, without {_describe(request.contains, body)}"
     else:
         record.request_class = ANSWERED
     record.stage = "done"
@@ -136,11 +135,17 @@ def _has_text(response: Response, body: Body, text: str, *, at_end: bool) -> boo
         return cached
     content = body.content(is_required=True)
     is_found = not content.is_whole or _matches(content.data, literal, at_end)
-    is_found = is_found or _matches(body.text(content.data), text, at_end)
     return is_found if content.limit == SAMPLED else _SEARCH_CACHE.keep(key, is_found)
 
 
-def _matches(content: AnyStr, text: AnyStr, at_end: bool) -> bool:
+def _describe(text: str, body: Body) -> str:
+    """Quote a text that the body lacks, and say so if the body may have it in an encoding that is not read."""
+    quoted = repr(shorten(text, _MAX_TEXT_LENGTH))
+    is_utf8 = "\N{REPLACEMENT CHARACTER}" not in body.text(body.start.data)[:-1]  # the limit may cut a character
+    return quoted if is_utf8 else f"{quoted}; the body is not UTF-8, so Content-Type must name its charset"
+
+
+def _matches(content: bytes, text: bytes, at_end: bool) -> bool:
     return content.rstrip().endswith(text.rstrip()) if at_end else text in content
 
 

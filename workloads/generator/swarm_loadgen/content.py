@@ -9,7 +9,6 @@ import zlib
 from collections.abc import Hashable
 from typing import Generic, TypeVar
 
-from swarm_loadgen.charsets import charset_of
 from swarm_loadgen.reading_limits import ALWAYS_READ_BYTES, MAX_DECODED_BYTES, SAMPLED, TOO_LARGE
 
 _BYTES_PER_SECOND = 16_000_000  # reading large bodies at this rate takes about a tenth of a CPU
@@ -69,10 +68,6 @@ class Body:
         """A cache key that does not keep the body in memory."""
 
     @functools.cached_property
-    def charset(self) -> str:
-        return charset_of(self.content_type, self.start.data)
-
-    @functools.cached_property
     def start(self) -> Content:
         """The prefix that is cheap enough to decompress for every response."""
         return decompress(self.raw, self.encoding, ALWAYS_READ_BYTES, is_complete=self._is_complete)
@@ -97,7 +92,7 @@ class Body:
         return self._content
 
     def text(self, data: bytes) -> str:
-        return data.decode(self.charset, errors="replace")
+        return data.decode(errors="replace")
 
 
 class BodyCache(Generic[T]):

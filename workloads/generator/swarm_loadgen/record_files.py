@@ -11,7 +11,6 @@ from typing import Any, NoReturn, Protocol, TypeVar
 
 from swarm_loadgen.config import SUMMARY_FILE
 from swarm_loadgen.record import ClientRecord
-from swarm_loadgen.record_encoding import json_line
 from swarm_loadgen.share import WHOLE, Share
 
 FLUSH_SECONDS = 0.2
@@ -84,7 +83,7 @@ class RecordFile:
         self.write_line(record.to_json())
 
     def write_line(self, fields: Mapping[str, Any]) -> None:
-        self.write_text(json_line(fields))
+        self.write_text(json.dumps(fields, separators=(",", ":")))
 
     def write_text(self, line: str) -> None:
         _or_abort(self._path, lambda: self._stream.write(line + "\n"))

@@ -126,7 +126,7 @@ def _page_shape(body: Body, content: Content, mask: Mask) -> Shape:
     if content.limit and len(data) > limits.ALWAYS_READ_BYTES + _PAGE_SCAN_BYTES:
         # Rendering stops at an error, so most errors are at the end.
         data = data[: limits.ALWAYS_READ_BYTES] + (data[-_PAGE_SCAN_BYTES:] if content.is_whole else b"")
-    lower = (body.text(data).encode() if body.charset.startswith(("utf-16", "utf-32")) else data).lower()
+    lower = data.lower()
     # Search only the part that is always read: a sign-in link must not vanish because a body was sampled.
     offers_sign_in, offers_sign_out = session_controls(lower[: limits.ALWAYS_READ_BYTES])
     return Shape(

@@ -12,19 +12,19 @@ RECORDING = CHECKOUT / "tests/unit/pytest_swarm/analysis/causes/recordings/helpd
 PACKED = RECORDING.read_bytes()
 TEXT = gzip.decompress(PACKED)
 BAD = {
-    "it is not JSON": b"\xff",
+    "run gzip on it": TEXT,
+    "it is not JSON": gzip.compress(b"\xff"),
     "it is incomplete or damaged": PACKED[:500],
-    "missing required field": b'{"schema_version": 3}',
-    "needs a newer version": b'{"format": 2}',
-    "an unknown phase": TEXT.replace(b'"phases": [0, 0]', b'"phases": [0, 99]'),
+    "missing required field": gzip.compress(b'{"schema_version": 3}'),
+    "needs a newer version": gzip.compress(b'{"format": 2}'),
+    "an unknown phase": gzip.compress(TEXT.replace(b'"phases": [0, 0]', b'"phases": [0, 99]')),
     "more than 1 MB": gzip.compress(bytes(2_000_000)),
     "No such file": None,
 }
 
 
-@pytest.mark.parametrize("content", [PACKED, TEXT, TEXT.decode().encode("utf-16")], ids=["gzip", "unpacked", "UTF-16"])
-def test_it_prints_the_causes(content, tmp_path, capsys):
-    (tmp_path / "file").write_bytes(content)
+def test_it_prints_the_causes(tmp_path, capsys):
+    (tmp_path / "file").write_bytes(PACKED)
 
     assert main(["diagnose", str(tmp_path / "file")]) == 0
     lines = capsys.readouterr().out.splitlines()

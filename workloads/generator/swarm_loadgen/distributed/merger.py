@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import bisect
 import functools
+import json
 import math
 import operator
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from swarm_loadgen.record import ClientRecord
-from swarm_loadgen.record_encoding import json_line
 
 Interval = tuple[float, float]
 _finished = operator.attrgetter("finished")
@@ -32,7 +32,7 @@ def encode(record: ClientRecord) -> str:
     """Return the JSON of a record without the stalls of its own process."""
     fields = dict(record.to_json())
     fields.pop("stalled", None)
-    return json_line(fields)
+    return json.dumps(fields, separators=(",", ":"))
 
 
 class Merger:

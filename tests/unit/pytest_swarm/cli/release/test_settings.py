@@ -33,7 +33,7 @@ def parsed(line):
     return args
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 @pytest.mark.parametrize(("file", "header"), [(OWN, ""), (SHARED, "[tool.swarm-rollout]")])
 def test_settings_equal_their_options(file, header, encoding):
     options = "--from origin/main --run pytest --visit /a --visit /b --status-only --start-timeout 1m"
@@ -86,6 +86,7 @@ def test_check_takes_only_the_accepted_problems():
         (b'skew-method = "reply"', "did you mean 'replay'?"),
         (b"run = pytest", "not valid TOML"),
         (b'run = "\xe9"', "save the file as UTF-8"),
+        ('run = "pytest"'.encode("utf-16"), "save the file as UTF-8"),
         (b"[tool.swarm-rollout]", "remove the table header"),
         (b'accept = ["address"]', "the lines that the verdict prints"),
         (b'accept.adress.test.a = "x"', "did you mean 'address'?"),

@@ -27,12 +27,21 @@ def service(folder: Path, text: str) -> tuple[dict[str, Any], Merged]:
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize(("encoding", "end"), [("utf-8", "\r"), ("utf-8-sig", "\r\n"), ("utf-16", "\r\n")])
+@pytest.mark.parametrize(("encoding", "end"), [("utf-8", "\r"), ("utf-8-sig", "\r\n")])
 def test_a_file_is_read_as_it_was_saved(tmp_path: Path, encoding: str, end: str) -> None:
     file = tmp_path / "compose.yml"
     file.write_bytes(TEXT.replace("\n", end).encode(encoding))
 
     assert resolve([file], print).configuration == {"services": {"web": {"image": "shöp:1"}}}
+
+
+@pytest.mark.integration
+def test_a_file_in_utf_16_is_refused(tmp_path: Path) -> None:
+    """Compose would read it, but the variables that it uses would be missed, and so not masked."""
+    (tmp_path / "compose.yml").write_text(TEXT, "utf-16")
+
+    with pytest.raises(BadStack, match="line 1 is not valid UTF-8: save the file as UTF-8"):
+        resolve([tmp_path / "compose.yml"], print)
 
 
 def test_a_file_is_found_whatever_its_letter_case(tmp_path: Path) -> None:

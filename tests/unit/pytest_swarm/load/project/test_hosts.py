@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from pytest_swarm.analysis.load_settings.settings import BadLoad
 from pytest_swarm.load.project.hosts import hosts_of
 
 
@@ -45,3 +46,11 @@ def test_the_settings_of_locust_override_the_source_in_their_order():
     assert ports(own) == [2]
     assert ports(own, LOCUST_HOST="http://localhost:3") == [3]
     assert ports(own, ["-r", "2", "--host=http://localhost:4"], LOCUST_HOST="http://localhost:3") == [4]
+
+
+def test_the_settings_in_pyproject_are_read_as_toml():
+    Path("pyproject.toml").write_text('[tool]\nlocust = {tags = [\n["a"]], host = "http://localhost:9"}\n')
+    assert ports("None") == [9]
+    Path("pyproject.toml").write_text("[tool.locust]\nhost = http://localhost:9\n")
+    with pytest.raises(BadLoad, match=r"pyproject.toml cannot be read .*line 2"):
+        ports("None")

@@ -112,31 +112,24 @@ def test_a_sign_out_is_seen_without_a_new_cookie_or_a_password_field(before: Rep
 
 @pytest.mark.parametrize("is_compressed", [False, True])
 @pytest.mark.parametrize(
-    ("header", "start", "codec", "text"),
-    [
-        ("", "<meta charset=x-sjis>", "cp932", "①ようこそ"),
-        ("", '<meta http-equiv="Content-Type" content="text/html; charset=gb2312">', "gbk", "歡迎"),
-        ("", "<!-- <meta charset=koi8-r> --><meta charset='latin1'>", "cp1252", "5 €"),
-        ("", "<meta charset=utf-16>", "utf-8", "Grüße"),
-        ("", '<?xml version="1.0" encoding="windows-1251"?>', "cp1251", "Привет"),
-        ("; charset=iso-8859-1", "\ufeff", "utf-16-be", "Grüße"),
-        ("; charset=euc-kr", "<meta charset=utf-8>", "cp949", "환영"),
-        ("; charset=zlib", "", "utf-8", "Grüße"),
-    ],
+    ("header", "codec", "text"),
+    [("", "utf-8", "Grüße"), ("; charset=euc-kr", "euc-kr", "환영"), ("; charset=zlib", "utf-8", "Grüße")],
 )
-def test_text_is_read_in_its_declared_charset(
-    header: str, start: str, codec: str, text: str, is_compressed: bool
-) -> None:
-    body = f"{start}<title>{text}</title>{text}.\n".encode(codec)
+def test_text_is_read_in_its_declared_charset(header: str, codec: str, text: str, is_compressed: bool) -> None:
+    body = f"<title>{text}</title>{text}.\n".encode(codec)
     headers = [f"Content-Type: text/html{header}"]
     reply = Reply(gzip.compress(body), [*headers, "Content-Encoding: gzip"]) if is_compressed else Reply(body, headers)
 
     record = record_of(reply, contains=text, until=f"{text}.")
 
     assert record.request_class == ANSWERED
-    assert record.shape is not None
-    assert record.shape.title == text
     assert record_of(reply, contains=f"{text}!").error == "without-text"
+
+
+def test_a_text_that_is_missing_from_a_body_in_another_encoding_gets_the_cause() -> None:
+    reply = Reply("<meta charset=latin1>Grüße.".encode("latin-1"), ["Content-Type: text/html"])
+
+    assert "the body is not UTF-8, so Content-Type must name its charset" in record_of(reply, contains="Grüße").detail
 
 
 def test_different_values_get_different_hashes(monkeypatch: pytest.MonkeyPatch) -> None:

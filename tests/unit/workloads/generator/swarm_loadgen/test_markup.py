@@ -9,7 +9,6 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from swarm_loadgen.assets import find_assets
-from swarm_loadgen.charsets import charset_of
 from swarm_loadgen.markup import tags_of
 from swarm_loadgen.page_shape import has_password_field, session_controls, text_of, title_of
 
@@ -72,19 +71,6 @@ def test_text_keeps_its_character_references_for_the_mask() -> None:
     page = "<!-- <title>Old</title> --><title lang='>'>a&copy</title><style>b {}</style><p title='>'>c&amp;d"
 
     assert (title_of(page), text_of(page).split()) == ("a&copy", ["a&copy", "c&amp;d"])
-
-
-@pytest.mark.parametrize(
-    ("page", "codec"),
-    [
-        ("<meta name=description content='set charset=koi8-r'>", "utf-8"),
-        ("<meta title='>' charset=koi8-r>", "koi8-r"),
-        ("<meta charset=none><meta content='text/html; charset=cp850' http-equiv=content-type>", "cp850"),
-        ("<meta charset=iso-2022-kr>", "utf-8"),
-    ],
-)
-def test_only_a_real_declaration_selects_the_charset(page: str, codec: str) -> None:
-    assert charset_of("text/html", page.encode()) == codec
 
 
 @pytest.mark.parametrize(
