@@ -3,8 +3,7 @@
 Each prevents one way to lose requests during a rolling update. Disable one to measure what it prevents.
 """
 
-import re
-
+import durationpy
 from msgspec import Struct
 
 from orchestrator.model.errors import InvalidArgument
@@ -14,11 +13,6 @@ DEFAULT_DRAIN_TIMEOUT_S = 60.0
 DEFAULT_DRAIN_IDLE_TIMEOUT_S = 5.0
 DEFAULT_READINESS_TIMEOUT_S = 120.0
 DEFAULT_DEREGISTRATION_DELAY_S = 1.0
-
-_DURATION = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h)")
-_MAX_DURATION_LENGTH = 64
-"""The maximum length of a duration, in characters. Parsing time is quadratic in the length."""
-_UNIT_SECONDS = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
 
 
 class ZeroLossSettings(Struct, frozen=True):
@@ -53,10 +47,13 @@ def parse_duration(text: str) -> float:
 
     Raises `InvalidArgument` if the text is malformed.
     """
-    parts = _DURATION.findall(text) if len(text) <= _MAX_DURATION_LENGTH else []
-    if not parts or "".join(number + unit for number, unit in parts) != text:
+    try:
+        seconds = float(durationpy.from_str(text).total_seconds())
+    except durationpy.DurationError:
+        seconds = -1.0
+    if seconds < 0:
         raise InvalidArgument(f'invalid duration "{text}": use a value such as 500ms, 30s or 1m30s')
-    return sum(float(number) * _UNIT_SECONDS[unit] for number, unit in parts)
+    return seconds
 
 
 def _is_on(labels: dict[str, str], name: str) -> bool:

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+import durationpy
 import pytest
 
 from orchestrator.state.levels import MAX_FEATURE_LEVEL
@@ -43,12 +44,12 @@ UPGRADE_SECONDS = 60.0
 AGREEMENT_SECONDS = 10.0
 
 
-def current_source() -> bytes:
-    """An archive of this checkout's orchestrator."""
+def source_of(package: Path, prefix: str = "") -> bytes:
+    """An archive of the modules of a package."""
     archive = io.BytesIO()
     with tarfile.open(fileobj=archive, mode="w") as files:
-        for path in sorted(CURRENT.rglob("*.py")):
-            files.add(path, str(path.relative_to(CURRENT)))
+        for path in sorted(package.rglob("*.py")):
+            files.add(path, str(prefix / path.relative_to(package)))
     return archive.getvalue()
 
 
@@ -103,7 +104,9 @@ def install(container: Any) -> None:
     """Replace the old version's files with the current ones."""
     site = f"/{SITE_PACKAGES}/orchestrator"
     assert container.exec_run(["find", site, "-type", "f", "-delete"])[0] == 0
-    assert container.put_archive(site, current_source())
+    assert container.put_archive(site, source_of(CURRENT))
+    # The package has its dependencies with it. The last release lacks this one.
+    assert container.put_archive(f"/{SITE_PACKAGES}", source_of(Path(durationpy.__file__).parent, "durationpy"))
     # Precompile, as the package does.
     assert container.exec_run(["python3", "-m", "compileall", "-qf", site])[0] == 0
 

@@ -13,7 +13,7 @@ def test_durations(text: str, seconds: float) -> None:
     assert parse_duration(text) == seconds
 
 
-@pytest.mark.parametrize("text", ["", "30", "s", "-5s", "5 s", "1d", "5sx"])
+@pytest.mark.parametrize("text", ["", "30", "s", "-5s", "5 s", "5sx", "9" * 400 + "s"])
 def test_invalid_durations(text: str) -> None:
     with pytest.raises(InvalidArgument, match="invalid duration"):
         parse_duration(text)
