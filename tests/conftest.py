@@ -17,6 +17,10 @@ pytest_plugins = ["pytester", "tests.gate.quick"]
 # Disabled during collection: imports create almost no garbage, and scanning for it takes a fifth of the time.
 gc.disable()
 
+# With these, nested runs would print annotations, and write to the summary of the job that tests this project.
+for _name in [name for name in os.environ if name.startswith("GITHUB_")]:
+    del os.environ[_name]
+
 CLUSTER_MARKERS = ("cluster", "gate", "benchmark", "soak")
 
 UNCLOSED_SOCKET_FILTERS = ("ignore:unclosed <socket:ResourceWarning", "ignore::pytest.PytestUnraisableExceptionWarning")

@@ -29,9 +29,7 @@ FAKE_RUNS = """
 
 
 @pytest.fixture
-def project(pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch) -> pytest.Pytester:
-    for variable in ("GITHUB_ACTIONS", "GITHUB_STEP_SUMMARY"):
-        monkeypatch.delenv(variable, raising=False)
+def project(pytester: pytest.Pytester) -> pytest.Pytester:
     pytester.makeconftest(FAKE_RUNS)
     return pytester
 

@@ -67,8 +67,7 @@ WITHOUT_LOAD = """
 
 @pytest.fixture
 def run(pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch):
-    for variable in ("GITHUB_ACTIONS", "GITHUB_STEP_SUMMARY", "SWARM_ENGINE"):
-        monkeypatch.delenv(variable, raising=False)
+    monkeypatch.delenv("SWARM_ENGINE", raising=False)
 
     def run_source(conftest: str, source: str, *arguments: str) -> pytest.RunResult:
         pytester.makeconftest(conftest)

@@ -10,9 +10,8 @@ OPTIONS = ("--assert=plain", "-Wdefault", "--swarm-compare=main")
 
 
 @pytest.fixture
-def project(pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch) -> pytest.Pytester:
+def project(pytester: pytest.Pytester) -> pytest.Pytester:
     """One test with a warning and without a load, and a baseline."""
-    monkeypatch.delenv("GITHUB_STEP_SUMMARY", raising=False)
     pytester.makepyfile(test_shop="import warnings\ndef test_it():\n    warnings.warn('old')")
     baseline = {"format": 2, "runs": {"test_shop.py::test_update load1": {"p99": 1.0}}}
     (pytester.mkdir(".swarm") / "main.json").write_text(json.dumps(baseline))

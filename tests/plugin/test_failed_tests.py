@@ -34,7 +34,6 @@ TESTS = """
 
 @pytest.fixture
 def project(pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch) -> pytest.Pytester:
-    monkeypatch.delenv("GITHUB_WORKSPACE", raising=False)
     monkeypatch.delenv("SWARM_NODES", raising=False)
     monkeypatch.delenv("SWARM_REPORT_DIR", raising=False)
     monkeypatch.setenv("GITHUB_ACTIONS", "true")

@@ -73,9 +73,7 @@ FAKE_LOAD = """
 
 
 @pytest.fixture
-def project(pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch) -> pytest.Pytester:
-    for variable in ("GITHUB_ACTIONS", "GITHUB_STEP_SUMMARY", "GITHUB_WORKSPACE"):
-        monkeypatch.delenv(variable, raising=False)
+def project(pytester: pytest.Pytester) -> pytest.Pytester:
     pytester.makeconftest(FAKE_LOAD)
     return pytester
 

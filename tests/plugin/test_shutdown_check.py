@@ -72,8 +72,7 @@ SAMPLE = "3, image='docker-swarm-test:2'"
 
 @pytest.fixture
 def run(pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch):
-    for variable in ("GITHUB_ACTIONS", "GITHUB_STEP_SUMMARY", "GITHUB_WORKSPACE", "SWARM_NO_SHUTDOWN_CHECK"):
-        monkeypatch.delenv(variable, raising=False)
+    monkeypatch.delenv("SWARM_NO_SHUTDOWN_CHECK", raising=False)
     pytester.makeconftest(FAKE_LOAD + FAKE_CHECK)
 
     def run_source(source: str, *arguments: str) -> pytest.RunResult:

@@ -16,7 +16,6 @@ pytestmark = pytest.mark.cluster
 @pytest.mark.gate
 def test_the_team_test_fails_the_breaking_release(tmp_path, swarm_host, monkeypatch):
     monkeypatch.delenv("SWARM_ENGINE", raising=False)  # the README shows the default orchestrator
-    monkeypatch.delenv("GITHUB_STEP_SUMMARY", raising=False)
     (step,) = [step for step in steps_of(CHECKOUT / "README.md") if "test_release.py" in step.arguments]
     shop = copy_shop(tmp_path / "shop", swarm_host)
     (shop / "test_release.py").write_text(step.files["test_release.py"])

@@ -16,8 +16,6 @@ from tests.unit.pytest_swarm.locust_runs import ForkedLocust
 @pytest.fixture(autouse=True)
 def nowhere(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("DOCKER_HOST", "tcp://127.0.0.1:1")
-    monkeypatch.delenv("GITHUB_STEP_SUMMARY", raising=False)
-    monkeypatch.delenv("GITHUB_ACTIONS", raising=False)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(pytest_swarm.watch.url_target, "_MEASURE_SECONDS", 0.5)
     monkeypatch.setattr(ProcessLauncher, "_run_locust", _run_locust)

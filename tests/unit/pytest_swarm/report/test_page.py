@@ -209,7 +209,6 @@ def test_a_command_prints_everything_but_the_figures(
 ) -> None:
     monkeypatch.setattr(outcome, "draw", lambda run: any_drawing())
     monkeypatch.setenv("GITHUB_ACTIONS", "true")
-    monkeypatch.delenv("GITHUB_STEP_SUMMARY", raising=False)
     run = dataclasses.replace(a_loss(), findings=(Code.CUT_SHORT(reason="too thin"),))
     session = session_of(run)
     session.options = dataclasses.replace(session.options, report_dir=tmp_path, storage=tmp_path, save="main")

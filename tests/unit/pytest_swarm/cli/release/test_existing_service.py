@@ -94,7 +94,6 @@ def manager(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Manager
         raise LoadFailed("this test has no load")
 
     monkeypatch.chdir(tmp_path)
-    monkeypatch.delenv("GITHUB_STEP_SUMMARY", raising=False)
     monkeypatch.setattr(probe, "probe", lambda ports, **_: dict.fromkeys(ports, ("http", 200)))
     monkeypatch.setattr(ServiceTarget, "start", lambda *_: None)
     monkeypatch.setattr(ServiceTarget, "abort", lambda *_: None)
