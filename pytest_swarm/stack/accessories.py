@@ -7,10 +7,13 @@ from pytest_swarm.analysis.tool_services import is_tool
 from pytest_swarm.cluster.compose.translation import Body
 from pytest_swarm.stack.release_plan import repository_of
 
+_FURTHER_PORTS = frozenset([33060, 33062, 4369, 5671, 15671, 15672, 15691, 15692, 25672])
+"""The images of MySQL and RabbitMQ expose these beside the port for clients."""
+
 
 def is_store(body: Body) -> bool:
     """Whether its image or its ports are those of a database, a cache or a queue."""
-    ports = {port["target"] for port in body.get("ports") or ()}
+    ports = {port["target"] for port in body.get("ports") or ()} - _FURTHER_PORTS
     return bool(STORE_IMAGE.fullmatch(repository_of(body.get("image") or "")) or (ports and ports <= STORE_PORTS))
 
 
