@@ -45,6 +45,7 @@ _TIMEOUT = 60
 _MAX_BYTES = 4_000_000
 # A swarm accepts some files that Compose finds inconsistent, such as one with a dependency on an undefined service.
 _CONFIG = ("config", "--format=json", "--no-normalize", "--no-consistency")
+_SECRET_VALUE = "x-#value"  # Compose prints a secret's content only under this key, and only with --no-interpolate
 _VARIABLE = re.compile(r"\$\{?([A-Za-z_]\w*)")
 _NAME = re.compile(r"[A-Za-z_]\w*", re.ASCII)
 _UNSET = re.compile(r'The \\"(\w+)\\" variable is not set')
@@ -128,7 +129,7 @@ def resolve(files: Sequence[Path], progress: Callable[[str], None], *, needs_dot
         notes.append("a value in .env or an env_file has a $, which docker compose expands: 'quote' it to keep it")
     hint = _unset_hint(referenced.intersection(unset))
     hint = "; ".join(filter(None, [hint, model.get(HINT_KEY)]))
-    configuration, ignored = translate(model, {**os.environ, **values})
+    configuration, ignored = compose.translate(model, {**os.environ, **values})
     # A prebuilt image may contain the project's `.env` too.
     in_files = dict.fromkeys([*values_of(files[0].parent / ".env"), *readable_values(model)])
     confidential = (
@@ -163,7 +164,7 @@ def outline(
     model, _ = with_one_shots(model)
     has_payloads = model.get("secrets") or model.get("configs")
     in_dotenv = compose.dotenv_values(model, ()) if has_payloads else {}
-    configuration, _ = translate(model, {**os.environ, **in_dotenv, **compose.variables})
+    configuration, _ = compose.translate(model, {**os.environ, **in_dotenv, **compose.variables})
     return Merged(
         configuration,
         project=str(model["name"]),
@@ -306,6 +307,16 @@ class _Compose:
         found: dict[str, str] = model["x-values"]
         return {name: value for name, value in found.items() if value and (name in needed or (name, value) in pairs)}
 
+    def translate(self, model: Body, variables: Mapping[str, str]) -> tuple[Body, list[str]]:
+        """As `translate`, and ask Compose for the secrets whose variables only an included project has."""
+        wanted = {body["environment"] for body in (model.get("secrets") or {}).values() if "environment" in body}
+        secrets: Body = {}
+        if not wanted <= variables.keys():
+            with contextlib.suppress(BadStack):  # the files may be invalid without interpolation
+                secrets = self._run(self._files, *_CONFIG, "--no-interpolate")[0].get("secrets") or {}
+        included = {name: body[_SECRET_VALUE] for name, body in secrets.items() if _SECRET_VALUE in body}
+        return translate(model, variables, included)
+
     def _config(self, *arguments: str) -> tuple[Body, str]:
         """Compose adds a build's default context, and its arguments from `.env`, only while it normalizes a model."""
         model, warnings = self._run(self._files, *arguments)
@@ -353,7 +364,8 @@ class _Compose:
             raise BadStack(f"docker compose did not read {self._files[0]} within {_TIMEOUT} s") from None
         stderr = result.stderr.decode(errors="replace")
         if result.returncode == 0:
-            output = result.stdout.replace(b"$$", b"$")  # Compose doubles each literal `$`
+            # If it interpolates, Compose doubles each literal `$`.
+            output = result.stdout if "--no-interpolate" in arguments else result.stdout.replace(b"$$", b"$")
             return json.loads(self._view.without_link(output) if self._view else output), stderr
         problem = " ".join(" ".join(line for line in stderr.splitlines() if not _WARNING.match(line)).split())
         if "project name must not be empty" in problem and "--project-name" not in self._command:

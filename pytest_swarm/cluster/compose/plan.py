@@ -40,7 +40,7 @@ from pytest_swarm.cluster.compose.mounts import (
 from pytest_swarm.cluster.compose.obstacles import Text, distinct
 from pytest_swarm.cluster.compose.payloads import Given, plan_payloads
 from pytest_swarm.cluster.compose.service_build import ServiceBuild, build_of
-from pytest_swarm.cluster.compose.translation import Dependencies, note, word_set
+from pytest_swarm.cluster.compose.translation import Dependencies, note, unmounted_secrets, word_set
 from pytest_swarm.cluster.engines import PublishMode
 from pytest_swarm.runtime.messages import Detail
 from pytest_swarm.runtime.nested import lookup
@@ -141,6 +141,8 @@ def plan_stack(
         given = previous.given
         capacity = previous.capacity
     configuration = copy.deepcopy(dict(merged.configuration))
+    for secret in unmounted_secrets(merged.model):
+        del configuration["secrets"][secret]
     services: dict[str, Any] = configuration.get("services") or {}
     if not services:
         raise BadStack("; ".join(["the compose file has no services", *merged.notes]))

@@ -60,8 +60,15 @@ class _Ignored:
         ]
 
 
-def translate(model: Mapping[str, Any], variables: Mapping[str, str]) -> tuple[Body, list[str]]:
-    """Return the stack's configuration and notes. Secrets and configs may come from `variables`. Raises BadStack."""
+def translate(
+    model: Mapping[str, Any], variables: Mapping[str, str], included: Mapping[str, str] | None = None
+) -> tuple[Body, list[str]]:
+    """Return the stack's configuration and notes. Secrets and configs may come from `variables`. Raises BadStack.
+
+    `included` has the contents that secrets get from the variables of included projects.
+    """
+    # Compose builds with an empty value if a secret's variable is not set.
+    defaults = {"secrets": dict.fromkeys(unmounted_secrets(model), "") | dict(included or {}), "configs": {}}
     ignored = _Ignored()
     declared: Mapping[str, Body] = model.get("services") or {}
     _require_definitions(model, declared)
@@ -73,9 +80,9 @@ def translate(model: Mapping[str, Any], variables: Mapping[str, str]) -> tuple[B
         for name, body in (model.get(section) or {}).items():
             entry = configuration.setdefault(section, {})[name] = ignored.keep(body, section, name)
             if variable := entry.pop("environment", None):
-                if variable not in variables:
+                entry["content"] = variables.get(variable, defaults[section].get(name))
+                if entry["content"] is None:
                     raise BadStack(f"the {section[:-1]} {name} comes from the variable {variable}, which is not set")
-                entry["content"] = variables[variable]
             if "file" in entry or "content" in entry:
                 # A later file may give a source for what an earlier one declares external.
                 entry.pop("external", None)
@@ -83,6 +90,13 @@ def translate(model: Mapping[str, Any], variables: Mapping[str, str]) -> tuple[B
         if isinstance(model[section], dict) and not section.startswith("x-"):
             ignored.add(section, ", ".join(model[section]))
     return configuration, [*notes, *ignored.notes()]
+
+
+def unmounted_secrets(model: Mapping[str, Any]) -> set[str]:
+    """Return the secrets that no task needs, such as those of builds."""
+    services = (model.get("services") or {}).values()
+    mounted = {entry["source"] for body in services for entry in body.get("secrets") or ()}
+    return set(model.get("secrets") or ()) - mounted
 
 
 def dependencies_in(model: Mapping[str, Any]) -> dict[str, Dependencies]:

@@ -8,6 +8,8 @@ from typing import Any
 import pytest
 
 from pytest_swarm.cluster.compose.compose_files import BadStack, Merged, find_file, resolve
+from pytest_swarm.cluster.compose.plan import plan_stack
+from pytest_swarm.cluster.compose.service_build import build_of
 
 TEXT = "services:\n  web:\n    image: 'shöp:1'\n"
 
@@ -459,3 +461,31 @@ def test_ordinary_words_are_confidential_only_under_secret_names(tmp_path: Path)
     _, found = service(tmp_path, "env_file: .env, command: '${LEVEL}'")
 
     assert set(found.confidential) == {"otter", "teapot7"}
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("value", [None, "", "a-value"])
+def test_the_secret_of_a_build_is_no_part_of_the_stack(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, value: str | None
+) -> None:
+    file = tmp_path / "compose.yml"
+    file.write_text("services: {web: {build: {context: ., secrets: [s]}}}\nsecrets: {s: {environment: BUILD_TOKEN}}")
+    if value is not None:
+        monkeypatch.setenv("BUILD_TOKEN", value)
+
+    merged = resolve([file], print)
+
+    assert build_of(merged, "web").secrets()["s"]["content"] == (value or "")
+    assert plan_stack("shop", merged, "ingress").configuration["secrets"] == {}
+
+
+@pytest.mark.integration
+def test_an_included_secret_comes_from_the_variables_of_its_own_project(tmp_path: Path) -> None:
+    (tmp_path / "db").mkdir()
+    (tmp_path / "db/.env").write_text("DB_TOKEN='a$b$$c'")
+    (tmp_path / "db/a.yml").write_text(
+        "services: {db: {image: a, secrets: [s]}}\nsecrets: {s: {environment: DB_TOKEN}}"
+    )
+    (tmp_path / "compose.yml").write_text("include: [db/a.yml]")
+
+    assert resolve([tmp_path / "compose.yml"], print).configuration["secrets"]["s"]["content"] == "a$b$$c"
