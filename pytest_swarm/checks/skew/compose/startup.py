@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from pytest_swarm.checks.skew.compose.containers import Task
 from pytest_swarm.checks.skew.compose.stack import ComposeStack
+from pytest_swarm.cluster.services.task_ports import client_ports
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from pytest_swarm.stack.accessories import is_store
 from pytest_swarm.stack.database.container_access import read_errors
@@ -50,7 +51,8 @@ def wait_until_started(stack: ComposeStack, task: Task, *, until_quiet: bool = F
 
     def is_ready() -> bool:
         if runs_store(stack, task):
-            return bool(stack.sockets_of(task).ports)
+            wanted = _client_ports(task)
+            return any(port in wanted or not wanted for port in stack.sockets_of(task).ports)
         if task.template.health_command and not task.health_failure(stack.project.confidential):
             return True
         return stack.serves_http(task, stack.sockets_of(task).ports)
@@ -71,6 +73,12 @@ def wait_until_started(stack: ComposeStack, task: Task, *, until_quiet: bool = F
     with contextlib.suppress(DeadlineExceeded):
         return wait_until(has_started, what=f"{name} to start", timeout=stack.timeout, interval=_SAMPLE_SECONDS)
     return False
+
+
+def _client_ports(task: Task) -> set[int]:
+    config = task.template.details["Config"]
+    exposed = [int(port.partition("/")[0]) for port in config.get("ExposedPorts") or ()]
+    return client_ports(exposed, {"Command": config["Entrypoint"], "Args": config["Cmd"], "Env": config["Env"]})
 
 
 def _activity(task: Task, seen: set[str]) -> tuple[set[str], bool]:
