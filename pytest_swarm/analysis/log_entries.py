@@ -26,6 +26,7 @@ _LEVEL_KEYS = (
 _ERROR_PARTS = (re.compile(r"(?:type|name|class|kind)$"), re.compile(r"(?:message|msg|value)$"))
 _PINO_LEVELS = {10: Level.INFO, 20: Level.INFO, 30: Level.INFO, 40: Level.WARN, 50: Level.ERROR, 60: Level.ERROR}
 """Loggers with other scales also write the level's name."""
+_MONGODB_LEVELS = {"D": Level.INFO, "I": Level.INFO, "W": Level.WARN, "E": Level.ERROR, "F": Level.ERROR}
 _FIELD = re.compile(r'(?:^| )([\w.@-]+)=("(?:[^"\\]|\\.)*"|\S*)')
 _BEFORE_MESSAGE = re.compile(r"^(?:.*\t|[\s\]:|-]*(?:\S+:\d+ > )?)")
 """What console formats put between the level and the message, such as the caller."""
@@ -127,6 +128,8 @@ def _level(entry: dict[str, object], members: list[_Member]) -> Level | None:
         return level_named(str(entry["@l"]))
     if "@t" in entry:  # CLEF omits the level Information
         return Level.INFO
+    if "ctx" in entry and (of_mongodb := _MONGODB_LEVELS.get(str(entry.get("s")).rstrip("12345"))):
+        return of_mongodb
     number = entry.get("level")
     of_pino = _PINO_LEVELS.get(number) if isinstance(number, int) else None
     outer = list(_members(entry, 0))

@@ -42,6 +42,7 @@ FAILED |= {
     "laravel-closure": "  2026-01-01 00:00:00 Closure (web.php:12) ................ 2s FAIL",
     "laravel-8": r"[2026-01-01 00:00:00][81] Failed:     App\Jobs\Ship",
     "clef": CLEF + '"@mt":"Could not ship","@l":"Error","@x":"System.NullReferenceException: Object"}',
+    "mongodb": '{"t":{"$date":"2027-01-05T11:38:00Z"},"s":"E","c":"INDEX","ctx":"main","msg":"The index is inconsistent"}',
     "clef-rendered": CLEF + '"@m":"Out of labels","@l":"Fatal"}',
     "clef-warning": CLEF + '"@mt":"Retrying","@l":"Warning","@x":"System.TimeoutException: too slow"}',
     "serilog-json": '{"Level":"Error","MessageTemplate":"No label for {Id}","Properties":{"Level":"Debug"}}',
@@ -71,6 +72,7 @@ FAILED |= {
 HEALTHY |= {
     "rails-8-enqueued": f"[{ID}] [ActiveJob] Enqueued ActionMailer::MailDeliveryJob (Job ID: {ID}) to SolidQueue(default)",
     "rails-8-performed": f"[ActiveJob] [{ID}] Performed ActiveStorage::AnalyzeJob (Job ID: {ID}) from SolidQueue(default) in 12.3ms",
+    "mongodb-info": '{"s":"I","c":"CONTROL","ctx":"main","msg":"Not set up yet","attr":{"error":"NamespaceNotFound: keys"}}',
     "job-of-any-name": f"[ActiveJob] Performing Billing::Charge (Job ID: {ID}) from Async(default)",
     "job-named-like-an-error": f"[ActiveJob] Enqueued ReportError (Job ID: {ID}) to Async(default)",
     "job-arguments": f'[ActiveJob] Enqueued NotifyJob (Job ID: {ID}) to Async(default) with arguments: "TypeError: my cart is empty"',
