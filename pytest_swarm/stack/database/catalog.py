@@ -49,6 +49,7 @@ SELECT json_build_array('constraint', current_database(), t.name, c.conname,
   regexp_replace(pg_get_constraintdef(c.oid),
     '( DEFERRABLE| INITIALLY DEFERRED| NOT VALID| ON (UPDATE|DELETE) .*)+$', ''))
 FROM tables t JOIN pg_constraint c ON c.conrelid = t.oid WHERE c.contype IN ('c', 'f', 'x') AND c.conislocal
+  AND to_jsonb(c) ->> 'conenforced' IS DISTINCT FROM 'false'
 UNION ALL
 SELECT json_build_array('constraint', current_database(), t.name, c.relname,
   CASE WHEN i.indpred IS NULL AND i.indexprs IS NULL THEN 'unique' ELSE 'partly unique' END,
@@ -92,7 +93,7 @@ SELECT '' FROM DUAL WHERE FALSE
 /*!80016 UNION ALL SELECT JSON_ARRAY('constraint', t.table_schema, t.table_name, t.constraint_name, 'check', NULL,
   CONCAT('CHECK ', c.check_clause)) FROM information_schema.table_constraints t
   JOIN information_schema.check_constraints c USING (constraint_schema, constraint_name)
-  WHERE t.constraint_type = 'CHECK' AND t.table_schema {_OWN} */
+  WHERE t.constraint_type = 'CHECK' AND t.enforced = 'YES' AND t.table_schema {_OWN} */
 """
 
 
