@@ -21,6 +21,19 @@ _DUMP = f'"$0" --no-subscriptions | "$1" -Xqw -d {_TEMPLATE} >/dev/null'
 _UNCHECKED = """
 UPDATE pg_trigger SET tgenabled = 'D' WHERE tgisinternal AND tgfoid::regproc::text ~ 'RI_FKey_(check|noaction|restrict)'
 """
+# TimescaleDB keeps a scheduler connected to each database that has the extension, unless it is marked as a template.
+_AS_TEMPLATE = (
+    f"ALTER DATABASE {_TEMPLATE} IS_TEMPLATE true",
+    "DO $$ BEGIN PERFORM pg_terminate_backend(pid) FROM pg_stat_activity "
+    f"WHERE datname = '{_TEMPLATE}' AND pid <> pg_backend_pid(); END $$",
+)
+_AS_DROPPABLE = f"""
+DO $$ BEGIN
+  IF EXISTS (SELECT FROM pg_database WHERE datname = '{_TEMPLATE}') THEN
+    ALTER DATABASE {_TEMPLATE} IS_TEMPLATE false;
+  END IF;
+END $$
+"""
 _MYSQL_OBJECTS = """
 SELECT JSON_ARRAY(IF(t.table_type = 'VIEW', 'VIEW', 'TABLE'), t.table_name, (
   SELECT COALESCE(GROUP_CONCAT(CONCAT('`', REPLACE(column_name, '`', '``'), '`')), '') FROM information_schema.columns c
@@ -44,7 +57,7 @@ def copying(server: DatabaseServer, database: str, tables: Collection[str]) -> I
         yield _postgres_copy(server, database, tables) if is_postgres else _mysql_copy(server, database)
     finally:
         drops = [f"DROP DATABASE IF EXISTS {name}" for name in (COPY, _TEMPLATE)]
-        server.query([_WRITABLE, *drops] if is_postgres else drops)
+        server.query([_WRITABLE, _AS_DROPPABLE, *drops] if is_postgres else drops)
 
 
 def _postgres_copy(server: DatabaseServer, database: str, tables: Collection[str]) -> str:
@@ -55,7 +68,7 @@ def _postgres_copy(server: DatabaseServer, database: str, tables: Collection[str
     server.container.run(["sh", "-c", _DUMP, dump, server.client], environment, _DUMP_SECONDS)
     if missing := set(tables) - server.read_schema([_TEMPLATE]).get(_TEMPLATE, {}).keys():
         raise Unreadable(f"its pg_dump did not copy {min(missing)}")
-    server.query([_WRITABLE, _UNCHECKED], _TEMPLATE)
+    server.query([_WRITABLE, _UNCHECKED, *_AS_TEMPLATE], _TEMPLATE)
     return (
         f"\\c {_TEMPLATE}\nDROP DATABASE IF EXISTS {COPY};\nCREATE DATABASE {COPY} TEMPLATE {_TEMPLATE};\n\\c {COPY}\n"
     )
