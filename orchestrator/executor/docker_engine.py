@@ -166,7 +166,7 @@ class DockerEngine(Engine):
             await self.pull(task)
             await self.prepare(task)
         except TaskRejected as error:
-            raise TaskFailed(f"starting container failed: {error}") from error
+            raise TaskFailed(f"starting container failed: {error}", is_node_fault=error.is_node_fault) from error
         await self._start(task)
 
     async def wait_healthy(self, task: Task) -> None:

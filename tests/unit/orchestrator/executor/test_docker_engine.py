@@ -67,6 +67,23 @@ def test_a_prepared_container_that_is_pruned_is_created_again() -> None:
     on_bed(scenario)
 
 
+def test_an_engine_that_goes_away_while_a_container_is_recreated_is_the_nodes_fault(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async def unreachable(*_: object) -> None:
+        raise TaskRejected("the engine is down", is_node_fault=True)
+
+    async def scenario(bed: LocalBed) -> None:
+        task = bed.task()
+        await bed.client.call("DELETE", f"containers/{await bed.engine.prepare(task)}")
+        monkeypatch.setattr(DockerEngine, "pull", unreachable)
+        with pytest.raises(TaskFailed) as failure:
+            await bed.engine.start(task)
+        assert failure.value.is_node_fault
+
+    on_bed(scenario)
+
+
 def test_stop_kills_after_the_grace_period() -> None:
     async def scenario(bed: LocalBed) -> None:
         script = "trap '' TERM; echo ready; while :; do sleep 0.05; done"
