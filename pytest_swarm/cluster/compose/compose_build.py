@@ -25,7 +25,7 @@ from pytest_swarm.cluster.images.building import (
     require_success,
 )
 from pytest_swarm.cluster.images.built_tags import draft_tag, fingerprint, keep_as, tag_for
-from pytest_swarm.cluster.images.legacy_builder import first_difference
+from pytest_swarm.cluster.images.legacy_builder import first_difference, with_owned_workdirs
 from pytest_swarm.cluster.images.platforms import inspect_image
 from pytest_swarm.runtime.secret_values import secret_values, values_in_file
 from swarm_loadgen.masking import Mask
@@ -133,5 +133,7 @@ def _needs_buildkit(build: ServiceBuild) -> str:
     """Return what the legacy builder, to which Compose falls back, has silently built differently."""
     if "dockerfile_inline" in build.settings:
         return "dockerfile_inline"
-    local = build.local
-    return first_difference(local.file.read_text("utf-8", "replace"), local.args) if local else ""
+    if (local := build.local) is None:
+        return ""
+    text = local.file.read_text("utf-8", "replace")
+    return first_difference(text, local.args) or ("WORKDIR after USER" if with_owned_workdirs(text) != text else "")

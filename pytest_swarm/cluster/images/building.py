@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import IO, TYPE_CHECKING
 
 from pytest_swarm.cluster.images.built_tags import draft_tag, keep_as, tag_for
-from pytest_swarm.cluster.images.legacy_builder import first_difference
+from pytest_swarm.cluster.images.legacy_builder import first_difference, with_owned_workdirs
 from pytest_swarm.cluster.images.platforms import inspect_image
 from pytest_swarm.runtime.env_values import values_in_env_files
 from pytest_swarm.runtime.host.engine_address import engine_environment
@@ -33,6 +33,7 @@ if TYPE_CHECKING:
 
 BUILD_SECONDS = 900
 _KIND = "service-image"
+_REWRITTEN = ".dockerfile.swarm-rollout"
 IMAGE_LABELS = {LABEL: _KIND}
 _UNAVAILABLE = (
     (r"buildx component is missing", "Docker's buildx plugin is missing: install it (docker-buildx)"),
@@ -226,13 +227,16 @@ def _packed_context(folder: Path, dockerfile: str) -> Iterator[tuple[IO[bytes], 
 
     root = str(folder.absolute())
     name, content = process_dockerfile(dockerfile, root)
+    original = (folder / dockerfile).read_text("utf-8", "replace")
+    if (rewritten := with_owned_workdirs(original)) != original:
+        name, content = _REWRITTEN, rewritten
     ignore_file = folder / ".dockerignore"
     lines = ignore_file.read_text("utf-8-sig", "replace").splitlines() if ignore_file.is_file() else []
     patterns = [line.strip() for line in lines if not line.startswith("#")]
     matcher = PatternMatcher([*patterns, f"!{name}"])
     for pattern in matcher.patterns:
         pattern.match = functools.partial(fnmatchcase, pat=pattern.cleaned_pattern)
-    # A Dockerfile from outside the context gets a random name, which `COPY .` must not take.
+    # A rewritten Dockerfile, or one from outside the context, gets another name, which `COPY .` must not take.
     ignored = "\n".join([*(patterns or [ignore_file.name]), name])
     added = [] if content is None else [(name, content), (ignore_file.name, ignored)]
     with create_archive(root, sorted(matcher.walk(root)), extra_files=added) as archive:

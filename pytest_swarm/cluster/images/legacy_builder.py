@@ -1,10 +1,12 @@
-"""Finds the parts of a Dockerfile that the legacy builder would build differently from BuildKit. Pure.
+"""Finds or rewrites the parts of a Dockerfile that the legacy builder builds differently from BuildKit. Pure.
 
 Options that the legacy builder does not know, such as `RUN --mount`, need no rule here because it rejects them.
 """
 
 from __future__ import annotations
 
+import itertools
+import json
 import re
 from collections.abc import Collection, Iterator
 
@@ -15,6 +17,8 @@ _HEREDOC = re.compile(r"""(?:^|\s)\d*<<-?\s*["']?[A-Za-z_]""")
 _AUTOMATIC_ARGUMENT = re.compile(r"\b(?:(?:BUILD|TARGET)(?:PLATFORM|OS|OSVERSION|ARCH|VARIANT)|TARGETSTAGE)\b")
 _GIT_SOURCE = re.compile(r"""(?:^|[\s"])(?:git@|git://|ssh://|https?://\S+\.git(?:[#?\s"]))""")
 _ROOT = ("root", "0")
+_EMPTY_STAGE = "swarm-rollout-empty"
+_STAGE_NUMBER = re.compile(r"(?<=--from=)\d+(?=\s)")
 
 
 def first_difference(dockerfile: str, arguments: Collection[str]) -> str:
@@ -23,12 +27,11 @@ def first_difference(dockerfile: str, arguments: Collection[str]) -> str:
     directives = dict(_directives(lines))
     if "syntax" in directives and not _STANDARD_FRONTEND.match(directives["syntax"]):
         return f"the frontend {directives['syntax']}"
-    has_volume = has_user = False
+    has_volume = False
     for number, keyword, rest in _instructions(lines, directives.get("escape", "\\")):
         if keyword == "FROM":
-            has_volume = has_user = False
+            has_volume = False
         has_volume = has_volume or keyword == "VOLUME"
-        has_user = rest.partition(":")[0] not in _ROOT if keyword == "USER" else has_user
         automatic = [name for name in _AUTOMATIC_ARGUMENT.findall(rest) if name not in arguments]
         if keyword in ("RUN", "COPY", "ADD") and _HEREDOC.search(_QUOTED.sub("''", rest)):
             return f"the here-document in line {number}"
@@ -36,12 +39,35 @@ def first_difference(dockerfile: str, arguments: Collection[str]) -> str:
             return f"{automatic[0]} in line {number}"
         if keyword == "ADD" and _GIT_SOURCE.search(rest):
             return f"the Git repository in line {number}"
-        # The legacy builder discards writes to a volume, and makes root the owner of a new working directory.
+        # The legacy builder discards writes to a volume.
         if keyword == "RUN" and has_volume:
             return f"RUN after VOLUME in line {number}"
-        if keyword == "WORKDIR" and has_user:
-            return f"WORKDIR after USER in line {number}"
     return ""
+
+
+def with_owned_workdirs(dockerfile: str) -> str:
+    """Return a Dockerfile in which a new WORKDIR belongs to the current USER, as with BuildKit, and not to root.
+
+    A copy of an empty folder creates the directory with that owner. It needs no shell, and keeps an existing one.
+    """
+    lines = dockerfile.removeprefix("\ufeff").splitlines()
+    instructions = list(_instructions(lines, dict(_directives(lines)).get("escape", "\\")))
+    added: dict[int, str] = {}
+    user = "root"
+    for number, keyword, rest in instructions:
+        if keyword in ("FROM", "USER"):
+            user = rest.strip() if keyword == "USER" else "root"
+        elif keyword == "WORKDIR" and user.partition(":")[0] not in _ROOT:
+            owner = user if ":" in user else f"{user}:0"  # there may be no group of that name
+            added[number] = f"COPY --from={_EMPTY_STAGE} --chown={owner} {json.dumps(['/empty', rest.strip()])}\n"
+    if not added:
+        return dockerfile
+    first_stage = next((number for number, keyword, _ in instructions if keyword == "FROM"), 0)
+    added[first_stage] = f"FROM scratch AS {_EMPTY_STAGE}\nWORKDIR /empty\n"
+    for (number, keyword, _), (end, _, _) in itertools.pairwise([*instructions, (len(lines) + 1, "", "")]):
+        for index in range(number - 1, end - 1) if keyword == "COPY" else ():
+            lines[index] = _STAGE_NUMBER.sub(lambda stage: str(int(stage[0]) + 1), lines[index])
+    return "".join(f"{added.get(number, '')}{line}\n" for number, line in enumerate(lines, 1))
 
 
 def _directives(lines: list[str]) -> Iterator[tuple[str, str]]:

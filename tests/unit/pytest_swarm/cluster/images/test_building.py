@@ -10,6 +10,7 @@ import pytest
 from docker.errors import BuildError
 
 from pytest_swarm.cluster.images import built_tags
+from pytest_swarm.cluster.images.legacy_builder import with_owned_workdirs
 from pytest_swarm.cluster.images.services import (
     BadImage,
     Build,
@@ -103,7 +104,6 @@ def test_a_failure_of_buildkit_is_final(engine: Any, tmp_path: Path, docker_comm
         ("FROM a\nADD https://git.test/shop.git#v1 /src", "the Git repository in line 2"),
         ("# syntax=shop/frontend:1\nFROM a", "the frontend shop/frontend:1"),
         ("FROM a\nVOLUME /data\nRUN seed", "RUN after VOLUME in line 3"),
-        ("FROM a\nUSER app\nWORKDIR /app", "WORKDIR after USER in line 3"),
     ],
 )
 def test_the_legacy_builder_gets_nothing_that_it_would_build_differently(
@@ -214,3 +214,13 @@ def test_only_tags_that_are_both_old_and_surplus_are_removed(engine: Any, monkey
     built_tags.keep_as(tags[0], "shop:latest", engine)
 
     assert engine.removed == [tags[1]]
+
+
+def test_a_workdir_after_a_user_is_created_with_that_owner() -> None:
+    text = "ARG V\nFROM a\nUSER app\nWORKDIR /my app\nFROM b\nWORKDIR /b\nCOPY --from=0 /x /x\nRUN y --from=0 z"
+
+    assert with_owned_workdirs(text).splitlines() == [
+        *("ARG V", "FROM scratch AS swarm-rollout-empty", "WORKDIR /empty", "FROM a", "USER app"),
+        *('COPY --from=swarm-rollout-empty --chown=app:0 ["/empty", "/my app"]', "WORKDIR /my app"),
+        *("FROM b", "WORKDIR /b", "COPY --from=1 /x /x", "RUN y --from=0 z"),
+    ]
