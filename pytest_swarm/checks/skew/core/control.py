@@ -6,16 +6,16 @@ import contextlib
 import dataclasses
 import time
 from collections.abc import Iterator, Sequence
+from typing import NamedTuple
 
 from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
 from pytest_swarm.analysis.audits.release.replay import Notice, ReplayCode
-from pytest_swarm.analysis.audits.release.skew import Method
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.checks.skew.core.evidence import VersionAge
 from pytest_swarm.checks.skew.core.intent import Intent
 from pytest_swarm.checks.skew.core.leftovers import Leftovers
 from pytest_swarm.checks.skew.core.logged_errors import logged_errors
-from pytest_swarm.checks.skew.core.method_choice import why_also_replay, why_not_rerun
+from pytest_swarm.checks.skew.core.method_choice import MethodChoice, choose_methods
 from pytest_swarm.checks.skew.core.plan import Choices, plan
 from pytest_swarm.checks.skew.core.reference import FreshStack, Reference
 from pytest_swarm.checks.skew.core.replays import Replays
@@ -145,7 +145,7 @@ def establish(
     old = stages.live()
     tally = Tally(has_accepted=bool(choices.accept))
     started = clock.now()
-    replayer, notices = _replayer(visited.recorder, stages)
+    replayer, recording_notices = _replayer(visited.recorder, stages)
     replayer.status_only = workload.status_only
     steps = list(replayer.expected)
     if probe := _probe_among(steps):
@@ -153,39 +153,20 @@ def establish(
     combinations = plan(backend.layout, choices, has_writes=any(step.is_write for step in steps))
     reference = _reference(stages, visited, workload, tally, replayer.mask, resources or Resources())
     intent = Intent(reference, tally) if reference and visited.sources.old_folder else None
-
-    reruns = None
-    reason = "tests are repeated only in a disposable stack" if visited.tests and not reference else ""
-    if reference and choices.method is not Method.REPLAY:
-        reason = why_not_rerun(reference, old, choices, combinations, progress)
-        if not reason:
-            reason = why_also_replay(reference, old, choices)
-            reruns = Reruns(reference, intent, tally, replayer.mask) if reference.counted else None
-    replays = None
-    must_replay = bool(reruns is None or visited.sources.explore_seconds or visited.sources.has_visits)
-    tries_replay = must_replay or bool(reason)
-    if tries_replay:
-        progress("replaying the recording on the old version")
-        try:
-            replays = Replays(replayer, stages, tally, can_log_in=visited.recorder.scope.allow_writes)
-        except NothingRecorded as error:
-            if must_replay:
-                raise
-            notices.append(notice(ReplayCode.RECORDING_LIMITED, limit=f"nothing was replayed: {error}"))
+    choice = choose_methods(reference, old, choices, combinations, progress) if reference else _replay_only(visited)
+    reruns = Reruns(reference, intent, tally, replayer.mask) if reference and choice.reruns else None
+    replays, has_tried_replay, replay_notices = _replay_control(choice, visited, replayer, stages, tally, progress)
 
     attempts, send = _load_requests(steps, reruns, replays, old.send)
     captured = as_load.capture(replayer, attempts, old.send)
-    assets = _served_assets(list(visited.recorder.assets.values()), old.send, replayer.mask, notices)
+    assets, asset_notices = _served_assets(list(visited.recorder.assets.values()), old.send, replayer.mask)
     stored = None
     if backend.layout.is_disposable:
         stored = StoredData(backend, tally, status_only=workload.status_only)
         assets = _compare_tasks(stages, stored, reruns, replays, tally, assets)
         # The second task still has its log.
         tally.excused |= logged_errors(backend.logs(started - visited.seconds)).keys()
-    if stages.why_no_copy is None and not stages.remove_twin():
-        stages.why_no_copy = "no request reached a copy of a service that the release changes"
-    if stages.why_no_copy and replays:
-        _log_in_again(replayer, replays, old.send)
+    _remove_second_task(stages, replayer, replays, old.send)
     # Verified after other logins, which may end the session of the load.
     routes = as_load.verified(replayer, captured, send)
     return SkewControl(
@@ -198,11 +179,11 @@ def establish(
         intent=intent,
         reruns=reruns,
         replays=replays,
-        replay_reason=reason if replays else "",
-        has_tried_replay=tries_replay,
+        replay_reason=choice.reason if replays else "",
+        has_tried_replay=has_tried_replay,
         stored=stored,
         assets=assets,
-        notices=notices,
+        notices=[*recording_notices, *replay_notices, *asset_notices],
         mask=replayer.mask,
         seconds=clock.now() - started,
     )
@@ -216,18 +197,51 @@ def _probe_among(steps: Sequence[ReplayStep]) -> Probe | None:
     return None
 
 
-def _log_in_again(replayer: Replayer, replays: Replays, old: Send) -> None:
-    if any(step.is_login for step in replayer.expected):
+def _replay_only(visited: Visit) -> MethodChoice:
+    reason = "tests are repeated only in a disposable stack" if visited.tests else ""
+    return MethodChoice(reruns=False, replays=True, reason=reason)
+
+
+class _ReplayControl(NamedTuple):
+    replays: Replays | None
+    was_tried: bool
+    notices: Sequence[Notice] = ()
+
+
+def _replay_control(
+    choice: MethodChoice, visited: Visit, replayer: Replayer, stages: Stages, tally: Tally, progress: Progress
+) -> _ReplayControl:
+    """Raises NothingRecorded, unless the reruns cover all sources."""
+    is_required = bool(not choice.reruns or visited.sources.explore_seconds or visited.sources.has_visits)
+    if not (is_required or choice.replays):
+        return _ReplayControl(None, was_tried=False)
+    progress("replaying the recording on the old version")
+    try:
+        replays = Replays(replayer, stages, tally, can_log_in=visited.recorder.scope.allow_writes)
+    except NothingRecorded as error:
+        if is_required:
+            raise
+        limited = notice(ReplayCode.RECORDING_LIMITED, limit=f"nothing was replayed: {error}")
+        return _ReplayControl(None, was_tried=True, notices=[limited])
+    return _ReplayControl(replays, was_tried=True)
+
+
+def _remove_second_task(stages: Stages, replayer: Replayer, replays: Replays | None, old: Send) -> None:
+    """Without a copy, the replay logs in again on the remaining task."""
+    if stages.why_no_copy is None and not stages.remove_twin():
+        stages.why_no_copy = "no request reached a copy of a service that the release changes"
+    if stages.why_no_copy and replays and any(step.is_login for step in replayer.expected):
         replayer.replay(around_writes(replays.control.steps), ReplayRouting(old, old))
 
 
-def _served_assets(recorded: Sequence[Request], old: Send, mask: Mask, notices: list[Notice]) -> list[Request]:
-    """Return the assets that the old version serves again, and add a notice about the others."""
+def _served_assets(recorded: Sequence[Request], old: Send, mask: Mask) -> tuple[list[Request], list[Notice]]:
+    """Return the assets that the old version serves again, and a notice about the others."""
     served = asset_check.served(recorded, old)
-    if failing := [asset for asset in recorded if asset not in served]:
-        example = asset_paths.shown(failing[0].path, mask)
-        notices.append(notice(ReplayCode.ASSETS_FAIL_ON_OLD, count=len(failing), total=len(recorded), example=example))
-    return served
+    failing = [asset for asset in recorded if asset not in served]
+    if not failing:
+        return served, []
+    example = asset_paths.shown(failing[0].path, mask)
+    return served, [notice(ReplayCode.ASSETS_FAIL_ON_OLD, count=len(failing), total=len(recorded), example=example)]
 
 
 def _replayer(recorder: Recorder, stages: Stages) -> tuple[Replayer, list[Notice]]:
