@@ -10,7 +10,7 @@ from pytest_swarm.stack.accessories import is_accessory
 from pytest_swarm.stack.migrations import is_migration, why_dormant
 
 _WORD = re.compile(r"tests?|tester|e2e|specs?|pytest|rspec|phpunit|cypress|playwright|behave|jest|vitest|hurl")
-_IDLE = "entrypoint: [], command: [tail, -f, /dev/null]"
+_IDLE: Body = {"entrypoint": [], "command": ["tail", "-f", "/dev/null"]}
 """Its own command would run the tests, and its image may have none."""
 
 
@@ -40,13 +40,14 @@ def stands_alone(name: str, services: Mapping[str, Body], active: Collection[str
     return all(is_accessory(other, services[other]) for other in others)
 
 
-def overrides(name: str, services: Mapping[str, Body], active: Collection[str]) -> dict[str, str]:
-    """Return the YAML settings that let Compose create a runner and its dependencies, by service."""
-    found = dict.fromkeys(_inactive_dependencies(name, services, active), "profiles: !reset []")
+def overrides(name: str, services: Mapping[str, Body], active: Collection[str]) -> dict[str, Body]:
+    """Return the settings that let Compose create a runner and its dependencies, by service. None removes a key."""
+    found: dict[str, Body] = {other: {"profiles": None} for other in _inactive_dependencies(name, services, active)}
     if name in services:
+        found[name] = {"profiles": None, "ports": None, **_IDLE}
         # Browsers are given the host's IPC namespace for its shared memory.
-        memory = ", ipc: !reset null, shm_size: 2g" if services[name].get("ipc") == "host" else ""
-        found[name] = f"profiles: !reset [], ports: !reset [], {_IDLE}{memory}"
+        if services[name].get("ipc") == "host":
+            found[name] |= {"ipc": None, "shm_size": "2g"}
     return found
 
 

@@ -14,7 +14,7 @@ from pytest_swarm.stack.migrations import DormantPlan, plan_dormant
 from pytest_swarm.stack.release_plan import ReleaseRequest
 from pytest_swarm.stack.runner_service import is_runner, overrides, stands_alone
 
-_AS_JOB = "profiles: !reset [], scale: !reset null, deploy: {mode: replicated-job, replicas: 1}"
+_AS_JOB: Body = {"profiles": None, "scale": None, "deploy": {"mode": "replicated-job", "replicas": 1}}
 
 
 class _Declared(NamedTuple):
@@ -33,22 +33,30 @@ def with_dormant_migration(
     plan = plan_dormant(old.services, released, {*new.active, *overrides(runner, *new)}, request)
     if runner and runner != request.service and not stands_alone(runner, *old):
         plan = dataclasses.replace(plan, runner=runner)
-
-    def enabling(version: _Declared, file: Path) -> list[Path]:
-        changes = overrides(runner, *version) | ({plan.run: _AS_JOB} if plan.run in version.services else {})
-        if not changes:
-            return []
-        lines = ["services:"]
-        for name, settings in changes.items():
-            if image := version.services[name].get("image"):
-                changes[name] = f"{settings}, image: {json.dumps(image)}"
-            lines.append(f"  {json.dumps(name)}: {{{changes[name]}}}")
-        file.write_text("\n".join(lines), "utf-8")
-        return [file]
-
     if request.to:
-        request = dataclasses.replace(request, to=(*request.to, *enabling(new, folder / "new.yml")))
-    return [*files, *enabling(old, folder / "old.yml")], request, plan
+        enabling = _write_override(_enabled(new, runner, plan.run), folder / "new.yml")
+        request = dataclasses.replace(request, to=(*request.to, *enabling))
+    return [*files, *_write_override(_enabled(old, runner, plan.run), folder / "old.yml")], request, plan
+
+
+def _enabled(version: _Declared, runner: str, migration: str) -> dict[str, Body]:
+    """Return the settings that enable both services, and keep the images that `_read` has found."""
+    changes = overrides(runner, *version)
+    if migration in version.services:
+        changes[migration] = _AS_JOB
+    for name, settings in changes.items():
+        if image := version.services[name].get("image"):
+            changes[name] = settings | {"image": image}
+    return changes
+
+
+def _write_override(services: dict[str, Body], file: Path) -> list[Path]:
+    """Return the file, unless there is nothing to write."""
+    if not services:
+        return []
+    # JSON is YAML, but has no tags. No service's name or image has a space, so this matches only values.
+    file.write_text(json.dumps({"services": services}).replace(": null", ": !reset null"), "utf-8")
+    return [file]
 
 
 def _read(paths: Sequence[Path], progress: Callable[[str], None]) -> _Declared:
