@@ -107,8 +107,6 @@ class Code(FindingKind):
         "the proxy still sends requests to stopped tasks of {service}, whose addresses will soon be unreachable: "
         "configure it to resolve the name again, or to use the service's virtual IP",
     )
-    # Programs may match on this published code, so it stays.
-    NO_IPVS = _UNPROVEN, "not reported by this version, whose services have virtual IPs on every kernel"
     LOST_ONLY_BEFORE = (
         _UNPROVEN,
         "requests were lost only before the change began: the service was not ready, or fails without any change",

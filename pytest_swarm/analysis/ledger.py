@@ -17,7 +17,7 @@ from pytest_swarm.analysis import downtime
 from pytest_swarm.analysis.connection_tracking import TaskPlace
 from pytest_swarm.analysis.entry import Entry, ServerEvent
 from pytest_swarm.analysis.held_connections import WebSockets
-from pytest_swarm.analysis.kinds import NOT_JUDGED, format_kinds
+from pytest_swarm.analysis.kinds import NOT_JUDGED
 from pytest_swarm.analysis.log_join import join
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import Phase, of_kind, operations_in
@@ -250,10 +250,6 @@ class Ledger:
     def sum_line(self) -> str:
         """Format the counts by class, such as `sent 500 = 492 answered + 8 reset`. Empty classes are omitted."""
         return format_sum(self.sent, self.requested, self.counts)
-
-    def _kinds_line(self) -> str:
-        """Format the counts of lost requests by kind. Kept for users: an earlier reference lists it."""
-        return f"lost: {format_kinds(self.kinds)}"
 
     def change_lines(self) -> list[str]:
         """Format how successful responses differ from those before the change, one line each."""

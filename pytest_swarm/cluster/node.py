@@ -156,9 +156,6 @@ class Node:
                 return text
         raise RuntimeError(f"{self.name}: {command[0]} printed nothing")
 
-    def _open_socket_to_owner(self) -> None:
-        """Do nothing: the API socket always belongs to the user who runs pytest. An earlier reference lists this."""
-
     def close(self) -> None:
         """Close the client's connections. The container keeps running."""
         if self._client is not None:

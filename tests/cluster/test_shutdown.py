@@ -11,7 +11,6 @@ import pytest
 
 from pytest_swarm import Cluster, Healthcheck, Load, LoadRun, Service, ShutdownAudit, ShutdownNotTested
 from pytest_swarm.checks.shutdown.after_loads import ShutdownAfterLoads, StopTarget
-from pytest_swarm.cluster.services.service_spec import with_container
 from tests.cluster.conftest import COMMAND, NEXT_IMAGE, QUICK
 
 pytestmark = pytest.mark.cluster
@@ -117,7 +116,7 @@ def test_the_new_version_is_tested_although_it_was_rolled_back(
 ) -> None:
     web = deploy(replicas=2, env=GRACEFUL)
     with load(web, rate=5) as run:
-        web.put_back(with_container(web.inspect()["Spec"], Image=NEXT_IMAGE, Env=["BLOCK_SECONDS=0.2"]))
+        web.update(image=NEXT_IMAGE, env={**QUICK, "GRACEFUL": "0"})
         web.rollback()
     tasks = running_tasks(web)
 

@@ -185,11 +185,6 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
         return {ABANDONED_KEY: sum(audit.abandoned for audit in (self, *self.others))}
 
     @property
-    def is_route_too_fast(self) -> bool:
-        """Whether the route responds within 5 ms. The verdict does not depend on it, but programs may read it."""
-        return self.latency_seconds < 0.005
-
-    @property
     def headline(self) -> str:
         """One line with the result."""
         subject = f"the shutdown of {self.image or self.service}"

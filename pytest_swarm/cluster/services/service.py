@@ -17,7 +17,7 @@ from pytest_swarm.cluster.access import Goal, SwarmAccess
 from pytest_swarm.cluster.logs.task_logs import LogReader, last_lines, plain_log
 from pytest_swarm.cluster.services import conditions, service_spec
 from pytest_swarm.cluster.services.changes import SpecChange, submit_change
-from pytest_swarm.cluster.services.conditions import AT_REST, ROLLED_BACK, UPDATED, is_running
+from pytest_swarm.cluster.services.conditions import ROLLED_BACK, UPDATED, is_running
 from pytest_swarm.cluster.services.convergence import Convergence
 from pytest_swarm.cluster.services.disturbance import Disturbance, warn_of_missed_moment
 from pytest_swarm.cluster.services.observer import TaskObserver
@@ -322,20 +322,6 @@ class Service:
         """
         submit_change(self, change, timeout)
         self.unawaited_goal = None
-
-    def put_back(self, spec: Spec, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
-        """Restore an earlier specification in full, and wait until the service has converged."""
-        goal = Goal(self, pinned_image_of(spec), ends=AT_REST)
-        return SpecChange(OperationKind.RESTORE, lambda _: dict(spec), goal, timeout).apply()
-
-    def take_back(self, before: Spec, changed: Spec, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
-        """Revert the change from specification `before` to `changed`, keeping later changes by other clients.
-
-        Raises ChangedSince, and changes nothing, if another client has changed the same field.
-        """
-        goal = Goal(self, pinned_image_of(before), ends=AT_REST)
-        revert = functools.partial(service_spec.reverted, before=before, changed=changed)
-        return SpecChange(OperationKind.RESTORE, revert, goal, timeout).apply()
 
     def scale(self, replicas: Replicas, *, wait: bool = True, timeout: Duration = CONVERGE_SECONDS) -> Operation:
         """Set the number of replicas, and wait until exactly that many are running.

@@ -201,32 +201,6 @@ def without_empty(value: Any) -> Any:
     return {key: kept for key, item in value.items() if (kept := without_empty(item))}
 
 
-class ChangedSince(Exception):
-    """Another client has changed a field that was to be reverted."""
-
-
-def reverted(spec: Mapping[str, Any], before: Mapping[str, Any], changed: Mapping[str, Any]) -> Spec:
-    """Undo the change from `before` to `changed`, keeping later changes. Raises ChangedSince if they conflict."""
-    return dict(_reverted(spec, before, changed, "specification"))
-
-
-def _reverted(now: Any, before: Any, changed: Any, name: str) -> Any:
-    if before == changed or now == before:
-        return now
-    if all(isinstance(version, Mapping) for version in (now, before, changed)):
-        result = dict(now)
-        for key in {**before, **changed}:
-            value = _reverted(now.get(key), before.get(key), changed.get(key), key)
-            if value is None and key not in before:
-                result.pop(key, None)
-            elif value is not None or key in now:
-                result[key] = value
-        return result
-    if now != changed:
-        raise ChangedSince(f"another client has changed its {name} from {changed} to {now}")
-    return before
-
-
 def with_forced_update(spec: Mapping[str, Any]) -> Spec:
     """Increment `ForceUpdate`, which replaces every task and changes nothing else."""
     template = spec["TaskTemplate"]

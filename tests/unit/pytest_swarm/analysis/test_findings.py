@@ -6,7 +6,7 @@ STABLE = {
     "invalid": "cut-short in-flight unsent too-few-requests rate-too-low version-missing locustfile-exit-code "
     "control-unused control-failed log-incomplete log-unreadable rate-missed-phase load-missed-phase "
     "node-went-down stand-in-lagged stand-in-unread",
-    "unproven": "no-task-replaced service-not-reached stale-upstreams no-ipvs lost-only-before lost-before cut-before "
+    "unproven": "no-task-replaced service-not-reached stale-upstreams lost-only-before lost-before cut-before "
     "no-change-seen only-cached versions-still-mixed no-change-during-load",
     "caveat": "reach-unknown upstreams-unknown same-version only-bodies-changed only-reconnected rate-lowered "
     "stalled-during-migration",

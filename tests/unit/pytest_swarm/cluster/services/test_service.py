@@ -17,7 +17,7 @@ from pytest_swarm.cluster.logs import task_logs
 from pytest_swarm.cluster.services import waits
 from pytest_swarm.cluster.services.conditions import OperationFailed
 from pytest_swarm.cluster.services.service import Service
-from pytest_swarm.cluster.services.service_spec import ChangedSince, Deployment, reverted, with_image, with_policy
+from pytest_swarm.cluster.services.service_spec import Deployment, with_image
 
 NO_LEADER = APIError("503", explanation="rpc error: code = Unknown desc = The swarm does not have a leader. ...")
 LATE = APIError("500", explanation="rpc error: code = DeadlineExceeded desc = context deadline exceeded")
@@ -137,33 +137,6 @@ def test_only_the_requested_change_is_sent() -> None:
 def spec_of(image: str, replicas: int = 2, **more: Any) -> dict[str, Any]:
     template = {"ContainerSpec": {"Image": image, "Env": ["A=1"]}}
     return {"TaskTemplate": template, "Mode": {"Replicated": {"Replicas": replicas}}, **more}
-
-
-def test_only_the_changes_of_a_check_are_reverted() -> None:
-    """Another client has scaled the service and added a variable meanwhile."""
-    before = spec_of("web:1@sha256:00")
-    changed = with_policy(with_image(before, "web:2"), "start-first", 2)
-    now = {**changed, "Mode": {"Replicated": {"Replicas": 5}}, "Labels": {"team": "shop"}}
-    now["TaskTemplate"] = {"ContainerSpec": {"Image": "web:2", "Env": ["A=1", "B=2"]}}
-
-    back = reverted(now, before, changed)
-
-    assert back["TaskTemplate"]["ContainerSpec"] == {"Image": "web:1@sha256:00", "Env": ["A=1", "B=2"]}
-    assert back["Mode"] == {"Replicated": {"Replicas": 5}}
-    assert back["Labels"] == {"team": "shop"}
-    assert "UpdateConfig" not in back
-    assert reverted(changed, before, changed) == reverted(before, before, changed) == before
-
-
-def test_a_service_that_others_have_updated_is_not_reverted() -> None:
-    before = spec_of("web:1")
-    manager = Manager()
-    manager.image = "web:3"
-
-    with pytest.raises(ChangedSince, match=r"^another client has changed its Image from web:2 to web:3$"):
-        service_of(manager).take_back(before, with_image(before, "web:2"))
-
-    assert manager.changes == 0
 
 
 class FourTasks(Manager):
