@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator, Callable
 from typing import TYPE_CHECKING
 
 from aiohttp import web
+from prometheus_client import CONTENT_TYPE_PLAIN_0_0_4, generate_latest
 
 from orchestrator.admin import metrics_rules
 from orchestrator.config import Config, host_and_port
@@ -57,9 +58,8 @@ class _Metrics:
             metrics += metrics_rules.manager_metrics(manager.state, self._drains, is_leader=manager.is_leader)
         if raft_status is not None:
             metrics += metrics_rules.raft_metrics(raft_status)
-        return web.Response(
-            body=metrics_rules.exposition(metrics).encode(), headers={"Content-Type": metrics_rules.CONTENT_TYPE}
-        )
+        body = generate_latest(metrics_rules.Snapshot(metrics))
+        return web.Response(body=body, headers={"Content-Type": CONTENT_TYPE_PLAIN_0_0_4})
 
     async def _queued_requests(self) -> int:
         if not self._haproxy.admin_socket.exists():

@@ -1,4 +1,4 @@
-"""A node's metrics in the Prometheus text format, under the names that Docker Engine uses. Pure.
+"""A node's metrics for Prometheus, under the names that Docker Engine uses. Pure.
 
 The metrics for Raft, drains and queued requests exist only in `swarmd`.
 """
@@ -7,14 +7,13 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 
 from msgspec import Struct
+from prometheus_client.core import CounterMetricFamily, Metric
+from prometheus_client.core import GaugeMetricFamily as Gauge
 
 from orchestrator.model.consensus import ConsensusStatus
 from orchestrator.model.node import NodeState
 from orchestrator.model.task import TaskState
 from orchestrator.state.cluster_state import ClusterState
-
-CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
-GAUGE, COUNTER = "gauge", "counter"
 
 
 class DrainTimeouts(Struct):
@@ -38,67 +37,61 @@ class DrainTimeouts(Struct):
         self.counted = frozenset(task_id for task_id in sorted(self.counted) if task_id in state.tasks)
 
 
-class Metric(Struct, frozen=True):
-    """A metric family: its name, help text, and values by label set."""
+class Snapshot(Struct, frozen=True):
+    """Metrics in the form of a collector, which `prometheus_client.generate_latest` takes."""
 
-    name: str
-    help: str
-    values: Mapping[str, float]
-    type: str = GAUGE
+    metrics: Iterable[Metric]
 
-
-def exposition(metrics: Iterable[Metric]) -> str:
-    """The response body of `GET /metrics`."""
-    return "".join(f"{line}\n" for metric in metrics for line in _lines(metric))
+    def collect(self) -> Iterable[Metric]:
+        return self.metrics
 
 
-def _lines(metric: Metric) -> Iterator[str]:
-    yield f"# HELP {metric.name} {metric.help}"
-    yield f"# TYPE {metric.name} {metric.type}"
-    for labels, value in metric.values.items():
-        yield f"{metric.name}{f'{{{labels}}}' if labels else ''} {value:.17g}"
+def _by_state(name: str, documentation: str, counts: Mapping[str, int]) -> Metric:
+    metric = Gauge(name, documentation, labels=["state"])
+    for state, count in counts.items():
+        metric.add_metric([state], count)
+    return metric
 
 
 def node_metrics(node_id: str, swarm_id: str, *, is_manager: bool, queued: int) -> Iterator[Metric]:
     """The metrics of every node."""
     if node_id:
-        labels = f'node_id="{node_id}",swarm_id="{swarm_id}"'
-        yield Metric("swarm_node_info", "Information related to the swarm", {labels: 1})
-    yield Metric("swarm_node_manager", "Whether this node is a manager or not", {"": int(is_manager)})
-    yield Metric("swarm_ingress_held_requests", "Requests waiting for a task at this node's HTTP ingress", {"": queued})
+        info = Gauge("swarm_node_info", "Information related to the swarm", labels=["node_id", "swarm_id"])
+        info.add_metric([node_id, swarm_id], 1)
+        yield info
+    yield Gauge("swarm_node_manager", "Whether this node is a manager or not", int(is_manager))
+    yield Gauge("swarm_ingress_held_requests", "Requests waiting for a task at this node's HTTP ingress", queued)
 
 
 def manager_metrics(state: ClusterState, drains: DrainTimeouts, *, is_leader: bool) -> Iterator[Metric]:
     """A manager's metrics of the swarm's objects."""
-    yield Metric("swarm_manager_leader", "Indicates if this manager node is a leader", {"": int(is_leader)})
+    yield Gauge("swarm_manager_leader", "Indicates if this manager node is a leader", int(is_leader))
     nodes = Counter(node.reported_state for node in state.nodes.values())
-    by_state = {f'state="{each}"': nodes[each] for each in sorted(NodeState)}
-    yield Metric("swarm_manager_nodes", "The number of nodes", by_state)
+    by_state = {str(each): nodes[each] for each in sorted(NodeState)}
+    yield _by_state("swarm_manager_nodes", "The number of nodes", by_state)
     tasks = Counter(task.status.state for task in state.tasks.values())
-    by_state = {f'state="{each.name.lower()}"': tasks[each] for each in TaskState}
-    yield Metric("swarm_manager_tasks_total", "The number of tasks in the cluster object store", by_state)
+    by_state = {each.name.lower(): tasks[each] for each in TaskState}
+    yield _by_state("swarm_manager_tasks_total", "The number of tasks in the cluster object store", by_state)
     for kind in ("services", "networks", "secrets", "configs"):
         help_text = f"The number of {kind} in the cluster object store"
-        yield Metric(f"swarm_manager_{kind}_total", help_text, {"": len(getattr(state, kind))})
+        yield Gauge(f"swarm_manager_{kind}_total", help_text, len(getattr(state, kind)))
     help_text = "Tasks that were stopped with open connections because their drain timed out"
-    yield Metric("swarm_manager_drain_timeouts_total", help_text, {"": drains.timeouts}, COUNTER)
+    yield CounterMetricFamily("swarm_manager_drain_timeouts_total", help_text, drains.timeouts)
     help_text = "Connections that were open when a drain timed out"
-    yield Metric("swarm_manager_connections_cut_off_total", help_text, {"": drains.connections}, COUNTER)
+    yield CounterMetricFamily("swarm_manager_connections_cut_off_total", help_text, drains.connections)
 
 
 def raft_metrics(status: ConsensusStatus) -> Iterator[Metric]:
     """A manager's Raft metrics."""
-    yield Metric("swarm_raft_leader_known", "Whether this manager knows a leader", {"": int(bool(status.leader))})
-    yield Metric("swarm_raft_term", "The current Raft term; each election increments it", {"": status.term})
-    yield Metric("swarm_raft_committed_index", "Index of the last committed Raft entry", {"": status.commit_index})
-    yield Metric(
-        "swarm_raft_applied_index",
-        "Index of the last Raft entry that this manager has applied",
-        {"": status.applied_index},
-    )
+    yield Gauge("swarm_raft_leader_known", "Whether this manager knows a leader", int(bool(status.leader)))
+    yield Gauge("swarm_raft_term", "The current Raft term; each election increments it", status.term)
+    yield Gauge("swarm_raft_committed_index", "Index of the last committed Raft entry", status.commit_index)
+    yield Gauge("swarm_raft_applied_index", "Index of the last applied Raft entry", status.applied_index)
     peers = Counter(peer.connected for peer in status.peers)
-    by_state = {'state="connected"': peers[True], 'state="disconnected"': peers[False]}
-    yield Metric("swarm_raft_peers", "The number of other managers, by their state as seen from this manager", by_state)
+    by_state = {"connected": peers[True], "disconnected": peers[False]}
+    yield _by_state(
+        "swarm_raft_peers", "The number of other managers, by their state as seen from this manager", by_state
+    )
 
 
 def queued_requests(statistics: str, server: str) -> int:

@@ -41,7 +41,11 @@ def test_pure_code_imports_only_data_modules_and_pure_code() -> None:
     packages = {module_name(path) for path in paths if path.name == "__init__.py"}
 
     def is_allowed(module: str, imported: str) -> bool:
-        return imported in pure or imported in packages or within(imported, "durationpy", "msgspec", *PURE_STDLIB)
+        return (
+            imported in pure
+            or imported in packages
+            or within(imported, "durationpy", "msgspec", "prometheus_client.core", *PURE_STDLIB)
+        )
 
     assert violations(list(pure.values()), is_allowed) == []
 

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import durationpy
+import prometheus_client
 import pytest
 
 from orchestrator.state.levels import MAX_FEATURE_LEVEL
@@ -105,8 +106,9 @@ def install(container: Any) -> None:
     site = f"/{SITE_PACKAGES}/orchestrator"
     assert container.exec_run(["find", site, "-type", "f", "-delete"])[0] == 0
     assert container.put_archive(site, source_of(CURRENT))
-    # The package has its dependencies with it. The last release lacks this one.
-    assert container.put_archive(f"/{SITE_PACKAGES}", source_of(Path(durationpy.__file__).parent, "durationpy"))
+    # The package has its dependencies with it. The last release lacks these.
+    for module in (durationpy, prometheus_client):
+        assert container.put_archive(f"/{SITE_PACKAGES}", source_of(Path(module.__file__).parent, module.__name__))
     # Precompile, as the package does.
     assert container.exec_run(["python3", "-m", "compileall", "-qf", site])[0] == 0
 

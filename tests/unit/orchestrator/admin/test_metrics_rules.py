@@ -1,13 +1,10 @@
 """A node's Prometheus metrics."""
 
-from orchestrator.admin.metrics_rules import (
-    DrainTimeouts,
-    Metric,
-    exposition,
-    manager_metrics,
-    node_metrics,
-    queued_requests,
-)
+from collections.abc import Iterable
+
+from prometheus_client import Metric, generate_latest
+
+from orchestrator.admin.metrics_rules import DrainTimeouts, Snapshot, manager_metrics, node_metrics, queued_requests
 from orchestrator.model.task import TaskState
 from orchestrator.state.actions import ConfirmWithdrawal, ReleaseEndpoint, SetDesiredState
 from tests.support.builders import Scene, make_node, make_running_task, make_spec
@@ -21,18 +18,8 @@ hold60-1,BACKEND,0,0,11,11,
 """
 
 
-def test_metric_is_written_in_the_exposition_format() -> None:
-    text = exposition([Metric("swarm_manager_nodes", "The number of nodes", {'state="ready"': 3, 'state="down"': 0})])
-    assert text.splitlines() == [
-        "# HELP swarm_manager_nodes The number of nodes",
-        "# TYPE swarm_manager_nodes gauge",
-        'swarm_manager_nodes{state="ready"} 3',
-        'swarm_manager_nodes{state="down"} 0',
-    ]
-
-
-def test_large_numbers_lose_no_digit() -> None:
-    assert exposition([Metric("swarm_raft_term", "", {"": 123456789})]).endswith("swarm_raft_term 123456789\n")
+def exposition(metrics: Iterable[Metric]) -> str:
+    return generate_latest(Snapshot(metrics)).decode()
 
 
 def test_tasks_are_counted_by_state() -> None:
@@ -40,10 +27,10 @@ def test_tasks_are_counted_by_state() -> None:
     make_running_task(scene, scene.create(make_spec()).id, "n1")
     text = exposition(manager_metrics(scene.state, DrainTimeouts(), is_leader=True))
     lines = text.splitlines()
-    assert "swarm_manager_leader 1" in lines
-    assert 'swarm_manager_tasks_total{state="running"} 1' in lines
-    assert 'swarm_manager_tasks_total{state="failed"} 0' in lines
-    assert "swarm_manager_services_total 1" in lines
+    assert "swarm_manager_leader 1.0" in lines
+    assert 'swarm_manager_tasks_total{state="running"} 1.0' in lines
+    assert 'swarm_manager_tasks_total{state="failed"} 0.0' in lines
+    assert "swarm_manager_services_total 1.0" in lines
 
 
 def test_drain_timeout_is_counted_once() -> None:
@@ -58,11 +45,11 @@ def test_drain_timeout_is_counted_once() -> None:
         drains.update(scene.state)
         assert (drains.timeouts, drains.connections) == (1, 2)
     text = exposition(manager_metrics(scene.state, drains, is_leader=True))
-    assert "# TYPE swarm_manager_drain_timeouts_total counter\nswarm_manager_drain_timeouts_total 1\n" in text
+    assert "# TYPE swarm_manager_drain_timeouts_total counter\nswarm_manager_drain_timeouts_total 1.0\n" in text
 
 
 def test_held_requests_are_the_sessions_of_the_hold_server() -> None:
     assert queued_requests(STATISTICS, "hold") == 4
     text = exposition(node_metrics("n1", "s1", is_manager=False, queued=4))
-    assert 'swarm_node_info{node_id="n1",swarm_id="s1"} 1\n' in text
-    assert "swarm_ingress_held_requests 4\n" in text
+    assert 'swarm_node_info{node_id="n1",swarm_id="s1"} 1.0\n' in text
+    assert "swarm_ingress_held_requests 4.0\n" in text
