@@ -44,6 +44,11 @@ class _Groups:
         key = whole if whole in self.by_cause and reason.has_fix else (reason.cause, reason.cure)
         return self.by_cause.setdefault(key, _Group(reason))
 
+    def of_sessions(self) -> list[_Group]:
+        """Return the rejected sessions. A task that changes versions takes its session along."""
+        causes = (SkewCause.OLD_SESSIONS, SkewCause.NEW_SESSIONS)
+        return [group for group in self.by_cause.values() if group.reason.cause in causes]
+
     def broken_with(self, status: int) -> list[_Group]:
         """Return the fault of the new version itself, if it has this status. Until its fix, no more can be told."""
         own = [group for group in self.by_cause.values() if group.reason.cause is SkewCause.OWN_FAULT]
@@ -94,6 +99,8 @@ def _add_failures(groups: _Groups, failures: Mapping[TaskFailure, list[Cell]], r
         homes = [by_name[first.state, name] for name in earlier if (first.state, name) in by_name]
         if not found[failure].has_fix:
             homes += groups.broken_with(failure.status)
+        if first.state.is_span and failure.is_denied:
+            homes += groups.of_sessions()
         group = group or next(iter(homes), None) or groups.of(found[failure])
         group.failures.append(failure)
         firsts.setdefault(first.state, group)

@@ -25,7 +25,7 @@ def test_every_recording_is_tested():
 
 
 @pytest.mark.parametrize("name", CODES)
-def test_a_recording_has_the_problems_of_its_run(name):
+def test_a_recording_keeps_its_problems(name):
     result = result_of(read_recording(FOLDER / f"{name}.json.gz"))
 
     problems = problems_of(result, KEYWORDS)
