@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 
 from pytest_swarm.checks.shutdown.observation import INSTANT_SECONDS, SLOW_SECONDS, WAITED_SECONDS, ObservedStop
 
+_MAX_DEPENDENT_ROUTES = 3
 _MAX_STOPS = 3
 _LEAD_SECONDS = 2.0
 _CONTROL_MARGIN_SECONDS = 0.3
@@ -26,6 +27,8 @@ class StopVariation:
     """Whether idle clients send a request as soon as the listener closes."""
     at_dependency: bool = True
     """Whether a request may be suspended at its dependency."""
+    first_request: int = 0
+    """The index of the first planned request that may be suspended there."""
     control_seconds: float = 0.0
     """How long such a request is first suspended without a signal, to see whether that alone fails it."""
     suspends_until_grace: bool = False
@@ -45,9 +48,11 @@ class Untested:
 def stop_until_confirmed(stop_task: Callable[[StopVariation], ObservedStop]) -> list[ObservedStop]:
     """Return the stops that count. After abandoned requests, repeat until one more stop agrees or two disagree."""
     stops = [stop_task(FIRST_ATTEMPT)]
-    if stops[0].dependency_suspension and not (stops[0].abandoned or stops[0].has_evidence):
-        # The handler gave up on its dependency, as on a cache, and responded without it.
-        stops = [stop_task(StopVariation(at_dependency=False))]
+    for tried in range(1, _MAX_DEPENDENT_ROUTES + 1):
+        if stops[0].dependency_suspension and not (stops[0].abandoned or stops[0].has_evidence):
+            # The handler gave up on its dependency, as on a cache, and responded without it. Another route may need it.
+            another = StopVariation(at_dependency=tried < _MAX_DEPENDENT_ROUTES, first_request=stops[0].request + 1)
+            stops = [stop_task(another)]
     attempt = _repetition_of(stops[0])
     while stops[0].abandoned and not is_confirmed(stops) and len(stops) < _MAX_STOPS:
         later = stop_task(attempt)
@@ -71,6 +76,7 @@ def stop_with_signal(
         server_signal=signal,
         is_second_opinion=True,
         at_dependency=first.dependency_suspension is not None,
+        first_request=first.request,
         suspends_until_grace=first.was_killed and not first.has_stopped_listening,
     )
     stop = stop_task(attempt)
@@ -139,6 +145,7 @@ def _repetition_of(first: ObservedStop) -> StopVariation:
         lead_seconds=_LEAD_SECONDS if may_be_other_timeout else 0.0,
         asks_for_rejection=_has_only_cut_suspensions(first) and first.latency >= INSTANT_SECONDS,
         at_dependency=first.dependency_suspension is not None,
+        first_request=first.request,
         control_seconds=_control_seconds(first),
     )
 

@@ -126,6 +126,7 @@ def _plan(task: RunningTask, traffic: CandidateRequests, attempt: StopVariation)
         "is_second_opinion": attempt.is_second_opinion,
         "lead_seconds": attempt.lead_seconds,
         "asks_for_rejection": attempt.asks_for_rejection,
+        "first_request": attempt.first_request,
         "at_dependency": attempt.at_dependency and task.container["HostConfig"]["NetworkMode"] != "host",
         "control_seconds": attempt.control_seconds,
         "suspends_until_grace": attempt.suspends_until_grace,

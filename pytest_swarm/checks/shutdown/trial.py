@@ -141,7 +141,8 @@ class ShutdownTrial:
         stopper.traffic = self.stopper.traffic
         with contextlib.suppress(*check_errors()):
             at_dependency = first.dependency_suspension is not None
-            stop = stopper.stop(StopVariation(is_second_opinion=True, at_dependency=at_dependency))
+            attempt = StopVariation(is_second_opinion=True, at_dependency=at_dependency, first_request=first.request)
+            stop = stopper.stop(attempt)
             return _OldStop(stop, stopper.definition)
         return None
 

@@ -100,10 +100,9 @@ def _route_of(plan: Plan, address: Address, number: int) -> ProbeRoute:
 def prefer_dependent(plan: Plan, first: Choice, sockets: SocketLookup) -> Choice:
     """Return the first of the user's requests that is served, and waits for another service; else `first`."""
     requests = plan["requests"]
-    numbers = [
-        number for number in range(first.number, plan["own"]) if requests[number]["scheme"] == first.route.scheme
-    ]
-    if len(numbers) < 2:
+    start = max(first.number, plan["first_request"])
+    numbers = [number for number in range(start, plan["own"]) if requests[number]["scheme"] == first.route.scheme]
+    if numbers == [first.number]:
         return first
     for number in numbers:
         route = _route_of(plan, first.route.address, number)

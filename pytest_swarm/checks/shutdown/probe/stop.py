@@ -59,6 +59,7 @@ class ProbedStop:
         self._choice = choice
         if self._at_dependency and self._needs_suspensions():
             self._choice = prefer_dependent(plan, choice, sockets)
+        self._at_dependency &= self._choice.number >= plan["first_request"]
         if self._choice.number != choice.number:
             self._latency = lowest_latency(self._choice)
         self._sockets = sockets

@@ -13,13 +13,15 @@ from typing import Any
 import pytest
 
 import pytest_swarm.load.generator
-from pytest_swarm import InvalidRun, LoadFailed
+from pytest_swarm import BudgetBroken, InvalidRun, LoadFailed
 from pytest_swarm.analysis.load_settings.settings import parse_settings
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.analysis.task_lifetimes import Transition
 from pytest_swarm.analysis.task_spans import TaskSpan
+from pytest_swarm.checks.recorded_run import result_of
 from pytest_swarm.load.generator import cooldown_for
 from pytest_swarm.load.launcher import CONFIG_FILE
+from pytest_swarm.measure.recording_file import RECORDING_FILE, read_recording
 from pytest_swarm.measure.service_load import ServiceLoad
 from pytest_swarm.measure.service_target import cooldown_after, cooldown_after_checks
 from pytest_swarm.runtime.messages import KEYWORDS
@@ -136,6 +138,11 @@ def test_an_exception_drains_the_load_and_keeps_its_result(stage: Stage, error: 
     ]
 
 
+def lose_a_second_request(stage: Stage) -> None:
+    (first,) = stage.target._started.load.generator.reader.records()
+    stage.end_with([first, dataclasses.replace(first, request_id="load1-000002", request_class="refused")], {})
+
+
 def _interrupt(*_: object) -> None:
     raise KeyboardInterrupt
 
@@ -150,8 +157,7 @@ def test_an_interrupted_run_keeps_what_it_has_proved(stage: Stage, phase: str) -
     stage.end("answered")
 
     def change() -> None:
-        (first,) = stage.target._started.load.generator.reader.records()
-        stage.end_with([first, dataclasses.replace(first, request_id="load1-000002", request_class="refused")], {})
+        lose_a_second_request(stage)
         if phase == "change":
             _interrupt()
         elif phase == "cooldown":
@@ -167,6 +173,16 @@ def test_an_interrupted_run_keeps_what_it_has_proved(stage: Stage, phase: str) -
     assert (conclusion.result, conclusion.totals) == ("interrupted", "1 of 2 lost so far.")
     assert [problem.lost for problem in problems] == [1]
     assert set(ENDED[1:]) <= set(stage.actions)
+
+
+def test_the_saved_recording_has_the_problems_of_the_run(stage: Stage) -> None:
+    stage.end("answered")
+
+    with pytest.raises(BudgetBroken), stage.run as run:
+        lose_a_second_request(stage)
+
+    replayed = result_of(read_recording(run.folder / RECORDING_FILE))
+    assert verdict_of(replayed, KEYWORDS)[1] == verdict_of(run.result, KEYWORDS)[1] != []
 
 
 def test_an_error_of_the_diagnosis_does_not_replace_the_interruption(stage: Stage) -> None:

@@ -44,8 +44,17 @@ def test_a_finished_handler_needs_no_control() -> None:
     assert attempts_for(stop, stop)[1].control_seconds == 0
 
 
-def test_a_handler_that_responds_without_its_dependency_is_replaced_by_slow_clients() -> None:
-    assert [attempt.at_dependency for attempt in attempts_for(at_dependency(200, 0.5), clean())] == [True, False]
+def test_after_a_handler_that_responds_without_its_dependency_the_next_route_decides() -> None:
+    """A page that needs no database once passed a server that closed its pool too early."""
+    failing = at_dependency(500, 0.1, request=2)
+
+    assert [attempt.first_request for attempt in attempts_for(at_dependency(200, 0.5), failing, failing)] == [0, 1, 2]
+
+
+def test_slow_clients_replace_the_third_such_handler() -> None:
+    attempts = attempts_for(*[at_dependency(200, 0.5)] * 3, clean())
+
+    assert [attempt.at_dependency for attempt in attempts] == [True, True, True, False]
 
 
 def test_a_stop_whose_control_fails_confirms_nothing() -> None:
