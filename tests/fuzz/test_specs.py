@@ -135,7 +135,7 @@ def test_services() -> None:
         {"TaskTemplate": {"Resources": {"Reservations": {"NanoCPUs": 2**63 - 1, "MemoryBytes": 2**63 - 1}}}},
         {"TaskTemplate": {"Placement": {"Constraints": ["node.ip!=999"], "MaxReplicas": 2**63 - 1}}},
         {"TaskTemplate": {"ContainerSpec": {"StopGracePeriod": 2**63 - 1, "OomScoreAdj": 2**63 - 1}}},
-        {"Labels": {"swarm.drain-timeout": "9" * 60 + "h"}},
+        {"Labels": {"swarm.drain-timeout": "2562047h"}},
     ],
 )
 def test_extreme_but_valid_specs_are_admitted(change: dict[str, Any]) -> None:

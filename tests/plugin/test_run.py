@@ -9,12 +9,12 @@ from pytest_swarm.analysis.findings import Code
 from tests.unit.pytest_swarm.rollouts import books, load_run
 
 
-def test_the_findings_are_empty_until_the_block_ends_and_keep_their_older_names() -> None:
+def test_the_findings_are_empty_until_the_block_ends() -> None:
     ledger, operation = books(60, None)
     reason = Code.ROUTE_NOT_JUDGED(route="GET /")
     result = load_run(ledger, [operation], findings=[reason, Code.NOT_CHECKED(limit="no log")])
     measurement = SimpleNamespace(
-        config=result.config, workload=result.settings, start=lambda: None, finish=lambda outcome: result
+        config=result.config, workload=result.settings, start=lambda: None, finish=lambda _: result, interrupted=None
     )
 
     with Run(measurement) as run:

@@ -112,7 +112,7 @@ def test_an_old_recording_opens_and_a_new_one_keeps_the_outcome(tmp_path: Path) 
     for phase in document["phases"]:
         for operation in phase["operations"]:
             operation.update(is_superseded=True, missed_moment="starting")
-    (tmp_path / "edited").write_text(json.dumps(document))
+    (tmp_path / "edited").write_bytes(gzip.compress(json.dumps(document).encode()))
     save_input(read_recording(tmp_path / "edited")[0], tmp_path / "new")
 
     assert outcomes(old) == {(False, "")}

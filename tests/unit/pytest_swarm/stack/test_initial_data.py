@@ -27,7 +27,9 @@ def test_only_an_empty_database_is_migrated_and_never_by_the_change_itself():
 
 @pytest.mark.parametrize("leaves_tables", [False, True])
 def test_a_failed_migration_is_an_error_that_says_what_to_do(leaves_tables):
-    with pytest.raises(OperationFailed, match=r"failed in the old version of web: exit 1; make it succeed .*'$"):
+    with pytest.raises(
+        OperationFailed, match=r"failed in the old version of web: exit 1; if only the new version .*'$"
+    ):
         steps("up", tables=[False, leaves_tables], failure="exit 1")
 
 

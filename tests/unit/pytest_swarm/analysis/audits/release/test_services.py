@@ -29,7 +29,8 @@ def crash(time: float, line: str | None = "KeyError: 1", version: str = "shop:1"
 
 
 def test_failures_are_grouped_by_version_and_by_the_rollback() -> None:
-    failures, _ = judge_failures([crash(13), crash(14), crash(16, version="shop:2"), crash(31)], BEGAN, RELEASE)
+    crashes = [crash(13), crash(14), crash(16, "OSError: full", version="shop:2"), crash(31)]
+    failures, _ = judge_failures(crashes, BEGAN, RELEASE)
     audit = ServicesAudit(watched=("worker",), failures=failures)
     release = ReleaseAudit(services=(ReleasedService("worker", "shop:1", "shop:2"),))
 
@@ -40,7 +41,7 @@ def test_failures_are_grouped_by_version_and_by_the_rollback() -> None:
         "old worker crashed after the rollback: task: non-zero exit (1)",
         "new worker crashed during the update: task: non-zero exit (1)",
     ]
-    assert evidence(old, "log") + evidence(new, "log") == ["old worker: KeyError: 1", "new worker: KeyError: 1"]
+    assert evidence(old, "log") + evidence(new, "log") == ["old worker: KeyError: 1", "new worker: OSError: full"]
     assert audit.metrics() == {"services_failed": 1}
 
 
