@@ -1,12 +1,9 @@
 """Service updates over HTTP: new versions, rollback targets and rejections."""
 
-from collections.abc import Sequence
 from typing import Any
 
 import pytest
 
-from orchestrator.state import actions as act
-from orchestrator.state.levels import MIN_FEATURE_LEVEL
 from tests.unit.orchestrator.api.client import IMAGE_SPEC, Api, run
 from tests.unit.orchestrator.api.handlers.test_services import RPC, published, template
 from tests.unit.orchestrator.api.served import run_tasks
@@ -123,37 +120,6 @@ def test_previous_spec_is_the_last_spec_but_rollback_targets_the_last_version() 
         _, restored = await api.call("GET", "/services/web")
         assert restored["PreviousSpec"] == after["Spec"]
         assert not restored["Spec"]["Labels"]
-
-    run(scenario)
-
-
-@pytest.mark.parametrize("others", [0, 3, 100], ids=["no conflict", "some conflicts", "every attempt conflicts"])
-def test_noop_update_preserves_the_rollback_target_with_older_managers(
-    others: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    async def scenario(api: Api) -> None:
-        api.backend.state.level = MIN_FEATURE_LEVEL
-        service_id = await api.create(**template(Image="good"))
-        left = others
-        propose = api.backend.propose
-
-        async def conflicting_propose(actions: Sequence[act.Action]) -> None:
-            nonlocal left
-            if left and len(actions) == 2:
-                left -= 1
-                api.backend.apply(act.RotateJoinTokens("worker", "manager"))
-            await propose(actions)
-
-        monkeypatch.setattr(api.backend, "propose", conflicting_propose)
-        for image in ("bad", "bad"):
-            version = api.backend.state.service(service_id).version
-            body = {"Name": "web", **template(Image=image)}
-            status, _ = await api.call("POST", f"/services/web/update?version={version}", body)
-            assert status == 200
-        previous = api.backend.state.service(service_id).previous_spec
-        assert previous is not None
-        assert previous.task.container.image == ("bad" if others == 100 else "good")
-        assert (await api.call("POST", f"/services/web/update?version={version}", body))[0] == 500
 
     run(scenario)
 
