@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-import fcntl
 import functools
 import itertools
-import os
 import shutil
 import time
 from collections import deque
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -43,6 +41,7 @@ from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.host.engine_client import connect_host, docker_host_warning
 from pytest_swarm.runtime.host.entry_point import INTERRUPTED, UsageError
 from pytest_swarm.runtime.host.error_format import format_error
+from pytest_swarm.runtime.host.report_lock import exclusive
 from pytest_swarm.runtime.host.writable import write_atomically
 from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.runtime.one_line import one_line
@@ -65,23 +64,8 @@ def bench(plan: Plan, console: Console, dialect: Dialect) -> int:
     plan = plan.matching(session.baseline or ())
     if obstacle := next(plan.obstacles(), None):
         raise UsageError(obstacle)
-    assert session.report_dir is not None
-    with _exclusive(session.report_dir):
+    with exclusive(session.report_dir, "--report-dir"):
         return _run(plan, session, console)
-
-
-@contextlib.contextmanager
-def _exclusive(folder: Path) -> Iterator[None]:
-    """Lock the report folder, because a second benchmark would remove the first one's records. Raises UsageError."""
-    folder.mkdir(parents=True, exist_ok=True)
-    with contextlib.ExitStack() as resources:
-        lock = os.open(folder, os.O_RDONLY)
-        resources.callback(os.close, lock)
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            raise UsageError(f"another benchmark is writing to {folder}: wait for it, or change --report-dir") from None
-        yield
 
 
 def _run(plan: Plan, session: Session, console: Console) -> int:

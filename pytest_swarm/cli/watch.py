@@ -29,6 +29,7 @@ from pytest_swarm.measure.result import ChangeOutcome
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.errors import message_of
 from pytest_swarm.runtime.host.entry_point import UsageError
+from pytest_swarm.runtime.host.report_lock import exclusive
 from pytest_swarm.runtime.messages import Message
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.waiting import DeadlineExceeded
@@ -62,10 +63,11 @@ def watch(args: argparse.Namespace, progress: Progress) -> int:
         raise UsageError(*error.args) from None
     sources = sources_from(args, workload, is_disposable=False)
     console = Console(progress, is_quiet=args.quiet)
-    reporter = Reporter("watch", session_options, console, args.junitxml, args.dialect)
     deploy = DeployCommand(command, undo, console)
     not_run = f"`{display_name(command)}` was NOT run"
     with contextlib.closing(deploy), contextlib.ExitStack() as cleanup:
+        cleanup.enter_context(exclusive(session_options.report_dir, "--report-dir"))
+        reporter = Reporter("watch", session_options, console, args.junitxml, args.dialect)
         try:
             require_command(command)
             if undo:

@@ -6,6 +6,7 @@ the plugin imports locust, which would patch the sockets of the whole pytest pro
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import os
 from collections.abc import Generator, Sequence
@@ -77,10 +78,14 @@ def pytest_sessionstart(session: pytest.Session) -> None:
     uses_files = own.options.report_dir or own.options.save or own.options.compare
     if uses_files and workers.is_controller(session.config):
         from pytest_swarm.runtime.host.entry_point import UsageError
+        from pytest_swarm.runtime.host.report_lock import exclusive
         from pytest_swarm.session.comparison import load_baseline
 
         try:
             load_baseline(own)
+            locked = contextlib.ExitStack()
+            session.config.add_cleanup(locked.close)
+            locked.enter_context(exclusive(own.report_dir, "--swarm-report-dir"))
         except UsageError as error:
             raise pytest.UsageError(str(error)) from None
 

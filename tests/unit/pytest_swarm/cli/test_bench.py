@@ -346,7 +346,7 @@ def test_a_second_benchmark_in_the_same_folder_is_refused_at_once(machine: Machi
 
     run("--scenario", "article", "--engine", "docker")
 
-    assert "another benchmark is writing to" in refusals[0]
+    assert "another session is writing to" in refusals[0]
     assert len(saved()["rows"][0]["runs"]) == 1
 
 
