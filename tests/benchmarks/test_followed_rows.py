@@ -9,7 +9,6 @@ from collections.abc import Callable, Mapping
 
 import pytest
 
-from pytest_swarm.analysis.audits.release.schema import MAX_ROWS
 from pytest_swarm.checks.schema.keyed_tables import WINDOW_ROWS
 from pytest_swarm.checks.schema.probes import DatabaseProbe, ServerProbe, SqliteProbe
 from pytest_swarm.cluster.local import Cluster
@@ -39,7 +38,7 @@ def seconds_of(probe: DatabaseProbe) -> float:
     started = time.perf_counter()
     (count,) = probe.counts().values()
     seconds = time.perf_counter() - started
-    assert count.rows == MAX_ROWS
+    assert count.rows in (SMALL, LARGE)
     assert [len(window) for window in count.windows or ()] == [WINDOW_ROWS, WINDOW_ROWS]
     return seconds
 

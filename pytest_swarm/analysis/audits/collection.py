@@ -97,7 +97,7 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
 
     def doubts(self) -> list[RunFinding]:
         """Return why a run that would pass is unproven."""
-        audits = (self.replay, self.skew, self.acceptance, self.sweeps)
+        audits = (self.replay, self.skew, self.acceptance, self.sweeps, self.schema)
         return self.missing_evidence() + [doubt for audit in audits if audit for doubt in audit.doubts()]
 
     def missing_evidence(self) -> list[RunFinding]:

@@ -11,7 +11,6 @@ from typing import Any, Protocol
 
 import msgspec
 
-from pytest_swarm.analysis.audits.release.schema import MAX_ROWS
 from pytest_swarm.checks.schema import key_windows, keyed_tables, locks, row_counts, sqlite_rows
 from pytest_swarm.checks.schema.keyed_tables import KeyedTable
 from pytest_swarm.checks.schema.row_counts import Count, Counts, TableName
@@ -74,9 +73,8 @@ class ServerProbe:
             return self._with_windows(self._mysql_counts())
         counts: dict[TableName, Count] = {}
         for database in self._databases:
-            counts |= self._with_windows(
-                row_counts.counts_of(self._rows(row_counts.POSTGRES_COUNTS, database)), database
-            )
+            rows = self._rows([row_counts.POSTGRES_TIMEOUT, row_counts.POSTGRES_COUNTS], database)
+            counts |= self._with_windows(row_counts.counts_of(rows), database)
         return counts
 
     def innodb_ids(self) -> Mapping[str, int]:
@@ -165,7 +163,7 @@ class SqliteProbe:
     def _read_on(self, node: Container) -> dict[str, dict[str, Count]]:
         """Only hashes leave the node."""
         root = f"/proc/{self._container.details['State']['Pid']}/root"
-        plan = {"root": root, "paths": list(self._paths), "salt": _SALT, "max_rows": MAX_ROWS}
+        plan = {"root": root, "paths": list(self._paths), "salt": _SALT}
         arguments, variables = invocation([sqlite_copy.__name__, keyed_tables.__name__, sqlite_rows.__name__])
         output = node.run(["python3", *arguments], variables | {"PLAN": json.dumps(plan)})
         if output.status:
@@ -192,7 +190,7 @@ class SqliteProbe:
 
 def sqlite_counts(connection: sqlite3.Connection) -> dict[str, Count]:
     """Return each table of a file by its name. Raises sqlite3.Error."""
-    return _counts_of(sqlite_rows.rows_in(connection, _SALT, MAX_ROWS))
+    return _counts_of(sqlite_rows.rows_in(connection, _SALT))
 
 
 def _counts_of(tables: Iterable[SqliteTable]) -> dict[str, Count]:

@@ -6,24 +6,26 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from pytest_swarm.analysis.audits.release.schema import MAX_ROWS, RewrittenTable
+from pytest_swarm.analysis.audits.release.schema import RewrittenTable
 from pytest_swarm.checks.schema.key_windows import Window
 from pytest_swarm.checks.schema.keyed_tables import quoted
 from pytest_swarm.stack.database.catalog import checked, name_of
 
 _TABLES_PER_QUERY = 100  # a query is one argument of a command, and their length is limited
 MYSQL_LOCK_TIMEOUT = "SET lock_wait_timeout = 2"
+POSTGRES_TIMEOUT = "SET statement_timeout = '60s'"
+"""Counting may take longer than other queries. The caller gives up first, and so knows why."""
 
 # One table that is locked or forbidden must not fail the whole statement.
-POSTGRES_COUNTS = f"""
+POSTGRES_COUNTS = """
 SELECT json_build_array(current_database(), CASE n.nspname WHEN 'public' THEN '' ELSE n.nspname || '.' END || c.relname,
   ARRAY(SELECT attname FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped ORDER BY attnum),
   CASE WHEN has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')
     AND NOT row_security_active(c.oid)
     AND c.oid NOT IN (SELECT relation FROM pg_locks WHERE locktype = 'relation' AND mode = 'AccessExclusiveLock')
   THEN substring(query_to_xml(
-    format('SELECT count(*) AS n FROM (SELECT FROM %s LIMIT {MAX_ROWS}) t', c.oid::regclass), false, true, ''
-  )::text FROM '<n>([0-9]+)')::int END,
+    format('SELECT count(*) AS n FROM %s', c.oid::regclass), false, true, ''
+  )::text FROM '<n>([0-9]+)')::bigint END,
   (WITH RECURSIVE tree(id) AS (
      SELECT c.oid UNION ALL SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = id WHERE c.relkind = 'p')
    SELECT coalesce(json_agg(json_build_array(p.oid::bigint, p.relfilenode::bigint, concat_ws(' ',
@@ -71,7 +73,7 @@ class Count(NamedTuple):
 
     columns: tuple[str, ...]
     rows: int | None
-    """The number of rows, at most `MAX_ROWS`; None if the table could not be read."""
+    """The number of rows; None if the table could not be read."""
     storage: tuple[Storage, ...] = ()
     key: tuple[str, ...] = ()
     """The columns of the primary key."""
@@ -130,7 +132,7 @@ def mysql_tables(rows: Iterable[Sequence[Any]]) -> dict[TableName, Count]:
 
 def mysql_counts(tables: Iterable[Count]) -> Iterator[str]:
     """Yield queries that together return one count for each table, in order."""
-    counts = [f"SELECT JSON_ARRAY(COUNT(*)) FROM (SELECT 1 FROM {each.sql_name} LIMIT {MAX_ROWS}) t" for each in tables]
+    counts = [f"SELECT JSON_ARRAY(COUNT(*)) FROM {each.sql_name}" for each in tables]
     for start in range(0, len(counts), _TABLES_PER_QUERY):
         yield "; ".join([MYSQL_LOCK_TIMEOUT, *counts[start : start + _TABLES_PER_QUERY]])
 

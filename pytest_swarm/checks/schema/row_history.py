@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from pytest_swarm.analysis.audits.release.schema import MAX_ROWS, StrandedRows, VanishedRows
+from pytest_swarm.analysis.audits.release.schema import StrandedRows, VanishedRows
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.schema.key_windows import Window
 from pytest_swarm.checks.schema.keyed_tables import WINDOW_ROWS
@@ -107,7 +107,8 @@ def stranded_rows(service: str, readings: Sequence[Reading]) -> Iterator[Strande
     last = on_new[-1].counts
     successors = [name for name in last if name not in original and _added(name, updated, last)]
     for name in sorted(original.keys() & migrated.keys() & updated.keys() & last.keys()):
-        written = _added(name, migrated, updated)
+        if not (successors and (written := _added(name, migrated, updated))):
+            continue
         is_abandoned = _rows_of(updated[name]) == _rows_of(last[name])
         # The migration has copied its rows there.
         copies = [other for other in successors if _copies(_rows_of(migrated[name]), [migrated.get(other)])]
@@ -127,15 +128,18 @@ def _count_gone(name: TableName, original: Counts, before: Counts, after: Counts
     """
     old = before[name]
     new = after[name]
-    if old.rows is None or new.rows is None:
+    if old.rows is None or new.rows is None or old == new:
         return 0
     had = min(old.rows, settled.rows or 0) if settled else old.rows
+    rows = _rows_of(old)
+    keys = _missing(old, new) | _replaced(rows, _rows_of(new)) if _are_comparable(old, new) else set()
+    if not keys and had <= new.rows:  # only a table that has lost rows is compared with the others
+        return 0
     archives = [other for other in after if other != name and set(after[other].columns) >= set(old.columns)]
     by_count = max(had - new.rows - _growth(archives, before, after), 0)
     if not _are_comparable(old, new):
         return by_count
-    rows = _rows_of(old)
-    gone = {key: rows[key] for key in _missing(old, new) | _replaced(rows, _rows_of(new))}
+    gone = {key: rows[key] for key in keys}
     if settled is not None and _are_comparable(settled, old):
         # A row that has only just appeared may be a job.
         earlier = _rows_of(settled)
@@ -186,18 +190,15 @@ def _missing(old: Count, new: Count) -> set[str]:
         keys = list(window)
         if not _is_whole(new):
             same_end = new.windows[min(end, len(new.windows) - 1)]
-            keys = keys[: _depth_seen(keys, same_end, old, new, is_first_end=not end)]
+            keys = keys[: _depth_seen(keys, same_end, old, new)]
         missing.update(key for key in keys if key not in present)
     return missing
 
 
-def _depth_seen(keys: Sequence[str], window: Collection[str], old: Count, new: Count, *, is_first_end: bool) -> int:
+def _depth_seen(keys: Sequence[str], window: Collection[str], old: Count, new: Count) -> int:
     """Return how many of an earlier window's keys lie within the range of this window."""
     if depths := [depth for depth, key in enumerate(keys) if key in window]:
         return depths[-1]
-    if (new.rows or 0) >= MAX_ROWS:
-        # The growth is unknown. Most tables grow at their last end.
-        return len(keys) if is_first_end else 0
     return len(keys) if (new.rows or 0) - (old.rows or 0) < WINDOW_ROWS else 0
 
 

@@ -35,16 +35,16 @@ class SqliteTable(NamedTuple):
     key_type: str = ""
 
 
-def rows_in(connection: sqlite3.Connection, salt: str, max_rows: int) -> list[SqliteTable]:
+def rows_in(connection: sqlite3.Connection, salt: str) -> list[SqliteTable]:
     """Raises sqlite3.Error."""
     connection.execute("PRAGMA trusted_schema = OFF")
     is_virtual = dict(connection.execute(_TABLES))
     # The storage of a search index shrinks whenever it is merged or rebuilt.
     internal = {name + suffix for name in is_virtual if is_virtual[name] for suffix in ("", *_SHADOW_SUFFIXES)}
-    return [_read_table(connection, name, salt, max_rows) for name in sorted(is_virtual.keys() - internal)]
+    return [_read_table(connection, name, salt) for name in sorted(is_virtual.keys() - internal)]
 
 
-def _read_table(connection: sqlite3.Connection, name: str, salt: str, max_rows: int) -> SqliteTable:
+def _read_table(connection: sqlite3.Connection, name: str, salt: str) -> SqliteTable:
     positions = dict(connection.execute("SELECT name, pk FROM pragma_table_info(?)", [name]))
     columns = tuple(positions)
     key = tuple(sorted((column for column in columns if positions[column]), key=positions.__getitem__))
@@ -52,7 +52,7 @@ def _read_table(connection: sqlite3.Connection, name: str, salt: str, max_rows: 
     rows = None
     hashes = None
     with contextlib.suppress(sqlite3.OperationalError):  # it may need a collation that only the application has
-        query = f"SELECT count(*) FROM (SELECT 1 FROM {quoted(name)} NOT INDEXED LIMIT {max_rows})"
+        query = f"SELECT count(*) FROM {quoted(name)} NOT INDEXED"
         (rows,) = connection.execute(query).fetchone()
         if key:
             hashes = _hashes(connection, KeyedTable(quoted(name), key, columns, rows), salt)
@@ -71,7 +71,7 @@ def _hashes(connection: sqlite3.Connection, table: KeyedTable, salt: str) -> lis
     return hashes
 
 
-def _read_file(root: str, path: str, salt: str, max_rows: int) -> list[SqliteTable]:
+def _read_file(root: str, path: str, salt: str) -> list[SqliteTable]:
     def copy(name: str, target: Path) -> bool:
         with contextlib.suppress(FileNotFoundError):
             shutil.copyfile(root + name, target)
@@ -82,7 +82,7 @@ def _read_file(root: str, path: str, salt: str, max_rows: int) -> list[SqliteTab
             return Path(root + name).stat().st_mtime_ns
         return None
 
-    read = functools.partial(rows_in, salt=salt, max_rows=max_rows)
+    read = functools.partial(rows_in, salt=salt)
     try:
         return read_copy(path, read, copy=copy, stat=modified, failure=SystemExit)
     except OSError as error:
@@ -92,5 +92,5 @@ def _read_file(root: str, path: str, salt: str, max_rows: int) -> list[SqliteTab
 def main() -> None:
     """Print the tables of each file of the `PLAN` as JSON, or exit with the problem."""
     plan = json.loads(os.environ["PLAN"])
-    files = {path: _read_file(plan["root"], path, plan["salt"], plan["max_rows"]) for path in plan["paths"]}
+    files = {path: _read_file(plan["root"], path, plan["salt"]) for path in plan["paths"]}
     json.dump(files, sys.stdout)

@@ -8,12 +8,12 @@ import functools
 import math
 import time
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
+from typing import TypeVar
 
 from msgspec import structs
 
 from pytest_swarm.analysis.audits.release.schema import (
-    MAX_ROWS,
     LockWait,
     RewrittenTable,
     SchemaAudit,
@@ -30,9 +30,10 @@ from pytest_swarm.checks.schema.row_history import Reading, stranded_rows, vanis
 from pytest_swarm.checks.schema.table_use import UseCounter
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.stack.database.container_access import read_errors
-from pytest_swarm.stack.database.schemas import QUICK_SECONDS, Schemas, gather
+from pytest_swarm.stack.database.schemas import QUICK_SECONDS, Schemas, TimedOut, gather
 from pytest_swarm.stack.database.snapshot import Snapshot
 
+_Counted = TypeVar("_Counted")
 _FRESH_SECONDS = 0.5
 """How long a reading may stand in for a new one."""
 
@@ -51,6 +52,7 @@ class DatabaseWatch:
         self._reusable_until = -math.inf
         self._rewritten: list[RewrittenTable] = []
         self._unwatched: dict[str, str] = {}
+        self._too_slow: set[str] = set()
 
     @contextlib.contextmanager
     def watching_migration(self, step: State = State.MIGRATION) -> Iterator[None]:
@@ -61,7 +63,7 @@ class DatabaseWatch:
         gather({name: watch.await_long_query for name, watch in watches.items()}, QUERY_SECONDS + QUICK_SECONDS)
         earlier = {name: readings[-1].counts for name, readings in self._readings.items() if readings}
         jobs = {name: functools.partial(watch.count_before, earlier.get(name)) for name, watch in watches.items()}
-        counted, uncounted = gather(jobs)
+        counted, uncounted = self._count(jobs)
         for name, readings in counted.items():
             for counts in readings:
                 self._add_reading(name, counts)
@@ -108,7 +110,7 @@ class DatabaseWatch:
         if step is not None:
             self._unread_steps |= dict.fromkeys(self._schemas.before, step)
         probes, _ = self._probes(self._schemas.before)
-        counted, _ = gather({name: probe.counts for name, probe in probes.items()}, QUICK_SECONDS)
+        counted, _ = self._count({name: probe.counts for name, probe in probes.items()})
         for name, counts in counted.items():
             self._add_reading(name, counts)
 
@@ -117,12 +119,12 @@ class DatabaseWatch:
         self._reusable_until = -math.inf
 
     def row_counts(self) -> dict[str, int]:
-        """Return the size of each table in the last reading, omitting those that are unreadable or too large."""
+        """Return the size of each table in the last reading, omitting those that are unreadable."""
         rows = Counter[str]()
         for name, readings in self._readings.items():
             counts = readings[-1].counts if readings and name not in self._unread_steps else {}
             rows.update({table: count.rows for (_, table), count in counts.items() if count.rows is not None})
-        return {table: count for table, count in rows.items() if count < MAX_ROWS}
+        return dict(rows)
 
     def compare(self) -> SchemaAudit | None:
         """Read the schemas again, and return what has changed since `read_before`; None without a database."""
@@ -162,9 +164,18 @@ class DatabaseWatch:
             rewritten_tables=tuple(dict.fromkeys(self._rewritten)),
             locks=self._locks() if self._watches else None,
             not_watched={name: "; ".join(reasons) for name, reasons in gaps.items() if name in after},
+            too_slow=tuple(sorted(self._too_slow)),
         )
 
+    def _count(self, jobs: Mapping[str, Callable[[], _Counted]]) -> tuple[dict[str, _Counted], dict[str, str]]:
+        counted, problems = gather(jobs)
+        self._too_slow |= {name for name, problem in problems.items() if isinstance(problem, TimedOut)}
+        return counted, problems
+
     def _add_reading(self, service: str, counts: Counts) -> None:
+        # The readings share the tables that have not changed, which are most.
+        earlier = self._readings[service][-1].counts if self._readings[service] else {}
+        counts = {name: earlier[name] if earlier.get(name) == count else count for name, count in counts.items()}
         self._readings[service].append(Reading(counts, self._unread_steps.pop(service, None)))
         self._reusable_until = time.monotonic() + _FRESH_SECONDS
 
@@ -196,7 +207,7 @@ class DatabaseWatch:
     def _count_after(self, services: Collection[str], step: State) -> None:
         probes, problems = self._probes(services)
         jobs = {name: functools.partial(self._watches[name].count_after, probe) for name, probe in probes.items()}
-        found, uncounted = gather(jobs)
+        found, uncounted = self._count(jobs)
         self._unread_steps |= dict.fromkeys(services, step)
         for name, counts in found.items():
             self._add_reading(name, counts)

@@ -214,6 +214,10 @@ def _without_server(container: Container, paths: Iterable[str]) -> tuple[None, S
     return None, {path: sqlite_files.read_copy(container, path, sqlite_catalog.tables_in) for path in paths}
 
 
+class TimedOut(str):
+    """The problem of a job that our own time limit has ended."""
+
+
 def gather(
     jobs: Mapping[_Key, Callable[[], _Value]], seconds: float = _READ_SECONDS
 ) -> tuple[dict[_Key, _Value], dict[_Key, str]]:
@@ -227,10 +231,10 @@ def gather(
     futures = {key: in_background(functools.partial(run, key), "schemas") for key in jobs}
     wait(futures.values(), seconds)
     results = {}
-    problems = {}
+    problems: dict[_Key, str] = {}
     for key, future in futures.items():
         if not future.done():
-            problems[key] = f"it was not read within {seconds:g} s"
+            problems[key] = TimedOut(f"it was not read within {seconds:g} s")
             continue
         try:
             results[key] = future.result()

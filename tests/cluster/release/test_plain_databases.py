@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from pytest_swarm.analysis.audits.release.schema import MAX_ROWS, SchemaAudit, TableUse
+from pytest_swarm.analysis.audits.release.schema import SchemaAudit, TableUse
 from pytest_swarm.checks.schema.watch import DatabaseWatch
 from pytest_swarm.runtime.host.ownership import Owner
 from pytest_swarm.stack.database.container_access import Container
@@ -182,10 +182,10 @@ def watched(watch: DatabaseWatch) -> SchemaAudit:
 
 
 @pytest.mark.parametrize("database", [POSTGRES, MARIADB], ids=["postgresql", "mariadb"])
-def test_vanished_rows_are_counted_up_to_a_bound(start: Start, tmp_path: Path, database: Database) -> None:
+def test_vanished_rows_are_counted_in_a_large_table(start: Start, tmp_path: Path, database: Database) -> None:
     container, run_sql = serve(start, tmp_path, database, DATABASE_URL=database.url)
     big, numbers = ('"a\'s B"', "generate_series(1, {})") if database is POSTGRES else ("`a's B`", "seq_1_to_{}")
-    run_sql(f"CREATE TABLE {big} AS SELECT * FROM {numbers.format(MAX_ROWS + 5)}; CREATE VIEW v AS SELECT * FROM {big}")
+    run_sql(f"CREATE TABLE {big} AS SELECT * FROM {numbers.format(100_005)}; CREATE VIEW v AS SELECT * FROM {big}")
     schemas = Schemas(lambda: [container], ())
     watch = DatabaseWatch(schemas)
     schemas.read_before()
@@ -194,7 +194,7 @@ def test_vanished_rows_are_counted_up_to_a_bound(start: Start, tmp_path: Path, d
         run_sql(f"TRUNCATE {big}; ALTER TABLE t_gone RENAME TO t_new; DELETE FROM t_reads")
 
     found = [(each.table, each.before, each.after) for each in watched(watch).vanished_rows]
-    assert found == [("a's B", MAX_ROWS, 0), ("t_reads", 1, 0)]
+    assert found == [("a's B", 100_005, 0), ("t_reads", 1, 0)]
 
 
 @pytest.mark.parametrize(

@@ -30,8 +30,6 @@ Kind = Literal[
     "unique-dropped",
 ]
 
-MAX_ROWS = 100_000
-"""Where the count of a table stops."""
 UPSERT_ERROR = "ON CONFLICT"
 """The error of an upsert that lacks its index names neither that nor the table."""
 _TABLES_SHOWN = 5
@@ -66,6 +64,11 @@ _MENTIONS_COLUMN = re.compile(r"\b(?:column|field)\b", re.IGNORECASE)
 class SchemaFinding(FindingKind):
     SCHEMA_NOT_COMPARED = Severity.NOTE, "the schema of {service} was not compared: {reason}"
     MIGRATION_NOT_WATCHED = Severity.NOTE, "the database {service} was not fully checked: {reason}"
+    ROWS_NOT_COUNTED = (
+        Severity.UNPROVEN,
+        "the rows of {service} were not counted in time, so the test may have missed deleted rows: use a smaller seed, "
+        "or a machine that is less busy",
+    )
     TABLE_REWRITTEN = (
         Severity.CAVEAT,
         "the migration rewrites {tables} under an exclusive lock, which blocks queries for as long as production's "
@@ -129,7 +132,7 @@ class VanishedRows(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     service: str
     database: str
     table: str
-    before: Annotated[int, Meta(description=f"The count stops at {MAX_ROWS}.")]
+    before: int
     after: int
     step: State = State.MIGRATION
     gone: Annotated[int, Meta(description="How many of the followed rows, which are a sample in a large table.")] = 0
@@ -143,8 +146,6 @@ class VanishedRows(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
         if self.after >= self.before:
             return f"{self.table} has other rows in place of at least {self.gone}"
         before = f"{self.before} rows" if self.before > 1 else f"{self.before} row"
-        if self.before >= MAX_ROWS:
-            before = f"at least {before}"
         return f"{self.table} went from {before} to {self.after}"
 
 
@@ -209,6 +210,7 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
     not_watched: Annotated[dict[str, str], Meta(description="Why a service's rows or locks are unknown.")] = field(
         default_factory=dict
     )
+    too_slow: Annotated[tuple[str, ...], Meta(description="The services whose rows took too long to count.")] = ()
 
     @property
     def has_changed(self) -> bool:
@@ -231,6 +233,9 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
         if self.locks is not None:
             metrics[LOCK_KEY] = max((route.seconds for route in self.blocked), default=0.0)
         return metrics
+
+    def doubts(self) -> list[RunFinding]:
+        return [SchemaFinding.ROWS_NOT_COUNTED(service=service) for service in self.too_slow]
 
     def findings(self) -> Sequence[RunFinding]:
         return [

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_swarm.analysis.audits.release.schema import MAX_ROWS, StrandedRows
+from pytest_swarm.analysis.audits.release.schema import StrandedRows
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.schema.keyed_tables import WINDOW_ROWS
 from pytest_swarm.checks.schema.row_counts import Count
@@ -70,7 +70,7 @@ def test_an_empty_archive_explains_as_many_rows_as_it_gains(archived, expected):
 
 
 LARGE = table(range(1000))
-HUGE = table(range(1000), rows=MAX_ROWS)
+HUGE = table(range(1000), rows=1_000_000)
 
 
 @pytest.mark.parametrize(
@@ -80,8 +80,9 @@ HUGE = table(range(1000), rows=MAX_ROWS)
         (LARGE, table(range(1300)), []),
         (LARGE, table(range(289), range(299, 1010)), [10]),
         (LARGE, table(range(300, 1300)), [600]),
-        (HUGE, table(range(2000), rows=MAX_ROWS), []),
-        (HUGE, table(range(300, 1100), rows=MAX_ROWS), [300]),
+        (HUGE, table(range(2000), rows=1_001_000), []),
+        (HUGE, table(range(300, 1100), rows=999_800), [300]),
+        (HUGE, table(range(1000), rows=599_999), [400_001]),
         (table(range(20)), table(range(20), edited=range(15)), [15]),
         (table(range(20)), table(range(20), edited=range(14)), []),
     ],

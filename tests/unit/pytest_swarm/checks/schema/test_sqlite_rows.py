@@ -67,4 +67,4 @@ def test_views_and_search_indexes_are_not_counted():
             'CREATE TABLE "a""b" AS SELECT 1 AS id; CREATE VIEW v AS SELECT 1;'
             "create  virtual\ntable search USING fts4(body, content='')"
         )
-        assert rows_in(connection, "salt", 10) == [SqliteTable('a"b', ("id",), key=(), rows=1)]
+        assert rows_in(connection, "salt") == [SqliteTable('a"b', ("id",), key=(), rows=1)]
