@@ -35,7 +35,7 @@ MAX_SECONDS = 600.0
 _MAX_REPETITIONS = 20
 _REPEAT_SECONDS = 45.0
 _ASSURED_REPETITIONS = 4
-"""The repetitions that confirm a constant failure, and so run however long they take, unless another is proven."""
+"""These run however long they take, unless another failure is proven. So do all that a frequent failure needs."""
 _PAUSE_SECONDS = 0.3
 """The pause between repetitions, so that one transient error does not fail them all."""
 _ROUTE_SECONDS = 1.0
@@ -251,7 +251,10 @@ class Trials:
             cells = self.cells(state)
             open_cells = [cell for cell in cells if cell.is_open and cell.subject.aspect in aspects]
             is_proven = any(cell.judgment is Judgment.FAILED for cell in cells)
-            if not open_cells or ((is_proven or count >= _ASSURED_REPETITIONS) and time.monotonic() > deadline):
+            # The judge's threshold grows with the number of subjects.
+            is_frequent = any(2 * cell.failures > cell.attempts and not cell.control_failures for cell in open_cells)
+            is_assured = not is_proven and (is_frequent or count < _ASSURED_REPETITIONS)
+            if not open_cells or (not is_assured and time.monotonic() > deadline):
                 return
             time.sleep(_ROUTE_SECONDS if any(cell.symptom == UNSERVED for cell in open_cells) else _PAUSE_SECONDS)
             yield open_cells

@@ -284,3 +284,11 @@ def test_a_call_that_no_mix_covers_is_not_safe(stack):
 
     assert site.rollout == "partly tested"
     assert site.audit.limits == ("worker calls web, but their versions were not mixed in both directions",)
+
+
+def test_a_constant_failure_is_confirmed_among_many_tasks_however_slow_their_sweep_is(stack, monkeypatch):
+    monkeypatch.setattr(trials, "_REPEAT_SECONDS", -1.0)
+    monkeypatch.setattr(trials, "_ASSURED_REPETITIONS", 1)
+    respond = failing(500, lambda state, path, started: path == "/export" and state is State.OLD_WEB is started)
+
+    assert stack(respond).release().messages == [SkewCause.NEW_DATA.message]
