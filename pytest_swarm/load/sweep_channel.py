@@ -9,10 +9,10 @@ from pathlib import Path
 from pytest_swarm.runtime.errors import SwarmError
 from pytest_swarm.runtime.host.writable import write_atomically
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
-from swarm_loadgen.sweep.messages import ORDER_FILE, RESULT_FILE, SWEEP_SECONDS, Order, Result
+from swarm_loadgen.sweep.messages import FAILING_SECONDS, ORDER_FILE, RESULT_FILE, SWEEP_SECONDS, Order, Result
 
 _POLL_SECONDS = 0.05
-_TIMEOUT = 2 * SWEEP_SECONDS + 30.0
+_TIMEOUT = SWEEP_SECONDS + FAILING_SECONDS + 30.0
 """The users and the revisits each have their limit."""
 
 

@@ -15,8 +15,10 @@ RESULT_FILE = "sweep.json"
 START = "on_start"
 """The last part of the name of a step that starts a user or a task set."""
 TASK_SECONDS = 20.0
-SWEEP_SECONDS = 60.0
-"""The users of a sweep run side by side, each for at most this long."""
+SWEEP_SECONDS = 300.0
+"""The users of a sweep run side by side. If one needs longer, the sweep has no result."""
+FAILING_SECONDS = 60.0
+"""A user gives up once the tasks that used to work have failed for this long in one sweep. So do the revisits."""
 
 
 @dataclasses.dataclass(frozen=True)

@@ -25,7 +25,7 @@ from swarm_loadgen.config import Config, UserLocustfile
 from swarm_loadgen.record import ClientRecord
 from swarm_loadgen.record_files import write_atomically
 from swarm_loadgen.sweep.context import SweepContext, current_sweep, spawn_in
-from swarm_loadgen.sweep.messages import ORDER_FILE, RESULT_FILE, SWEEP_SECONDS, Order, Result, Step
+from swarm_loadgen.sweep.messages import FAILING_SECONDS, ORDER_FILE, RESULT_FILE, SWEEP_SECONDS, Order, Result, Step
 from swarm_loadgen.sweep.repetitions import Repetitions
 from swarm_loadgen.sweep.revisits import Revisits
 from swarm_loadgen.sweep.task_tree import Node, tree_of
@@ -39,6 +39,7 @@ _POLL_SECONDS = 0.05
 _KILL_SECONDS = 1.0
 _END_SECONDS = 900.0
 """How long Locust's end waits for the last order."""
+_TOO_LONG = f"one user needs over {SWEEP_SECONDS:g} s for its tasks: divide them among user classes, which run at once"
 
 
 class Sweeper:
@@ -108,10 +109,13 @@ class Sweeper:
         trees = [tree for tree in self._trees if not tree.is_skipped(order.skipped)]
         visitors = self._assign_last_tasks(order, trees)
         span = Span(order.switches, parse_target(order.second_target) if order.second_target else None)
-        _await([visitor.start_sweep(order.skipped, target, last, span) for visitor, last in visitors.items()])
+        users = [visitor.start_sweep(order.skipped, target, last, span) for visitor, last in visitors.items()]
+        is_complete = _await(users, SWEEP_SECONDS)
         self._teach([visitor for visitor, last_task in visitors.items() if not last_task])
         for visitor in visitors:
             visitor.end_sweep()
+        if not is_complete:
+            return Result(order.number, (), failure=_TOO_LONG)
         if order.revisits:
             self._revisit(order, target)
         return Result(
@@ -168,7 +172,7 @@ class Sweeper:
     def _revisit(self, order: Order, target: Target | None) -> None:
         warnings.simplefilter("ignore", InsecureRequestWarning)
         send = functools.partial(self._revisits.send, order.skipped, self._record)
-        _await([spawn_in(SweepContext(lambda **_: None, target), send)])
+        _await([spawn_in(SweepContext(lambda **_: None, target), send)], FAILING_SECONDS)
 
     def _visitor(self, cohort: str, tree: Node) -> Visitor:
         key = cohort, tree.name
@@ -190,11 +194,13 @@ class Sweeper:
         return record_of_event(event, "sweep", self._load.host, 0.0, self._load.accepted)
 
 
-def _await(greenlets: list[gevent.Greenlet[Any, Any]]) -> None:
-    gevent.joinall(greenlets, timeout=SWEEP_SECONDS)
+def _await(greenlets: list[gevent.Greenlet[Any, Any]], seconds: float) -> bool:
+    """Return whether all have ended in time."""
+    ended = gevent.joinall(greenlets, timeout=seconds)
     gevent.killall(greenlets, block=False)
     # A bare `except:` in a task's loop survives the kill.
     gevent.joinall(greenlets, timeout=_KILL_SECONDS)
+    return len(ended) == len(greenlets)
 
 
 def _isolate(environment: Environment) -> None:

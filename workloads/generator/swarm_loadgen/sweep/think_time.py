@@ -30,6 +30,9 @@ class ThinkTime:
         self._is_needed |= is_write(record)
         self.has_earlier_failure |= record.request_class != ANSWERED and not self.shortened
 
+    def end_need(self) -> None:
+        self._is_needed = False
+
     def length_of(self, seconds: float) -> float:
         if self._is_needed or seconds <= _SHORT_SECONDS or self.shortened >= _MAX_SHORTENED:
             return seconds

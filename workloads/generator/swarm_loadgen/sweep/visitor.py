@@ -20,7 +20,7 @@ from swarm_loadgen import patches
 from swarm_loadgen.record import ANSWERED, ClientRecord
 from swarm_loadgen.sweep.connections import close_connections
 from swarm_loadgen.sweep.context import SweepContext, spawn_in
-from swarm_loadgen.sweep.messages import START, TASK_SECONDS, Step
+from swarm_loadgen.sweep.messages import FAILING_SECONDS, START, TASK_SECONDS, Step
 from swarm_loadgen.sweep.task_tree import Node
 from swarm_loadgen.sweep.think_time import ThinkTime, is_write
 from swarm_loadgen.targets import Target
@@ -34,6 +34,8 @@ _SEQUENCE_ATTEMPTS = 3
 _MAX_USERS = 10  # per visitor and sweep
 _MAX_SCHEDULED = 20
 _MAX_RECORDS = 200  # per step
+_PATIENT_SECONDS = 10.0
+"""Later in a sweep, a user skips the sleep after a task's last request. Early on, the next task may need that time."""
 
 Recording = Callable[[Step, Mapping[str, Any]], ClientRecord]
 """Converts a `request` event of a step."""
@@ -55,6 +57,8 @@ class Habits:
     """The tasks that have sent a request."""
     unreachable: set[str] = dataclasses.field(default_factory=set)
     """The tasks that have never sent a request, not even directly after each other task."""
+    requests: dict[str, int] = dataclasses.field(default_factory=dict)
+    """The tasks that have passed, each with its highest number of requests."""
 
 
 class Span(NamedTuple):
@@ -111,6 +115,7 @@ class Visitor:
         self._is_returning = False
         self._step_stopped_user = False
         self._first_live_step = 0
+        self._is_in_sequence = False
 
     @property
     def live_steps(self) -> list[Step]:
@@ -264,10 +269,13 @@ class Visitor:
         return is_silent and node in self._sets and time.monotonic() - began < _IDLE_SECONDS
 
     def _run_child(self, node: Node, child: Node, parent: Any) -> Step | None:
-        """Return the step of a task; None for a nested set, or if the task's own set did not start."""
+        """Return the step of a task; None for a nested set, if the task's own set did not start, or after giving up."""
         if node not in self._sets:
             self._start(node, functools.partial(self._start_set, node, parent))
         if node not in self._sets:
+            return None
+        failed = [step for step in self.steps if step.is_cut or has_failed(step)]
+        if sum(step.ended - step.began for step in failed if step.task in self._habits.requests) > FAILING_SECONDS:
             return None
         if child.children is None:
             return self._run_task(node, child, parent)
@@ -279,7 +287,10 @@ class Visitor:
         previous = [step for step in self.steps[-1:] if not step.is_start]
         follows_write = any(is_write(record) for step in previous for record in step.records)
         self._think_time = ThinkTime(is_needed=follows_write or child.name in self._habits.sleepers)
+        self._is_in_sequence = node.is_sequence
         step = self._run(child.name, functools.partial(self._execute, node, child))
+        if step.records and not (step.is_cut or has_failed(step)):
+            self._habits.requests[child.name] = max(len(step.records), self._habits.requests.get(child.name, 0))
         is_stopper = self._step_stopped_user and self._is_stopper(child, step)
         if step.records:
             self._habits.senders.add(child.name)
@@ -373,7 +384,13 @@ class Visitor:
     def _sleep_length(self, seconds: float) -> float:
         """A greenlet that the user has spawned keeps its pace, and so does a task that has survived its kill."""
         is_task = self._step is not None and gevent.getcurrent() is getattr(self._user, "_greenlet", None)
-        return self._think_time.length_of(seconds) if is_task else seconds
+        if not is_task or self._step is None:
+            return seconds
+        is_last = len(self._step.records) == self._habits.requests.get(self._step.task) and not self._is_in_sequence
+        is_late = time.time() - self.steps[0].began > _PATIENT_SECONDS
+        if is_last and is_late and self._step.task not in self._habits.sleepers:
+            self._think_time.end_need()
+        return self._think_time.length_of(seconds)
 
 
 def has_failed(step: Step) -> bool:
