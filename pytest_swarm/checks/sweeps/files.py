@@ -28,7 +28,7 @@ from pytest_swarm.load.sweep_channel import SweepChannel, SweepFailed
 from pytest_swarm.stack.client.asset_paths import shown
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.record import ANSWERED, ClientRecord
-from swarm_loadgen.sweep.messages import START, Order, Result, Revisit, Step, class_of
+from swarm_loadgen.sweep.messages import START, Order, Result, Revisit, Step, class_of, unrelated
 from swarm_loadgen.user_file.accepted import route_of
 
 
@@ -113,14 +113,15 @@ class LocustFiles:
         """Run the first half of the control, whose users return in all later sweeps."""
         first = next(self._names)
         self._returning[first] = Visitor.FROM_OLD
-        return self._run([Order(cohorts=[first])] * len(self._files))
+        return self._run([Order(cohorts=[first], is_control=True)] * len(self._files))
 
     def learn(self, first: Sequence[Result], of_load: Sequence[ClientRecord], *, status_only: bool) -> list[Row]:
         """Run the second half of the control, and return the rows of both halves."""
         rows = list(observe_load(State.OLD, of_load))
         fresh = next(self._names)
         endless = [[step.task for step in result.steps if step.is_cut] for result in first]
-        orders = [Order(cohorts=[*self._returning, fresh], teacher=fresh, skipped=skipped) for skipped in endless]
+        common = Order(cohorts=[*self._returning, fresh], teacher=fresh, is_control=True)
+        orders = [dataclasses.replace(common, skipped=skipped) for skipped in endless]
         for file, earlier, result in zip(self._files, first, self._run(orders), strict=True):
             file.tasks = result.tasks
             file.own_loops = result.own_loops
@@ -149,8 +150,8 @@ class LocustFiles:
                 rows.append(gap(State.OLD, Subject(Aspect.TASK, task, task), reason))
         return rows
 
-    def sweep(self, state: State, target: str = "") -> list[Row]:
-        """Run the tasks as new users and as returning ones. `target` is the address of a copy."""
+    def sweep(self, state: State, target: str = "", only: Collection[str] = ()) -> list[Row]:
+        """Run the tasks, or `only` these, as new users and as returning ones. `target` is the address of a copy."""
         fresh = next(self._names)
         visitors = {**self._returning, fresh: Visitor.NEW}
         is_first_on_new = state is State.NEW and Visitor.FROM_NEW not in visitors.values()
@@ -160,7 +161,7 @@ class LocustFiles:
         cohorts = [name for name in visitors if visitors[name] is not Visitor.FROM_NEW or state.has_old_server]
         common = Order(cohorts=cohorts, teacher=fresh if is_first_on_new else "", only_assets=True, target=target)
         common = dataclasses.replace(common, leaving="" if is_first_on_new else fresh)
-        orders = [dataclasses.replace(common, skipped=self._skipped(file, state)) for file in self._files]
+        orders = [dataclasses.replace(common, skipped=self._skipped(file, state, only)) for file in self._files]
         rows = []
         for file, result in zip(self._files, self._run(orders), strict=True):
             self.responses.add(state, (record for step in result.steps for record in step.records))
@@ -289,9 +290,10 @@ class LocustFiles:
         # A single-page application returns its page for any unknown path.
         return record.request_class == ANSWERED and not (record.shape and "html" in record.shape.media_type)
 
-    def _skipped(self, file: _File, state: State) -> list[str]:
+    def _skipped(self, file: _File, state: State, only: Collection[str] = ()) -> list[str]:
         retired = self._retired if file.is_old and state.has_new_server else ()
-        return sorted({*file.control.endless, *retired})
+        others = unrelated(file.tasks, only) if only else ()
+        return sorted({*file.control.endless, *retired, *others})
 
     def _outside(self, file: _File, state: State, tasks: Collection[str]) -> list[str]:
         """Return the tasks to skip, so that only the classes of these run. A task may need others of its class."""

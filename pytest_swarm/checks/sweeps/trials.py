@@ -39,6 +39,8 @@ _ASSURED_REPETITIONS = 4
 _PAUSE_SECONDS = 0.3
 """The pause between repetitions, so that one transient error does not fail them all."""
 _ROUTE_SECONDS = 1.0
+_QUICK_SECONDS = 2.0
+"""A sweep that takes no longer is always repeated whole."""
 _SPAN_ATTEMPTS = 3
 """A task may send its later requests only sometimes."""
 _OF_A_SWEEP = (Aspect.STATUS, Aspect.TASK, Aspect.LOG, Aspect.JOB)
@@ -83,6 +85,7 @@ class Trials:
         self._control_seconds = 0.0
         self._first_row = 0
         """The index of the first row of the state that is being swept."""
+        self._latest_attempt = 0
 
     @contextlib.contextmanager
     def timed(self) -> Iterator[None]:
@@ -128,7 +131,7 @@ class Trials:
             self.rows.append(replace(row, state=State.AFTER_LOAD, weight=Weight.HINT) if row in rejected else row)
 
     def sweep(self, state: State, since: float, setting: Setting = _LIVE) -> None:
-        """Sweep a state that began at `since`. Whole users repeat, because a task may depend on earlier ones."""
+        """Sweep a state that began at `since`."""
         self._first_row = len(self.rows)
         with self._background.watching(state):
             for count in range(1, SWEEPS_BESIDE_PAUSED + 1):
@@ -138,13 +141,14 @@ class Trials:
                 if not self._background.needs_more_jobs(state, began, count):
                     break
                 since = clock.now()
-            for open_cells in self._repetitions(state, _OF_A_SWEEP):
+            for count, open_cells in enumerate(self._repetitions(state, _OF_A_SWEEP)):
                 if any(cell.subject.task and cell.failures == cell.attempts for cell in open_cells):
                     setting.release_locks()
                 # The last attempt may have left jobs, but the first one has shown how those end.
                 awaits_jobs = any(cell.subject.is_worker for cell in open_cells)
+                only = self._constant_failures(open_cells) if count else ()
                 with self._ending_if_hanging(state):
-                    self._attempt(state, clock.now(), setting, awaits_jobs=awaits_jobs)
+                    self._attempt(state, clock.now(), setting, awaits_jobs=awaits_jobs, only=only)
         self._append(self._gaps(state), setting)
 
     def tasks_to_span(self) -> set[str]:
@@ -259,14 +263,30 @@ class Trials:
             time.sleep(_ROUTE_SECONDS if any(cell.symptom == UNSERVED for cell in open_cells) else _PAUSE_SECONDS)
             yield open_cells
 
+    def _constant_failures(self, open_cells: Sequence[Cell]) -> set[str]:
+        """Return the tasks to repeat alone, or none for all: a failure that comes and goes may need other tasks."""
+        latest = {(row.subject, row.symptom) for row in self.rows[self._latest_attempt :] if row.failures}
+        is_constant = all(
+            cell.failures >= cell.attempts and (cell.subject, cell.symptom) in latest for cell in open_cells
+        )
+        is_slow = self._control_seconds > _QUICK_SECONDS
+        return {cell.subject.task for cell in open_cells if is_constant and is_slow} - {""}
+
     def _require_time(self) -> None:
         if self.seconds + time.monotonic() - self._began > MAX_SECONDS:
             raise SweepFailed(f"the sweeps had taken {MAX_SECONDS:g} s")
 
-    def _attempt(self, state: State, since: float, setting: Setting, *, awaits_jobs: bool) -> None:
+    def _attempt(
+        self, state: State, since: float, setting: Setting, *, awaits_jobs: bool, only: Collection[str] = ()
+    ) -> None:
         self._require_time()
         began = clock.now()
-        rows = self._files.sweep(state, setting.target)
+        self._latest_attempt = len(self.rows)
+        rows = self._files.sweep(state, setting.target, only)
+        if only:  # without the other tasks, any other failure may only be that of a missing precondition
+            known = {(cell.subject, cell.symptom) for cell in self.cells(state)}
+            unknown = {row.subject.task for row in rows if row.failures and (row.subject, row.symptom) not in known}
+            rows = [row for row in rows if row.subject.task not in unknown]
         # Unserved requests that come and go belong to a start or a stop, which the load counts.
         if any(cell.symptom == UNSERVED and cell.failures < cell.attempts for cell in self.cells(state)):
             rows = [replace(row, weight=Weight.HINT) if row.symptom == UNSERVED else row for row in rows]

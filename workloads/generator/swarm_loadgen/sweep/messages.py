@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from swarm_loadgen.record import ClientRecord
 from swarm_loadgen.user_file.reports import TaskError
@@ -16,7 +16,7 @@ START = "on_start"
 """The last part of the name of a step that starts a user or a task set."""
 TASK_SECONDS = 20.0
 SWEEP_SECONDS = 300.0
-"""The users of a sweep run side by side. If one needs longer, the sweep has no result."""
+"""The users of a sweep run side by side. If they need longer, the sweep has no result."""
 FAILING_SECONDS = 60.0
 """A user gives up once the tasks that used to work have failed for this long in one sweep. So do the revisits."""
 
@@ -27,7 +27,7 @@ class Order:
 
     number: int = 0
     cohorts: Sequence[str] = ()
-    """Each cohort has one user of each class. An unknown name starts new users, and a known one brings them back."""
+    """Each cohort has users of each class. An unknown name starts new users, and a known one brings them back."""
     leaving: str = ""
     """The cohort that never returns. Unless it is the teacher, it saves an extra user for a task such as a logout."""
     skipped: Sequence[str] = ()
@@ -36,6 +36,8 @@ class Order:
     """The cohort whose successful GET requests, and the assets of whose pages, are kept for revisits."""
     only_assets: bool = False
     """Whether only those assets are kept."""
+    is_control: bool = False
+    """The first such sweep divides each large class among several users, and the next undoes that where it matters."""
     revisits: bool = False
     target: str = ""
     """HOST:PORT of a copy that receives the entrance's requests."""
@@ -125,6 +127,13 @@ class Result:
 
 def class_of(task: str) -> str:
     return task.partition(".")[0]
+
+
+def unrelated(tasks: Sequence[str], chosen: Collection[str]) -> list[str]:
+    """Return the tasks that are neither chosen, nor in a task set with a chosen one, nor follow a chosen start."""
+    starts = tuple(task.removesuffix(START) for task in chosen if task.endswith(f".{START}"))
+    outermost = {tuple(task.split(".")[:2]) for task in chosen}
+    return [task for task in tasks if tuple(task.split(".")[:2]) not in outermost and not task.startswith(starts)]
 
 
 def start_of(task: str) -> str:

@@ -7,27 +7,30 @@ ids than the load's. The requests of those users reach no listener: neither Locu
 from __future__ import annotations
 
 import functools
+import itertools
 import json
 import warnings
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
-from typing import Any, cast
+from typing import Any, NamedTuple, cast
 
 import gevent
 from gevent.event import Event
+from gevent.pool import Pool
 from locust import User
 from locust.env import Environment
 from locust.exception import StopUser
 from urllib3.exceptions import InsecureRequestWarning
 
 from swarm_loadgen import patches
-from swarm_loadgen.config import Config, UserLocustfile
+from swarm_loadgen.config import DEFAULT_USERS, Config, UserLocustfile
 from swarm_loadgen.record import ClientRecord
 from swarm_loadgen.record_files import write_atomically
 from swarm_loadgen.sweep.context import SweepContext, current_sweep, spawn_in
-from swarm_loadgen.sweep.messages import FAILING_SECONDS, ORDER_FILE, RESULT_FILE, SWEEP_SECONDS, Order, Result, Step
+from swarm_loadgen.sweep.messages import ORDER_FILE, RESULT_FILE, SWEEP_SECONDS, Order, Result, Step
 from swarm_loadgen.sweep.repetitions import Repetitions
 from swarm_loadgen.sweep.revisits import Revisits
+from swarm_loadgen.sweep.shares import Shares, shows_limit
 from swarm_loadgen.sweep.task_tree import Node, tree_of
 from swarm_loadgen.sweep.think_time import intercept_sleeps
 from swarm_loadgen.sweep.visitor import Habits, Span, Visitor
@@ -39,7 +42,23 @@ _POLL_SECONDS = 0.05
 _KILL_SECONDS = 1.0
 _END_SECONDS = 900.0
 """How long Locust's end waits for the last order."""
-_TOO_LONG = f"one user needs over {SWEEP_SECONDS:g} s for its tasks: divide them among user classes, which run at once"
+_CONTROL_COHORTS = 2
+_REFILL_SECONDS = 1.0
+"""The usual period of a rate limit that only a divided class reaches."""
+
+
+class _Part(NamedTuple):
+    """What one user does in a sweep."""
+
+    tree: Node
+    cohort: str
+    share: int = 0
+    last_task: str = ""
+    """The task that stops it."""
+
+
+class _OutOfTime(Exception):
+    pass
 
 
 class Sweeper:
@@ -49,7 +68,7 @@ class Sweeper:
         self._order_file = Path(config.targets_file).with_name(ORDER_FILE)
         self._result_file = Path(config.results, RESULT_FILE)
         self._order = Order()
-        self._visitors: dict[tuple[str, str], Visitor] = {}
+        self._visitors: dict[_Part, Visitor] = {}
         self._habits = Habits()
         self._revisits = Revisits()
         self._repetitions: Repetitions | None = None
@@ -62,6 +81,15 @@ class Sweeper:
     def _trees(self) -> list[Node]:
         """By the first order, Locust has selected the tasks by their tags, and the file's listeners have run."""
         return [tree_of(user, user.__name__) for user in self._environment.user_classes if user.run is User.run]
+
+    @functools.cached_property
+    def _users(self) -> int:
+        """The number of the load's users."""
+        return self._load.users or getattr(self._environment.parsed_options, "num_users", None) or DEFAULT_USERS
+
+    @functools.cached_property
+    def _shares(self) -> Shares:
+        return Shares(self._users // _CONTROL_COHORTS)
 
     @property
     def has_begun(self) -> bool:
@@ -90,6 +118,8 @@ class Sweeper:
     def _result_of(self, order: Order) -> Result:
         try:
             return self._sweep(order)
+        except _OutOfTime:
+            return Result(order.number, (), failure=f"a sweep has reached its limit of {SWEEP_SECONDS:g} s")
         except Exception as error:  # noqa: BLE001 - a file may change any part of Locust, and its load must go on
             return Result(order.number, (), failure=self._describe(error))
 
@@ -107,15 +137,11 @@ class Sweeper:
         if order.repeated or self._repetitions is not None:
             return Result(order.number, (), steps=self._repeat(order, target), secrets=SENT.values())
         trees = [tree for tree in self._trees if not tree.is_skipped(order.skipped)]
-        visitors = self._assign_last_tasks(order, trees)
-        span = Span(order.switches, parse_target(order.second_target) if order.second_target else None)
-        users = [visitor.start_sweep(order.skipped, target, last, span) for visitor, last in visitors.items()]
-        is_complete = _await(users, SWEEP_SECONDS)
-        self._teach([visitor for visitor, last_task in visitors.items() if not last_task])
-        for visitor in visitors:
-            visitor.end_sweep()
-        if not is_complete:
-            return Result(order.number, (), failure=_TOO_LONG)
+        visitors = self._visit(order, self._assign_parts(order, trees))
+        if order.is_control:
+            visitors = self._reunite(order, trees, visitors)
+            self._divide(order, trees, visitors)
+        self._teach([visitor for visitor, part in visitors.items() if not part.last_task])
         if order.revisits:
             self._revisit(order, target)
         return Result(
@@ -123,7 +149,7 @@ class Sweeper:
             tasks=[name for tree in self._trees for name in tree.task_names()],
             own_loops=[user.__name__ for user in self._environment.user_classes if user.run is not User.run],
             steps=[step for visitor in visitors for step in visitor.steps],
-            revisits=self._revisits.results if order.revisits else (),
+            revisits=sorted(self._revisits.results, key=lambda each: each.number) if order.revisits else (),
             secrets=SENT.values(),
         )
 
@@ -144,21 +170,64 @@ class Sweeper:
             return repetitions.finish()
         return []
 
-    def _assign_last_tasks(self, order: Order, trees: list[Node]) -> dict[Visitor, str]:
-        """Return the sweep's visitors, each with the task that stops its user, or "".
+    def _visit(self, order: Order, visitors: dict[Visitor, _Part]) -> dict[Visitor, _Part]:
+        """Run these users. A division never leads to more at once than the load has, or than the control had."""
+        target = parse_target(order.target) if order.target else None
+        span = Span(order.switches, parse_target(order.second_target) if order.second_target else None)
+        in_control = min(self._users, _CONTROL_COHORTS * sum(map(self._shares.count, self._trees)))
+        undivided = sum(not part.share for part in visitors.values())
 
-        Each such task needs a user whose session has no later use. Extra users count towards the last cohort.
-        """
-        if not order.cohorts:
-            return {}
-        visitors = {self._visitor(cohort, tree): "" for cohort in order.cohorts for tree in trees}
-        can_leave = order.leaving in order.cohorts and order.leaving != order.teacher
+        def start(visitor: Visitor, part: _Part) -> gevent.Greenlet[Any, Any]:
+            skipped = {*order.skipped, *self._shares.others(part.tree, part.share)}
+            return visitor.start_sweep(skipped, target, part.last_task, span)
+
+        try:
+            _await(itertools.starmap(start, visitors.items()), max(in_control, undivided))
+        finally:
+            for visitor in visitors:
+                visitor.end_sweep()
+        return visitors
+
+    def _divide(self, order: Order, trees: list[Node], visitors: dict[Visitor, _Part]) -> None:
+        """Divide the large classes. Their further users run once now, so that they return in the next sweep."""
+        steps = [step for visitor in visitors for step in visitor.steps]
         for tree in trees:
+            self._shares.divide(tree, steps)
+        further = [part for part in self._parts(order, trees) if part not in self._visitors]
+        self._visit(order, {self._visitor(part): part for part in further})
+
+    def _reunite(self, order: Order, trees: list[Node], visitors: dict[Visitor, _Part]) -> dict[Visitor, _Part]:
+        """Sweep the classes again whose division has changed a result, and discard that."""
+        steps = [step for visitor in visitors for step in visitor.steps]
+        for tree in trees:
+            self._shares.review(tree, steps, order.skipped)
+        divided = {part.tree for part in visitors.values() if part.share}
+        reunited = [tree for tree in trees if tree in divided and self._shares.count(tree) == 1]
+        for tree in reunited:
+            self._visitors.pop(_Part(tree, order.teacher), None)  # it is no longer a new user
+        gevent.sleep(_REFILL_SECONDS if reunited else 0)
+        kept = {visitor: part for visitor, part in visitors.items() if part.tree not in reunited}
+        return kept | self._visit(order, self._assign_parts(order, reunited))
+
+    def _parts(self, order: Order, trees: list[Node]) -> list[_Part]:
+        shares = [(tree, share) for tree in trees for share in range(self._shares.count(tree))]
+        return [_Part(tree, cohort, share) for cohort in order.cohorts for tree, share in shares]
+
+    def _assign_parts(self, order: Order, trees: list[Node]) -> dict[Visitor, _Part]:
+        """Return the sweep's visitors.
+
+        A task that stops its user needs one whose session has no later use. Extra users count towards the last cohort.
+        """
+        visitors = {self._visitor(part): part for part in self._parts(order, trees)}
+        can_leave = order.leaving in order.cohorts and order.leaving != order.teacher
+        for tree in trees if order.cohorts else ():
             stoppers = sorted(filter(tree.contains, self._habits.stoppers.difference(order.skipped)))
             if stoppers and can_leave:
-                visitors[self._visitor(order.leaving, tree)] = stoppers.pop()
+                leaving = _Part(tree, order.leaving, self._shares.owner(stoppers[-1]))
+                visitors[self._visitor(leaving)] = leaving._replace(last_task=stoppers.pop())
             for task in stoppers:
-                visitors[self._new_visitor(order.cohorts[-1], tree)] = task
+                extra = _Part(tree, order.cohorts[-1], self._shares.owner(task), task)
+                visitors[self._new_visitor(extra.cohort, tree)] = extra
         return visitors
 
     def _teach(self, visitors: list[Visitor]) -> None:
@@ -171,14 +240,15 @@ class Sweeper:
 
     def _revisit(self, order: Order, target: Target | None) -> None:
         warnings.simplefilter("ignore", InsecureRequestWarning)
-        send = functools.partial(self._revisits.send, order.skipped, self._record)
-        _await([spawn_in(SweepContext(lambda **_: None, target), send)], FAILING_SECONDS)
+        context = SweepContext(lambda **_: None, target)
+        # The URLs of one user are requested one by one, as that user did.
+        senders = self._revisits.senders(order.skipped, self._record, self._shares.owner)
+        _await((spawn_in(context, send) for send in senders), self._users)
 
-    def _visitor(self, cohort: str, tree: Node) -> Visitor:
-        key = cohort, tree.name
-        if key not in self._visitors:
-            self._visitors[key] = self._new_visitor(cohort, tree)
-        return self._visitors[key]
+    def _visitor(self, part: _Part) -> Visitor:
+        if part not in self._visitors:
+            self._visitors[part] = self._new_visitor(part.cohort, part.tree)
+        return self._visitors[part]
 
     def _new_visitor(self, cohort: str, tree: Node) -> Visitor:
         return Visitor(tree, cohort, self._environment, self._load.path, self._record_of_step, self._habits)
@@ -186,6 +256,10 @@ class Sweeper:
     def _record_of_step(self, step: Step, event: Mapping[str, Any]) -> ClientRecord:
         record = self._record(event)
         response = event.get("response")
+        if self._order.is_control and shows_limit(record, response):
+            self._shares.forbid()
+            for visitor in (visitor for part, visitor in self._visitors.items() if part.share):
+                visitor.retire()
         if step.cohort == self._order.teacher:
             self._lessons.append((step, record, response))
         return record
@@ -194,13 +268,19 @@ class Sweeper:
         return record_of_event(event, "sweep", self._load.host, 0.0, self._load.accepted)
 
 
-def _await(greenlets: list[gevent.Greenlet[Any, Any]], seconds: float) -> bool:
-    """Return whether all have ended in time."""
-    ended = gevent.joinall(greenlets, timeout=seconds)
-    gevent.killall(greenlets, block=False)
-    # A bare `except:` in a task's loop survives the kill.
-    gevent.joinall(greenlets, timeout=_KILL_SECONDS)
-    return len(ended) == len(greenlets)
+def _await(greenlets: Iterable[gevent.Greenlet[Any, Any]], at_once: int) -> None:
+    """Take each from a lazy iterable when there is room for it, and wait for all. Raises _OutOfTime."""
+    pool = Pool(at_once)
+    try:
+        with gevent.Timeout(SWEEP_SECONDS, _OutOfTime):
+            for greenlet in greenlets:
+                pool.add(greenlet)
+                pool.wait_available()
+            pool.join()
+    finally:
+        gevent.killall(list(pool), block=False)
+        # A bare `except:` in a task's loop survives the kill.
+        pool.join(timeout=_KILL_SECONDS)
 
 
 def _isolate(environment: Environment) -> None:

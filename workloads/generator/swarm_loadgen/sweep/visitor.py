@@ -31,9 +31,9 @@ _RETRIES = 10
 _IDLE_SECONDS = 0.1
 """A task that takes longer without a request is not tried again: it sleeps, or uses a client of its own."""
 _SEQUENCE_ATTEMPTS = 3
-_MAX_USERS = 10  # per visitor and sweep
+_MAX_USERS = 100  # per visitor and sweep
 _MAX_SCHEDULED = 20
-_MAX_RECORDS = 200  # per step
+_MAX_RECORDS = 10_000  # per step
 _PATIENT_SECONDS = 10.0
 """Later in a sweep, a user skips the sleep after a task's last request. Early on, the next task may need that time."""
 
@@ -116,6 +116,7 @@ class Visitor:
         self._step_stopped_user = False
         self._first_live_step = 0
         self._is_in_sequence = False
+        self._is_retired = False
 
     @property
     def live_steps(self) -> list[Step]:
@@ -136,6 +137,10 @@ class Visitor:
 
     def redirect(self, target: Target | None) -> None:
         self._context.target = target
+
+    def retire(self) -> None:
+        """Begin no further task."""
+        self._is_retired = True
 
     def end_sweep(self) -> None:
         self._step = None
@@ -272,7 +277,7 @@ class Visitor:
         """Return the step of a task; None for a nested set, if the task's own set did not start, or after giving up."""
         if node not in self._sets:
             self._start(node, functools.partial(self._start_set, node, parent))
-        if node not in self._sets:
+        if node not in self._sets or self._is_retired:
             return None
         failed = [step for step in self.steps if step.is_cut or has_failed(step)]
         if sum(step.ended - step.began for step in failed if step.task in self._habits.requests) > FAILING_SECONDS:

@@ -292,3 +292,36 @@ def test_a_constant_failure_is_confirmed_among_many_tasks_however_slow_their_swe
     respond = failing(500, lambda state, path, started: path == "/export" and state is State.OLD_WEB is started)
 
     assert stack(respond).release().messages == [SkewCause.NEW_DATA.message]
+
+
+@pytest.fixture
+def slow_sweeps(monkeypatch):
+    monkeypatch.setattr(trials, "_QUICK_SECONDS", -1.0)
+
+
+def test_a_constant_failure_is_repeated_alone_after_its_second_sweep(stack, slow_sweeps):
+    requests = []
+
+    def respond(state, path, started):
+        requests.append((state, path, started))
+        return 500 if (state, path) == (State.NEW, "/export") else 200
+
+    site = stack(respond, in_experiment=lambda *_: 200).release()
+
+    assert site.rollout == "unsafe"
+    assert requests.count((State.NEW, "/list", State.OLD)) < requests.count((State.NEW, "/export", State.OLD))
+
+
+@pytest.mark.parametrize("alone", [200, 404])
+def test_a_failure_that_needs_another_task_is_confirmed_with_it(stack, slow_sweeps, alone):
+    paths = []
+
+    def respond(state, path, started):
+        paths.append(path)
+        if (state, path) != (State.NEW, "/export"):
+            return 200
+        return 500 if paths[-2] == "/list" else alone
+
+    cells = stack(respond).release().audit.cells
+
+    assert {(cell.symptom, cell.judgment.value) for cell in cells if cell.state is State.NEW} == {("500", "failed")}

@@ -51,7 +51,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.server.open[self] = self.path
         self.server.seen.append((self.path, self.headers["Cookie"]))
         body = PAGE if self.path.startswith("/page") else b"{}"
-        self.send_response(404 if self.path in self.server.missing else 200)
+        self.send_response(404 if self.path in self.server.missing else 429 if self.path == "/limited" else 200)
         if self.path.startswith("/login/"):
             self.send_header("Set-Cookie", f"session=account-{self.path.removeprefix('/login/')}; Path=/")
         self.send_header("Content-Type", "text/html" if body is PAGE else "application/json")

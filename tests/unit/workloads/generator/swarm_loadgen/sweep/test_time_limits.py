@@ -47,5 +47,5 @@ def test_a_user_gives_up_only_once_its_failing_tasks_have_taken_long(tmp_path):
 
 
 def test_a_sweep_that_reaches_its_limit_has_no_result(tmp_path):
-    with pytest.raises(SweepFailed, match="divide them among user classes"):
+    with pytest.raises(SweepFailed, match="a sweep has reached its limit"):
         sweeps(tmp_path, "sweeper.SWEEP_SECONDS = 0.3")
