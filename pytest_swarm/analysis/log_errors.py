@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from enum import IntEnum
@@ -17,6 +18,8 @@ SEARCHED_LINES = 1000
 _MAX_SCANNED = 2000
 _MAX_NESTING = 3
 
+_DIGITS = str.maketrans("023456789", "111111111")
+_IDENTIFIER = re.compile(r"\b[1a-f]{4,}\b")
 _LOGGED_AS = ' (logged as "'
 _ACCESS = re.compile(r"\b(GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS) +\"?/\S*( HTTP/[\d.]+)?\"? +(\S+ )?\d{3}\b")
 _NAME = r"[\w.:\\$]"
@@ -275,7 +278,7 @@ def _numbered_candidates(lines: Iterable[tuple[int, str]], depth: int) -> Iterat
         elif chain := monolog_exceptions(whole):
             before = line.partition("[object] (")[0]
             yield from ((number, _at_level(_Relevance.EXCEPTION, text, before, len(before))) for text in chain)
-        elif (candidate := _ranked(line)) is not None:
+        elif _may_fail(_IDENTIFIER.sub("1111", line.translate(_DIGITS))) and (candidate := _ranked(line)):
             fields = text_entry(ESCAPES.sub("", whole).rstrip()) if depth == 0 else None
             quote = _quote_of(fields) if fields else (_ranked(unescaped(line)) or candidate).text
             yield number, _within(entry_level, candidate._replace(quote=quote))
@@ -287,6 +290,12 @@ def _python_exception(line: str, margin: int) -> str:
         if re.match(r"(?:[\w<>]+\.)*(?:[A-Z]\w*[a-z]\w*|[a-z]*error|timeout)(?:: |:?$)", text):
             return text
     return ""
+
+
+@functools.lru_cache(maxsize=4096)
+def _may_fail(line: str) -> bool:
+    """Most lines of a busy log differ only in their numbers, and `_ranked` is slow."""
+    return _ranked(line) is not None
 
 
 def _ranked(line: str) -> _Candidate | None:

@@ -71,7 +71,7 @@ class StackWatch:
         """Archive the streamed logs: they are all that is left of a deleted task, or one on a failed node."""
         output = collector.raw_output()
         tasks = dict(self._ran)
-        self._swarm.log_archive.add(
+        self._swarm.log_archive.add_streamed(
             bounded_log(source_of(task, self._spec), output[key]) for key, task in tasks.items() if key in output
         )
 

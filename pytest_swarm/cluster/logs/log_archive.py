@@ -28,6 +28,8 @@ MAX_READ_SECONDS = 20.0
 """How long to read logs that keep arriving, as they slowly do on an overloaded machine."""
 _MAX_LINES = 5000  # per task
 _MAX_BYTES = 1024 * 1024  # per task
+_FOLLOWED_SIZE = 100
+"""How many times those limits a followed log may reach between two calls of `trim`."""
 _CONTEXT_LINES = 50  # on each side of a quoted error: a stack trace may precede or follow it
 _READERS = 8
 _ENGINE_ERROR = "Error grabbing logs: "
@@ -44,21 +46,38 @@ class LogArchive:
         self._quoted: dict[str, dict[LogLine, None]] = {}
         self._final: set[str] = set()
         self._problems: list[str] = []
+        self._size = 1
         self._lock = threading.Lock()
+
+    def follow(self, limit_factor: int) -> None:
+        """From now on, read only the new lines of each log, and keep them all until `trim`."""
+        self._size = _FOLLOWED_SIZE * limit_factor
+
+    def trim(self) -> None:
+        """Keep only the lines that are saved."""
+        with self._lock:
+            self._logs = {path: _bounded(log, 1) for path, log in self._logs.items()}
 
     def read(
         self, api: Any, sources: Sequence[LogSource], *, is_final: bool = False, seconds: float = READ_SECONDS
     ) -> None:
         """Read these logs now, until they send nothing for `seconds`. The files report what could not be read.
 
-        With `is_final`, the sources are about to be deleted, so a later read that fails has missed nothing.
+        With `is_final`, the sources are about to be deleted, so they are not read again. Nor is one that has ended.
         """
         timeouts = _Timeouts(seconds)
+        followed = self.logs() if self._size > 1 else []
+        ends = {log.source.path: int(line.time) for log in followed for line in parse_lines(log.lines[-1:])}
+
+        def read(source: LogSource) -> RawLog:
+            return _read(api, source, timeouts, ends.get(source.path, 0), self._size)
+
         with ThreadPoolExecutor(_READERS, "log-archive") as threads:
-            logs = list(threads.map(lambda source: _read(api, source, timeouts), sources))
+            logs = list(threads.map(read, [source for source in sources if source.path not in self._final]))
         self.add(logs)
         with self._lock:
-            self._final.update(log.source.path for log in logs if is_final and not log.error)
+            complete = (log.source for log in logs if not log.error)
+            self._final.update(source.path for source in complete if is_final or source.has_ended)
 
     def add(self, logs: Iterable[RawLog]) -> None:
         """A log replaces the earlier one of its source, unless its read failed before it got as far."""
@@ -67,8 +86,15 @@ class LogArchive:
                 if log.source.path in self._final:
                     continue
                 known = self._logs.get(log.source.path, log)
+                if self._size > 1 and log is not known and not _skips_lines(known, log):
+                    log = _bounded(_continued(known, log), self._size)
                 is_behind = log.error and len(log.lines) < len(known.lines)
                 self._logs[log.source.path] = dataclasses.replace(known, error=log.error) if is_behind else log
+
+    def add_streamed(self, logs: Iterable[RawLog]) -> None:
+        """As `add`, before a read. The lines that a followed log would skip may still be there for that."""
+        followed = {log.source.path: log for log in self.logs() if self._size > 1}
+        self.add(log for log in logs if not _skips_lines(followed.get(log.source.path, log), log))
 
     def keep_around(self, path: str, lines: Sequence[LogLine], since: float, until: float) -> None:
         """Save the lines of this period and those around it, even if their log is cut. Call it for a quoted error.
@@ -113,6 +139,7 @@ class LogArchive:
 
     def save(self, results: Path, confidential: Collection[str]) -> str:
         """Write `results/logs/SERVICE.log`. Returns why files are missing, or ""."""
+        self.trim()
         with self._lock:
             logs = list(self._logs.values())
             quoted = {path: list(lines) for path, lines in self._quoted.items()}
@@ -132,16 +159,34 @@ class LogArchive:
             self._logs = {}
             self._quoted = {}
             self._final = set()
+            self._size = 1
             self._problems = []
 
 
 def bounded_log(source: LogSource, lines: Sequence[str], *, is_cut: bool = False, error: str = "") -> RawLog:
-    """Return as many of the last lines as the archive keeps of a task."""
-    count = size = 0
-    while count < min(len(lines), _MAX_LINES) and size < _MAX_BYTES:
+    """Return as many of the last lines as the archive saves of a task."""
+    return _bounded(RawLog(source, lines, is_cut, error), 1)
+
+
+def _bounded(log: RawLog, size: int) -> RawLog:
+    count = used = 0
+    while count < min(len(log.lines), _MAX_LINES * size) and used < _MAX_BYTES * size:
         count += 1
-        size += len(lines[-count])
-    return RawLog(source, lines[len(lines) - count :], is_cut or count < len(lines), error)
+        used += len(log.lines[-count])
+    kept = log.lines[len(log.lines) - count :]
+    return dataclasses.replace(log, lines=kept, is_cut=log.is_cut or count < len(log.lines))
+
+
+def _skips_lines(known: RawLog, log: RawLog) -> bool:
+    """Each line starts with its time."""
+    return bool(log.is_cut and log.lines and known.lines) and log.lines[0] > known.lines[-1]
+
+
+def _continued(known: RawLog, log: RawLog) -> RawLog:
+    ending = set(known.lines[-_MAX_LINES:])
+    start = min(ending, default="")
+    new = [line for line in log.lines if line > start and line not in ending]
+    return dataclasses.replace(log, lines=[*known.lines, *new], is_cut=known.is_cut if ending else log.is_cut)
 
 
 class _Timeouts:
@@ -154,26 +199,27 @@ class _Timeouts:
         self.deadline = self.last_arrival + self.total_seconds
 
 
-def _read(api: Any, source: LogSource, timeouts: _Timeouts) -> RawLog:
+def _read(api: Any, source: LogSource, timeouts: _Timeouts, since: int, size: int) -> RawLog:
     arrival = time.monotonic()
     if (seconds := timeouts.deadline - arrival) <= 0:
-        return RawLog(source, error=f"the other logs took the {timeouts.total_seconds:g} s that all have")
+        return RawLog(source, error=f"the other logs took the {timeouts.total_seconds:g} s that all have", is_late=True)
     if arrival - timeouts.last_arrival >= timeouts.idle_seconds:
         return RawLog(source, error=f"the other logs sent nothing for {timeouts.idle_seconds:g} s")
-    options = {"timestamps": 1, "tail": _MAX_LINES + 1}
+    options = {"timestamps": 1, "tail": _MAX_LINES * size + 1} | ({"since": since} if since else {})
     data = bytearray()
-    is_cut = False
+    is_cut = is_late = False
     error = ""
     errors: tuple[type[Exception], ...] = engine_errors()
     try:
         for chunk in LogReader(api, source.path, options, seconds, timeouts.idle_seconds):
             arrival = timeouts.last_arrival = time.monotonic()
             data += chunk
-            if len(data) > 2 * _MAX_BYTES:
-                del data[:-_MAX_BYTES]
+            if len(data) > 2 * _MAX_BYTES * size:
+                del data[: -_MAX_BYTES * size]
                 is_cut = True
     except DeadlineExceeded:
         error = f"it did not end within {timeouts.total_seconds:g} s"
+        is_late = True
     except errors as raised:
         is_idle = time.monotonic() - arrival >= timeouts.idle_seconds
         error = f"it sent nothing for {timeouts.idle_seconds:g} s" if is_idle else one_line(raised)
@@ -185,4 +231,5 @@ def _read(api: Any, source: LogSource, timeouts: _Timeouts) -> RawLog:
         lines = lines[:-1]
     error = error or next((line for line in lines if line.startswith(_ENGINE_ERROR)), "")
     # Any other line without a timestamp is the rest of a long one, which the task's other stream has interrupted.
-    return bounded_log(source, without_statements(list(filter(TIMESTAMP.match, lines))), is_cut=is_cut, error=error)
+    lines = without_statements(list(filter(TIMESTAMP.match, lines)))
+    return _bounded(RawLog(source, lines, is_cut, error, is_late), size)

@@ -27,6 +27,7 @@ class LogSource:
     path: str
     spec: Mapping[str, Any] = dataclasses.field(repr=False)
     role: str = ""
+    has_ended: bool = False
 
     @property
     def label(self) -> str:
@@ -42,6 +43,8 @@ class RawLog:
     lines: Sequence[str] = dataclasses.field(default=(), repr=False)
     is_cut: bool = False
     error: str = ""
+    is_late: bool = False
+    """Whether our time limit has ended the read."""
 
 
 def log_files(

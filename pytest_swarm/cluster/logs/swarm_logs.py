@@ -17,7 +17,7 @@ from pytest_swarm.cluster.services.service_spec import stack_of
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.runtime.one_line import one_line
 
-_MAX_TASKS = 50  # per service
+_MAX_TASKS = 200  # per service
 
 
 class LoggedService(NamedTuple):
@@ -37,6 +37,7 @@ def source_of(task: ApiObject, spec: Mapping[str, Any], role: str = "") -> LogSo
         path=f"tasks/{task['ID']}",
         spec={"Name": name, "TaskTemplate": task["Spec"]},
         role=role,
+        has_ended=task["Status"].get("State") in ("shutdown", "complete", "failed"),
     )
 
 
@@ -56,8 +57,10 @@ def keep_logs(
         try:
             down = {swarm.node_ids().get(node.name) for node in swarm.nodes if node.is_down}
             sources = []
-            for service in find_services():
-                tasks = [task for task in swarm.api.tasks(filters={"service": service.id}) if _has_started(task)]
+            services = list(find_services())
+            of_all = swarm.api.tasks(filters={"service": [service.id for service in services]}) if services else []
+            for service in services:
+                tasks = [task for task in of_all if task["ServiceID"] == service.id and _has_started(task)]
                 tasks.sort(key=lambda task: str(task["CreatedAt"]), reverse=True)
                 for number, task in enumerate(tasks):
                     source = source_of(task, service.spec, service.role)

@@ -60,8 +60,9 @@ class MemoryApi:
         self.by_name.pop(name, None)
 
     def tasks(self, filters: Any = None) -> list[Any]:
-        name = (filters or {}).get("service")
-        return copy.deepcopy([task for task in self.all_tasks if name in (None, task["ServiceID"])])
+        wanted = (filters or {}).get("service")
+        names = [wanted] if isinstance(wanted, str) else wanted
+        return copy.deepcopy([task for task in self.all_tasks if names is None or task["ServiceID"] in names])
 
     def nodes(self) -> list[Any]:
         return []

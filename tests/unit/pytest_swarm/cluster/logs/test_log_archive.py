@@ -180,3 +180,19 @@ def test_a_folder_that_cannot_be_written_is_reported(tmp_path: Path) -> None:
     archive.add([RawLog(source("web.1"))])
 
     assert "File exists" in archive.save(tmp_path, ())
+
+
+@pytest.mark.integration
+def test_a_followed_log_keeps_all_new_lines_until_it_is_trimmed() -> None:
+    lines = [line(each, f"n{each}") for each in range(12_000)]
+    responses = [lines[:100], lines[90:]]
+    archive = LogArchive()
+    archive.follow(1)
+    with log_engine(lambda _: [frame("\n".join([*responses.pop(0), ""]).encode())]) as api:
+        archive.read(api, [source("web.1")])
+        archive.add_streamed([bounded_log(source("web.1"), lines)])
+        archive.read(api, [source("web.1")])
+
+    assert archive.logs() == [RawLog(source("web.1"), lines)]
+    archive.trim()
+    assert archive.logs() == [RawLog(source("web.1"), lines[-5000:], is_cut=True)]
