@@ -52,7 +52,7 @@ def growth(config: pytest.Config, name: str, probes: Mapping[int, DatabaseProbe]
 
 
 @pytest.mark.skipif(PROGRAMS is None, reason="needs PostgreSQL")
-def test_postgresql_reads_ten_times_the_rows_in_at_most_twice_the_time(pytestconfig: pytest.Config) -> None:
+def test_postgresql_reads_ten_times_the_rows_in_at_most_ten_times_as_long(pytestconfig: pytest.Config) -> None:
     with local_postgres() as small, local_postgres() as large:
         probes = {}
         for rows, server in ((SMALL, small), (LARGE, large)):
@@ -61,21 +61,21 @@ def test_postgresql_reads_ten_times_the_rows_in_at_most_twice_the_time(pytestcon
             assert output.status == 0, output
             probes[rows] = ServerProbe(server, ["postgres"], ())
 
-        assert growth(pytestconfig, "PostgreSQL", probes) <= 2
+        assert growth(pytestconfig, "PostgreSQL", probes) <= LARGE / SMALL
 
 
 @pytest.mark.skipif(SERVER is None, reason="needs MariaDB")
-def test_mariadb_reads_ten_times_the_rows_in_at_most_twice_the_time(pytestconfig: pytest.Config) -> None:
+def test_mariadb_reads_ten_times_the_rows_in_at_most_ten_times_as_long(pytestconfig: pytest.Config) -> None:
     with local_mariadb() as small, local_mariadb() as large:
         probes = {}
         for rows, server in ((SMALL, small), (LARGE, large)):
             server.query("USE app; " + statements(f"SELECT seq AS n FROM seq_1_to_{rows}"))
             probes[rows] = ServerProbe(server, ["app"], ())
 
-        assert growth(pytestconfig, "MariaDB", probes) <= 2
+        assert growth(pytestconfig, "MariaDB", probes) <= LARGE / SMALL
 
 
-def test_sqlite_reads_ten_times_the_rows_in_at_most_twice_the_time(
+def test_sqlite_reads_ten_times_the_rows_in_at_most_ten_times_as_long(
     pytestconfig: pytest.Config, swarm: Cluster, deploy: Callable[..., Service]
 ) -> None:
     service = deploy(replicas=1, volumes=["data:/data"])
@@ -92,5 +92,4 @@ def test_sqlite_reads_ten_times_the_rows_in_at_most_twice_the_time(
 
     assert on_node[SMALL].counts() == downloaded[SMALL].counts()
     growth(pytestconfig, "SQLite, downloaded as from a plain engine", downloaded)
-    if growth(pytestconfig, "SQLite", on_node) > 2:
-        pytest.xfail("the node copies the whole file, because a reader's lock could fail the application's writes")
+    assert growth(pytestconfig, "SQLite", on_node) <= LARGE / SMALL

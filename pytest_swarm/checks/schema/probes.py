@@ -62,8 +62,15 @@ class DatabaseProbe(Protocol):
 class ServerProbe:
     """Reads a PostgreSQL or MySQL server, and masks the secrets in its statements and errors."""
 
-    def __init__(self, server: DatabaseServer, databases: Collection[str], confidential: Collection[str]) -> None:
+    def __init__(
+        self,
+        server: DatabaseServer,
+        databases: Collection[str],
+        confidential: Collection[str],
+        earlier: Counts | None = None,
+    ) -> None:
         self._server = server
+        self._earlier = earlier or {}
         self._databases = databases
         self._confidential = confidential
         self._queries: tuple[str, ...] = locks.SESSIONS[server.dialect]
@@ -74,7 +81,9 @@ class ServerProbe:
         counts: dict[TableName, Count] = {}
         for database in self._databases:
             rows = self._rows([row_counts.POSTGRES_TIMEOUT, row_counts.POSTGRES_COUNTS], database)
-            counts |= self._with_windows(row_counts.counts_of(rows), database)
+            own = row_counts.counts_of(rows)
+            kept = {name: self._earlier[name] for name in own if _is_unchanged(self._earlier.get(name), own[name])}
+            counts |= own | kept | self._with_windows({name: own[name] for name in own if name not in kept}, database)
         return counts
 
     def innodb_ids(self) -> Mapping[str, int]:
@@ -186,6 +195,11 @@ class SqliteProbe:
                 return [locks.BlockedQuery(elapsed, catalog.name_of(path)) for path in sorted(before & self._locked)]
             del self._programs[0]
         raise Unreadable("its image has neither perl nor python to look at SQLite's locks")
+
+
+def _is_unchanged(earlier: Count | None, count: Count) -> bool:
+    """Whether the earlier windows still hold. Reading them takes most of the time."""
+    return bool(earlier and earlier.windows and count.writes and earlier._replace(windows=None) == count)
 
 
 def sqlite_counts(connection: sqlite3.Connection) -> dict[str, Count]:

@@ -13,19 +13,14 @@ from pytest_swarm.stack.database.catalog import checked, name_of
 
 _TABLES_PER_QUERY = 100  # a query is one argument of a command, and their length is limited
 MYSQL_LOCK_TIMEOUT = "SET lock_wait_timeout = 2"
-POSTGRES_TIMEOUT = "SET statement_timeout = '60s'"
+POSTGRES_TIMEOUT = "SET statement_timeout = '10min'"
 """Counting may take longer than other queries. The caller gives up first, and so knows why."""
 
 # One table that is locked or forbidden must not fail the whole statement.
 POSTGRES_COUNTS = """
 SELECT json_build_array(current_database(), CASE n.nspname WHEN 'public' THEN '' ELSE n.nspname || '.' END || c.relname,
   ARRAY(SELECT attname FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped ORDER BY attnum),
-  CASE WHEN has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')
-    AND NOT row_security_active(c.oid)
-    AND c.oid NOT IN (SELECT relation FROM pg_locks WHERE locktype = 'relation' AND mode = 'AccessExclusiveLock')
-  THEN substring(query_to_xml(
-    format('SELECT count(*) AS n FROM %s', c.oid::regclass), false, true, ''
-  )::text FROM '<n>([0-9]+)')::bigint END,
+  substring(counted FROM '<n>([0-9]+)')::bigint,
   (WITH RECURSIVE tree(id) AS (
      SELECT c.oid UNION ALL SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = id WHERE c.relkind = 'p')
    SELECT coalesce(json_agg(json_build_array(p.oid::bigint, p.relfilenode::bigint, concat_ws(' ',
@@ -38,9 +33,19 @@ SELECT json_build_array(current_database(), CASE n.nspname WHEN 'public' THEN ''
   format('%I.%I', n.nspname, c.relname),
   (SELECT coalesce(string_agg(concat_ws(':', atttypid, atttypmod, attcollation), ' ' ORDER BY attname), '')
    FROM pg_constraint JOIN pg_attribute ON attrelid = c.oid AND attnum = ANY (conkey)
-   WHERE conrelid = c.oid AND contype = 'p'))
-FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-WHERE c.relkind IN ('r', 'p') AND NOT c.relispartition AND n.nspname !~ '^(pg_|information_schema$|_timescaledb)'
+   WHERE conrelid = c.oid AND contype = 'p'),
+  substring(counted FROM '<writes>([0-9]+)'))
+FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace JOIN (
+  SELECT t.oid, CASE WHEN has_schema_privilege(s.oid, 'USAGE') AND has_table_privilege(t.oid, 'SELECT')
+    AND NOT row_security_active(t.oid)
+    AND t.oid NOT IN (SELECT relation FROM pg_locks WHERE locktype = 'relation' AND mode = 'AccessExclusiveLock')
+  THEN query_to_xml(format('SELECT count(*) AS n, %s AS writes FROM %s',
+    -- Only a plain table is sure to have xmin.
+    CASE WHEN t.relam = 2 AND NOT t.relhassubclass THEN 'sum(xmin::text::bigint)' ELSE 'NULL' END, t.oid::regclass
+  ), false, true, '')::text END AS counted
+  FROM pg_class t JOIN pg_namespace s ON s.oid = t.relnamespace
+  WHERE t.relkind IN ('r', 'p') AND NOT t.relispartition AND s.nspname !~ '^(pg_|information_schema$|_timescaledb)'
+  OFFSET 0) tables ON tables.oid = c.oid
 """
 MYSQL_COLUMNS = """
 SELECT JSON_ARRAY(c.table_schema, c.table_name, c.column_name, CONCAT_WS(' ', c.column_type, c.character_set_name),
@@ -84,6 +89,8 @@ class Count(NamedTuple):
     """The type of each column, only in MySQL and MariaDB."""
     key_type: str = ""
     """The types and collations of the key's columns, in a form that serves only for comparisons."""
+    writes: int | None = None
+    """The sum of the rows' transaction IDs, which each write changes. Only PostgreSQL has it."""
 
 
 class _Row(NamedTuple):
@@ -95,6 +102,7 @@ class _Row(NamedTuple):
     key: tuple[str, ...] = ()
     sql_name: str = ""
     key_type: str = ""
+    writes: int | None = None
 
 
 class _MysqlColumn(NamedTuple):
@@ -142,7 +150,7 @@ def counts_of(rows: Iterable[Sequence[Any]]) -> dict[TableName, Count]:
     tables = checked(rows, list[_Row])
     return {
         (name_of(row.database), name_of(row.table)): Count(
-            row.columns, row.rows, row.storage, row.key, row.sql_name, key_type=row.key_type
+            row.columns, row.rows, row.storage, row.key, row.sql_name, key_type=row.key_type, writes=row.writes
         )
         for row in tables
     }

@@ -1,5 +1,7 @@
 """The rows that a release loses, in a real PostgreSQL and a real MariaDB, and the tables that MariaDB copies."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from pytest_swarm.checks.schema.migration_watch import MigrationWatch
@@ -32,7 +34,15 @@ def postgresql():
             output = server.container.run([server.client, "-U", "postgres", "-c", statements], {})
             assert output.status == 0, output
 
-        yield run_sql, ServerProbe(server, ["postgres"], ())
+        latest = {}
+
+        def counts():
+            """As in a release, each reading may reuse parts of the one before."""
+            nonlocal latest
+            latest = ServerProbe(server, ["postgres"], (), latest).counts()
+            return latest
+
+        yield run_sql, SimpleNamespace(counts=counts)
 
 
 @pytest.fixture(scope="module")
@@ -68,6 +78,19 @@ def test_any_name_and_type_can_be_followed(postgresql, mariadb):
         (count,) = (each for (_, table), each in probe.counts().items() if table.startswith("a's"))
 
         assert [list(values) for values in count.windows[0].values()] == [["data", "at", "more"]]
+
+
+def test_only_a_table_that_was_written_to_is_read_again(postgresql):
+    run_sql, probe = postgresql
+    run_sql("CREATE TABLE calm (id int PRIMARY KEY, a int); CREATE TABLE busy (LIKE calm INCLUDING ALL)")
+    run_sql("INSERT INTO calm VALUES (1, 1); INSERT INTO busy VALUES (1, 1)")
+    before = probe.counts()
+    run_sql("UPDATE busy SET a = 2")
+
+    after = probe.counts()
+
+    assert after["postgres", "calm"] is before["postgres", "calm"]
+    assert after["postgres", "busy"].windows != before["postgres", "busy"].windows
 
 
 @pytest.mark.parametrize(("migration", "tables"), COPIES.items())
