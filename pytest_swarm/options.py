@@ -186,6 +186,9 @@ class Options:
         "never",
         group="cluster",
     )
+    limit_factor: int = _option(
+        1, positive, "N", "factor for the limits of the sweeps, and of reading logs and databases", "1", group="cluster"
+    )
     repeat: int = _option(1, positive, "N", "number of times to run each test that uses the cluster", "1")
     histories: int = _option(3, _histories, "N", "number of histories that each search runs", "3")
     first_seed: int = _option(0, _seed, "N", "seed of the first history; the others follow it", "0", name="seed")

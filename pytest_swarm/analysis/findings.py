@@ -33,6 +33,10 @@ class FindingKind(enum.Enum):
 class Code(FindingKind):
     """The findings about the requests. Each audit declares its own kinds."""
 
+    LIMIT_REACHED = (
+        Severity.UNPROVEN,
+        "a limit of the test has left something out: {reason}; raise the limits, as with {option.limit-factor}=3",
+    )
     CUT_SHORT = _INVALID, "{reason}"
     TEST_RAISED = _INVALID, "the load ended early, because the test raised {error} inside the with block"
     IN_FLIGHT = _INVALID, "{count} {plural.count:request was|requests were} still in flight when the load ended"

@@ -110,6 +110,8 @@ class Swarm(abc.ABC):
     """The folder in which load runs store their files."""
     network: Network | None
     """The Docker network that containers join to reach the nodes; None if this machine reaches them directly."""
+    limit_factor = 1
+    """Raises the limits at which the test of a release leaves something out."""
     _service_type = Service
 
     def __init__(self, progress: Progress) -> None:

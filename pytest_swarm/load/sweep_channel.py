@@ -6,18 +6,22 @@ import dataclasses
 from collections.abc import Callable
 from pathlib import Path
 
-from pytest_swarm.runtime.errors import SwarmError
+from pytest_swarm.runtime.errors import LimitReached, SwarmError
 from pytest_swarm.runtime.host.writable import write_atomically
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
-from swarm_loadgen.sweep.messages import FAILING_SECONDS, ORDER_FILE, RESULT_FILE, SWEEP_SECONDS, Order, Result
+from swarm_loadgen.sweep.messages import ORDER_FILE, RESULT_FILE, SWEEP_SECONDS, Order, Result
 
 _POLL_SECONDS = 0.05
-_TIMEOUT = SWEEP_SECONDS + FAILING_SECONDS + 30.0
-"""The users and the revisits each have their limit."""
+_TIMEOUT = 2 * SWEEP_SECONDS + 30.0
+"""An order may have a second round of users, with its own limit."""
 
 
 class SweepFailed(SwarmError):
     """A sweep has no result. The message says why."""
+
+
+class SweepTooLong(SweepFailed, LimitReached):
+    pass
 
 
 class SweepChannel:
@@ -28,19 +32,22 @@ class SweepChannel:
         self._result_file = results / RESULT_FILE
         self._exit_reason = exit_reason
         self._number = 0
+        self.limit_factor = 1
 
     def send(self, order: Order) -> None:
         self._number += 1
-        write_atomically(self._order_file, dataclasses.replace(order, number=self._number).to_json())
+        order = dataclasses.replace(order, number=self._number, limit_factor=self.limit_factor)
+        write_atomically(self._order_file, order.to_json())
 
     def receive(self) -> Result:
         """Return the result of the latest order. Raises SweepFailed."""
+        timeout = _TIMEOUT * self.limit_factor
         try:
-            result = wait_until(self._arrived, what="a sweep", timeout=_TIMEOUT, interval=_POLL_SECONDS)
+            result = wait_until(self._arrived, what="a sweep", timeout=timeout, interval=_POLL_SECONDS)
         except DeadlineExceeded:
-            raise SweepFailed(f"Locust did not end a sweep within {_TIMEOUT:g} s") from None
+            raise SweepTooLong(f"Locust did not end a sweep within {timeout:g} s") from None
         if result.failure:
-            raise SweepFailed(result.failure)
+            raise (SweepTooLong if result.reached_limit else SweepFailed)(result.failure)
         return result
 
     def end(self) -> None:

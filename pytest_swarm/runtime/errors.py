@@ -7,6 +7,10 @@ from typing import Any
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect, Message
 
 
+class LimitReached(Exception):
+    """Marks an error that one of our own limits has caused, so that the run cannot pass."""
+
+
 class SwarmError(Exception):
     """The base class of all exceptions that pytest_swarm exports."""
 

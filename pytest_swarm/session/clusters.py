@@ -83,6 +83,7 @@ def session_cluster(
             )
             cluster = stack.enter_context(booting)
         session.clusters[engine] = cluster
+        cluster.limit_factor = options.limit_factor
         try:
             match_baseline(session, cluster.engine)
             if images:

@@ -27,6 +27,7 @@ from pytest_swarm.cluster.services.service_copy import copy_spec, has_writable_v
 from pytest_swarm.cluster.services.service_spec import Spec
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.services.task_ports import speaks_http_on
+from pytest_swarm.runtime.errors import LimitReached
 from pytest_swarm.runtime.host.engine_client import SERVICE_LABEL
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
@@ -114,6 +115,10 @@ def request_path(
     return RequestPath(cluster, services, specs, changed, workload)
 
 
+class _StartTooSlow(CopyFailed, LimitReached):
+    pass
+
+
 def node_of(service: Service) -> str:
     """Return the ID of a node that has the service's volumes. Raises CopyFailed."""
     placed = [task for task in service.tasks() if task.get("NodeID")]
@@ -194,12 +199,14 @@ class SwarmCopy:
 
     def ready(self, probe: Probe, timeout: float) -> Version:
         try:
-            self.connect(timeout)
+            self.connect(timeout * self._path.cluster.limit_factor)
             host, port = self.containers[self._path.services[0].name].node.forward(self._port)
             upstream = upstream_at(host, port, self._path.workload)
             version = Version(self._name, upstream)
             wait_until_serving(version, probe, self._tasks)
-        except api_errors(RuntimeError, DeadlineExceeded) as error:
+        except DeadlineExceeded as error:
+            raise _StartTooSlow(one_line(error)) from None
+        except api_errors(RuntimeError) as error:
             raise CopyFailed(one_line(error)) from None
         return version
 

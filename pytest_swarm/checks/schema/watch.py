@@ -8,8 +8,7 @@ import functools
 import math
 import time
 from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Iterator, Mapping
-from typing import TypeVar
+from collections.abc import Collection, Iterator
 
 from msgspec import structs
 
@@ -30,10 +29,9 @@ from pytest_swarm.checks.schema.row_history import Reading, stranded_rows, vanis
 from pytest_swarm.checks.schema.table_use import UseCounter
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.stack.database.container_access import read_errors
-from pytest_swarm.stack.database.schemas import QUICK_SECONDS, Schemas, TimedOut, gather
+from pytest_swarm.stack.database.schemas import QUICK_SECONDS, Schemas, gather
 from pytest_swarm.stack.database.snapshot import Snapshot
 
-_Counted = TypeVar("_Counted")
 _FRESH_SECONDS = 0.5
 """How long a reading may stand in for a new one."""
 
@@ -52,7 +50,6 @@ class DatabaseWatch:
         self._reusable_until = -math.inf
         self._rewritten: list[RewrittenTable] = []
         self._unwatched: dict[str, str] = {}
-        self._too_slow: set[str] = set()
 
     @contextlib.contextmanager
     def watching_migration(self, step: State = State.MIGRATION) -> Iterator[None]:
@@ -63,7 +60,7 @@ class DatabaseWatch:
         gather({name: watch.await_long_query for name, watch in watches.items()}, QUERY_SECONDS + QUICK_SECONDS)
         earlier = {name: readings[-1].counts for name, readings in self._readings.items() if readings}
         jobs = {name: functools.partial(watch.count_before, earlier.get(name)) for name, watch in watches.items()}
-        counted, uncounted = self._count(jobs)
+        counted, uncounted = self._schemas.read_each(jobs)
         for name, readings in counted.items():
             for counts in readings:
                 self._add_reading(name, counts)
@@ -110,7 +107,7 @@ class DatabaseWatch:
         if step is not None:
             self._unread_steps |= dict.fromkeys(self._schemas.before, step)
         probes, _ = self._probes(self._schemas.before)
-        counted, _ = self._count({name: probe.counts for name, probe in probes.items()})
+        counted, _ = self._schemas.read_each({name: probe.counts for name, probe in probes.items()})
         for name, counts in counted.items():
             self._add_reading(name, counts)
 
@@ -164,17 +161,15 @@ class DatabaseWatch:
             rewritten_tables=tuple(dict.fromkeys(self._rewritten)),
             locks=self._locks() if self._watches else None,
             not_watched={name: "; ".join(reasons) for name, reasons in gaps.items() if name in after},
-            too_slow=tuple(sorted(self._too_slow)),
+            reached_limits=tuple(f"the data of {name}: {why}" for name, why in self._schemas.reached_limits.items()),
         )
 
-    def _count(self, jobs: Mapping[str, Callable[[], _Counted]]) -> tuple[dict[str, _Counted], dict[str, str]]:
-        counted, problems = gather(jobs)
-        self._too_slow |= {name for name, problem in problems.items() if isinstance(problem, TimedOut)}
-        return counted, problems
+    def _latest(self, service: str) -> Counts:
+        return readings[-1].counts if (readings := self._readings.get(service)) else {}
 
     def _add_reading(self, service: str, counts: Counts) -> None:
         # The readings share the tables that have not changed, which are most.
-        earlier = self._readings[service][-1].counts if self._readings[service] else {}
+        earlier = self._latest(service)
         counts = {name: earlier[name] if earlier.get(name) == count else count for name, count in counts.items()}
         self._readings[service].append(Reading(counts, self._unread_steps.pop(service, None)))
         self._reusable_until = time.monotonic() + _FRESH_SECONDS
@@ -195,7 +190,7 @@ class DatabaseWatch:
             if name not in self._schemas.servers():
                 return SqliteProbe(containers[name], self._schemas.before[name])
             server = dataclasses.replace(self._schemas.servers()[name].server, container=containers[name])
-            return ServerProbe(server, self._schemas.before[name], set(self._schemas.confidential))
+            return ServerProbe(server, self._schemas.before[name], set(self._schemas.confidential), self._latest(name))
 
         probes = {name: probe(name) for name in sorted(services) if name in containers}
         return probes, {name: "it was not running" for name in services if name not in probes}
@@ -207,7 +202,7 @@ class DatabaseWatch:
     def _count_after(self, services: Collection[str], step: State) -> None:
         probes, problems = self._probes(services)
         jobs = {name: functools.partial(self._watches[name].count_after, probe) for name, probe in probes.items()}
-        found, uncounted = self._count(jobs)
+        found, uncounted = self._schemas.read_each(jobs)
         self._unread_steps |= dict.fromkeys(services, step)
         for name, counts in found.items():
             self._add_reading(name, counts)

@@ -119,7 +119,9 @@ class AfterLoad:
                     self._sweeps.end_states()
                     stop_workers(self._cluster, release, names, self._files, background)
             except sweep_errors() as error:
-                background.stops |= {name: one_line(error) for name in names if name not in background.stops}
+                background.stops |= {
+                    name: self._sweeps.reason_of(error) for name in names if name not in background.stops
+                }
         background.jobs.refresh()
 
     def rehearse(self, obstacle: str | None) -> RehearsalAudit | None:
@@ -140,7 +142,7 @@ class AfterLoad:
                     self._guard.await_recovery()
                     rehearser.run(is_rolled_back=self._sweeps.reached[-1] is State.ROLLED_BACK)
         except sweep_errors() as error:
-            reason = f"the next release was not rehearsed: {one_line(error)}"
+            reason = f"the next release was not rehearsed: {self._sweeps.reason_of(error)}"
             self._sweeps.rows.append(gap(State.NEW, Subject(Aspect.STOP), reason))
             return None
         return RehearsalAudit(services=tuple(rehearser.results(obstacle))) if rehearser.servers else None

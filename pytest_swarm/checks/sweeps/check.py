@@ -21,7 +21,7 @@ from pytest_swarm.checks.schema.check import SchemaCheck
 from pytest_swarm.checks.shutdown.check import TURNED_OFF, ShutdownCheck
 from pytest_swarm.checks.sweeps.after_load import AfterLoad
 from pytest_swarm.checks.sweeps.early_failures import without_early_failures
-from pytest_swarm.checks.sweeps.errors import sweep_errors
+from pytest_swarm.checks.sweeps.errors import LIMIT_ERRORS, sweep_errors
 from pytest_swarm.checks.sweeps.fault_guard import Disturbed
 from pytest_swarm.checks.sweeps.files import LocustFiles
 from pytest_swarm.checks.sweeps.jobs.problems import JobExplainer
@@ -58,6 +58,7 @@ class SweepsCheck(Check):
         self._sweeps: ReleaseSweeps | None = None
         self._not_swept: str | None = None
         self._interruption: str | None = None
+        self._reached_limits: list[str] = []
 
     @contextlib.contextmanager
     def during_load(self, load: ServiceLoad, observers: ServiceObservers) -> Iterator[None]:
@@ -136,7 +137,8 @@ class SweepsCheck(Check):
         if self._sweeps is not None:
             return self._sweeps.audit(list(dict.fromkeys(self._limits)), schema, self._observers.cpu.samples)
         if self._not_swept:
-            return SweepAudit(not_swept=self._not_swept, interruption=self._interruption or "")
+            limits = tuple(self._reached_limits)
+            return SweepAudit(not_swept=self._not_swept, interruption=self._interruption or "", reached_limits=limits)
         if self._load.workload.assets:
             return SweepAudit(not_swept="their assets are tested only in the release of a stack")
         return None
@@ -159,7 +161,7 @@ class SweepsCheck(Check):
             self._not_swept = "that is done only on a disposable cluster"
             return
         old = self._old_file.channel if self._old_file else None
-        files = LocustFiles(self._generator.sweeps, old, swarm.confidential)
+        files = LocustFiles(self._generator.sweeps, old, swarm.confidential, swarm.limit_factor)
         try:
             with self._generator.outside_duration(), contextlib.ExitStack() as on_failure:
                 sweeps = ReleaseSweeps(swarm, release, self._load, files, self._schema)
@@ -168,7 +170,8 @@ class SweepsCheck(Check):
                 on_failure.pop_all()
         except sweep_errors() as error:
             self._not_swept = one_line(error)
-            self._interruption = None if isinstance(error, Disturbed) else self._not_swept
+            self._interruption = None if isinstance(error, (Disturbed, *LIMIT_ERRORS)) else self._not_swept
+            self._reached_limits = [self._not_swept] if isinstance(error, LIMIT_ERRORS) else files.reached_limits
             return
         self._sweeps = sweeps
 

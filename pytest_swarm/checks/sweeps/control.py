@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from http import HTTPStatus
+from http import HTTPMethod, HTTPStatus
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -46,7 +46,15 @@ class StepFault(NamedTuple):
 class ControlSweep:
     """The baseline of a Locust file: its `steps` on the old version, and the load's requests until then."""
 
-    def __init__(self, steps: Sequence[Step], of_load: Sequence[ClientRecord], *, status_only: bool) -> None:
+    def __init__(
+        self,
+        steps: Sequence[Step],
+        of_load: Sequence[ClientRecord],
+        *,
+        status_only: bool,
+        task_seconds: float = TASK_SECONDS,
+    ) -> None:
+        self._task_seconds = task_seconds
         steps = [step for step in steps if not (lacks_account(step) or step.may_need_sleeps)]
         self.steps = steps
         records = [record for step in steps for record in step.records]
@@ -62,6 +70,11 @@ class ControlSweep:
         self.endless = {step.task for step in steps if step.is_cut and not step.is_start}
         """The tasks that later sweeps leave out."""
 
+    def too_long(self) -> list[str]:
+        """Return the steps that were cut, except for those that hold a connection open: no limit would suffice."""
+        cut = [step for step in self.steps if step.is_cut and not any(map(keeps_connection, step.records))]
+        return list(dict.fromkeys(step.task for step in cut))
+
     def fault_of(self, record: ClientRecord) -> StepFault | None:
         """Return how a request has failed, by the load's rules."""
         baseline = self._baselines.get(endpoint_of(record))
@@ -76,7 +89,7 @@ class ControlSweep:
             exception = f"{step.error.kind}: {step.error.message}".removesuffix(": ")
             return StepFault(step.error.kind, f"raises {exception}")
         if step.is_cut and step.task not in self.endless:
-            return StepFault(_NO_END, f"does not end within {TASK_SECONDS:g} s")
+            return StepFault(_NO_END, f"does not end within {self._task_seconds:g} s")
         return None
 
     def lacks(self, row: Row) -> bool:
@@ -107,7 +120,7 @@ class ControlSweep:
         """Return why a task cannot show a fault, or ""."""
         own = [step for step in self.steps if step.task == task]
         if task in self.endless:
-            return f"a run takes longer than {TASK_SECONDS:g} s"
+            return f"a run takes longer than {self._task_seconds:g} s"
         if any(is_success(record) for step in own for record in step.records):
             return ""
         if any(step.records or step.error for step in own):
@@ -199,6 +212,11 @@ def is_success(record: ClientRecord) -> bool:
     return record.request_class == ANSWERED and record.error != ACCEPTED
 
 
+def keeps_connection(record: ClientRecord) -> bool:
+    """Whether a request has succeeded that reads its response as a stream, or uses another protocol than HTTP."""
+    return is_success(record) and (record.shape is None or record.method not in HTTPMethod.__members__)
+
+
 def _loss(record: ClientRecord) -> StepFault | None:
     if record.request_class == ANSWERED:
         return None
@@ -219,4 +237,4 @@ def _first_failure(steps: Sequence[Step]) -> str:
             if not is_success(record):
                 fault = _loss(record)
                 return f"{route_of(record)} {fault.detail if fault else f'returns {record.status}'}"
-    return f"{steps[0].task} takes longer than {TASK_SECONDS:g} s"
+    return f"{steps[0].task} does not end in time"

@@ -21,6 +21,7 @@ from pytest_swarm.analysis.audits.release.observations import (
 )
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import EarlyFailure
+from pytest_swarm.analysis.responses.changes import format_paths
 from pytest_swarm.checks.sweeps.control import ControlSweep, lacks_account, observe_load, observe_steps
 from pytest_swarm.checks.sweeps.responses import Responses
 from pytest_swarm.checks.sweeps.spans import Spans
@@ -28,7 +29,7 @@ from pytest_swarm.load.sweep_channel import SweepChannel, SweepFailed
 from pytest_swarm.stack.client.asset_paths import shown
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.record import ANSWERED, ClientRecord
-from swarm_loadgen.sweep.messages import START, Order, Result, Revisit, Step, class_of, unrelated
+from swarm_loadgen.sweep.messages import START, TASK_SECONDS, Order, Result, Revisit, Step, class_of, unrelated
 from swarm_loadgen.user_file.accepted import route_of
 
 
@@ -56,10 +57,15 @@ class _File:
 class LocustFiles:
     """Sweeps both files after `learn`, adding their users' secrets to `confidential`. Methods raise SweepFailed."""
 
-    def __init__(self, new: SweepChannel, old: SweepChannel | None, confidential: set[str]) -> None:
+    def __init__(
+        self, new: SweepChannel, old: SweepChannel | None, confidential: set[str], limit_factor: int = 1
+    ) -> None:
         self._new = _File(new, is_old=False)
         self._old = _File(old, is_old=True) if old else self._new
         self._files = list(dict.fromkeys([self._old, self._new]))
+        self.limit_factor = limit_factor
+        for file in self._files:
+            file.channel.limit_factor = limit_factor
         self._confidential = confidential
         self._mask = Mask()
         self._names = map(str, itertools.count(1))
@@ -75,6 +81,7 @@ class LocustFiles:
         self.lacks_accounts = False
         """Whether a new user could not log in, because the file had handed out all its accounts."""
         self.early_failures: list[EarlyFailure] = []
+        self.reached_limits: list[str] = []
 
     @property
     def tasks(self) -> list[str]:
@@ -128,7 +135,11 @@ class LocustFiles:
             steps = [*earlier.steps, *result.steps]
             self.responses.add(State.OLD, (record for step in steps for record in step.records))
             file.spans.learn(steps)
-            file.control = ControlSweep(steps, of_load if file is self._new else (), status_only=status_only)
+            own_load = of_load if file is self._new else ()
+            seconds = TASK_SECONDS * self.limit_factor
+            file.control = ControlSweep(steps, own_load, status_only=status_only, task_seconds=seconds)
+            if too_long := file.control.too_long():
+                self.reached_limits.append(f"a run of {format_paths(too_long)} does not end within {seconds:g} s")
             rows += self._observe(State.OLD, file, earlier, dict.fromkeys(self._returning, Visitor.NEW))
             rows += self._observe(State.OLD, file, result, {**self._returning, fresh: Visitor.NEW})
         # A task may move to another class.
@@ -316,5 +327,6 @@ class LocustFiles:
             file.channel.send(order)
         results = [file.channel.receive() for file in self._files]
         self._confidential.update(secret for result in results for secret in result.secrets)
+        self.reached_limits += [result.reached_limit for result in results if result.reached_limit]
         self.lacks_accounts |= any(lacks_account(step) for result in results for step in result.steps)
         return results

@@ -66,12 +66,14 @@ class StackLogs:
         self._read_until: dict[str, float] = {}
         self._mix_of: dict[str, State | None] = {}
         """The state in which each copy of a worker has run, by the path of its log."""
+        self.reached_limits: list[str] = []
+        release.swarm.log_archive.follow(release.swarm.limit_factor)
 
     def observe(self, attempt: SweepAttempt) -> list[Row]:
         """Read the logs, and return the rows of this attempt and of the time before it."""
         release = self._release
         earlier = len(release.swarm.log_archive.problems())
-        read_logs(release.swarm, release.services[release.main], _READ_SECONDS)
+        read_logs(release.swarm, release.services[release.main], _READ_SECONDS * release.swarm.limit_factor)
         if problems := release.swarm.log_archive.problems()[earlier:]:
             return [gap(attempt.state, Subject(Aspect.LOG), f"the logs were not read: {problems[0]}")]
         attempts = [Row(attempt.state, self._subject(name), attempts=1) for name in release.services]
@@ -97,6 +99,7 @@ class StackLogs:
             if name is not None and log.source.role in ("", "copy"):
                 for row in self._of_task(name, log, attempt, stops.get(log.source.path, math.inf)):
                     rows.setdefault((row.state, row.subject, row.symptom, row.weight), row)
+        self._release.swarm.log_archive.trim()
         return list(rows.values())
 
     def begin_mix(self) -> None:
@@ -134,12 +137,13 @@ class StackLogs:
             return
         # A removed task has no log any more, and what a stopping one logs is noise.
         is_running = stopped > attempt.since and not log.source.role
-        if log.error and (is_running or lines or not read_until):
-            reason = shortened(log.error, self._filter(log))
-            yield gap(attempt.state, self._subject(name), f"the log of {name} was not judged whole: {reason}")
-        elif log.is_cut and len(lines) == len(whole):
-            reason = "it grew by more than 5,000 lines or 1 MB between two reads; log less in this test"
-            yield gap(attempt.state, self._subject(name), f"the log of {name} was not judged whole: {reason}")
+        is_unread = log.error and (is_running or lines or not read_until)
+        if is_unread or (log.is_cut and len(lines) == len(whole)):
+            why = shortened(log.error, self._filter(log)) if is_unread else "it grew too much between two reads"
+            reason = f"the log of {name} was not judged whole: {why}"
+            if log.is_late or not is_unread:
+                self.reached_limits.append(reason)
+            yield gap(attempt.state, self._subject(name), reason)
         lines = [line for line in lines if line.time < stopped]
         if log.source.role and name in self._workers:
             yield from self._of_worker_copy(name, log, lines, attempt)

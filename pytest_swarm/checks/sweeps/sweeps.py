@@ -34,7 +34,7 @@ from pytest_swarm.checks.sweeps.background import BackgroundWork
 from pytest_swarm.checks.sweeps.container_files import ContainerFiles
 from pytest_swarm.checks.sweeps.control import observe_load
 from pytest_swarm.checks.sweeps.emptied_stores import EmptiedStores, StoreReader
-from pytest_swarm.checks.sweeps.errors import sweep_errors
+from pytest_swarm.checks.sweeps.errors import LIMIT_ERRORS, sweep_errors
 from pytest_swarm.checks.sweeps.fault_guard import FaultGuard
 from pytest_swarm.checks.sweeps.files import LocustFiles
 from pytest_swarm.checks.sweeps.jobs.brokers.watch import Brokers
@@ -192,6 +192,7 @@ class ReleaseSweeps:
             fails_on_assets=self.load.workload.assets,
             early_failures=tuple(files.early_failures),
             limits=(*audit.limits, *self.limits),
+            reached_limits=tuple(dict.fromkeys([*files.reached_limits, *self.logs.reached_limits])),
             jobs=self.background.audit(audit.cells),
             interruption=self._interruption or self.guard.doubt,
             seconds=round(self.trials.seconds, 3),
@@ -285,10 +286,16 @@ class ReleaseSweeps:
         try:
             yield
         except sweep_errors() as error:
-            if isinstance(error, SweepFailed):
+            if isinstance(error, SweepFailed) and not isinstance(error, LIMIT_ERRORS):
                 self._interruption = self._interruption or one_line(error)
             for state in states:
-                self.leave_untested(state, one_line(error))
+                self.leave_untested(state, self.reason_of(error))
+
+    def reason_of(self, error: Exception) -> str:
+        """Return why a step was left out. If one of our own limits is the reason, the run cannot pass."""
+        if isinstance(error, LIMIT_ERRORS):
+            self.files.reached_limits.append(one_line(error))
+        return one_line(error)
 
     def leave_untested(self, state: State, reason: str) -> None:
         self.rows.append(gap(state, Subject(Aspect.STATE), reason))

@@ -24,13 +24,13 @@ from pytest_swarm.checks.sweeps.background import SWEEPS_BESIDE_PAUSED, Backgrou
 from pytest_swarm.checks.sweeps.files import LocustFiles
 from pytest_swarm.checks.sweeps.judge import judge
 from pytest_swarm.checks.sweeps.stack_logs import StackLogs, SweepAttempt
-from pytest_swarm.load.sweep_channel import SweepFailed
+from pytest_swarm.load.sweep_channel import SweepTooLong
 from pytest_swarm.runtime import clock
 from pytest_swarm.stack.client.versions import LOG_DELAY_SECONDS
 from swarm_loadgen.record import ClientRecord
 from swarm_loadgen.sweep.messages import START, TASK_SECONDS
 
-MAX_SECONDS = 600.0
+MAX_SECONDS = 1800.0
 """The total time of a release's sweeps after which no further sweep begins."""
 _MAX_REPETITIONS = 20
 _REPEAT_SECONDS = 45.0
@@ -273,8 +273,8 @@ class Trials:
         return {cell.subject.task for cell in open_cells if is_constant and is_slow} - {""}
 
     def _require_time(self) -> None:
-        if self.seconds + time.monotonic() - self._began > MAX_SECONDS:
-            raise SweepFailed(f"the sweeps had taken {MAX_SECONDS:g} s")
+        if self.seconds + time.monotonic() - self._began > (limit := MAX_SECONDS * self._files.limit_factor):
+            raise SweepTooLong(f"the sweeps had taken {limit:g} s")
 
     def _attempt(
         self, state: State, since: float, setting: Setting, *, awaits_jobs: bool, only: Collection[str] = ()

@@ -82,7 +82,7 @@ class WorkerCopies:
             self._jobs.add_copy(self._services[name], name)
         own = containers_of(self._cluster, [services[name].id for name in self._specs])
         _wait_while_busy(own)
-        wait_until(self.check, what="the copies of the workers", timeout=START_SECONDS)
+        wait_until(self.check, what="the copies of the workers", timeout=START_SECONDS * self._cluster.limit_factor)
         for name, key in self._services.items():
             for container in containers_of(self._cluster, [key]):
                 self.containers[name] = container

@@ -14,7 +14,7 @@ import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from typing import IO, TYPE_CHECKING, Any, NamedTuple
 
-from pytest_swarm.runtime.errors import SwarmError
+from pytest_swarm.runtime.errors import LimitReached, SwarmError
 from pytest_swarm.runtime.host.engine_client import engine_errors
 from pytest_swarm.runtime.host.frames import STDOUT, read_frames
 
@@ -32,6 +32,10 @@ _LIST_PROCESSES = 'for each in /proc/[0-9]*/comm; do read -r name <"$each" && ec
 
 class Unreadable(SwarmError):
     """A database could not be read."""
+
+
+class TooLarge(Unreadable, LimitReached):
+    """One of our own limits has ended the read."""
 
 
 def read_errors() -> tuple[type[Exception], ...]:
@@ -60,6 +64,7 @@ class Container:
     id: str
     node: Container | None = None
     """The container of the cluster's node that runs it, which has Python. None on a plain engine."""
+    limit_factor: int = 1
 
     @functools.cached_property
     def details(self) -> Mapping[str, Any]:
@@ -89,7 +94,7 @@ class Container:
         """Run a program. Its output is cut off if it is too long, or still arrives after `seconds`."""
         run = self.api.exec_create(self.id, list(command), environment=environment)["Id"]
         with self._start(run) as response:
-            return self._output(run, _frames(response.raw.read, seconds))
+            return self._output(run, _frames(response.raw.read, seconds * self.limit_factor))
 
     def stream(self, command: Sequence[str], environment: Mapping[str, str], seconds: float) -> Generator[bytes]:
         """Run a program, and yield its standard output for at most `seconds`."""
@@ -175,7 +180,7 @@ class Container:
         # docker-py reads the bare socket, and so loses output that arrives together with the headers.
         url = self._url(f"exec/{run}/start")
         body = {"Detach": False, "Tty": False}
-        with self.api.post(url, json=body, stream=True, timeout=_RUN_SECONDS) as response:
+        with self.api.post(url, json=body, stream=True, timeout=_RUN_SECONDS * self.limit_factor) as response:
             response.raise_for_status()
             yield response
 

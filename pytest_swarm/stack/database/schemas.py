@@ -17,6 +17,7 @@ from pytest_swarm.cluster.services.service_spec import image_of
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.measure.observers.stack_tasks import short_name, stack_services
 from pytest_swarm.runtime.background import in_background
+from pytest_swarm.runtime.errors import LimitReached
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.stack.database import sqlite_catalog, sqlite_files
 from pytest_swarm.stack.database.container_access import Container, Unreadable, is_gone, read_errors
@@ -44,6 +45,8 @@ class Schemas:
     `find_containers` returns one running container of each service. `confidential` values are masked in the notes.
     """
 
+    limit_factor = 1
+
     def __init__(self, find_containers: Callable[[], Iterable[Container]], confidential: Collection[str]) -> None:
         self._find_containers = find_containers
         self.confidential = confidential
@@ -51,19 +54,28 @@ class Schemas:
         """What `read_before` has found, by service."""
         self._servers: dict[str, DatabaseServer] = {}
         self._problems: dict[str, str] = {}
+        self.reached_limits: dict[str, str] = {}
+        """Why one of our own limits has ended a read, by service."""
+
+    def read_each(self, jobs: Mapping[str, Callable[[], _Value]]) -> tuple[dict[str, _Value], dict[str, str]]:
+        """As `gather`, for reads by service without which the run cannot pass."""
+        return gather(jobs, _READ_SECONDS * self.limit_factor, self.reached_limits)
 
     def read_before(self) -> None:
         """Find the databases, and read their schemas. A later call replaces the result."""
         self.before = {}
         self._servers = {}
         self._problems = {}
+        self.reached_limits.clear()
         try:
             self._problems = self._expected()
             containers = self.containers()
         except read_errors() as error:
             self._problems = dict.fromkeys(self._problems, one_line(error))
             return
-        processes, problems = gather({name: functools.partial(_processes, containers[name]) for name in containers})
+        processes, problems = self.read_each(
+            {name: functools.partial(_processes, containers[name]) for name in containers}
+        )
         jobs: dict[str, Callable[[], tuple[DatabaseServer | None, Snapshot]]] = {
             name: functools.partial(log_in, containers[name], found, containers.values(), set(self.confidential))
             for name, found in processes.items()
@@ -71,8 +83,12 @@ class Schemas:
         }
         others = [containers[name] for name in sorted(processes) if processes[name] == []]
         files, unsearched = _sqlite_files(others, [containers[name] for name in jobs])
+        limit = sqlite_files.MAX_FILES * self.limit_factor
+        for name in (name for name in files if files[name][limit:]):
+            self.reached_limits[name] = unsearched[name] = f"only {limit} of its SQLite files are read"
+            del files[name][limit:]
         jobs |= {name: functools.partial(_without_server, containers[name], paths) for name, paths in files.items()}
-        read, unread = gather(jobs)
+        read, unread = self.read_each(jobs)
         self.before = {name: snapshot for name, (_, snapshot) in read.items()}
         self._servers = {name: server for name, (server, _) in read.items() if server}
         expected = {name: why for name, why in self._problems.items() if name not in read}
@@ -129,10 +145,10 @@ class Schemas:
             try:
                 return server, server.read_schema(self.before[name] if is_quick else None)
             except Unreadable as error:
-                raise Unreadable(server.explain(error, set(self.confidential))) from None
+                raise type(error)(server.explain(error, set(self.confidential))) from None
 
         jobs = {name: functools.partial(read, name) for name in services}
-        return gather(jobs, QUICK_SECONDS if is_quick else _READ_SECONDS)
+        return gather(jobs, QUICK_SECONDS) if is_quick else self.read_each(jobs)
 
 
 class StackSchemas(Schemas):
@@ -142,6 +158,7 @@ class StackSchemas(Schemas):
         super().__init__(functools.partial(stack_containers, swarm, namespace), swarm.confidential)
         self._swarm = swarm
         self._namespace = namespace
+        self.limit_factor = swarm.limit_factor
 
     def _expected(self) -> dict[str, str]:
         why = _NOT_ENTERED if self._swarm.network is None else _NO_SERVER
@@ -161,13 +178,15 @@ def stack_containers(swarm: Swarm, namespace: str) -> list[Container]:
         node = nodes.get(task.get("NodeID", ""))
         if is_running(task) and node is not None and not node.is_down:
             name = names[task["ServiceID"]]
-            found[name] = task_container(name, node, task)
+            found[name] = task_container(name, node, task, swarm.limit_factor)
     return list(found.values())
 
 
-def task_container(service: str, node: SwarmNode, task: Mapping[str, Any]) -> Container:
-    outer = Container(node.name, node.container.client.api, node.container.id) if isinstance(node, Node) else None
-    return Container(service, node.client.api, task["Status"]["ContainerStatus"]["ContainerID"], outer)
+def task_container(service: str, node: SwarmNode, task: Mapping[str, Any], limit_factor: int = 1) -> Container:
+    outer = None
+    if isinstance(node, Node):
+        outer = Container(node.name, node.container.client.api, node.container.id, limit_factor=limit_factor)
+    return Container(service, node.client.api, task["Status"]["ContainerStatus"]["ContainerID"], outer, limit_factor)
 
 
 def _processes(container: Container) -> list[tuple[str, str]] | None:
@@ -203,10 +222,7 @@ def _sqlite_files(
             owners.setdefault(sqlite_files.source_of(container, path), (container.service, path))
     files: dict[str, list[str]] = {}
     for name, path in owners.values():
-        if len(files.setdefault(name, [])) < sqlite_files.MAX_FILES:
-            files[name].append(path)
-        else:
-            problems[name] = f"only {sqlite_files.MAX_FILES} of its SQLite files are read"
+        files.setdefault(name, []).append(path)
     return files, problems
 
 
@@ -214,14 +230,13 @@ def _without_server(container: Container, paths: Iterable[str]) -> tuple[None, S
     return None, {path: sqlite_files.read_copy(container, path, sqlite_catalog.tables_in) for path in paths}
 
 
-class TimedOut(str):
-    """The problem of a job that our own time limit has ended."""
-
-
 def gather(
-    jobs: Mapping[_Key, Callable[[], _Value]], seconds: float = _READ_SECONDS
+    jobs: Mapping[_Key, Callable[[], _Value]], seconds: float = _READ_SECONDS, limits: dict[_Key, str] | None = None
 ) -> tuple[dict[_Key, _Value], dict[_Key, str]]:
-    """Run jobs side by side, and return their results and problems. One that hangs is left behind with its thread."""
+    """Run jobs side by side, and return their results and problems. One that hangs is left behind with its thread.
+
+    `limits` also gets the problems that our own limits have caused.
+    """
     slots = threading.Semaphore(_MAX_THREADS)
 
     def run(key: _Key) -> _Value:
@@ -231,13 +246,16 @@ def gather(
     futures = {key: in_background(functools.partial(run, key), "schemas") for key in jobs}
     wait(futures.values(), seconds)
     results = {}
-    problems: dict[_Key, str] = {}
+    problems = {}
+    limits = {} if limits is None else limits
     for key, future in futures.items():
         if not future.done():
-            problems[key] = TimedOut(f"it was not read within {seconds:g} s")
+            problems[key] = limits[key] = f"it was not read within {seconds:g} s"
             continue
         try:
             results[key] = future.result()
         except read_errors() as error:
             problems[key] = one_line(error)
+            if isinstance(error, LimitReached):
+                limits[key] = problems[key]
     return results, problems

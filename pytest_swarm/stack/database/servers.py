@@ -12,14 +12,14 @@ from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.services.listening_ports import listening_ports
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.stack.database import catalog
-from pytest_swarm.stack.database.container_access import Container, Unreadable, read_errors
+from pytest_swarm.stack.database.container_access import Container, TooLarge, Unreadable, read_errors
 from pytest_swarm.stack.database.logins import MYSQL, POSTGRES, DatabaseLogin, declared_ports, logins_for
 from pytest_swarm.stack.database.snapshot import Snapshot
 
 _DIALECTS = {"postgres": POSTGRES, "postmaster": POSTGRES, "mysqld": MYSQL, "mariadbd": MYSQL}
 _CLIENTS = {POSTGRES: ("psql",), MYSQL: ("mariadb", "mysql")}
 _SECRET_FILE = re.compile(r"(.*(?:USER|USERNAME|PASS|PASSWORD|PASSWD|DB|DATABASE|URL|URI|DSN))_{1,2}FILE")
-_MAX_DATABASES = 20
+_MAX_DATABASES = 50
 _MAX_PORTS = 2
 _READ_ATTEMPTS = 3
 
@@ -40,8 +40,8 @@ class DatabaseServer:
             return catalog.snapshot_of(self.rows(catalog.MYSQL_CATALOG))
         if databases is None:
             databases = [name for (name,) in catalog.checked(self.rows(catalog.POSTGRES_DATABASES), list[tuple[str]])]
-        if len(names := sorted(databases)) > _MAX_DATABASES:
-            raise Unreadable(f"it has more than {_MAX_DATABASES} databases")
+        if len(names := sorted(databases)) > (limit := _MAX_DATABASES * self.container.limit_factor):
+            raise TooLarge(f"it has more than {limit} databases")
         return catalog.snapshot_of(row for name in names for row in self.rows(catalog.POSTGRES_CATALOG, name))
 
     def command(self, database: str = "", *queries: str) -> tuple[list[str], dict[str, str]]:
@@ -109,6 +109,8 @@ def log_in(
             server = DatabaseServer(container, dialect, client, login, port)
             try:
                 return server, server.read_schema()
+            except TooLarge:
+                raise
             except Unreadable as error:
                 message = server.explain(error, [*confidential, *(login.password for login in logins)])
                 errors.append((login is logins[0], port is not None, message))

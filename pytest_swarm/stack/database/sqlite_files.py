@@ -12,15 +12,15 @@ from pathlib import Path, PurePosixPath
 from typing import TypeVar
 
 from pytest_swarm.stack.database import sqlite_copy
-from pytest_swarm.stack.database.container_access import Container, Unreadable
+from pytest_swarm.stack.database.container_access import Container, TooLarge, Unreadable
 
-MAX_FILES = 10
+MAX_FILES = 50
 _MAGIC = "SQLite format 3\0"
 _MAX_DEPTH = 5
 _MAX_CANDIDATES = 1000
 _MAX_NAMED = 10
 _MAX_SCANNED_BYTES = 8 << 20
-_MAX_COPIED_MEGABYTES = 256
+_MAX_COPIED_MEGABYTES = 1024
 _SEARCH_SECONDS = 2.0
 _SKIPPED_FOLDERS = ("node_modules", ".git", "site-packages", ".mypy_cache")
 _LIKELY_NAME = re.compile(r"sqlite|db\d?$|database", re.IGNORECASE)
@@ -106,8 +106,8 @@ def _download(container: Container, path: str, target: Path) -> bool:
         entry, file = next(entries, (None, None))
         if entry is None or file is None:
             return False
-        if entry.size > _MAX_COPIED_MEGABYTES << 20:
-            raise Unreadable(f"{path} is larger than {_MAX_COPIED_MEGABYTES} MB; test with less data")
+        if entry.size > (limit := _MAX_COPIED_MEGABYTES * container.limit_factor) << 20:
+            raise TooLarge(f"{path} is larger than {limit} MB")
         with target.open("wb") as copy:
             shutil.copyfileobj(file, copy)
     return True

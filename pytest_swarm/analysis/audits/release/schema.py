@@ -12,7 +12,7 @@ from pytest_swarm.analysis.audits.base import Audit
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.budget import LOCK_KEY, ROWS_KEY, by_subject
 from pytest_swarm.analysis.causes.stalls import delays_between
-from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
+from pytest_swarm.analysis.findings import Code, FindingKind, RunFinding, Severity
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.log_errors import without_message
 from pytest_swarm.runtime.messages import counted
@@ -64,11 +64,6 @@ _MENTIONS_COLUMN = re.compile(r"\b(?:column|field)\b", re.IGNORECASE)
 class SchemaFinding(FindingKind):
     SCHEMA_NOT_COMPARED = Severity.NOTE, "the schema of {service} was not compared: {reason}"
     MIGRATION_NOT_WATCHED = Severity.NOTE, "the database {service} was not fully checked: {reason}"
-    ROWS_NOT_COUNTED = (
-        Severity.UNPROVEN,
-        "the rows of {service} were not counted in time, so the test may have missed deleted rows: use a smaller seed, "
-        "or a machine that is less busy",
-    )
     TABLE_REWRITTEN = (
         Severity.CAVEAT,
         "the migration rewrites {tables} under an exclusive lock, which blocks queries for as long as production's "
@@ -210,7 +205,7 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
     not_watched: Annotated[dict[str, str], Meta(description="Why a service's rows or locks are unknown.")] = field(
         default_factory=dict
     )
-    too_slow: Annotated[tuple[str, ...], Meta(description="The services whose rows took too long to count.")] = ()
+    reached_limits: Annotated[tuple[str, ...], Meta(description="What a limit of the test has left out.")] = ()
 
     @property
     def has_changed(self) -> bool:
@@ -235,7 +230,7 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
         return metrics
 
     def doubts(self) -> list[RunFinding]:
-        return [SchemaFinding.ROWS_NOT_COUNTED(service=service) for service in self.too_slow]
+        return [Code.LIMIT_REACHED(reason=reason) for reason in self.reached_limits]
 
     def findings(self) -> Sequence[RunFinding]:
         return [

@@ -26,7 +26,7 @@ from pytest_swarm.analysis.audits.release.replay import MissingAsset
 from pytest_swarm.analysis.audits.release.skew import CauseCode
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.budget import JOBS_FAILED_KEY, JOBS_LOST_KEY, QUEUES_KEY, ROLLBACK_KEY, by_subject
-from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
+from pytest_swarm.analysis.findings import Code, FindingKind, RunFinding, Severity
 from pytest_swarm.analysis.responses.changes import format_paths
 from pytest_swarm.runtime.messages import counted
 from swarm_loadgen.sweep.messages import START
@@ -246,6 +246,7 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
         tuple[Cell, ...], Meta(description="The suspect cells that belong to no problem, and that no budget key names.")
     ] = ()
     interruption: Annotated[str, Meta(description="Why sweeps that should have run did not.")] = ""
+    reached_limits: Annotated[tuple[str, ...], Meta(description="What a limit of the test has left out.")] = ()
     jobs: Annotated[JobsAudit | None, Meta(description="Absent if no broker has shown a job.")] = None
     investigation: Investigation = NO_INVESTIGATION
 
@@ -322,7 +323,8 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
 
     def doubts(self) -> list[RunFinding]:
         """Return why a run that would pass is unproven."""
-        return [SweepFinding.SWEEPS_MISSING(reason=self.interruption)] if self.interruption else []
+        limits = [Code.LIMIT_REACHED(reason=reason) for reason in self.reached_limits]
+        return [*limits, SweepFinding.SWEEPS_MISSING(reason=self.interruption)] if self.interruption else limits
 
     def findings(self) -> Sequence[RunFinding]:
         if self.not_swept:

@@ -9,7 +9,12 @@ from typing import NamedTuple
 
 from pytest_swarm.analysis.audits.rehearsal import RehearsalOutcome, RehearsedStop, StopKind
 from pytest_swarm.checks.sweeps.call_graph import CallGraph
-from pytest_swarm.checks.sweeps.control import ControlSweep, is_rate_limited, is_success, lacks_account
+from pytest_swarm.checks.sweeps.control import (
+    ControlSweep,
+    is_rate_limited,
+    keeps_connection,
+    lacks_account,
+)
 from swarm_loadgen.record import ClientRecord
 from swarm_loadgen.sweep.messages import START, Step, class_of
 from swarm_loadgen.user_file.accepted import route_of
@@ -63,11 +68,7 @@ def servers_to_rehearse(
 
 def keeps_connections_open(steps: Iterable[Step]) -> bool:
     """Whether a task is endless, reads a response as a stream, or uses another protocol than HTTP."""
-    for step in steps:
-        successes = filter(is_success, step.records)
-        if step.is_cut or any(record.shape is None or not _is_http(record) for record in successes):
-            return True
-    return False
+    return any(step.is_cut or any(map(keeps_connection, step.records)) for step in steps)
 
 
 def passing_tasks(tasks: Iterable[str], failing: Collection[str]) -> list[str]:

@@ -52,6 +52,7 @@ class Order:
     redirects: bool = False
     """Whether those users go on, with their new connections to `target`. Any other order ends them, and gets their
     failed steps."""
+    limit_factor: int = 1
     is_last: bool = False
     """Whether Locust may end now."""
 
@@ -102,6 +103,8 @@ class Result:
     tasks: Sequence[str]
     """All tasks of the file that its tags select, and that can send a request."""
     failure: str = ""
+    reached_limit: str = ""
+    """What a limit has left out. With a `failure`, that is the whole sweep."""
     own_loops: Sequence[str] = ()
     """The user classes that cannot be swept, because they override `run`."""
     steps: Sequence[Step] = ()

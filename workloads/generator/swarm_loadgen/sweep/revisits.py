@@ -23,7 +23,6 @@ from swarm_loadgen.user_file.events import headers_of, url_of
 from swarm_loadgen.user_file.reads import is_good_read
 
 _URLS_PER_ROUTE = 3
-_MAX_URLS = 5000
 _ASSET_TYPES = ("javascript", "css")
 _Recording = Callable[[Mapping[str, Any]], ClientRecord]
 
@@ -54,11 +53,11 @@ class Revisits:
         media_type = record.shape.media_type
         route = path_without_ids(record.path)
         if media_type.endswith(_ASSET_TYPES):
-            self._keep(url, _Read(task, record.path, headers, urlsplit(url).path))
+            self._reads.setdefault(url, _Read(task, record.path, headers, urlsplit(url).path))
         # A page's images may have new names in each version.
         elif not only_assets and url not in self._of_pages and self._routes[route] < _URLS_PER_ROUTE:
             self._routes[route] += 1
-            self._keep(url, _Read(task, record.path, headers))
+            self._reads.setdefault(url, _Read(task, record.path, headers))
         if "html" in media_type:
             page = response.content[:MAX_PAGE_BYTES].decode(errors="replace")
             self._learn_assets(task, url, page, headers, is_new=only_assets)
@@ -104,8 +103,4 @@ class Revisits:
                 self._of_new_pages.add(address)
             if asset.use:
                 path = asset.path.partition("?")[0]
-                self._keep(address, _Read(task, path, session, path))
-
-    def _keep(self, url: str, read: _Read) -> None:
-        if len(self._reads) < _MAX_URLS:
-            self._reads.setdefault(url, read)
+                self._reads.setdefault(address, _Read(task, path, session, path))

@@ -41,7 +41,8 @@ from swarm_loadgen.user_file.task_errors import TaskErrors
 _POLL_SECONDS = 0.05
 _KILL_SECONDS = 1.0
 _END_SECONDS = 900.0
-"""How long Locust's end waits for the last order."""
+"""How long Locust's end waits for the next order."""
+_GAVE_UP = "a user skipped its remaining tasks, because its failing ones took too long"
 _CONTROL_COHORTS = 2
 _REFILL_SECONDS = 1.0
 """The usual period of a rate limit that only a divided class reaches."""
@@ -107,19 +108,24 @@ class Sweeper:
                     _isolate(self._environment)
                     intercept_sleeps()
                 self._order = order
+                self._habits.limit_factor = order.limit_factor
                 write_atomically(self._result_file, self._result_of(order).to_json())
         self._has_ended.set()
 
     def outlast_load(self) -> None:
         """Call this when the load's users have ended. It delays the file's teardown until the last order."""
         self._has_load_ended.set()
-        self._has_ended.wait(_END_SECONDS)
+        latest = None
+        while latest is not self._order:
+            latest = self._order
+            self._has_ended.wait(_END_SECONDS * latest.limit_factor)
 
     def _result_of(self, order: Order) -> Result:
         try:
             return self._sweep(order)
         except _OutOfTime:
-            return Result(order.number, (), failure=f"a sweep has reached its limit of {SWEEP_SECONDS:g} s")
+            reason = f"a sweep took over {SWEEP_SECONDS * order.limit_factor:g} s"
+            return Result(order.number, (), failure=reason, reached_limit=reason)
         except Exception as error:  # noqa: BLE001 - a file may change any part of Locust, and its load must go on
             return Result(order.number, (), failure=self._describe(error))
 
@@ -147,6 +153,7 @@ class Sweeper:
         return Result(
             number=order.number,
             tasks=[name for tree in self._trees for name in tree.task_names()],
+            reached_limit=_GAVE_UP if any(visitor.has_given_up for visitor in visitors) else "",
             own_loops=[user.__name__ for user in self._environment.user_classes if user.run is not User.run],
             steps=[step for visitor in visitors for step in visitor.steps],
             revisits=sorted(self._revisits.results, key=lambda each: each.number) if order.revisits else (),
@@ -182,7 +189,7 @@ class Sweeper:
             return visitor.start_sweep(skipped, target, part.last_task, span)
 
         try:
-            _await(itertools.starmap(start, visitors.items()), max(in_control, undivided))
+            _await(itertools.starmap(start, visitors.items()), max(in_control, undivided), order)
         finally:
             for visitor in visitors:
                 visitor.end_sweep()
@@ -243,7 +250,7 @@ class Sweeper:
         context = SweepContext(lambda **_: None, target)
         # The URLs of one user are requested one by one, as that user did.
         senders = self._revisits.senders(order.skipped, self._record, self._shares.owner)
-        _await((spawn_in(context, send) for send in senders), self._users)
+        _await((spawn_in(context, send) for send in senders), self._users, order)
 
     def _visitor(self, part: _Part) -> Visitor:
         if part not in self._visitors:
@@ -268,11 +275,11 @@ class Sweeper:
         return record_of_event(event, "sweep", self._load.host, 0.0, self._load.accepted)
 
 
-def _await(greenlets: Iterable[gevent.Greenlet[Any, Any]], at_once: int) -> None:
+def _await(greenlets: Iterable[gevent.Greenlet[Any, Any]], at_once: int, order: Order) -> None:
     """Take each from a lazy iterable when there is room for it, and wait for all. Raises _OutOfTime."""
     pool = Pool(at_once)
     try:
-        with gevent.Timeout(SWEEP_SECONDS, _OutOfTime):
+        with gevent.Timeout(SWEEP_SECONDS * order.limit_factor, _OutOfTime):
             for greenlet in greenlets:
                 pool.add(greenlet)
                 pool.wait_available()

@@ -59,6 +59,7 @@ class Habits:
     """The tasks that have never sent a request, not even directly after each other task."""
     requests: dict[str, int] = dataclasses.field(default_factory=dict)
     """The tasks that have passed, each with its highest number of requests."""
+    limit_factor: int = 1
 
 
 class Span(NamedTuple):
@@ -92,6 +93,7 @@ class Visitor:
     ) -> None:
         self.steps: list[Step] = []
         """Those of the latest sweep."""
+        self.has_given_up = False
         self._tree = tree
         self._cohort = cohort
         self._environment = environment
@@ -128,6 +130,7 @@ class Visitor:
     ) -> gevent.Greenlet[Any, Any]:
         """Start to run the tasks. Of those that are known to stop their user, only `last_task` runs."""
         self.steps = []
+        self.has_given_up = False
         self._first_live_step = 0
         self._skipped = skipped
         self._last_task = last_task
@@ -280,7 +283,9 @@ class Visitor:
         if node not in self._sets or self._is_retired:
             return None
         failed = [step for step in self.steps if step.is_cut or has_failed(step)]
-        if sum(step.ended - step.began for step in failed if step.task in self._habits.requests) > FAILING_SECONDS:
+        seconds = sum(step.ended - step.began for step in failed if step.task in self._habits.requests)
+        if seconds > FAILING_SECONDS * self._habits.limit_factor:
+            self.has_given_up = True
             return None
         if child.children is None:
             return self._run_task(node, child, parent)
@@ -355,7 +360,7 @@ class Visitor:
         step = self._step = Step(self._cohort, name, is_cut=True, lacks_login=bool(self._silent_logins))
         self.steps.append(step)
         step.began = time.time()
-        with gevent.Timeout(TASK_SECONDS, False):
+        with gevent.Timeout(TASK_SECONDS * self._habits.limit_factor, False):
             try:
                 action()
             except _STOPS:

@@ -211,6 +211,7 @@ class Site:
             operations=[],
             operations_in_progress=[],
             confidential=set(),
+            limit_factor=1,
             log_archive=LogArchive(),
             create_service=self._copy_worker,
             api=Fake(

@@ -158,7 +158,7 @@ def test_a_start_may_run_out_of_accounts_after_its_first_request(raised: TaskErr
         ([step(request(404))], "on the old version, GET /cart returns 404"),
         ([step(error=error())], "on the old version, locustfile.py:7 raises KeyError"),
         ([step()], "no request was sent"),
-        ([step(task=START, is_cut=True)], "on the old version, Buyer.on_start takes longer than 20 s"),
+        ([step(task=START, is_cut=True)], "on the old version, Buyer.on_start does not end in time"),
         ([step(task=START)], "no user got that far"),
     ],
 )

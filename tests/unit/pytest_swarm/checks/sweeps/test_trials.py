@@ -190,7 +190,7 @@ def test_a_new_route_must_work_on_the_new_version(stack):
 def test_the_sweeps_end_at_their_time_limit(stack, monkeypatch):
     monkeypatch.setattr(trials, "MAX_SECONDS", 0.0)
 
-    assert stack().release().audit.interruption == "the sweeps had taken 0 s"
+    assert stack().release().audit.reached_limits == ("the sweeps had taken 0 s",)
 
 
 @pytest.mark.parametrize(

@@ -98,12 +98,14 @@ def running(folder: Path, source: str, server: Server, *, only_sweeps: bool = Fa
     """Yield a function that carries out an order. Locust must end normally after the block."""
     file = folder / "locustfile.py"
     file.write_text(head + source)
+    limit_factor = keywords.pop("limit_factor", 1)
     settings = parse_settings({"locustfile": file, "users": 1, "duration": 60, **keywords})
     ports = PublishedPorts([server.server_port], is_isolated=True)
     workload = user_workload(settings, str(file), server.address, ports=ports)
     workload = dataclasses.replace(workload, only_sweeps=only_sweeps)
     locust = start_locust(build_config(settings, workload, "load1", "", str(folder), str(folder)), folder)
     channel = SweepChannel(folder, folder, lambda: "" if locust.poll() is None else (folder / "output").read_text())
+    channel.limit_factor = limit_factor
 
     def order(**fields: Any) -> Result:
         channel.send(Order(**fields))

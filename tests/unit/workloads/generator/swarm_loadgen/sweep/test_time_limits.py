@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_swarm.load.sweep_channel import SweepFailed
+from pytest_swarm.load.sweep_channel import SweepTooLong
 from tests.unit.workloads.generator.swarm_loadgen.sweep.swept_site import running, serving
 
 pytestmark = pytest.mark.integration
@@ -26,16 +26,20 @@ class Clerk(HttpUser):
 """
 
 
-def sweeps(folder, limit, fails=False):
-    """Return the clerk's steps in the second of two sweeps."""
+def sweeps(folder, limit, fails=False, factor=1):
+    """Return the second of two sweeps."""
     source = CLERK.format(limit=limit, fails=fails)
-    with serving() as server, running(folder, source, server, only_sweeps=True) as order:
+    with serving() as server, running(folder, source, server, only_sweeps=True, limit_factor=factor) as order:
         order(cohorts=["a"])
-        return [step for step in order(cohorts=["a"]).steps if step.task.startswith("Clerk.save")]
+        return order(cohorts=["a"])
+
+
+def saves(result):
+    return [step for step in result.steps if step.task.startswith("Clerk.save")]
 
 
 def test_late_in_a_sweep_a_user_does_not_think_after_its_last_request(tmp_path):
-    first, *later = sweeps(tmp_path, "visitor._PATIENT_SECONDS = 0.19")
+    first, *later = saves(sweeps(tmp_path, "visitor._PATIENT_SECONDS = 0.19"))
 
     assert first.ended - first.began >= 0.2
     assert len(later) == 4
@@ -43,9 +47,18 @@ def test_late_in_a_sweep_a_user_does_not_think_after_its_last_request(tmp_path):
 
 
 def test_a_user_gives_up_only_once_its_failing_tasks_have_taken_long(tmp_path):
-    assert len(sweeps(tmp_path, "visitor.FAILING_SECONDS = 0.1", fails=True)) == 1
+    result = sweeps(tmp_path, "visitor.FAILING_SECONDS = 0.1", fails=True)
+
+    assert len(saves(result)) == 1
+    assert "skipped its remaining tasks" in result.reached_limit
 
 
 def test_a_sweep_that_reaches_its_limit_has_no_result(tmp_path):
-    with pytest.raises(SweepFailed, match="a sweep has reached its limit"):
+    with pytest.raises(SweepTooLong, match="a sweep took over"):
         sweeps(tmp_path, "sweeper.SWEEP_SECONDS = 0.3")
+
+
+def test_the_factor_raises_the_limits_of_a_task_and_of_the_sweep(tmp_path):
+    result = sweeps(tmp_path, "sweeper.SWEEP_SECONDS = visitor.TASK_SECONDS = 0.1", factor=300)
+
+    assert [step.is_cut for step in saves(result)] == [False] * 5
