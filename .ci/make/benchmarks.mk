@@ -39,6 +39,11 @@ bench-latency: images
 bench-session: images
 	@.venv/bin/python -m tests.benchmarks.session_time $(OPTIONS)
 
+## Time each phase of a release at ten times the usual size, through pytest and check. Takes an hour.
+# OPTIONS='usual tasks --through pytest' selects runs.
+bench-sizes: images
+	@.venv/bin/python -m tests.benchmarks.sizes $(OPTIONS)
+
 # The benchmarks that write no page. Each writes its figures to the report folder.
 bench-parts: images
 	$(CLUSTER) -m benchmark \
@@ -128,6 +133,6 @@ mesh-names:
 mesh-latency:
 	$(call LATENCY,$(BENCH_REPORT),-k "mesh and quiet")
 
-.PHONY: bench-suite bench-publish bench-latency bench-session bench-parts bench-proxies bench-deploys bench-releases \
+.PHONY: bench-suite bench-publish bench-latency bench-session bench-sizes bench-parts bench-proxies bench-deploys bench-releases \
   bench-pull-requests bench-jobs bench-shutdown bench-mesh bench-stand-in mesh-docker mesh-article mesh-changes \
   mesh-proxies mesh-names mesh-latency
