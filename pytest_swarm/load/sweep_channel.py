@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -11,7 +12,9 @@ from pytest_swarm.runtime.host.writable import write_atomically
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from swarm_loadgen.sweep.messages import ORDER_FILE, RESULT_FILE, SWEEP_SECONDS, Order, Result
 
-_POLL_SECONDS = 0.05
+_POLL_SECONDS = 0.01
+_EXIT_POLL_SECONDS = 0.5
+"""Asking the engine whether Locust still runs takes CPU time from the sweep."""
 _TIMEOUT = 2 * SWEEP_SECONDS + 30.0
 """An order may have a second round of users, with its own limit."""
 
@@ -32,6 +35,7 @@ class SweepChannel:
         self._result_file = results / RESULT_FILE
         self._exit_reason = exit_reason
         self._number = 0
+        self._next_exit_poll = 0.0
         self.limit_factor = 1
 
     def send(self, order: Order) -> None:
@@ -66,6 +70,8 @@ class SweepChannel:
             self._result_file.unlink()
             if result.number == self._number:
                 return Done(result)
-        if reason := self._exit_reason():
-            raise SweepFailed(reason)
+        if time.monotonic() >= self._next_exit_poll:
+            if reason := self._exit_reason():
+                raise SweepFailed(reason)
+            self._next_exit_poll = time.monotonic() + _EXIT_POLL_SECONDS
         return NotYet("its tasks are running")
