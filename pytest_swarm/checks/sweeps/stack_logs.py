@@ -117,7 +117,7 @@ class StackLogs:
         """Read the logs, and return the masked exceptions of all services and copies but the workers."""
         release = self._release
         time.sleep(LOG_DELAY_SECONDS)
-        read_logs(release.swarm, release.services[release.main], _READ_SECONDS)
+        read_logs(release.swarm, release.services[release.main], _READ_SECONDS * release.swarm.limit_factor)
         names = {service.name for name, service in release.services.items() if name not in self._workers}
         found: list[str] = []
         for log in release.swarm.log_archive.logs():

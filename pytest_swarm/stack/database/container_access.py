@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 _MAX_OUTPUT_BYTES = 64 << 20
 _MAX_TEXT_BYTES = 4096
 _SEND_BYTES = 16 << 10
-_RUN_SECONDS = 30.0
+_RUN_SECONDS = 60.0  # no less than a whole reading may take, so that its limit is the one reported
 _NOT_FOUND = 404
 _CONFLICT = 409
 _LIST_PROCESSES = 'for each in /proc/[0-9]*/comm; do read -r name <"$each" && echo "$name"; done; exit 0'

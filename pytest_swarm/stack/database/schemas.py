@@ -24,7 +24,7 @@ from pytest_swarm.stack.database.container_access import Container, Unreadable, 
 from pytest_swarm.stack.database.servers import DatabaseServer, log_in, server_processes
 from pytest_swarm.stack.database.snapshot import Snapshot
 
-_READ_SECONDS = 30.0
+_READ_SECONDS = 60.0
 QUICK_SECONDS = 10.0
 _MAX_THREADS = 6  # docker-py keeps ten connections
 _NO_SERVER = "no server is running in it"
