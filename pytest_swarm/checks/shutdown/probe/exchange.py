@@ -94,6 +94,7 @@ class ProbeExchange:
     status: int = 0
     """The response's status; 0 until its head has arrived."""
     is_complete: bool = False
+    has_body: bool = False
     is_close_delimited: bool = False
     server_header: str = ""
     closes: bool = True
@@ -114,6 +115,10 @@ class ProbeExchange:
     def seconds(self) -> float:
         return self.ended - self.sent
 
+    def lacks_body_of(self, usual: ProbeExchange) -> bool:
+        """Whether it has only the usual status. A stopping server may send that, although the handler has failed."""
+        return self.status == usual.status and usual.has_body and not self.has_body
+
     def read_response(self, connection: socket.socket, route: ProbeRoute) -> None:
         """Read until the response ends or fails, or the route's timeout has passed."""
         deadline = time.monotonic() + route.timeout
@@ -124,6 +129,7 @@ class ProbeExchange:
                 self.is_close_delimited = response.is_close_delimited
                 self.server_header = response.headers.get("Server", "")
                 while response.next_chunk():
+                    self.has_body = True
                     if time.monotonic() > deadline:
                         raise TimeoutError
                 self.is_complete = True

@@ -99,6 +99,7 @@ class ProbedStop:
                 suspension.finish(_EXIT_SECONDS)
             suspensions_past_pause = pause.finish(_EXIT_SECONDS)
             clients.finish(_EXIT_SECONDS)
+        usual = self._choice.response
         return {
             "request": self._choice.number,
             "port": self._route.address[1],
@@ -113,8 +114,8 @@ class ProbedStop:
             "signalled": time.time() - (time.monotonic() - clients.signalled),
             "exit_seconds": exit_seconds,
             "was_killed": was_killed,
-            "suspensions": [_described(each, clients.signalled) for each in suspensions],
-            "suspensions_past_pause": [_described(each, clients.signalled) for each in suspensions_past_pause],
+            "suspensions": [_described(each, clients.signalled, usual) for each in suspensions],
+            "suspensions_past_pause": [_described(each, clients.signalled, usual) for each in suspensions_past_pause],
             "has_failed_control": self._has_failed_control,
             "dependency_obstacle": self._placement.dependency_obstacle,
             "first_closed": min(clients.first_closed - clients.signalled, exit_seconds),
@@ -268,14 +269,15 @@ def _servers(processes: list[NodeProcess]) -> list[int]:
     return [process.node_pid for process in processes if process.listens and process.parent not in listening]
 
 
-def _described(suspension: Suspension, signalled: float) -> dict[str, Any]:
+def _described(suspension: Suspension, signalled: float, usual: ProbeExchange) -> dict[str, Any]:
     exchange = suspension.exchange
+    is_empty = suspension.kind == "dependency" and exchange.lacks_body_of(usual)
     return {
         "kind": suspension.kind,
         "sent": exchange.sent - signalled,
         "ended": (exchange.ended if suspension.was_released else suspension.suspended_until) - signalled,
         "was_released": suspension.was_released,
-        "status": exchange.status if exchange.is_complete else 0,
+        "status": exchange.status if exchange.is_complete and not is_empty else 0,
     }
 
 
