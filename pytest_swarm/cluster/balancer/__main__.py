@@ -64,7 +64,8 @@ def main(port: int, api_socket: str) -> None:
     while True:
         log.wait(max(due - time.monotonic(), 0.0))
         began = time.time()
-        if not balancer.learn(log.read()) and time.monotonic() < due:
+        has_changed = balancer.learn(log.read())
+        if not has_changed and time.monotonic() < due:
             continue
         try:
             is_complete = balancer.synchronize()
@@ -76,7 +77,8 @@ def main(port: int, api_socket: str) -> None:
         else:
             _write(f"{log_lines.APPLIED} {began:.6f} {time.time():.6f}")
             last_error = ""
-            due = time.monotonic() + (_RECHECK_SECONDS if is_complete else _RETRY_SECONDS)
+            # A decision that was logged after `began` counts as applied only with the next line.
+            due = time.monotonic() + (_RECHECK_SECONDS if is_complete and not has_changed else _RETRY_SECONDS)
         nftables.close_sockets()
 
 

@@ -4,6 +4,7 @@ from unittest import mock
 
 import pytest
 
+from pytest_swarm.cluster.balancer import __main__ as program
 from pytest_swarm.cluster.balancer.__main__ import Balancer
 from pytest_swarm.cluster.balancer.endpoints import Endpoint
 from pytest_swarm.cluster.balancer.engine import Diagnostics
@@ -59,3 +60,16 @@ def test_an_endpoint_is_read_by_the_route_that_takes_the_tables_lock():
         assert Diagnostics(0, "").endpoint("net1", "a") is None
 
     assert get.call_args.args[0].startswith("/getentry?")
+
+
+def test_a_change_is_confirmed_by_a_prompt_second_pass():
+    """A decision that was logged just before the read otherwise seemed to wait 5 s, which made the run invalid."""
+    parts = dict.fromkeys(("EngineLog", "Nftables", "Diagnostics", "Namespaces"), mock.DEFAULT)
+    with mock.patch.multiple(program, **parts) as mocks:
+        mocks["Diagnostics"]().endpoint.return_value = FIRST
+        log = mocks["EngineLog"]()
+        log.read.side_effect = [binding("add", "handleEpTableEvent", "a"), EOFError]
+        with pytest.raises(EOFError):
+            program.main(0, "")
+
+    assert log.wait.call_args.args[0] < 0.1
