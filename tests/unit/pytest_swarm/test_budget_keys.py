@@ -54,6 +54,7 @@ from pytest_swarm.runtime.messages import KEYWORDS
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.stack.database import schemas
 from pytest_swarm.stack.database.logins import POSTGRES
+from pytest_swarm.stack.database.schemas import gather
 from pytest_swarm.stack.database.snapshot import Column, Table
 from pytest_swarm.verdict.problems import problems_of
 from swarm_loadgen.config import STREAMS_FILE, WEBSOCKETS_FILE
@@ -255,6 +256,7 @@ def in_a_stack(load, before=None, after=None):
     """Put the service into a stack, whose database has these schemas, if any."""
     load.spec["Labels"] = {NAMESPACE_LABEL: "stack"}
     database = Fake(read_before=lambda: None, unread=dict, servers=dict, before={"db": before} if before else {})
+    database.read_each, database.reached_limits = gather, {}
     database.read_again = lambda *_: ({"db": (None, after)}, {})
     database.containers = lambda: {"db": None}
     load.patch.setattr(schemas, "StackSchemas", lambda *_: database)

@@ -71,7 +71,7 @@ def checked(monkeypatch: pytest.MonkeyPatch, copies: list[int]) -> Iterator[Chec
 
         monkeypatch.setattr(tasks.RunningTask, "of", running_task)
         monkeypatch.setattr(tasks, "stop", stop)
-        monkeypatch.setattr(log_archive, "_read", lambda _, source, __: RawLog(source, log))
+        monkeypatch.setattr(log_archive, "_read", lambda _, source, *__: RawLog(source, log))
         monkeypatch.setattr(swarm, "node_of", lambda task: SimpleNamespace(is_down=False))
         web = swarm.add("web", replicas=replicas)
         spec = web.inspect()["Spec"]

@@ -198,11 +198,11 @@ def test_an_error_during_the_update_only_warns(stack):
     assert site.conclusion.warnings[0].endswith(f"during the update, old worker logged: {EXCEPTION}")
 
 
-def test_a_cut_log_is_untested(stack):
+def test_a_cut_log_leaves_the_run_unproven(stack):
     site = stack(log=worker_logs(EXCEPTION, *["polling"] * 5000, state=State.OLD_WEB)).release()
 
-    assert site.rollout == "partly tested"
-    assert site.conclusion.totals.endswith("Not tested: the log of worker.")
+    assert site.rollout == "unproven"
+    assert "the log of worker was not judged whole" in site.result.messages("unproven")[0]
 
 
 @pytest.mark.parametrize("broken", [State.OLD, State.NEW])
