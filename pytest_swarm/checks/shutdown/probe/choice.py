@@ -11,7 +11,7 @@ from typing import Any
 
 from pytest_swarm.checks.shutdown.probe.exchange import Client, NotTested, ProbeExchange, ProbeRoute
 from pytest_swarm.checks.shutdown.probe.processes import cpu_seconds, processes_of
-from pytest_swarm.checks.shutdown.probe.sockets import Address, SocketLookup, listeners_of
+from pytest_swarm.checks.shutdown.probe.sockets import Address, SocketLookup, listeners_of, waiting_clients
 from pytest_swarm.checks.shutdown.probe.suspensions import NotSuspended, SuspensionMaker
 
 Plan = dict[str, Any]
@@ -24,6 +24,8 @@ _WARM_UP_SECONDS = 0.1
 _COLD_CPU_SECONDS = 0.03
 _MAX_COLD_REQUESTS = 3
 _WARM_RATIO = 0.8
+_DATABASE_PORTS = (1433, 3306, 5432, 6432, 27017)
+"""A route that needs only a cache does not show a pool that closes too early."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -98,20 +100,26 @@ def _route_of(plan: Plan, address: Address, number: int) -> ProbeRoute:
 
 
 def prefer_dependent(plan: Plan, first: Choice, sockets: SocketLookup) -> Choice:
-    """Return the first of the user's requests that is served, and waits for another service; else `first`."""
+    """Return the first of the user's served requests that waits for a database, or else for any service, or `first`."""
     requests = plan["requests"]
     start = max(first.number, plan["first_request"])
     numbers = [number for number in range(start, plan["own"]) if requests[number]["scheme"] == first.route.scheme]
     if numbers == [first.number]:
         return first
+    dependent: list[int] = []
     for number in numbers:
         route = _route_of(plan, first.route.address, number)
         with contextlib.suppress(NotSuspended, OSError):
             maker = SuspensionMaker(route, sockets, plan["pid"], 0.0)
             suspension = maker.dependency(route.timeout, first.response.seconds)
+            queries = waiting_clients(plan["pid"], (), lambda address: address[1] in _DATABASE_PORTS)
             suspension.finish(route.timeout)
             if suspension.exchange.is_complete and suspension.exchange.status in requests[number]["expect"]:
-                return _try_request(plan, route.address, number)
+                if queries:
+                    return _try_request(plan, route.address, number)
+                dependent.append(number)
+    with contextlib.suppress(OSError):
+        return _try_request(plan, first.route.address, dependent[0]) if dependent else first
     return first
 
 
