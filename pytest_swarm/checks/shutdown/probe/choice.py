@@ -11,7 +11,13 @@ from typing import Any
 
 from pytest_swarm.checks.shutdown.probe.exchange import Client, NotTested, ProbeExchange, ProbeRoute
 from pytest_swarm.checks.shutdown.probe.processes import cpu_seconds, processes_of
-from pytest_swarm.checks.shutdown.probe.sockets import Address, SocketLookup, listeners_of, waiting_clients
+from pytest_swarm.checks.shutdown.probe.sockets import (
+    Address,
+    SocketLookup,
+    listeners_of,
+    listening_ports,
+    waiting_clients,
+)
 from pytest_swarm.checks.shutdown.probe.suspensions import NotSuspended, SuspensionMaker
 
 Plan = dict[str, Any]
@@ -106,16 +112,18 @@ def prefer_dependent(plan: Plan, first: Choice, sockets: SocketLookup) -> Choice
     numbers = [number for number in range(start, plan["own"]) if requests[number]["scheme"] == first.route.scheme]
     if numbers == [first.number]:
         return first
+    listening = listening_ports(plan["pid"])
     dependent: list[int] = []
     for number in numbers:
         route = _route_of(plan, first.route.address, number)
         with contextlib.suppress(NotSuspended, OSError):
             maker = SuspensionMaker(route, sockets, plan["pid"], 0.0)
             suspension = maker.dependency(route.timeout, first.response.seconds)
-            queries = waiting_clients(plan["pid"], (), lambda address: address[1] in _DATABASE_PORTS)
+            # A healthcheck's query may wait too, so a query alone proves nothing.
+            others = waiting_clients(plan["pid"], listening, lambda address: address[1] not in _DATABASE_PORTS)
             suspension.finish(route.timeout)
             if suspension.exchange.is_complete and suspension.exchange.status in requests[number]["expect"]:
-                if queries:
+                if not others:
                     return _try_request(plan, route.address, number)
                 dependent.append(number)
     with contextlib.suppress(OSError):

@@ -8,6 +8,8 @@ import pytest
 from pytest_swarm.checks.shutdown.probe import choice
 from pytest_swarm.checks.shutdown.probe.suspensions import NotSuspended
 
+HEALTHCHECK = ("10.0.0.2", 5432)
+
 
 @pytest.mark.parametrize(
     ("ports", "first_request", "chosen"),
@@ -23,7 +25,8 @@ def test_a_database_is_preferred_to_any_other_dependency(ports, first_request, c
         return mock.Mock(**{"dependency.return_value.exchange.status": 200})
 
     monkeypatch.setattr(choice, "SuspensionMaker", maker)
-    monkeypatch.setattr(choice, "waiting_clients", lambda _, __, selects: selects(waited[-1]))
+    monkeypatch.setattr(choice, "waiting_clients", lambda _, __, selects: selects(waited[-1]) or selects(HEALTHCHECK))
+    monkeypatch.setattr(choice, "listening_ports", lambda _: ())
     monkeypatch.setattr(choice, "_route_of", lambda _, __, number: mock.Mock(number=number))
     monkeypatch.setattr(choice, "_try_request", lambda _, __, number: SimpleNamespace(number=number))
     requests = [{"scheme": "http", "expect": [200]}] * len(ports)
