@@ -14,6 +14,7 @@ from pytest_swarm.analysis.audits.release.sweeps import ServiceError, SweepProbl
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.log_errors import shows_wrong_schema
 from pytest_swarm.checks.sweeps.reasons import Reason, Reasons, of_mix
+from swarm_loadgen.ids import without_ids
 from swarm_loadgen.sweep.messages import start_of
 
 _PART_OF = {
@@ -64,7 +65,7 @@ def problems_of(failed: Sequence[Cell], suspect: Sequence[Cell], reasons: Reason
     explained = {cell.key: firsts[cell.state] for cell, _ in errors if cell.state in firsts}
     for cell, error in errors:
         of_request = None if error.is_of_job else firsts.get(cell.state, explained.get(cell.key))
-        group = of_request or groups.of(_reason_of_error(cell, failed))
+        group = of_request or groups.of(_reason_of_error(_mirror_of(cell, error, failed) or cell, failed))
         group.states.update(error.states)
         if cell.subject.aspect is Aspect.EXIT:
             group.crashes.append(cell.what)
@@ -167,6 +168,17 @@ def _order(failure: TaskFailure, first: Cell, reason: Reason) -> tuple[int, ...]
     """The failures that may join another one come later."""
     is_dependent = bool(first.example.follows), not reason.has_fix
     return list(State).index(first.state), *is_dependent, failure.is_of_old_file, list(Visitor).index(failure.visitor)
+
+
+def _mirror_of(cell: Cell, error: ServiceError, failed: Sequence[Cell]) -> Cell | None:
+    """Return the old worker's error if each worker fails the other version's jobs, with one kind and other values.
+
+    The new worker also meets old jobs on the stack itself, because the update has left some in the queue.
+    """
+    if not (error.is_of_job and error.version == "new" and State.OLD_WEB in error.states):
+        return None
+    alike = (each for each in failed if (each.state, each.key) == (State.OLD_WORKERS, cell.key) and not each.doubt)
+    return next((each for each in alike if without_ids(each.example.text) != without_ids(error.line)), None)
 
 
 def _reason_of_error(cell: Cell, failed: Sequence[Cell]) -> Reason:
