@@ -15,7 +15,7 @@ from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.measure.check import Check
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, evaluate
 from pytest_swarm.measure.result_files import save_files
-from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.runtime.host.error_format import format_error
 
 
 class Target(Protocol):
@@ -83,11 +83,16 @@ class Measurement(Generic[T]):
         except Exception as second:
             if not isinstance(error, KeyboardInterrupt):
                 raise
-            error.add_note(f"The load has no result: {one_line(second)}")
+            note_missing_result(error, second)
 
     def _judge(self, observed: Observation, outcome: ChangeOutcome) -> Result:
         __tracebackhide__ = True
         return save_files(result_of(observed, self.config, outcome, self._checks))
+
+
+def note_missing_result(error: BaseException, reason: Exception) -> None:
+    """Say on the error that has ended a load why no result remains. A bug of ours keeps its type."""
+    error.add_note(f"The load has no result: {format_error(reason, for_test=True) or repr(reason)}")
 
 
 def result_of(observed: Observation, config: MeasureConfig, change: ChangeOutcome, checks: Sequence[Check]) -> Result:

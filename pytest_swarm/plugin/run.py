@@ -19,10 +19,9 @@ from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.logs.log_archive import LOGS_FOLDER
 from pytest_swarm.load.generator import InvalidRun
-from pytest_swarm.measure.measurement import Measurement
+from pytest_swarm.measure.measurement import Measurement, note_missing_result
 from pytest_swarm.measure.result import ChangeOutcome, Location, Result, Status
 from pytest_swarm.runtime.errors import SwarmError
-from pytest_swarm.runtime.host.error_format import format_error
 
 _ERRORS_OF_A_TEST = (Exception, pytest.fail.Exception)
 """Any other exception, such as that of Ctrl-C or of a skip, stops the load without waiting for its requests."""
@@ -77,7 +76,7 @@ class Run:
         except InvalidRun:
             raise  # the load was interrupted, which may have caused the test's error
         except Exception as second:  # noqa: BLE001 - the test's own error is what counts
-            error.add_note(f"The load has no result: {format_error(second, for_test=True) or repr(second)}")
+            note_missing_result(error, second)
 
     def apply_change(self, change: Callable[[Any], ChangeOutcome]) -> None:
         """As `with run: change()`, for a change that adds audits."""

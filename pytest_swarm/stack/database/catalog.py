@@ -19,6 +19,8 @@ from swarm_loadgen.masking import printable
 
 _END = '["end"]'
 _SECONDS = 5
+POSTGRES_LONG_QUERY = f"SET statement_timeout = '10min'; SET lock_timeout = '{_SECONDS}s'"
+"""Precedes a query whose time grows with the database, so that only the limit of a whole reading ends it."""
 _Row = TypeVar("_Row")
 _LITERAL = re.compile(r"(?!NULL$|CURRENT_)[\w.-]*|'[^']*'", re.IGNORECASE)
 """A default that is the same in every row. MariaDB quotes a string, and MySQL does not."""

@@ -82,7 +82,7 @@ class Schemas:
             if found
         }
         others = [containers[name] for name in sorted(processes) if processes[name] == []]
-        files, unsearched = _sqlite_files(others, [containers[name] for name in jobs])
+        files, unsearched = self._sqlite_files(others, [containers[name] for name in jobs])
         limit = sqlite_files.MAX_FILES * self.limit_factor
         for name in (name for name in files if files[name][limit:]):
             self.reached_limits[name] = unsearched[name] = f"only {limit} of its SQLite files are read"
@@ -93,6 +93,28 @@ class Schemas:
         self._servers = {name: server for name, (server, _) in read.items() if server}
         expected = {name: why for name, why in self._problems.items() if name not in read}
         self._problems = expected | problems | unsearched | unread
+
+    def _sqlite_files(
+        self, containers: Sequence[Container], servers: Iterable[Container]
+    ) -> tuple[dict[str, list[str]], dict[str, str]]:
+        """Return each service's files, and the problems. A shared file belongs to the first service that has it."""
+        searched = {source for server in servers for source in sqlite_files.data_mounts(server).values()}
+        jobs = {}
+        for container in containers:
+            own = sqlite_files.data_mounts(container)
+            mounts = {path: source for path, source in own.items() if source not in searched}
+            searched.update(mounts.values())
+            if mounts:
+                jobs[container.service] = functools.partial(sqlite_files.find_files, container, list(mounts))
+        found, problems = self.read_each(jobs)
+        owners: dict[str, tuple[str, str]] = {}
+        for container in containers:
+            for path in found.get(container.service, ()):
+                owners.setdefault(sqlite_files.source_of(container, path), (container.service, path))
+        files: dict[str, list[str]] = {}
+        for name, path in owners.values():
+            files.setdefault(name, []).append(path)
+        return files, problems
 
     def table_names(self) -> dict[str, list[str]]:
         """Return the tables that `read_before` has found, without views, by service."""
@@ -203,35 +225,12 @@ def _processes(container: Container) -> list[tuple[str, str]] | None:
     return found
 
 
-def _sqlite_files(
-    containers: Sequence[Container], servers: Iterable[Container]
-) -> tuple[dict[str, list[str]], dict[str, str]]:
-    """Return each service's files, and the problems. A shared file belongs to the first service that mounts it."""
-    searched = {source for server in servers for source in sqlite_files.data_mounts(server).values()}
-    jobs = {}
-    for container in containers:
-        own = sqlite_files.data_mounts(container)
-        mounts = {path: source for path, source in own.items() if source not in searched}
-        searched.update(mounts.values())
-        if mounts:
-            jobs[container.service] = functools.partial(sqlite_files.find_files, container, list(mounts))
-    found, problems = gather(jobs)
-    owners: dict[str, tuple[str, str]] = {}
-    for container in containers:
-        for path in found.get(container.service, ()):
-            owners.setdefault(sqlite_files.source_of(container, path), (container.service, path))
-    files: dict[str, list[str]] = {}
-    for name, path in owners.values():
-        files.setdefault(name, []).append(path)
-    return files, problems
-
-
 def _without_server(container: Container, paths: Iterable[str]) -> tuple[None, Snapshot]:
     return None, {path: sqlite_files.read_copy(container, path, sqlite_catalog.tables_in) for path in paths}
 
 
 def gather(
-    jobs: Mapping[_Key, Callable[[], _Value]], seconds: float = _READ_SECONDS, limits: dict[_Key, str] | None = None
+    jobs: Mapping[_Key, Callable[[], _Value]], seconds: float, limits: dict[_Key, str] | None = None
 ) -> tuple[dict[_Key, _Value], dict[_Key, str]]:
     """Run jobs side by side, and return their results and problems. One that hangs is left behind with its thread.
 

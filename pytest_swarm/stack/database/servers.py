@@ -42,7 +42,8 @@ class DatabaseServer:
             databases = [name for (name,) in catalog.checked(self.rows(catalog.POSTGRES_DATABASES), list[tuple[str]])]
         if len(names := sorted(databases)) > (limit := _MAX_DATABASES * self.container.limit_factor):
             raise TooLarge(f"it has more than {limit} databases")
-        return catalog.snapshot_of(row for name in names for row in self.rows(catalog.POSTGRES_CATALOG, name))
+        queries = [catalog.POSTGRES_LONG_QUERY, catalog.POSTGRES_CATALOG]
+        return catalog.snapshot_of(row for name in names for row in self.rows(queries, name))
 
     def command(self, database: str = "", *queries: str) -> tuple[list[str], dict[str, str]]:
         """Return the client's arguments and environment."""

@@ -6,8 +6,7 @@ import functools
 import re
 import shutil
 import sqlite3
-import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path, PurePosixPath
 from typing import TypeVar
 
@@ -16,17 +15,10 @@ from pytest_swarm.stack.database.container_access import Container, TooLarge, Un
 
 MAX_FILES = 50
 _MAGIC = "SQLite format 3\0"
-_MAX_DEPTH = 5
-_MAX_CANDIDATES = 1000
-_MAX_NAMED = 10
-_MAX_SCANNED_BYTES = 8 << 20
-_MAX_COPIED_MEGABYTES = 1024
-_SEARCH_SECONDS = 2.0
+_MAX_MEGABYTES = 1024
 _SKIPPED_FOLDERS = ("node_modules", ".git", "site-packages", ".mypy_cache")
 _LIKELY_NAME = re.compile(r"sqlite|db\d?$|database", re.IGNORECASE)
 _FIRST_BYTES = re.compile(rf"==> (.*) <==\n{_MAGIC}")
-_PATH = re.compile(r"/[\w.@+-][\w./@+-]*")
-_SPECIAL_MODES = 0xFFF << 19  # the engine's flags for folders, links, sockets and devices
 _Value = TypeVar("_Value")
 
 
@@ -47,7 +39,7 @@ def source_of(container: Container, path: str) -> str:
 def find_files(container: Container, mounts: Sequence[str]) -> list[str]:
     """Return the paths of the SQLite files, the most likely first. Raises Unreadable."""
     found = _search_inside(container, mounts)
-    return sorted(_search_archives(container, mounts) if found is None else found, key=_rank)
+    return sorted(set(_search_archives(container, mounts)) if found is None else found, key=_rank)
 
 
 def _rank(path: str) -> tuple[bool, int, str]:
@@ -57,42 +49,25 @@ def _rank(path: str) -> tuple[bool, int, str]:
 def _search_inside(container: Container, mounts: Sequence[str]) -> set[str] | None:
     """Search without downloading anything. Returns None if the image lacks `find` or `head`."""
     skipped = [word for name in _SKIPPED_FOLDERS for word in ("-name", name, "-prune", "-o")]
-    command = ["find", *mounts, "-xdev", "-maxdepth", str(_MAX_DEPTH), *skipped, "-type", "f", "-size", "+1", "-print0"]
-    listing = container.run(command, seconds=_SEARCH_SECONDS)
-    if not (paths := listing.text.split("\0")[:-1]):
-        return None if listing.status else set()
-    candidates = sorted(paths, key=_rank)[:_MAX_CANDIDATES]
-    starts = container.run(["head", "-v", "-c", str(len(_MAGIC)), *candidates], seconds=_SEARCH_SECONDS).text
-    return set(_FIRST_BYTES.findall(starts)) & set(candidates) if starts.startswith("==> ") else None
+    head = ["head", "-v", "-c", str(len(_MAGIC)), "{}", "+"]
+    output = container.run(["find", *mounts, "-xdev", *skipped, "-type", "f", "-size", "+1", "-exec", *head])
+    if output.status is None:
+        raise TooLarge("its volumes have too many files to search for SQLite files")
+    if output.status and not output.text.startswith("==> "):
+        return None
+    return set(_FIRST_BYTES.findall(output.text))
 
 
-def _search_archives(container: Container, mounts: Sequence[str]) -> set[str]:
-    """The engine cannot list a folder, and an archive cannot skip a file, so only its beginning is searched."""
-    settings = " ".join([*container.variables.values(), *(container.details.get("Args") or ())])
-    named = [path for path in _PATH.findall(settings) if any(path.startswith(f"{mount}/") for mount in mounts)]
-    files = [
-        path for path in named[:_MAX_NAMED] if (stat := container.stat(path)) and not stat["mode"] & _SPECIAL_MODES
-    ]
-    found: set[str] = set()
-    unfinished = [path for path in (*files, *mounts) if not _scan(container, path, found)]
-    if unfinished and not found:
-        raise Unreadable(
-            f"{unfinished[-1]} is too large to search for SQLite files in an image without find and head; "
-            "if it has one, put its path in an environment variable"
-        )
-    return found
-
-
-def _scan(container: Container, path: str, found: set[str]) -> bool:
-    """Add the SQLite files at or below `path` to `found`, and return whether all files were seen."""
-    deadline = time.monotonic() + _SEARCH_SECONDS
-    with container.archive(path) as entries:
-        for entry, file in entries:
-            if file and file.read(len(_MAGIC)) == _MAGIC.encode():
-                found.add(str(PurePosixPath(path).parent / entry.name))
-            if entry.offset_data + entry.size > _MAX_SCANNED_BYTES or time.monotonic() > deadline:
-                return False
-    return True
+def _search_archives(container: Container, mounts: Sequence[str]) -> Iterator[str]:
+    """The engine cannot list a folder, and an archive cannot skip a file, so this downloads everything."""
+    limit = _MAX_MEGABYTES * container.limit_factor
+    for mount in mounts:
+        with container.archive(mount) as entries:
+            for entry, file in entries:
+                if entry.offset_data + entry.size > limit << 20:
+                    raise TooLarge(f"{mount} is too large to search for SQLite files in an image without find and head")
+                if file and file.read(len(_MAGIC)) == _MAGIC.encode():
+                    yield str(PurePosixPath(mount).parent / entry.name)
 
 
 def read_copy(container: Container, path: str, read: Callable[[sqlite3.Connection], _Value]) -> _Value:
@@ -106,7 +81,7 @@ def _download(container: Container, path: str, target: Path) -> bool:
         entry, file = next(entries, (None, None))
         if entry is None or file is None:
             return False
-        if entry.size > (limit := _MAX_COPIED_MEGABYTES * container.limit_factor) << 20:
+        if entry.size > (limit := _MAX_MEGABYTES * container.limit_factor) << 20:
             raise TooLarge(f"{path} is larger than {limit} MB")
         with target.open("wb") as copy:
             shutil.copyfileobj(file, copy)

@@ -172,6 +172,21 @@ def test_a_large_volume_is_not_downloaded(start: Start, tmp_path: Path) -> None:
     audit = DatabaseWatch(without_tools).compare()
     assert audit is not None
     assert audit.not_compared["store"].startswith("/data is too large to search")
+    assert audit.reached_limits
+
+
+def test_a_sqlite_file_is_found_deep_among_many_files(start: Start, tmp_path: Path) -> None:
+    for number in range(3000):
+        (tmp_path / f"{number}.db").write_bytes(bytes(1024))
+    (deep := tmp_path.joinpath(*"abcdefg")).mkdir(parents=True)
+    with contextlib.closing(sqlite3.connect(deep / "store")) as connection:
+        connection.execute("CREATE TABLE posts (id integer)")
+    container = start("web", MARIADB, ["/bin/sleep", "300"], volumes=[f"{tmp_path}:/data"])
+    schemas = Schemas(lambda: [container], ())
+
+    schemas.read_before()
+
+    assert schemas.table_names() == {"web": ["posts"]}
 
 
 def watched(watch: DatabaseWatch) -> SchemaAudit:

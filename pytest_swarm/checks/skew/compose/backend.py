@@ -8,6 +8,8 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from msgspec import structs
+
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.release import (
     MigrationRun,
@@ -259,10 +261,12 @@ class ComposeBackend:
         if self._failed_before:
             self._note_failures()
         watched = tuple(name for name in self._stack.project.members if name not in self._release.one_shots)
+        schema = self._databases.compare()
         return Audits(
             release=self.release_audit(),
             services=ServicesAudit(watched=watched, failures=tuple(self._failures.values())),
-            schema=self._databases.compare(),
+            # `skew` cannot raise the limits, so it only names what it has not compared.
+            schema=schema and structs.replace(schema, reached_limits=()),
         )
 
     def save_logs(self, results: Path) -> list[RunFinding]:

@@ -189,7 +189,7 @@ def test_an_error_of_the_diagnosis_does_not_replace_the_interruption(stage: Stag
     stage.end("answered")
     stage.logs.fails = True
 
-    with pytest.raises(KeyboardInterrupt, match="The load has no result: no logs today"), stage.run:
+    with pytest.raises(KeyboardInterrupt, match=r"The load has no result: RuntimeError\(.no logs today"), stage.run:
         raise KeyboardInterrupt
     stage.target.close()
 
