@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import re
 import time
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from pathlib import PurePosixPath
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from pathlib import Path, PurePosixPath
 
+from pytest_swarm.checks.sweeps import added_files
 from pytest_swarm.checks.sweeps.jobs.containers import WorkerContainer
 from pytest_swarm.cluster.services.submission import api_errors
 from swarm_loadgen.ids import is_id
 
-_ADDED = 1  # a kind of change in the Engine API
 _ANONYMOUS = re.compile("[0-9a-f]{64}")
-_LIST = 'cd "$1" && timeout 5 find . -mindepth 1 | head -n "$2"; echo .'
 _MAX_FILES = 10_000
 _MAX_FOLDERS = 3
 _TEMPORARY_SECONDS = 0.5
@@ -71,18 +71,20 @@ class ContainerFiles:
             for container in containers:
                 # Without the list, a vanished URL is still reported, only without this cause.
                 with contextlib.suppress(*api_errors(RuntimeError)):
-                    changes = container.node.client.api.diff(container.id) or ()
-                    added |= {change["Path"]: service for change in changes if change["Kind"] == _ADDED}
-                    added |= dict.fromkeys(_in_anonymous_volumes(container), service)
+                    added |= dict.fromkeys(_added_in(container), service)
         return added
 
 
-def _in_anonymous_volumes(container: WorkerContainer) -> Iterator[str]:
-    """Each task gets an empty volume for an image's `VOLUME`, and the engine's list of changes omits it."""
-    for mount in container.node.client.api.inspect_container(container.id)["Mounts"]:
+def _added_in(container: WorkerContainer) -> list[str]:
+    """Return the paths that the image lacks. Each task also gets an empty volume for an image's `VOLUME`."""
+    details = container.node.client.api.inspect_container(container.id)
+    storage = details["GraphDriver"]["Data"]
+    overlays = [(storage["UpperDir"], storage["LowerDir"].split(":"), "/")]
+    for mount in details["Mounts"]:
         if _ANONYMOUS.fullmatch(mount.get("Name") or ""):
-            listed = container.node.read_command(["sh", "-c", _LIST, "sh", mount["Source"], str(_MAX_FILES)])
-            yield from (str(PurePosixPath(mount["Destination"], path)) for path in listed.splitlines()[:-1])
+            overlays.append((mount["Source"], [], mount["Destination"]))
+    program = Path(added_files.__file__).read_text("utf-8")
+    return list(json.loads(container.node.read_command(["python3", "-ISc", program, json.dumps(overlays)])))
 
 
 def _is_within(path: str, folders: Collection[str]) -> bool:

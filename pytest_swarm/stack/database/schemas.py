@@ -230,7 +230,7 @@ def _without_server(container: Container, paths: Iterable[str]) -> tuple[None, S
 
 
 def gather(
-    jobs: Mapping[_Key, Callable[[], _Value]], seconds: float, limits: dict[_Key, str] | None = None
+    jobs: Mapping[_Key, Callable[[], _Value]], seconds: float = _READ_SECONDS, limits: dict[_Key, str] | None = None
 ) -> tuple[dict[_Key, _Value], dict[_Key, str]]:
     """Run jobs side by side, and return their results and problems. One that hangs is left behind with its thread.
 

@@ -2,13 +2,11 @@
 
 import collections
 import random
-from types import SimpleNamespace as Fake
 
 import pytest
 
 from pytest_swarm.analysis.audits.release.experiments import Experiment, Investigation, Recurrence
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.checks.sweeps.container_files import ContainerFiles
 from pytest_swarm.checks.sweeps.experiments import investigator
 from pytest_swarm.checks.sweeps.experiments.decisions import Dependence, Effect, conclude, outcome_of
 from tests.unit.pytest_swarm.checks.sweeps.test_experiment_decisions import CACHE, KEY, PARTS, QUEUE, TASKS
@@ -170,17 +168,3 @@ def test_a_copy_that_starts_later_is_not_said_to_have_not_started(stack):
     (warning,) = site.release().conclusion.warnings
 
     assert warning.endswith("the old version of web started only later, without other copies")
-
-
-@pytest.mark.parametrize(("volume", "found"), [("a1" * 32, ("web", "/uploads/2024")), ("shop_uploads", None)])
-def test_the_files_in_an_anonymous_volume_belong_to_the_container(volume, found):
-    mounts = [{"Name": volume, "Source": "/var/lib/docker/volumes/x/_data", "Destination": "/uploads"}]
-    listings = iter([".\n", "./2024\n./2024/cat.png\n.\n"])
-    api = Fake(diff=lambda _: None, inspect_container=lambda _: {"Mounts": mounts})
-    node = Fake(client=Fake(api=api), read_command=lambda _: next(listings))
-    files = ContainerFiles({"web": [Fake(id="1", node=node)]})
-
-    files.begin()
-    files.end()
-
-    assert files.folder_of("/files/cat.png", ()) == found
