@@ -66,6 +66,14 @@ def servers_to_rehearse(
                 yield Server(name, is_http, is_stop_judged, clients, any(call.is_direct for call in calls))
 
 
+def stoppable_together(servers: Sequence[Server], graph: CallGraph) -> list[Server]:
+    """Return the back ends that call none of the others, and of which only the clients are judged, if several are."""
+    names = {server.name for server in servers}
+    leaves = [server for server in servers if names.isdisjoint(graph.reached_from(server.name)[1:])]
+    together = [server for server in leaves if not server.is_stop_judged]
+    return together if len(together) > 1 else []
+
+
 def keeps_connections_open(steps: Iterable[Step]) -> bool:
     """Whether a task is endless, reads a response as a stream, or uses another protocol than HTTP."""
     return any(step.is_cut or any(map(keeps_connection, step.records)) for step in steps)

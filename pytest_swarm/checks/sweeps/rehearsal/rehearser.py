@@ -21,7 +21,7 @@ from pytest_swarm.checks.sweeps.errors import sweep_errors
 from pytest_swarm.checks.sweeps.files import LocustFiles
 from pytest_swarm.checks.sweeps.mixes import await_copy
 from pytest_swarm.checks.sweeps.rehearsal import decisions
-from pytest_swarm.checks.sweeps.rehearsal.copy_stop import known_advice, stop_copy
+from pytest_swarm.checks.sweeps.rehearsal.copy_stop import StoppedCopy, known_advice, stop_copy
 from pytest_swarm.checks.sweeps.rehearsal.decisions import Server, StepFailure
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.services.conditions import is_live, is_running
@@ -42,6 +42,7 @@ _RECONNECT_SECONDS = 10.0
 """How long the clients may still fail after a task has been replaced."""
 _MIN_SWEEPS = 2
 _EXAMPLES = 4
+_UNREACHED = "no request of the Locust file reached its copy"
 
 
 class Rehearser:
@@ -77,10 +78,12 @@ class Rehearser:
         self.servers = list(servers)
 
     def run(self, *, is_rolled_back: bool) -> None:
-        for _ in range(decisions.MAX_STOPS + 1):
+        together = decisions.stoppable_together([server for server in self.servers if server.needs_stop], self._graph)
+        for _ in range(decisions.MAX_STOPS + 1 + bool(together)):
             undecided = [server for server in self.servers if server.needs_stop and self._outcome(server) is None]
             if undecided:
-                self._stop_copies(undecided)
+                self._stop_copies(undecided, together)
+            together = []
         for server in filter(self._needs_replacement, self.servers):
             self._replace(server, is_rolled_back=is_rolled_back)
 
@@ -125,13 +128,15 @@ class Rehearser:
         task = next(filter(is_running, service.tasks()), None)
         return task is None or all(speaks_http_on(self._cluster, task, port) for port in ports)
 
-    def _stop_copies(self, servers: Sequence[Server]) -> None:
-        """Start one copy of the way to these servers, and stop them in turn."""
-        remaining = list(servers)
+    def _stop_copies(self, servers: Sequence[Server], together: Sequence[Server]) -> None:
+        """Start one copy of the way to these servers, and stop them: first some `together`, and then in turn."""
+        remaining = [server for server in servers if server not in together]
         try:
             with contextlib.closing(self._copy_for(servers)) as copy:
                 copy.start()
                 await_copy(copy, self._load.entrance, self._load.workload)
+                if together and not self._stop_together(copy, together):
+                    return
                 while remaining:
                     stop = self._stop(copy, remaining[0])
                     self._stops[remaining.pop(0)].append(stop)
@@ -170,21 +175,32 @@ class Rehearser:
             self._advice[server] = known_advice(self._cluster, copy.containers[full_name], slowest, grace)
         with files.repeating(tasks, copy.address) as steps:
             if server.name != self._entrance and full_name not in copy.reached_services():
-                raise CopyFailed("no request of the Locust file reached its copy")
+                raise CopyFailed(_UNREACHED)
             files.redirect_repetitions("" if server.name == self._entrance else copy.address)
             stopped = stop_copy(copy, full_name, grace)
         failures = self._failures(steps)
         caused = decisions.caused_by_stop(failures, server, withdrawn=stopped.withdrawn, signalled=stopped.signalled)
         abandoned = caused if server.is_stop_judged else []
         lasting = self._lasting_failures(copy.address) if server.clients else []
-        stop = RehearsedStop(
-            signal=stopped.signal,
-            exit_seconds=round(stopped.exited - stopped.signalled, 3),
-            exit_code=stopped.exit_code,
-            connections=stopped.connections,
-        )
         copies = {name: copy.ids.get(service.name) for name, service in self._release.services.items()}
-        return self._with_failures(stop, abandoned, lasting, copies, stopped.signalled)
+        return self._with_failures(_as_rehearsed(stopped), abandoned, lasting, copies, stopped.signalled)
+
+    def _stop_together(self, copy: SwarmCopy, servers: Sequence[Server]) -> bool:
+        """Return whether the clients have followed all of these. If not, only single stops can name the culprit."""
+        stops = {}
+        with self._files.repeating(decisions.tasks_to_repeat(self._files.new_control.steps, self.tasks), copy.address):
+            reached = copy.reached_services()
+            self._files.redirect_repetitions(copy.address)
+            for server in servers:
+                if (full_name := self._full_names[server.name]) in reached:
+                    stops[server] = stop_copy(copy, full_name, stop_grace_seconds(self._spec_of(server.name)))
+                else:
+                    self._obstacles[server] = _UNREACHED
+        if self._lasting_failures(copy.address):
+            return False
+        for server, stopped in stops.items():
+            self._stops[server].append(_as_rehearsed(stopped))
+        return True
 
     def _without_stop(self, copy: SwarmCopy, tasks: Sequence[str]) -> list[Step]:
         with self._files.repeating(tasks, copy.address) as steps:
@@ -264,3 +280,12 @@ class Rehearser:
             failures=tuple(examples)[:_EXAMPLES],
             logged=tuple(logged),
         )
+
+
+def _as_rehearsed(stopped: StoppedCopy) -> RehearsedStop:
+    return RehearsedStop(
+        signal=stopped.signal,
+        exit_seconds=round(stopped.exited - stopped.signalled, 3),
+        exit_code=stopped.exit_code,
+        connections=stopped.connections,
+    )

@@ -58,9 +58,12 @@ class Stack:
     """The Locust tasks that fail on the new version."""
     task: TaskFacts = dataclasses.field(default_factory=TaskFacts)
     command: str = "stock"
+    back_ends: tuple = ()
+    """Further ones that api calls."""
 
     def rehearse(self, *, is_rolled_back=False):
         self.events = []
+        self.sweeps = 0
         self._cuts = iter(self.cuts)
         self._bursts = itertools.count(1)
         ticks = itertools.count(100)
@@ -74,10 +77,11 @@ class Stack:
         self.patch.setattr(rehearser, "update_timeout", nothing)
         self.patch.setattr(rehearser, "speaks_http_on", lambda _, task, port: port != 9090)
         self.patch.setattr(rehearser, "logged_error", lambda _, key, *__: "transport is closing" * (key == "api"))
-        services = {name: self._service(name) for name in NAMES}
+        services = {name: self._service(name) for name in (*NAMES, *self.back_ends)}
         changes = {name: Fake(new_spec=services[name].inspect()["Spec"]) for name in self.changed}
         calls = [Call("proxy", "api", 80), Call("api", "stock", 9090, self.is_direct)]
-        graph = CallGraph(calls, ["db"], NAMES[:3], self.stateless)
+        calls += [Call("api", name, 80) for name in self.back_ends]
+        graph = CallGraph(calls, ["db"], NAMES[:3] + self.back_ends, self.stateless + self.back_ends)
         steps = [step(method="WS" if self.has_streams else "GET"), dataclasses.replace(step(), task="Bot.poll")]
         control = ControlSweep(steps, (), status_only=True)
         files = Fake(
@@ -136,7 +140,9 @@ class Stack:
             steps.append(step(500, clock.now() if self.cut_request_is_late else began, clock.now()))
 
     def _run_once(self, target, left_out):
-        return [step(500 if self.events[-1] == self.fails_after else 200)]
+        self.sweeps += 1
+        of_copy = itertools.takewhile(lambda event: not event.startswith("copy"), reversed(self.events))
+        return [step(500 if self.fails_after in of_copy else 200)]
 
 
 @pytest.fixture
@@ -184,6 +190,21 @@ def test_a_failure_at_a_stop_must_recur(stack, cuts, outcome, safety):
 
     assert rehearsed.events.count("stop stock") == len(cuts)
     assert (rehearsed.outcomes, rehearsed.verdict()[0]) == ({"stock": outcome}, safety)
+
+
+def test_many_back_ends_take_one_round(stack):
+    rehearsed = stack(changed=("api",), back_ends=("mail", "tax")).rehearse()
+
+    assert rehearsed.events == ["copy proxy api mail stock tax", "stop tax", "stop stock", "stop mail"]
+    assert (rehearsed.sweeps, list(rehearsed.outcomes.values())) == (1, ["passed"] * 3)
+
+
+@pytest.mark.parametrize("culprit", ["mail", "stock", "tax"])
+def test_among_many_back_ends_only_the_one_that_is_not_followed_is_blamed(stack, culprit):
+    rehearsed = stack(changed=("api",), back_ends=("mail", "tax"), fails_after=f"stop {culprit}").rehearse()
+
+    assert [name for name, outcome in rehearsed.outcomes.items() if outcome != "passed"] == [culprit]
+    assert rehearsed.verdict()[1] == [f"The new api keeps failing after a task of {culprit} has stopped"]
 
 
 def test_a_faulty_stop_counts_as_abandoned_and_not_as_lost(stack):
