@@ -93,6 +93,18 @@ class RecentConnections:
             if not _is_monitor(task):
                 yield from ((task, address, port) for address, port in destinations & self._read(task).outbound)
 
+    def dependents_of(self, service: Service) -> set[Service]:
+        """Return the services that call it, directly or through others. All of them, if that cannot be read."""
+        services = {each.id: each for each in self._swarm.services}
+        found = [service]
+        try:
+            for each in found:
+                callers = {task["ServiceID"] for task in self.callers_of(each)}
+                found += [services[key] for key in callers & services.keys() if services[key] not in found]
+        except inspection_errors():
+            return set(services.values())
+        return set(found[1:])
+
     def ports_of(self, service: Service) -> set[int]:
         """Return the ports on which the service's tasks listen. Raises as `callers_of` does."""
         return {port for task in self._tasks_of(service) for port in self._read(task).ports}

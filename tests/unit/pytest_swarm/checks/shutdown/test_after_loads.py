@@ -42,7 +42,7 @@ class FakeService:
     published_ports = (80,)
 
     def __init__(self, name: str, *history: tuple[str, float]) -> None:
-        self.name = name
+        self.id = self.name = name
         self.deployment = Deployment(history[0][0], name, publish={80: 80})
         self.transitions = []
         self._tasks = []
@@ -73,6 +73,7 @@ def faulty(monkeypatch: pytest.MonkeyPatch) -> set[str]:
     monkeypatch.setattr(shutdown, "ShutdownTrial", check)
     monkeypatch.setattr(shutdown, "clients_of", lambda _, __, service, ___: CLIENTS.get(service.name, ClientKind.ANY))
     monkeypatch.setattr(shutdown, "listens", lambda *_: True)
+    monkeypatch.setattr(shutdown.RecentConnections, "callers_of", lambda *_: ())
     monkeypatch.setattr(shutdown, "is_running", lambda _: True)
     monkeypatch.setattr(shutdown, "socket_tables", lambda _, task: SOCKETS.get(task["ServiceID"], SOCKETS["web"]))
     return images
@@ -176,6 +177,30 @@ def updated(name: str) -> FakeService:
 def under_budget() -> Result:
     result = update()
     return dataclasses.replace(result, config=dataclasses.replace(result.config, budget=Budget.of({"abandoned": 0})))
+
+
+@pytest.mark.parametrize(
+    ("callers", "order", "awaited"),
+    [
+        ({}, "web a b", []),
+        ({"a": ["proxy"], "proxy": ["b"], "b": ["web"]}, "web b a", []),
+        ({"a": ["b"], "b": ["a"]}, "web a b", ["a"]),
+    ],
+    ids=["independent", "through another service", "mutual"],
+)
+def test_callers_are_stopped_first_and_wait_only_for_what_they_call(faulty, monkeypatch, callers, order, awaited):
+    stopped, waits, trial = [], [], shutdown.ShutdownTrial
+
+    def callers_of(_, service):
+        return [{"ServiceID": name} for name in callers.get(service.name, ())]
+
+    monkeypatch.setattr(shutdown.RecentConnections, "callers_of", callers_of)
+    monkeypatch.setattr(shutdown, "listens", lambda _, service: waits.append(service.name) or True)
+    monkeypatch.setattr(shutdown, "ShutdownTrial", lambda *each: stopped.append(each[1].service.name) or trial(*each))
+
+    checked(update(), updated("web"), updated("a"), updated("b"), FakeService("proxy", ("proxy:1", BEFORE)))
+
+    assert (" ".join(stopped), waits) == (order, awaited)
 
 
 def test_only_the_changed_services_are_tested(faulty: set[str]) -> None:
