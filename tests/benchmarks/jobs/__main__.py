@@ -8,7 +8,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from tests.benchmarks.jobs.cases import CORRECT, Case, build_missing_images, create_repository, select
+from tests.benchmarks.jobs.cases import Case, build_missing_images, create_repository, select
 from tests.benchmarks.jobs.outcomes import RIGHT, UNKNOWN, WRONG, row_of
 from tests.benchmarks.pull_requests.runner import new_folder, parse_run_options, read_json, run_test, write_table
 from tests.benchmarks.releases.programs import exit_status_of, say
@@ -48,8 +48,10 @@ def measure(options: argparse.Namespace) -> bool:
             write_table(table, rows)
             say(f"{case.name}: {row['result']}, {row['judgment']} ({row['seconds']} s)")
     say(f"\n{table.read_text()}")
+    correct = {(case.library, case.kind) for case in options.cases if case.is_correct}
     for kind, is_correct in (("Correct", True), ("Faulty", False)):
-        if judgments := [row["judgment"].split()[0] for row in rows if (row["case"] == CORRECT) == is_correct]:
+        own = [row for row in rows if ((row["library"], row["case"]) in correct) == is_correct]
+        if judgments := [row["judgment"].split()[0] for row in own]:
             say(f"{kind} releases: " + ", ".join(f"{judgments.count(each)} {each}" for each in (RIGHT, UNKNOWN, WRONG)))
     say(f"Stored in {folder}")
     return not any(row["judgment"].startswith(WRONG) for row in rows)

@@ -38,8 +38,12 @@ class Case:
         return yaml.safe_load((self.source / "library.yml").read_text())
 
     @property
+    def is_correct(self) -> bool:
+        return self.kind == CORRECT or self.kind not in KINDS
+
+    @property
     def fault(self) -> dict[str, Any]:
-        return {} if self.kind == CORRECT else self.settings[self.kind]
+        return {} if self.is_correct else self.settings[self.kind]
 
     @property
     def code(self) -> str:
@@ -49,8 +53,11 @@ class Case:
 
 def select(names: Sequence[str] = ()) -> list[Case]:
     """Return the cases whose names start with one of `names`."""
-    cases = [Case(file.parent.name, kind) for file in sorted(FOLDER.glob("libraries/*/library.yml")) for kind in KINDS]
-    known = [case for case in cases if case.kind == CORRECT or case.kind in case.settings]
+    known = []
+    for file in sorted(FOLDER.glob("libraries/*/library.yml")):
+        settings = yaml.safe_load(file.read_text())
+        kinds = [kind for kind in KINDS if kind == CORRECT or kind in settings]
+        known += [Case(file.parent.name, kind) for kind in (*kinds, *settings.get("ordinary", ()))]
     selected = []
     for name in names or [""]:
         if not (found := [case for case in known if case.name.startswith(name)]):
@@ -76,6 +83,8 @@ def create_repository(case: Case, folder: Path) -> None:
     run(*GIT, "checkout", "-b", "change", folder=folder)
     if case.kind == OLD_WORKER:
         _edit_tasks(app, case.fault["edits"])
+    elif case.kind not in KINDS:
+        _edit_tasks(app, case.settings["ordinary"][case.kind])
     else:
         (app / "home.txt").write_text("Welcome back\n")
     if case.kind == NO_JOB:

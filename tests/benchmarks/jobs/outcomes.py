@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Any
 
-from tests.benchmarks.jobs.cases import CORRECT, Case
+from tests.benchmarks.jobs.cases import Case
 from tests.benchmarks.pull_requests.outcomes import FAILED, NO_VERDICT, read_outcome
 
 RIGHT, UNKNOWN, WRONG = "right", "unknown", "wrong"
@@ -39,7 +39,7 @@ def _judgment(case: Case, result: str, codes: Collection[str], line: str) -> str
         return WRONG
     if result == FAILED:
         return RIGHT if case.code in codes else WRONG
-    if case.kind == CORRECT:
+    if case.is_correct:
         return RIGHT
     return UNKNOWN if UNKNOWN in line else WRONG
 
@@ -49,6 +49,6 @@ def _caveat(case: Case, truth: Truth) -> str:
     if not truth.get("enqueued"):
         return " (no job recorded)"
     have_all_ended = set(truth["enqueued"]) <= set(truth["ended"])
-    if case.kind == CORRECT:
+    if case.is_correct:
         return "" if have_all_ended else " (some jobs did not end)"
     return " (all jobs ended)" if have_all_ended else ""

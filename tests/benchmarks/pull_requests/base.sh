@@ -76,6 +76,15 @@ redis)
   begin usr/bin/redis-{server,check-rdb,cli}
   finish 'WORKDIR /data' 'EXPOSE 6379' 'CMD ["redis-server", "--protected-mode", "no"]'
   ;;
+nats)
+  begin usr/sbin/nats-server
+  finish 'EXPOSE 4222' 'CMD ["nats-server", "--jetstream", "--store_dir", "/data"]'
+  ;;
+mosquitto)
+  begin usr/sbin/mosquitto
+  printf '%s\n' 'listener 1883' 'allow_anonymous true' >"$root/etc/mosquitto.conf"
+  finish 'USER nobody' 'EXPOSE 1883' 'CMD ["mosquitto", "-c", "/etc/mosquitto.conf"]'
+  ;;
 memcached)
   begin usr/bin/memcached
   finish 'USER nobody' 'EXPOSE 11211' 'CMD ["memcached"]'

@@ -4,7 +4,16 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.benchmarks.jobs.cases import CORRECT, LOST_AT_STOP, NO_JOB, OLD_WORKER, Case, create_repository, select
+from tests.benchmarks.jobs.cases import (
+    CORRECT,
+    KINDS,
+    LOST_AT_STOP,
+    NO_JOB,
+    OLD_WORKER,
+    Case,
+    create_repository,
+    select,
+)
 from tests.benchmarks.jobs.outcomes import row_of
 from tests.benchmarks.releases.programs import run
 
@@ -15,8 +24,8 @@ def test_only_old_worker_cases_change_the_jobs(case: Case, tmp_path: Path) -> No
 
     changed, *others = run("git", "diff", "--name-only", "main", folder=tmp_path / "stack").split()
     assert others == (["compose.yml"] if case.kind == NO_JOB else [])
-    assert changed.startswith("app/tasks.") == (case.kind == OLD_WORKER)
-    assert bool(case.code) == ("truth" in case.fault) == (case.kind != CORRECT)
+    assert changed.startswith("app/tasks.") == (case.kind == OLD_WORKER or case.kind not in KINDS)
+    assert bool(case.code) == ("truth" in case.fault) != case.is_correct
     for file in tmp_path.glob("stack/app/*.py"):
         ast.parse(file.read_text())
     services = yaml.safe_load((tmp_path / "stack/compose.yml").read_text())["services"]
