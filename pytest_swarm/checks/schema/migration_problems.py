@@ -1,4 +1,4 @@
-"""Explains a migration's effects on the database: blocked requests and vanished rows. Pure."""
+"""Explains a migration's effects on the database: blocked requests, vanished rows and rewritten values. Pure."""
 
 from __future__ import annotations
 
@@ -11,10 +11,12 @@ from pytest_swarm.analysis.budget import ANY, LOCK_KEY, LOCK_SECONDS, ROWS_KEY
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
+from pytest_swarm.analysis.log_errors import shows_wrong_schema
 from pytest_swarm.verdict.cause_claims import claim_of_skew
 from pytest_swarm.verdict.claims import Claim, Consequence, Harm, ProblemKind, Rank
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
+from pytest_swarm.verdict.wording import listed
 
 _NOT_FOUND = (HTTPStatus.NOT_FOUND, HTTPStatus.GONE)
 _MAY_MISS_RECORDS = {
@@ -39,6 +41,13 @@ class MigrationProblem(ProblemKind):
     MIGRATION_LOCK = Rank.RELEASE, "The migration blocks requests for {seconds:.1f} s"
     SCHEMA_CHANGED = Rank.RELEASE, "The {actor} {change}", "", ""
     BOTH_VERSIONS_FAILED = Rank.RELEASE, "Both versions fail once the release has begun", "", ""
+    VALUES_REWRITTEN = (
+        Rank.RELEASE,
+        "The migration rewrites the values of {subject}, and a running version fails from then on",
+        "Release a version that reads both the old and the new values first. Write the new ones, and rewrite the rows, "
+        "only in a later release.",
+        "",
+    )
     ROWS_LOST = (
         Rank.DATA,
         "The {subject[1]} deletes rows of {subject[0]}",
@@ -77,12 +86,28 @@ def claims_of_migration(run: Measured, harms: Sequence[Harm]) -> Iterator[Claim 
     elif schema.blocked:
         yield from (_with_lock(harm.claim, schema.blocked).about(harm) for harm in delayed)
     yield from _of_lost_rows(run, harms, schema.vanished_rows)
+    yield from _of_rewritten_values(schema, harms)
     # The schema is no cause then, and so a fix for it is none.
     for harm in harms if schema.shows_no_change else ():
         if harm.code == Cause.BOTH_VERSIONS_BROKEN.code:
             yield MigrationProblem.BOTH_VERSIONS_FAILED.claim(proof=_UNCHANGED).about(harm)
         elif harm.kind in _ABOUT_THE_SCHEMA:
             yield harm.claim.proven_by(_UNCHANGED).about(harm)
+
+
+def _of_rewritten_values(schema: SchemaAudit, harms: Sequence[Harm]) -> Iterator[Claim]:
+    """Blame the values if the migration has changed nothing else that could break a version."""
+    values = schema.rewritten_values
+    codes = (Cause.OLD_VERSION_MIGRATED.code, Cause.BOTH_VERSIONS_BROKEN.code)
+    failing = [
+        harm for harm in harms if harm.kind in (SkewCause.MIGRATION, SkewCause.MIGRATION_OF_BOTH) or harm.code in codes
+    ]
+    is_of_schema = any(shows_wrong_schema(logged.line) for harm in failing for logged in harm.logged)
+    if values and failing and not (schema.changes or schema.vanished_rows or is_of_schema):
+        first, *others = map(str, values)
+        names = listed(f"{each.table}.{each.column}" for each in values)
+        claim = MigrationProblem.VALUES_REWRITTEN.claim(names, Source.DATABASES("rows", first))
+        yield claim.citing("rows", *others).about(*failing)
 
 
 def _with_lock(claim: Claim, routes: Sequence[BlockedRoute]) -> Claim:

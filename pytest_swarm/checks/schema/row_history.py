@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from pytest_swarm.analysis.audits.release.schema import StrandedRows, VanishedRows
+from pytest_swarm.analysis.audits.release.schema import RewrittenValues, StrandedRows, VanishedRows
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.schema.key_windows import Window
 from pytest_swarm.checks.schema.keyed_tables import WINDOW_ROWS
@@ -89,6 +89,32 @@ def _losses(readings: Sequence[Reading]) -> Iterator[_Loss]:
                 had = before.counts[name].rows or 0
                 has = after.counts[name].rows or 0
                 yield _Loss(name, step, after.step is None, had, has, gone, settled)
+
+
+def rewritten_values(service: str, readings: Sequence[Reading]) -> Iterator[RewrittenValues]:
+    """Yield the columns in which a migration has changed far more rows than any steady time before it."""
+    usual = Counter[tuple[TableName, str]]()
+    for before, after in itertools.pairwise(readings):
+        if after.step not in (None, State.MIGRATION):
+            return
+        changed = _changed_values(before.counts, after.counts)
+        for (name, column), rows in sorted(changed.items()) if after.step else ():
+            if rows > _USUAL_FACTOR * max(usual[name, column], 1):
+                yield RewrittenValues(service=service, database=name[0], table=name[1], column=column, rows=rows)
+        if after.step is None:
+            usual |= changed
+
+
+def _changed_values(before: Counts, after: Counts) -> Counter[tuple[TableName, str]]:
+    changed = Counter[tuple[TableName, str]]()
+    for name in before.keys() & after.keys():
+        if before[name] != after[name] and _are_comparable(before[name], after[name]):
+            old, new = _rows_of(before[name]), _rows_of(after[name])
+            for key in old.keys() & new.keys():
+                changed.update(
+                    (name, column) for column, value in old[key].items() if new[key].get(column, value) != value
+                )
+    return changed
 
 
 def stranded_rows(service: str, readings: Sequence[Reading]) -> Iterator[StrandedRows]:

@@ -25,7 +25,7 @@ from pytest_swarm.checks.schema.comparison import breaking_changes
 from pytest_swarm.checks.schema.migration_watch import QUERY_SECONDS, MigrationWatch, first_and_more
 from pytest_swarm.checks.schema.probes import DatabaseProbe, ServerProbe, SqliteProbe
 from pytest_swarm.checks.schema.row_counts import Counts
-from pytest_swarm.checks.schema.row_history import Reading, stranded_rows, vanished_rows
+from pytest_swarm.checks.schema.row_history import Reading, rewritten_values, stranded_rows, vanished_rows
 from pytest_swarm.checks.schema.table_use import UseCounter
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.stack.database.container_access import read_errors
@@ -157,6 +157,9 @@ class DatabaseWatch:
             vanished_rows=self._vanished(),
             stranded_rows=tuple(
                 rows for name, readings in sorted(self._readings.items()) for rows in stranded_rows(name, readings)
+            ),
+            rewritten_values=tuple(
+                each for name, readings in sorted(self._readings.items()) for each in rewritten_values(name, readings)
             ),
             rewritten_tables=tuple(dict.fromkeys(self._rewritten)),
             locks=self._locks() if self._watches else None,

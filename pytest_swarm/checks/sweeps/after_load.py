@@ -122,6 +122,11 @@ class AfterLoad:
                 background.stops |= {
                     name: self._sweeps.reason_of(error) for name in names if name not in background.stops
                 }
+        if background.effects.known:
+            with self._sweeps.attempt(), self._cluster.progress.durations.of("waiting for the last jobs"):
+                self._files.wait_for_users()
+                self._sweeps.end_states()
+                background.conclude(is_disturbed=bool(self._guard.disturbances(0.0, clock.now())))
         background.jobs.refresh()
 
     def rehearse(self, obstacle: str | None) -> RehearsalAudit | None:
@@ -199,7 +204,8 @@ class AfterLoad:
             return obstacle
         if name in self._background.roles.both:
             return "it also serves requests, so its tasks cannot be paused"
-        if not any(each.service == name and each.version != "old" for each in self._background.jobs.deliveries):
+        has_jobs = any(each.service == name and each.version != "old" for each in self._background.jobs.deliveries)
+        if not (has_jobs or name in self._background.counted_by_effects):
             return "its new version took no job"
         return None
 

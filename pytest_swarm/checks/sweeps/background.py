@@ -6,19 +6,22 @@ import contextlib
 import math
 import time
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
-from pytest_swarm.analysis.audits.release.jobs import UNFINISHED, JobsAudit, WorkerStop
-from pytest_swarm.analysis.audits.release.observations import Aspect, Cell, Row, Subject, gap
+from msgspec.structs import replace
+
+from pytest_swarm.analysis.audits.release.jobs import UNFINISHED, EffectCount, JobsAudit, WorkerStop
+from pytest_swarm.analysis.audits.release.observations import Aspect, Cell, Judgment, Row, Subject, gap
 from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.checks.sweeps.job_effects import JobEffects
 from pytest_swarm.checks.sweeps.jobs import rows, unended
 from pytest_swarm.checks.sweeps.jobs.brokers.probe.job import Fate
 from pytest_swarm.checks.sweeps.jobs.brokers.states import QueueName, Queues
 from pytest_swarm.checks.sweeps.jobs.brokers.watch import Brokers
 from pytest_swarm.checks.sweeps.jobs.containers import is_any_busy
+from pytest_swarm.checks.sweeps.jobs.effects import with_effects
 from pytest_swarm.checks.sweeps.jobs.job_watch import JobWatch
 from pytest_swarm.checks.sweeps.jobs.ledger import Delivery, audit_of, with_doubts
-from pytest_swarm.checks.sweeps.queue_search import find_queues, why_uncounted
 from pytest_swarm.checks.sweeps.service_roles import ServiceRoles
 from pytest_swarm.checks.sweeps.stalled_queues import GrowingQueues
 from pytest_swarm.cluster.local import Cluster
@@ -27,13 +30,13 @@ from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_un
 from pytest_swarm.stack.client.versions import JOB_SECONDS, LOG_DELAY_SECONDS
 from pytest_swarm.stack.release import Release
 from pytest_swarm.verdict.wording import listed
-from swarm_loadgen.record import ClientRecord
 
 SWEEPS_FOR_A_JOB = 3
 """The number of sweeps to wait for a worker's first job, because a task may enqueue one only sometimes."""
 SWEEPS_BESIDE_PAUSED = 15
 """The limit on sweeps beside a paused worker, which still gets one job per connection that blocks without a timeout."""
-_BACKLOG_SECONDS = 10.0
+_RUNNING_SECONDS = 10.0
+_BACKLOG_SECONDS = 60.0
 _CONSUMER_SECONDS = 30.0
 """How long a queue may have no consumer, unless a worker is still starting."""
 _START_SECONDS = 120.0
@@ -44,7 +47,12 @@ class BackgroundWork:
     """Observes the jobs and queues of each sweep. `state_at` returns the stack's own state at a time, or None."""
 
     def __init__(
-        self, cluster: Cluster, release: Release, brokers: Brokers, state_at: Callable[[float], State | None]
+        self,
+        cluster: Cluster,
+        release: Release,
+        brokers: Brokers,
+        state_at: Callable[[float], State | None],
+        cause_jobs: Callable[[], None],
     ) -> None:
         self._release = release
         self._brokers = brokers
@@ -57,6 +65,11 @@ class BackgroundWork:
         """The jobs that failed in an accepted downtime."""
         self.jobs = JobWatch(release, brokers, self._state_at)
         self.roles = ServiceRoles(cluster, release, self.jobs)
+        self.effects = JobEffects(brokers.tables, self.roles, cause_jobs, cluster.limit_factor)
+        self._unread: set[str] = set()
+        """The workers in a stack without a broker that can be read, so that only effects show their jobs."""
+        self._backlog_seconds = _BACKLOG_SECONDS * cluster.limit_factor
+        self._overloaded: list[str] = []
         self.queues = GrowingQueues()
         self.stops: dict[str, WorkerStop | str] = {}
         """The stop of each worker, or why it was not tested."""
@@ -69,27 +82,67 @@ class BackgroundWork:
         self._brokers.begin_period()
         try:
             yield
+            if not self.effects.resumed:
+                return
+            if state in (State.OLD, State.MIGRATED):
+                self.effects.old_until = clock.now()
+            elif state is State.NEW:
+                self.effects.end_new(began, is_only_witness=bool(self._unread))
+            elif state.is_mix and self._unread:  # the copies are about to be killed
+                self.effects.settle(began)
         finally:
             self._periods[state] = began, clock.now()
 
-    def follow_tables(self) -> None:
-        """Begin to look for queues in the databases, if there is a worker that no broker has seen."""
-        self.jobs.refresh()
-        self.roles.update()
-        if self.roles.unobserved:
-            self._brokers.tables.start()
+    @property
+    def reached_limits(self) -> list[str]:
+        backlogs = [f"the queue {name} kept a backlog for {self._backlog_seconds:g} s" for name in self._overloaded]
+        return [*backlogs, *self._brokers.reached_limits, *self.effects.reached_limits]
 
-    def find_table_queues(self, records: Callable[[], Iterable[ClientRecord]]) -> None:
-        """End that search, after the control's sweeps. `records` returns the load's requests so far."""
-        if not self._brokers.tables.is_searching:
+    @property
+    def counted_by_effects(self) -> set[str]:
+        """The workers whose jobs only their effects show."""
+        return self._unread if self.effects.known else set()
+
+    def learn_effects(self) -> None:
+        """Find out what the workers write, and which tables are their queues."""
+        tables = self._brokers.tables
+        if not tables.is_searching:
             return
         of_brokers = self.jobs.refresh()
+        self.roles.update()
         candidates = self.roles.unobserved - {self.jobs.producer_of(each) for each in of_brokers}
-        if candidates:
-            find_queues(self._brokers.tables, records, has_other_queue=bool(of_brokers))
-        self._brokers.tables.end_search()
-        if self._brokers.tables.names and len(candidates) == 1:
+
+        def await_brokers() -> None:
+            if of_brokers:
+                self._wait_for_jobs(State.OLD, 0.0, clock.now())
+
+        self.effects.learn(await_brokers, has_other_queue=bool(of_brokers), may_sleep=bool(candidates))
+        self.jobs.resumed = self.effects.resumed
+        if tables.names and len(candidates) == 1:
             self.jobs.table_worker = candidates.pop()
+        elif not (tables.names or of_brokers):
+            self._unread = candidates
+
+    def conclude(self, *, is_disturbed: bool) -> None:
+        """Complete the count of the effects, unless a fault may have lost jobs. The stack's own workers run again."""
+        if is_disturbed:
+            self.effects.abandon()
+        self._periods[State.WORKER_STOP] = self._periods.get(State.WORKER_STOP, (math.inf,))[0], clock.now()
+
+        def explained() -> list[float]:
+            self.jobs.refresh()
+            return self._explained()
+
+        self.effects.conclude(explained, is_only_witness=bool(self._unread))
+        has_lost = any(State.WORKER_STOP in count.lost for count in self._effect_counts())
+        stops = {name: stop for name, stop in self.stops.items() if isinstance(stop, WorkerStop)}
+        # Of several workers, those that were caught in a query are the ones with a job.
+        busy = [name for name in stops if stops[name].held] or list(stops)
+        for name in self.counted_by_effects.intersection(busy):
+            stop = stops[name]
+            if has_lost or stop.held:
+                outcome = "lost" if has_lost else "returned" if stop.has_cut_hold else "finished"
+                self.stops[name] = replace(stop, outcome=outcome, met_backlog=True)
 
     def discard(self, state: State) -> None:
         """Forget the sweeps of this state. Their jobs get no rows."""
@@ -124,6 +177,10 @@ class BackgroundWork:
 
     def needs_more_jobs(self, state: State, since: float, sweeps: int) -> bool:
         """Whether a paused worker has got a job of the latest sweep, or another has had none in this state yet."""
+        if self.counted_by_effects:
+            # Only these states start a worker, which may take its time.
+            may_start = state in (State.NEW, State.ROLLED_BACK, State.OLD_WORKERS)
+            return not self.effects.has_any(self._periods[state][0]) and (may_start or sweeps < SWEEPS_FOR_A_JOB)
         latest = [each for each in self.jobs.deliveries if each.job.enqueued >= since]
         if not all(each.is_intended_in(state) for each in latest):
             return True
@@ -137,7 +194,7 @@ class BackgroundWork:
 
     def active_workers(self) -> list[str]:
         """Return the services that have taken a job."""
-        return sorted({each.service for each in self.jobs.deliveries} - {""})
+        return sorted({each.service for each in self.jobs.deliveries} - {""} | self.counted_by_effects)
 
     def accept_failures(self, is_accepted: Callable[[str, float, float], bool]) -> None:
         """Set apart the failed jobs for whose worker and times `is_accepted` holds. A lost job is never accepted."""
@@ -155,6 +212,7 @@ class BackgroundWork:
         overdue = {each.job.number for each in self.jobs.overdue()}
         yield from rows.of_others((each for each in others if not is_disturbed(*_span(each))), overdue)
         yield from rows.of_queues(self.jobs.deliveries)
+        yield from rows.of_effects(self._effect_counts(), self._repeated_jobs())
         for name, stop in self.stops.items():
             yield from rows.of_stop(stop) if isinstance(stop, WorkerStop) else [rows.untested_stop(name, stop)]
         for name, state in self._backlogs:
@@ -169,25 +227,58 @@ class BackgroundWork:
             (cell.state, cell.subject.name) for cell in cells if cell.subject.aspect is Aspect.LOG and cell.failures
         }
         stops = [stop for stop in self.stops.values() if isinstance(stop, WorkerStop)]
-        if not self.jobs.deliveries:
+        logged = [cell for cell in cells if cell.subject.aspect is Aspect.LOG and cell.judgment is Judgment.FAILED]
+        counts = self._effect_counts(has_errors=any(c.state is State.NEW and c.subject.is_worker for c in logged))
+        if not (self.jobs.deliveries or counts):
             return None
         hanging = {(cell.state, cell.subject.name) for cell in cells if cell.symptom == UNFINISHED}
         late = self.jobs.overdue()
         overdue = {each.job.number for each in late if (each.state, each.job.queue) in hanging}
-        return audit_of(with_doubts(self.jobs.deliveries, erring), stops, self._accepted, overdue)
+        deliveries = with_doubts(self.jobs.deliveries, erring)
+        for effect in self.effects.known:
+            deliveries = list(with_effects(deliveries, effect))
+        return audit_of(deliveries, stops, self._accepted, overdue).with_effects(counts)
 
     def close(self) -> None:
         self._brokers.close()
 
+    def _effect_counts(self, *, has_errors: bool = False) -> list[EffectCount]:
+        return self.effects.counts(self._explained(), self._state_at, has_errors=has_errors)
+
+    def _explained(self) -> list[float]:
+        """Return when each job was enqueued that a broker shows as unfinished, so that it lacks its effect."""
+        latest = {each.job.origin: each for each in self.jobs.deliveries}
+        stalled = {name.name for name in self.queues.stalled}
+        times = []
+        for origin, each in latest.items():
+            is_unfinished = each.fate not in (Fate.FINISHED, Fate.UNKNOWN) or each.is_open or each.is_set_aside
+            # A table may only mirror the jobs of a broker that cannot be read.
+            is_passed_over = each.fate is Fate.WAITING and each.is_due and each.job.queue not in stalled
+            is_mirror = is_passed_over and each.job.queue in self._brokers.tables.names
+            if (is_unfinished and not is_mirror) or self.jobs.at_stops.get(origin) is Fate.UNKNOWN:
+                times.append(each.job.enqueued)
+        return times
+
+    def _repeated_jobs(self) -> Iterator[tuple[State, str, int]]:
+        """Yield the surplus of each effect. In a mix, a broker may also give each job to the paused workers."""
+        stops_began = self._periods.get(State.WORKER_STOP, (math.inf,))[0]
+        for each in self.effects.known:
+            yield State.NEW, each.table, each.surplus(self.jobs.first_pause)
+            yield State.WORKER_STOP, each.table, each.surplus(math.inf) - each.surplus(stops_began)
+
     def _untested_jobs(self) -> Iterator[tuple[str, Sequence[State], str]]:
         """Yield the services whose jobs were not tested, with the states and the reason."""
         swept = [state for state in self._periods if state is not State.WORKER_STOP and not state.is_span]
-        for name, problem in self._brokers.problems.items():
+        is_counted = bool(self._unread and self._effect_counts())
+        for name, problem in () if is_counted else self._brokers.problems.items():
             yield name, swept, f"the queues of {name} were not read: {problem}"
         changed = {*self._release.changes, *self._release.added}
         producers = {self.jobs.producer_of(each) for each in self.jobs.deliveries}
-        if names := listed(sorted(self.roles.unobserved & changed - producers)):
-            yield names, swept, why_uncounted(names, self._brokers.tables, self.jobs.table_worker)
+        if not is_counted and (names := listed(sorted(self.roles.unobserved & changed - producers))):
+            yield names, swept, _why_uncounted(names, self._brokers.tables.names)
+        for state, (began, ended) in self._periods.items() if self.counted_by_effects else ():
+            if state in swept and not self.effects.has_any(began, ended) and state is not State.OLD:
+                yield listed(sorted(self._unread)), [state], f"no job had an effect {state.description}"
         if names := listed(sorted(self.jobs.workers.difference(self.active_workers(), self.roles.both))):
             yield names, swept, f"the Locust file caused no job for {names}: add a Locust task that does"
         idle = defaultdict(list)
@@ -210,7 +301,7 @@ class BackgroundWork:
             return self._have_ended(state, since, ended)
 
         with contextlib.suppress(DeadlineExceeded):
-            wait_until(look, what="the workers", timeout=_START_SECONDS, interval=_POLL_SECONDS)
+            wait_until(look, what="the workers", timeout=_START_SECONDS + self._backlog_seconds, interval=_POLL_SECONDS)
         time.sleep(LOG_DELAY_SECONDS)
         self.jobs.refresh()
         return self._brokers.queues(is_final=True)
@@ -219,7 +310,7 @@ class BackgroundWork:
         waited = clock.now() - ended
         queues = self._brokers.queues()
         lacking = self.queues.lacking(queues)
-        if lacking and (waited < _CONSUMER_SECONDS or is_any_busy(self.roles.containers())):
+        if lacking and (waited < _CONSUMER_SECONDS or (waited < _START_SECONDS and self._is_starting())):
             return NotYet(f"nothing consumes the queue {lacking[0].name}")
         self.jobs.refresh()
         own = [each for each in self._of_sweep(state, since, ended) if each.is_due]
@@ -227,12 +318,27 @@ class BackgroundWork:
         # RabbitMQ shows a single job only when it delivers it.
         waiting |= {name for name, queue in queues.items() if queue.waiting and name.service in self._brokers.pushing}
         backlogs = [name.name for name in waiting if name in queues and queues[name].is_consumed]
-        if waited < _BACKLOG_SECONDS and (backlogs or any(map(_may_be_running, own))):
+        if waited < _RUNNING_SECONDS and (backlogs or any(map(_may_be_running, own))):
             return NotYet("jobs are waiting or running")
-        if waited < JOB_SECONDS and self.roles.unobserved:
+        # A job that a later one has overtaken is not in a backlog, but may be scheduled.
+        taken = {each.job.queue for each in self.jobs.deliveries if each.job.taken and each.job.enqueued > ended}
+        behind = [name for name in backlogs if name not in taken]
+        if behind and waited < self._backlog_seconds and not self._overloaded:
+            return NotYet(f"the queue {behind[0]} has a backlog")
+        if self.counted_by_effects:
+            began = self._periods[state][0]
+            if waited < _RUNNING_SECONDS and not self.effects.is_settled(since):
+                return NotYet("rows are waiting for their effects")
+            if clock.now() < began + _START_SECONDS and not self.effects.has_any(began) and self._is_starting():
+                return NotYet("a worker is starting")
+        elif waited < JOB_SECONDS and self.roles.unobserved:
             return NotYet("jobs that no broker shows may be running")
+        self._overloaded += behind
         self._backlogs |= dict.fromkeys((name, state) for name in backlogs)
         return Done(None)
+
+    def _is_starting(self) -> bool:
+        return is_any_busy(self.roles.containers())
 
     def _of_sweep(self, state: State, since: float, ended: float) -> list[Delivery]:
         """Return the jobs from the time of a sweep, and the jobs that workers enqueued soon after it."""
@@ -248,6 +354,15 @@ class BackgroundWork:
             if began <= moment <= ended:
                 return state
         return self._state_of_stack(moment) or State.AFTER_LOAD
+
+
+def _why_uncounted(services: str, queues: Sequence[str]) -> str:
+    if queues:
+        return f"several services may take the jobs of {listed(queues)}, so those of {services} were not told apart"
+    return (
+        f"the jobs of {services} were not counted: none was seen in Redis, RabbitMQ or a table, and no table has a "
+        "fixed number of their effects for each row that the requests add, or a fault was injected"
+    )
 
 
 def _is_late_retry(delivery: Delivery) -> bool:

@@ -24,10 +24,12 @@ from pytest_swarm.checks.sweeps.early_failures import without_early_failures
 from pytest_swarm.checks.sweeps.errors import LIMIT_ERRORS, sweep_errors
 from pytest_swarm.checks.sweeps.fault_guard import Disturbed
 from pytest_swarm.checks.sweeps.files import LocustFiles
+from pytest_swarm.checks.sweeps.jobs.brokers.table_watch import TableWatch
 from pytest_swarm.checks.sweeps.jobs.problems import JobExplainer
 from pytest_swarm.checks.sweeps.old_file import OldFile, old_project
 from pytest_swarm.checks.sweeps.problems import SweepExplainer
 from pytest_swarm.checks.sweeps.rehearsal.problems import RehearsalExplainer
+from pytest_swarm.checks.sweeps.service_roles import has_worker
 from pytest_swarm.checks.sweeps.sweeps import ReleaseSweeps
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.load.user_file import UserFileGenerator
@@ -53,6 +55,7 @@ class SweepsCheck(Check):
         self._may_rehearse = shutdown is not None
         self._rehearsal: RehearsalAudit | None = None
         self._old_file: OldFile | None = None
+        self._tables: TableWatch | None = None
         self._limits: list[str] = []
         self._release: Release | None = None
         self._sweeps: ReleaseSweeps | None = None
@@ -66,6 +69,7 @@ class SweepsCheck(Check):
         self._observers = observers
         try:
             self._start_old_file()
+            self._follow_tables()
             yield
         finally:
             self._close()
@@ -132,6 +136,19 @@ class SweepsCheck(Check):
             self._limits.append(f"the old version's Locust file did not run, so old clients were not tested: {error}")
             self._close()
 
+    def _follow_tables(self) -> None:
+        """Begin before the load, when no job is on its way, so that the rows and their effects add up exactly."""
+        load = self._load
+        schemas = self._schema.schemas
+        if not (load.workload.sweep and schemas and schemas.before and has_local_network(load.swarm)):
+            return
+        stack = load.service.deployment.stack
+        servers = {load.service.name, load.entrance.name, *(f"{stack}_{name}" for name in schemas.servers())}
+        with contextlib.suppress(*sweep_errors()):  # a note names the workers whose jobs were not counted
+            if has_worker(load.swarm, stack, servers):
+                self._tables = TableWatch(load.swarm, schemas)
+                self._tables.start()
+
     def _audit(self, schema: SchemaAudit) -> SweepAudit | None:
         """Return the sweeps' audit, or None if none was due."""
         if self._sweeps is not None:
@@ -146,6 +163,8 @@ class SweepsCheck(Check):
     def _close(self) -> None:
         if self._sweeps is not None:
             self._sweeps.close()
+        elif self._tables is not None:
+            self._tables.close()
         old_file = self._old_file
         self._old_file = None
         if old_file is not None:
@@ -164,7 +183,7 @@ class SweepsCheck(Check):
         files = LocustFiles(self._generator.sweeps, old, swarm.confidential, swarm.limit_factor)
         try:
             with self._generator.outside_duration(), contextlib.ExitStack() as on_failure:
-                sweeps = ReleaseSweeps(swarm, release, self._load, files, self._schema)
+                sweeps = ReleaseSweeps(swarm, release, self._load, files, self._schema, self._tables)
                 on_failure.callback(sweeps.close)
                 sweeps.control()
                 on_failure.pop_all()

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 from pytest_swarm.analysis.single_instances import STORE_PORTS
 from pytest_swarm.checks.sweeps.call_graph import Call, CallGraph
 from pytest_swarm.checks.sweeps.jobs.containers import WorkerContainer, containers_of
@@ -13,6 +15,7 @@ from pytest_swarm.cluster.services.listening_ports import listening_ports
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.service_copy import has_writable_volume
 from pytest_swarm.cluster.services.task_ports import socket_tables
+from pytest_swarm.measure.observers.stack_tasks import stack_services
 from pytest_swarm.stack.members import running_roles
 from pytest_swarm.stack.release import Release
 
@@ -20,6 +23,16 @@ from pytest_swarm.stack.release import Release
 def listens(cluster: Cluster, service: Service) -> bool:
     task = next(filter(is_running, service.tasks()), None)
     return task is not None and bool(listening_ports(socket_tables(cluster, task)))
+
+
+def has_worker(cluster: Cluster, namespace: str, servers: Collection[str]) -> bool:
+    """Whether a service of the stack, other than these by their full names, runs without a port."""
+    for service in stack_services(cluster, namespace):
+        if service["Spec"]["Name"] not in servers:
+            task = next(filter(is_running, cluster.api.tasks(filters={"service": service["ID"]})), None)
+            if task is not None and not listening_ports(socket_tables(cluster, task)):
+                return True
+    return False
 
 
 def observe_calls(release: Release) -> CallGraph:

@@ -37,6 +37,7 @@ from pytest_swarm.checks.sweeps.emptied_stores import EmptiedStores, StoreReader
 from pytest_swarm.checks.sweeps.errors import LIMIT_ERRORS, sweep_errors
 from pytest_swarm.checks.sweeps.fault_guard import FaultGuard
 from pytest_swarm.checks.sweeps.files import LocustFiles
+from pytest_swarm.checks.sweeps.jobs.brokers.table_watch import TableWatch
 from pytest_swarm.checks.sweeps.jobs.brokers.watch import Brokers
 from pytest_swarm.checks.sweeps.jobs.containers import containers_of
 from pytest_swarm.checks.sweeps.judge import judge
@@ -62,15 +63,21 @@ _CHANCE_LOSSES = 3
 
 class ReleaseSweeps:
     def __init__(
-        self, cluster: Cluster, release: Release, load: ServiceLoad, files: LocustFiles, schema: SchemaCheck
+        self,
+        cluster: Cluster,
+        release: Release,
+        load: ServiceLoad,
+        files: LocustFiles,
+        schema: SchemaCheck,
+        tables: TableWatch | None,
     ) -> None:
         self.cluster = cluster
         self.release = release
         self.load = load
         self.files = files
         self._tables = TableGrowth(schema.row_counts)
-        self._brokers = brokers = Brokers(cluster, load.service.deployment.stack, schema.schemas)
-        self.background = BackgroundWork(cluster, release, brokers, self._state_at)
+        self._brokers = brokers = Brokers(cluster, load.service.deployment.stack, tables)
+        self.background = BackgroundWork(cluster, release, brokers, self._state_at, files.cause_jobs)
         self._restarts = AcceptedRestarts(release, load.config.budget.downtimes)
         workers = self.background.roles.workers
         self.logs = StackLogs(release, workers, self._state_at, self.background.last_jobs, self._restarts)
@@ -183,6 +190,7 @@ class ReleaseSweeps:
         audit = replace(audit, suspects=tuple(cell for cell in audit.suspects if cell.subject not in stranded))
         if operations and (shortage := describe_shortage(cpu_samples, [(operations[0].started, self._new_swept)])):
             audit = despite_shortage(audit, shortage)
+        reached_limits = [*files.reached_limits, *self.logs.reached_limits, *self.background.reached_limits]
         return replace(
             audit,
             mixes=self.mixed,
@@ -192,7 +200,7 @@ class ReleaseSweeps:
             fails_on_assets=self.load.workload.assets,
             early_failures=tuple(files.early_failures),
             limits=(*audit.limits, *self.limits),
-            reached_limits=tuple(dict.fromkeys([*files.reached_limits, *self.logs.reached_limits])),
+            reached_limits=tuple(dict.fromkeys(reached_limits)),
             jobs=self.background.audit(audit.cells),
             interruption=self._interruption or self.guard.doubt,
             seconds=round(self.trials.seconds, 3),

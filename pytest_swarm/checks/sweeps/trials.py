@@ -111,10 +111,9 @@ class Trials:
             began = clock.now()
             first = self._files.warm_up()
             self._control_seconds = clock.now() - began
-            self._background.follow_tables()
             between()
             self.rows += self._files.learn(first, of_load, status_only=status_only)
-            self._background.find_table_queues(records)
+            self._background.learn_effects()
             self.rows += self._background.settle(State.OLD, 0.0)
         self.rows += self._logs.observe(SweepAttempt(State.OLD, 0.0))
 

@@ -7,6 +7,7 @@ import functools
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
+from concurrent import futures
 
 from msgspec.structs import replace
 
@@ -14,6 +15,7 @@ from pytest_swarm.analysis.audits.release.jobs import WorkerStop
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.sweeps.background import SWEEPS_BESIDE_PAUSED, SWEEPS_FOR_A_JOB, BackgroundWork
 from pytest_swarm.checks.sweeps.files import LocustFiles
+from pytest_swarm.checks.sweeps.job_effects import JobEffects
 from pytest_swarm.checks.sweeps.jobs.brokers.probe.job import Fate
 from pytest_swarm.checks.sweeps.jobs.job_watch import JobWatch
 from pytest_swarm.checks.sweeps.jobs.stop_outcome import other_signal
@@ -30,6 +32,9 @@ _POLL_SECONDS = 0.05
 _FETCH_SECONDS = 1.5
 """How long after a sweep a worker may still take a job that no queue shows as waiting."""
 _WAITING_SECONDS = 12.0
+_BACKLOG_ROWS = 8
+"""Enough for the copy to get some, although a broker may give its share to a paused worker."""
+_BACKLOG_SECONDS = 2.0
 
 
 def stop_workers(
@@ -61,18 +66,20 @@ def _stop_copies(
     results: dict[str, WorkerStop | str] = {}
     copies = WorkerCopies(cluster, release, jobs, {name: new_spec_of(release, name) for name in stops}, "stop")
     with copies.running(), contextlib.ExitStack() as cleanup:
+        is_by_effects = bool(background.counted_by_effects)
+        if is_by_effects:
+            background.begin_stops()
+            _await_first_effect(background.effects)
         trials = []
         for name, container in copies.containers.items():
             trial = StopTrial(release, name, container, jobs, stops[name])
             trials.append(cleanup.enter_context(contextlib.closing(trial)))
             trial.suspend_queries()
         background.begin_stops()
-        for count in range(1, SWEEPS_BESIDE_PAUSED + 1):
-            earlier = _count_taken(jobs, trials)
-            _sweep_and_stop(files, jobs, trials)
-            is_diverted = _count_taken(jobs, trials) > earlier
-            if all(trial.is_stopping for trial in trials) or (count >= SWEEPS_FOR_A_JOB and not is_diverted):
-                break
+        if is_by_effects:
+            _stop_in_backlog(background.effects, trials)
+        else:
+            _stop_in_jobs(files, jobs, trials)
         _offer_later_jobs(files, jobs, [trial for trial in trials if trial.is_stopping], copies.resume)
         for trial in trials:
             try:
@@ -80,6 +87,41 @@ def _stop_copies(
             except api_errors(RuntimeError, OSError) as error:
                 results[trial.service] = one_line(error)
     return results
+
+
+def _stop_in_jobs(files: LocustFiles, jobs: JobWatch, trials: Sequence[StopTrial]) -> None:
+    for count in range(1, SWEEPS_BESIDE_PAUSED + 1):
+        earlier = _count_taken(jobs, trials)
+        _sweep_and_stop(files, jobs, trials)
+        is_diverted = _count_taken(jobs, trials) > earlier
+        if all(trial.is_stopping for trial in trials) or (count >= SWEEPS_FOR_A_JOB and not is_diverted):
+            break
+
+
+def _await_first_effect(effects: JobEffects) -> None:
+    """Nothing else shows that a copy has started to take jobs."""
+
+    def has_effect(since: float) -> bool:
+        effects.settle(since, until_first=True)
+        return effects.has_any(since)
+
+    effects.cause(has_effect, SWEEPS_BESIDE_PAUSED)
+
+
+def _stop_in_backlog(effects: JobEffects, trials: Sequence[StopTrial]) -> None:
+    """Let jobs pile up behind the suspended queries of the copies, and stop those."""
+
+    def is_enough(since: float) -> bool:
+        return effects.rows_since(since) >= _BACKLOG_ROWS or any(trial.is_stopping for trial in trials)
+
+    sweeps = in_background(lambda: effects.cause(is_enough, _BACKLOG_ROWS), "jobs")
+    try:
+        # A task may wait for its job's result, and a query may time out.
+        futures.wait([sweeps], _BACKLOG_SECONDS)
+        for trial in trials:
+            trial.stop()
+    finally:
+        sweeps.result()
 
 
 def _offer_later_jobs(

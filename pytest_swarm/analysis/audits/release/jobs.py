@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import enum
+from collections.abc import Sequence
 from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
+from msgspec.structs import replace
 
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.stop_log import SHUTDOWN_TIMEOUT, SLOW_EXIT_SECONDS
@@ -18,6 +20,8 @@ ELSEWHERE = "elsewhere"
 UNFINISHED = "unfinished"
 UNACKNOWLEDGED = "unacknowledged"
 """The symptom of a worker that has changed to taking jobs which the broker then forgets."""
+OTHER_EFFECTS = "other-effects"
+REPEATED = "repeated"
 _AT_ONCE_SECONDS = 0.9
 
 
@@ -44,6 +48,36 @@ class JobCounts(_JobPart, frozen=True, kw_only=True):
     overdue: Annotated[int, Meta(description="Of the above, those held unfinished for far longer than usual.")] = 0
 
 
+class EffectCount(_JobPart, frozen=True, kw_only=True):
+    """The rows that requests have added to a table since the load began, for each of which a job writes to another."""
+
+    source: str
+    table: Annotated[str, Meta(description="The same table if a job updates its row.")]
+    rows: int
+    done: Annotated[int, Meta(description="Those that have got their effect.")]
+    lost: Annotated[
+        dict[State, int], Meta(description="By the state that added them, without the jobs that a broker accounts for.")
+    ]
+    has_changed: Annotated[bool, Meta(description="Whether the new version has other effects.")] = False
+    is_idle: Annotated[bool, Meta(description="Whether the new workers write nothing at all.")] = False
+
+    @property
+    def what(self) -> str:
+        return "an update" if self.table == self.source else f"a row in {self.table}"
+
+    @property
+    def total_lost(self) -> int:
+        return sum(self.lost.values())
+
+    def describe_loss(self, rows: int) -> str:
+        return f"{rows} of {counted(self.rows, 'row')} of {self.source} never got {self.what}"
+
+    def __str__(self) -> str:
+        if self.lost:
+            return self.describe_loss(self.rows - self.done)
+        return f"{self.done} of {counted(self.rows, 'row')} of {self.source} got {self.what}"
+
+
 class StopCause(enum.StrEnum):
     """Why a worker's stop loses a job."""
 
@@ -53,6 +87,7 @@ class StopCause(enum.StrEnum):
     NO_EXIT = "job-no-exit"
     OWN_TIMEOUT = "job-own-timeout"
     EXITS_AT_ONCE = "job-exits-at-once"
+    NOT_REDELIVERED = "job-not-redelivered"
     UNEXPLAINED = "jobs-lost"
 
 
@@ -75,6 +110,7 @@ class WorkerStop(_JobPart, frozen=True, kw_only=True):
     other_exit_seconds: Annotated[float | None, Meta(description="Absent unless that copy stopped correctly.")] = None
     logged: Annotated[str, Meta(description="The error that it logged at a stop that lost a job, masked.")] = ""
     sets_timeout: Annotated[bool, Meta(description="Whether its command has an option for a shutdown timeout.")] = False
+    met_backlog: Annotated[bool, Meta(description="Whether only the effects of a backlog show its jobs.")] = False
     outcome: Annotated[
         Literal["finished", "returned", "lost", "waited", "unknown", "no job"],
         Meta(
@@ -93,6 +129,8 @@ class WorkerStop(_JobPart, frozen=True, kw_only=True):
         if self.was_killed:
             has_long_job = self.outcome == "lost" or self.longest_job_seconds > self.grace_seconds
             return StopCause.GRACE_TOO_SHORT if has_long_job else StopCause.NO_EXIT
+        if self.met_backlog:
+            return StopCause.NOT_REDELIVERED
         has_waited = self.exit_seconds >= (_AT_ONCE_SECONDS if self.sets_timeout else SLOW_EXIT_SECONDS)
         if SHUTDOWN_TIMEOUT.search(self.logged) or (has_waited and not self.logged):
             return StopCause.OWN_TIMEOUT
@@ -123,6 +161,15 @@ class JobsAudit(_JobPart, frozen=True, kw_only=True):
     lost: int = 0
     counts: tuple[JobCounts, ...] = ()
     stops: tuple[WorkerStop, ...] = ()
+    effects: Annotated[tuple[EffectCount, ...], Meta(description="For each source, the one with most losses.")] = ()
+
+    def with_effects(self, counts: Sequence[EffectCount]) -> JobsAudit:
+        """One job may have several effects, and its request may add a row to several tables."""
+        ranked = sorted(counts, key=lambda each: (each.total_lost, not each.has_changed, each.table != each.source))
+        effects = tuple({each.rows: each for each in ranked}.values())
+        summary = "; ".join([*([self.summary] if self.counts else []), *map(str, effects)])
+        lost = self.lost + sum(each.total_lost for each in effects)
+        return replace(self, summary=summary, lost=lost, effects=effects)
 
     def failures_of(self, queue: str, state: State) -> str:
         """Return a text such as "3 of 4 jobs from mail failed on old worker"."""

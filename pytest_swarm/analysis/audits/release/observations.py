@@ -49,6 +49,7 @@ class Aspect(enum.StrEnum):
     ASSET = "asset"
     QUEUE = "queue"
     JOB = "job"
+    EFFECT = "effect"
     STOP = "stop"
     MIX = "mix"
     STATE = "state"

@@ -158,6 +158,19 @@ class StrandedRows(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
         return f"{written}, but the new version uses {self.successor}, which lacks them"
 
 
+class RewrittenValues(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A column whose values the migration has changed. That is no harm in itself."""
+
+    service: str
+    database: str
+    table: str
+    column: str
+    rows: Annotated[int, Meta(description="How many of the followed rows, which are a sample in a large table.")]
+
+    def __str__(self) -> str:
+        return f"the migration changed {self.table}.{self.column} in at least {self.rows} rows"
+
+
 class RewrittenTable(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A table whose rows the server copied to new files during the migration, under an exclusive lock."""
 
@@ -199,6 +212,7 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
     unchanged: Annotated[tuple[str, ...], Meta(description="The services whose schemas are as before.")] = ()
     vanished_rows: tuple[VanishedRows, ...] = ()
     stranded_rows: tuple[StrandedRows, ...] = ()
+    rewritten_values: tuple[RewrittenValues, ...] = ()
     rewritten_tables: tuple[RewrittenTable, ...] = ()
     locks: Annotated[tuple[LockWait, ...] | None, Meta(description="Null if no migration was watched.")] = None
     blocked: Annotated[tuple[BlockedRoute, ...], Meta(description="The longest wait comes first.")] = ()
@@ -214,9 +228,10 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
 
     @property
     def shows_no_change(self) -> bool:
-        """Whether every database was read, and has its schema and its rows. Values within rows are not compared."""
+        """Whether every database was read, and has its schema, its rows and their values."""
         has_other_trace = self.not_compared or self.vanished_rows or self.rewritten_tables or self.locks
-        return bool(self.compared) and self.unchanged == self.compared and not has_other_trace
+        is_same = bool(self.compared) and self.unchanged == self.compared
+        return is_same and not (has_other_trace or self.rewritten_values)
 
     def lost_rows(self) -> list[VanishedRows | StrandedRows]:
         return [*self.vanished_rows, *self.stranded_rows]

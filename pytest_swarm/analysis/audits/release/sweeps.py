@@ -12,7 +12,14 @@ from pytest_swarm.analysis.audits.base import Audit
 from pytest_swarm.analysis.audits.locustfile import TASK_ERRORS_KEY
 from pytest_swarm.analysis.audits.release.combinations import Outcome
 from pytest_swarm.analysis.audits.release.experiments import NO_INVESTIGATION, Investigation, Part
-from pytest_swarm.analysis.audits.release.jobs import ELSEWHERE, UNACKNOWLEDGED, UNFINISHED, JobsAudit
+from pytest_swarm.analysis.audits.release.jobs import (
+    ELSEWHERE,
+    OTHER_EFFECTS,
+    REPEATED,
+    UNACKNOWLEDGED,
+    UNFINISHED,
+    JobsAudit,
+)
 from pytest_swarm.analysis.audits.release.observations import (
     CANNOT_START,
     CRASHED,
@@ -70,6 +77,11 @@ class SweepFinding(FindingKind):
         "a job did not end as before: {cell}; if that is intended, accept it with the budget key jobs_failed",
     )
     JOBS_UNACKNOWLEDGED = Severity.CAVEAT, "a stop or a crash may lose jobs: {cell}; acknowledge each job after it ran"
+    JOBS_REPEATED = Severity.CAVEAT, "jobs may have run twice: {cell}; make them idempotent"
+    EFFECTS_CHANGED = (
+        Severity.CAVEAT,
+        "jobs have other effects, and were not counted: {cell}; check that this is intended",
+    )
     ROUTE_SLOWER = Severity.CAVEAT, "the new version is slower: {route}"
     TABLES_STOPPED_GROWING = (
         Severity.CAVEAT,
@@ -84,6 +96,8 @@ _WARNINGS: Mapping[str, SweepFinding] = {
     ELSEWHERE: SweepFinding.JOB_IN_DOUBT,
     UNFINISHED: SweepFinding.JOB_IN_DOUBT,
     UNACKNOWLEDGED: SweepFinding.JOBS_UNACKNOWLEDGED,
+    REPEATED: SweepFinding.JOBS_REPEATED,
+    OTHER_EFFECTS: SweepFinding.EFFECTS_CHANGED,
     Aspect.LOG: SweepFinding.ERROR_NOT_REPEATED,
     Aspect.SHAPE: SweepFinding.SHAPE_CHANGED,
     Aspect.LATENCY: SweepFinding.USERS_WAITED,
@@ -247,7 +261,7 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
     ] = ()
     interruption: Annotated[str, Meta(description="Why sweeps that should have run did not.")] = ""
     reached_limits: Annotated[tuple[str, ...], Meta(description="What a limit of the test has left out.")] = ()
-    jobs: Annotated[JobsAudit | None, Meta(description="Absent if no broker has shown a job.")] = None
+    jobs: Annotated[JobsAudit | None, Meta(description="Absent if no broker or effect has shown a job.")] = None
     investigation: Investigation = NO_INVESTIGATION
 
     def background_cells(self) -> dict[State, Outcome]:
@@ -266,10 +280,12 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
     def job_cells(self) -> dict[State, Outcome]:
         """Return the grid's row for the jobs, which is empty for a stack without workers."""
         outcomes = {counts.state: Outcome.PASSED for counts in (self.jobs.counts if self.jobs else ()) if counts.worker}
+        effects = [count for count in (self.jobs.effects if self.jobs else ()) if not count.has_changed]
+        outcomes |= {state: Outcome.PASSED for state in self.states if effects and not state.is_span}
         cells = [cell for cell in self.cells if cell.subject.aspect is Aspect.JOB]
         for judgment, outcome in _OUTCOMES.items():
             outcomes |= {cell.state: outcome for cell in cells if cell.judgment is judgment}
-        return outcomes
+        return outcomes | {state: Outcome.FAILED for count in effects for state in count.lost}
 
     def changed(self, aspect: Aspect) -> list[Cell]:
         """Return the first cell of each route whose shape or latency has changed."""

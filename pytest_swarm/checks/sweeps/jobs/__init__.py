@@ -5,7 +5,7 @@ Start at `job_watch.py`, which combines the first three steps.
 
 1. `brokers/watch.py` keeps a probe from `brokers/probe/` beside each broker. Only the probe sees the payloads. It
    reports one record for each *delivery* of a job. A database is a broker too, if `brokers/table_watch.py` finds
-   in the control that one of its tables behaves as a queue.
+   that one of its tables fills while the control pauses the workers, and drains afterwards.
 2. `stack_tasks.py` finds the task behind each client of a broker, and the jobs in the workers' logs. A table shows
    no clients, so `table_workers.py` infers the task.
 3. `ledger.py` joins that evidence into one *fate* for each delivery, such as finished, failed or lost.
@@ -14,4 +14,7 @@ Start at `job_watch.py`, which combines the first three steps.
    same evidence which services are workers.
 5. After the load, `checks/sweeps/worker_stops.py` causes jobs for a copy of each new worker. `worker_stop.py` stops
    the copy with `stop_probe.py`, and `stop_outcome.py` judges the stop.
+
+On any broker, `effects.py` counts the jobs by the rows that they write. `checks/sweeps/job_effects.py` makes the
+pause that shows those, and waits for them.
 """

@@ -33,6 +33,8 @@ class JobWatch:
         """The service that takes the jobs of the tables, if only one can."""
         self._pauses: list[Pause] = []
         self._read_at = 0.0
+        self.resumed = 0.0
+        """When the control's pause of the workers ended, which has lengthened the jobs before it."""
         self.at_stops: dict[int, Fate] = {}
         """The fates that the worker stop tests have found, by job number."""
 

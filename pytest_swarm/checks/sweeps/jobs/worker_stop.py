@@ -67,7 +67,8 @@ class StopTrial:
         self._grace = stop_grace_seconds(new_spec_of(release, service))
         self._earlier = [each for each in watch.deliveries if each.service == service]
         finished = [each for each in self._earlier if each.fate is Fate.FINISHED and each.is_due]
-        self._durations = [each.ended - each.job.taken for each in finished if each.ended < watch.first_pause] or [0.0]
+        unpaused = [each for each in finished if watch.resumed < each.job.taken and each.ended < watch.first_pause]
+        self._durations = [each.ended - each.job.taken for each in unpaused] or [0.0]
         # If a row does not show that its job is running, a suspended query may be a mere poll.
         claimed = {each.job.queue for each in finished if each.job.taken < each.ended}
         self._queries_its_queue = not claimed.isdisjoint(watch.brokers.tables.on_servers)
@@ -99,9 +100,12 @@ class StopTrial:
         """Begin the stop if the ledger's latest read shows a job on the copy. An earlier sweep may have left it."""
         jobs = [each for each in self._taken() if each.is_due and (each.is_open or each.job.taken >= self._began)]
         if not self.is_stopping and any(each.is_open or not self._queries_its_queue for each in jobs):
-            self._probe.send({})
-            self.is_stopping = True
-            self._stop_began = clock.now()
+            self.stop()
+
+    def stop(self) -> None:
+        self._probe.send({})
+        self.is_stopping = True
+        self._stop_began = clock.now()
 
     @property
     def is_running(self) -> bool:

@@ -21,8 +21,6 @@ class Report(msgspec.Struct):
     jobs: list[Job] = []
     consumers: dict[str, float] = {}
     tables: dict[str, Activity] = {}
-    unfollowed: list[str] = []
-    """The tables whose new rows may be missed."""
     flushes: int = 0
     """How often a database of Redis was emptied since the probe began."""
     is_full: bool = False

@@ -1,8 +1,9 @@
-"""Watches the tables of a stack's databases through their probes, and keeps those that are queues."""
+"""Watches the tables of a stack's databases through their probes, and keeps the queues and the effects of jobs."""
 
 from __future__ import annotations
 
 import contextlib
+import math
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
@@ -10,8 +11,8 @@ from typing import NamedTuple
 from pytest_swarm.checks.sweeps.jobs.brokers import table_queues
 from pytest_swarm.checks.sweeps.jobs.brokers.broker_probe import BrokerProbe, Report
 from pytest_swarm.checks.sweeps.jobs.brokers.probe.job import Job
+from pytest_swarm.checks.sweeps.jobs.brokers.probe.table_rows import Activity
 from pytest_swarm.checks.sweeps.jobs.brokers.states import QueueState
-from pytest_swarm.checks.sweeps.jobs.brokers.table_queues import GrownTable, KnownRequests
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.one_line import one_line
@@ -23,7 +24,7 @@ from pytest_swarm.stack.database.servers import DatabaseServer
 from pytest_swarm.stack.database.sqlite_files import source_of
 
 MODULES = ("table_rows", "table_sources", "table_poller")
-_MAX_DATABASES = 6
+_MAX_DATABASES = 20
 _NODE_PID = 1
 
 
@@ -31,14 +32,6 @@ class _Database(NamedTuple):
     service: str
     name: str
     """A database of PostgreSQL, or a file of SQLite. One client of MySQL reads all databases."""
-
-
-class SearchProgress(NamedTuple):
-    """How far the search for queues is."""
-
-    has_new_rows: bool
-    has_queue: bool
-    needs_time: bool
 
 
 class TableWatch:
@@ -52,10 +45,10 @@ class TableWatch:
         self._period = 0.0
         self.is_searching = False
         self.problems: dict[str, str] = {}
-        self.undecided: list[str] = []
-        """The tables that may be queues, as far as the search has shown."""
-        self.unfollowed: list[str] = []
-        """The tables whose new rows the search may have missed."""
+        self.reached_limits: list[str] = []
+        self._owners: dict[str, tuple[_Database, str]] = {}
+        self.activity: dict[str, Activity] = {}
+        """That of the latest `read`, by a name that is unique among the databases."""
 
     @property
     def names(self) -> list[str]:
@@ -72,9 +65,10 @@ class TableWatch:
         """Follow the rows of all tables, until `end_search`."""
         self._period = clock.now()
         databases = list(self._databases())
-        for database in databases[_MAX_DATABASES:]:
-            self.problems[database.service] = f"the tables of only {_MAX_DATABASES} databases are followed"
-        for database in databases[:_MAX_DATABASES]:
+        most = math.ceil(_MAX_DATABASES * self._cluster.limit_factor)
+        if databases[most:]:
+            self.reached_limits.append(f"jobs are followed in only {most} of the {len(databases)} databases")
+        for database in databases[:most]:
             with self._reading(database):
                 container, source = self._source_of(database)
                 node = next(node for node in self._cluster.nodes if node.client.api is container.api)
@@ -83,30 +77,42 @@ class TableWatch:
                 self._probes[database].start({"source": source}, _NODE_PID)
         self.is_searching = bool(self._probes)
 
-    def search(self, traffic: KnownRequests, *, has_other_queue: bool) -> SearchProgress:
-        """Decide again which tables are queues."""
-        names = []
-        tables = []
-        self.unfollowed = []
-        for database, probe in self._probes.items():
-            report = self._request(database, {})
-            self.unfollowed += map(name_of, report.unfollowed)
-            jobs = _by_table(probe)
-            for name, activity in report.tables.items():
-                names.append((database, name))
-                tables.append(GrownTable(jobs[name], activity))
-        found = table_queues.search(tables, traffic, has_other_queue=has_other_queue)
-        self._queues = [names[index] for index in found.queues]
-        self.undecided = [name_of(names[index][1]) for index in found.undecided]
-        return SearchProgress(any(table.jobs for table in tables), bool(found.queues), found.needs_time)
+    def afresh(self) -> TableWatch:
+        """Start a further watch, which follows all tables of today's schemas."""
+        other = TableWatch(self._cluster, self._schemas)
+        other.start()
+        return other
 
-    def end_search(self) -> None:
-        """From now on, follow only the queues that the latest search has found."""
+    def note_pause(self, *, is_paused: bool) -> None:
+        for database in self._probes:
+            self._request(database, {"paused": is_paused})
+
+    def read(self) -> dict[str, Activity]:
+        """Return what has happened to the followed tables, without those of a database that has had a problem."""
+        self.activity = {}
+        for database in self._probes:
+            tables = self._request(database, {}).tables
+            for name, activity in tables.items() if database.service not in self.problems else ():
+                is_own = self._owners.get(name_of(name), (database, name)) == (database, name)
+                shown = name_of(name if is_own else f"{database.service}/{database.name}/{name}")
+                self._owners[shown] = database, name
+                self.activity[shown] = activity
+        return self.activity
+
+    def search(self, *, has_other_queue: bool) -> bool:
+        """Decide from the latest `read` which tables are queues, and return whether there is one."""
+        queues = table_queues.queues_among(self.activity, has_other_queue=has_other_queue)
+        self._queues = [self._owners[name] for name in queues]
+        return bool(queues)
+
+    def end_search(self, *, keeps_others: bool) -> None:
+        """From now on, follow only the queues. `keeps_others` adds the tables that have only gained rows."""
         self.is_searching = False
-        for database, probe in list(self._probes.items()):
-            if queues := [name for owner, name in self._queues if owner == database]:
-                self._request(database, {"queues": queues})
-                probe.jobs = {number: job for number, job in probe.jobs.items() if job.queue in queues}
+        growing = [name for name, table in self.activity.items() if keeps_others and not table.deleted and table.added]
+        followed = {*self._queues, *(self._owners[name] for name in growing if not self.activity[name].may_miss_rows)}
+        for database in list(self._probes):
+            if names := [name for owner, name in followed if owner == database]:
+                self._request(database, {"follow": names, "queues": self._queues_in(database)})
             else:
                 self._probes.pop(database).close()
 
@@ -123,9 +129,10 @@ class TableWatch:
         """Return the probes of the queues, with their latest jobs."""
         if self.is_searching:
             return []
-        for database in self._probes:
+        with_queues = [database for database in self._probes if self._queues_in(database)]
+        for database in with_queues:
             self._request(database, {})
-        return list(self._probes.values())
+        return [self._probes[database] for database in with_queues]
 
     def queues(self) -> Iterator[tuple[str, str, QueueState]]:
         """Yield the service, the table and the state of each queue in this period."""
@@ -136,6 +143,9 @@ class TableWatch:
     def close(self) -> None:
         for probe in self._probes.values():
             probe.close()
+
+    def _queues_in(self, database: _Database) -> list[str]:
+        return [name for owner, name in self._queues if owner == database]
 
     def _databases(self) -> Iterator[_Database]:
         if self._schemas is None:
@@ -167,9 +177,11 @@ class TableWatch:
             if report.unread:
                 raise RuntimeError(report.unread)
             if report.is_full:
+                self.reached_limits.append(f"the tables of {database.service} gain too many rows; lower the load")
                 raise RuntimeError("its tables gain too many rows to follow them all")
-            if report.unfollowed and not self.is_searching:
-                raise RuntimeError(f"{name_of(report.unfollowed[0])} needs an integer primary key to show all its jobs")
+            for name in () if self.is_searching else self._queues_in(database):
+                if name in report.tables and report.tables[name].may_miss_rows:
+                    raise RuntimeError(f"{name_of(name)} needs an integer primary key to show all its jobs")
             return report
         return Report()
 

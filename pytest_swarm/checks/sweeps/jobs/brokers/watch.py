@@ -20,7 +20,7 @@ from pytest_swarm.measure.observers.stack_tasks import stack_services
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.stack.database.catalog import name_of
 from pytest_swarm.stack.database.container_access import Container, Unreadable, read_errors
-from pytest_swarm.stack.database.schemas import Schemas, stack_containers
+from pytest_swarm.stack.database.schemas import stack_containers
 
 _MAX_THREADS = 6  # docker-py keeps ten connections
 _MAX_LENGTH = 200
@@ -46,7 +46,7 @@ class Brokers:
     Jobs are followed from the first period until `close`, and queues within each period.
     """
 
-    def __init__(self, cluster: Cluster, namespace: str, schemas: Schemas | None = None) -> None:
+    def __init__(self, cluster: Cluster, namespace: str, tables: TableWatch | None = None) -> None:
         self._cluster = cluster
         self._namespace = namespace
         self._known: dict[str, KnownKeys] = {}
@@ -56,8 +56,9 @@ class Brokers:
         self._probes: list[BrokerProbe] = []
         """All probes, including the ones for brokers that have been replaced."""
         self._problems: dict[str, str] = {}
-        self.tables = TableWatch(cluster, schemas)
-        """The databases in `schemas`, whose queues count once its search has ended."""
+        self.tables = tables or TableWatch(cluster, None)
+        """The databases, whose queues count once its search has ended."""
+        self.reached_limits = self.tables.reached_limits
         self.pushing: dict[str, Container] = {}
         """The brokers that push jobs to their consumers, and therefore also to a paused worker."""
 
@@ -133,6 +134,7 @@ class Brokers:
         for service, watch in self._watches.items():
             with self._reading(service):
                 if watch.probe.request(request).is_full:
+                    self.reached_limits.append(f"{service} has too many jobs; lower the load")
                     self._note(service, "it has too many lists or jobs to follow them all")
 
     def _begin(self, container: Container, neighbours: Sequence[Container]) -> None:

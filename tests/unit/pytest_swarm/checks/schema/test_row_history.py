@@ -7,7 +7,7 @@ import pytest
 
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.schema.probes import sqlite_counts
-from pytest_swarm.checks.schema.row_history import vanished_rows
+from pytest_swarm.checks.schema.row_history import Reading, rewritten_values, vanished_rows
 from tests.unit.pytest_swarm.checks.schema.releases_of_rows import (
     COPY,
     MOVES,
@@ -57,3 +57,17 @@ def test_a_key_with_another_collation_loses_no_rows(database):
     steps = (None, table.format("BINARY", names)), (None, ""), (State.MIGRATION, table.format("NOCASE", names))
 
     assert list(vanished_rows("db", readings_of(*database, *steps))) == []
+
+
+@pytest.mark.parametrize(("usual", "expected"), [(2, ["status"]), (12, [])])
+def test_a_migration_rewrites_values_if_it_changes_far_more_than_the_load(database, usual, expected):
+    run_sql, counts = database
+    run_sql("CREATE TABLE orders (id int PRIMARY KEY, status text, total int)")
+    run_sql(f"INSERT INTO orders SELECT n, 'new', n FROM {THOUSAND} WHERE n < 20")
+    readings = [Reading(counts())]
+    run_sql(f"UPDATE orders SET status = 'invoiced' WHERE id < {usual}")
+    readings.append(Reading(counts()))
+    run_sql("UPDATE orders SET status = 'billed'; ALTER TABLE orders ADD note text DEFAULT 'x'")
+    readings.append(Reading(counts(), State.MIGRATION))
+
+    assert [each.column for each in rewritten_values("db", readings)] == expected

@@ -333,7 +333,8 @@ class Site:
         brokers.flushes = dict
         brokers.services = {"redis"}
         brokers.jobs = self.enqueued.copy
-        brokers.tables = Fake(start=nothing, is_searching=False, names=[], undecided=[], unfollowed=[])
+        brokers.tables = Fake(is_searching=False, names=[])
+        brokers.reached_limits = []
         brokers.consumers = lambda: {"old": 0.0}
         tasks = Fake(
             tasks=self.workers, clients=self.workers, mentions={}, copies={}, refresh=nothing, identify=nothing

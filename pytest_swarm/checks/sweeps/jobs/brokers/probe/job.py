@@ -9,7 +9,8 @@ import re
 from collections.abc import Sequence
 from typing import NamedTuple
 
-MAX_JOBS = 10_000
+MAX_JOBS = 200_000
+"""Over 100 a second for as long as the sweeps may take."""
 UNIDENTIFIED = "?"
 """The consumer of a job in a table, which does not show its clients."""
 ID = re.compile(r"(?<![0-9a-zA-Z])(?:[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{20,64}|[0-9A-Z]{26})\b")

@@ -54,6 +54,15 @@ class Command:
         return self.database, _unescaped(found[1]) if found else ""
 
     @property
+    def stream_ids(self) -> list[str]:
+        """The entries that a command names after its group. The newer commands have options, and `IDS COUNT`."""
+        words = [word.lower() for word in self.arguments[2:]]
+        if "ids" not in words:
+            return words
+        start = words.index("ids") + 2
+        return words[start : start + int(number_in(words[start - 1 :], 0))]
+
+    @property
     def popped_kind(self) -> str:
         """The kind of queue that this command consumes, or ""."""
         # Other libraries poll their timers with the same command.

@@ -77,9 +77,9 @@ class RedisJobs:
             for key in ((command.database, key) for key in command.arguments):
                 for mark in self._model.marks.in_key(key):
                     self._model.unmark(key, mark, command)
-        elif name == "xack":
-            for entry_id in command.arguments[2:]:
-                self._streams.acknowledge(command, entry_id)
+        elif name in ("xack", "xackdel", "xnack"):
+            for entry_id in command.stream_ids:
+                self._streams.release(command, entry_id)
 
     def jobs(self) -> list[Job]:
         model = self._model

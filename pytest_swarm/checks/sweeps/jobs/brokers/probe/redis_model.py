@@ -77,7 +77,7 @@ class QueueModel:
             self.is_full |= len(self.entries) >= MAX_JOBS
             return not self.is_full
         has_room = max(len(self.waiting), len(self.waiting.get(key, ()))) < _MAX_UNCONSUMED
-        return has_room and len(self.entries) < MAX_JOBS // 10 and not is_private(key)
+        return has_room and len(self.entries) < MAX_JOBS // 200 and not is_private(key)
 
     def message_of(self, element: str) -> JobMessage:
         stored_id, stored = self.stored

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections import deque
 
-from pytest_swarm.checks.sweeps.jobs.brokers.probe.job import fingerprint, message_in_fields
+from pytest_swarm.checks.sweeps.jobs.brokers.probe.job import Fate, fingerprint, message_in_fields
 from pytest_swarm.checks.sweeps.jobs.brokers.probe.redis_commands import Command, Key, number_in
 from pytest_swarm.checks.sweeps.jobs.brokers.probe.redis_fates import link_to_earlier
 from pytest_swarm.checks.sweeps.jobs.brokers.probe.redis_model import (
@@ -61,8 +61,8 @@ class Streams:
                 self._model.marks.place(entry.number, group, entry.member, read.client, is_move=True)
         return count > 0
 
-    def acknowledge(self, command: Command, stream_id: str) -> None:
-        """End a group's job. MONITOR hides the id that the server gives an entry, but that id is its time."""
+    def release(self, command: Command, stream_id: str) -> None:
+        """End a group's job, or put it back. MONITOR hides the id that the server gives an entry: that is its time."""
         group = _group_key(command.key, command.arguments[1])
         added = number_in([stream_id], 0) / 1000
 
@@ -80,6 +80,8 @@ class Streams:
         if entry:
             mark = self._model.marks.place(entry.number, group, entry.member, command.client, is_move=True)
             self._model.unmark(group, mark, command)
+            if command.name == "xnack":
+                entry.end = entry.end or (Fate.RETURNED, command.time, command.key[1])
 
     def _fail_pending(self, command: Command) -> None:
         """Fail the client's current entry if this is its stream's dead letter, which may have any fields."""

@@ -18,6 +18,9 @@ _SERVER_SECONDS = 0.03
 _RETRY_SECONDS = 1.0
 _IDLE_FACTOR = 3
 """The pause after a reading is at least this many times its duration, which limits the load on the database."""
+_COUNTING_SECONDS = 0.25
+_COUNTING_FACTOR = 20
+"""Only the claims on a queue are brief. Rows that stay can be counted later."""
 _STALE_SECONDS = 5.0
 
 
@@ -26,7 +29,9 @@ class Poller:
         self._plan = plan["source"]
         self._source: RowSource | None = None
         self._tables: dict[str, TableRows] = {}
-        self._queues: list[str] | None = None
+        self._followed: list[str] | None = None
+        self._queues: list[str] = []
+        self._may_have_queue = False
         self._numbers = iter(range(1, MAX_JOBS + 1))
         self._read_at = 0.0
         self._pause = 0.0
@@ -37,24 +42,30 @@ class Poller:
             self._poll()
 
     def report(self, request: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the jobs, and each table's activity until the `queues` of a request end the search for them.
+        """Return the jobs of the queues, and each table's activity.
 
-        A request's `source` replaces the previous one, because the container or the columns may have changed.
+        A request may say that the workers are `paused` from now on, or end the search with the tables to `follow`
+        and the `queues` among them. Its `source` replaces the previous one: a container or a column may be new.
         """
         if "source" in request:
             self._plan = request["source"]
             self._close()
-        if "queues" in request:
+        if "follow" in request:
+            self._followed = request["follow"]
             self._queues = request["queues"]
-            self._tables = {name: self._tables[name] for name in request["queues"]}
+            self._may_have_queue = bool(self._queues)
+            self._tables = {name: self._tables[name] for name in request["follow"]}
             for table in self._tables.values():
                 table.end_control()
         self._poll()
-        searched = self._tables if self._queues is None else {}
+        if "paused" in request:
+            self._may_have_queue = True
+            self._pause = 0.0
+            for table in self._tables.values():
+                table.note_pause(is_paused=request["paused"])
         return {
-            "jobs": [job for table in self._tables.values() for job in table.jobs()],
-            "tables": {name: table.activity() for name, table in searched.items()},
-            "unfollowed": [name for name, table in self._tables.items() if table.may_miss_rows],
+            "jobs": [job for name in self._queues for job in self._tables[name].jobs()],
+            "tables": {name: table.activity() for name, table in self._tables.items()},
             "is_full": any(table.is_full for table in self._tables.values()),
             "unread": self._error if time.time() - self._read_at > _STALE_SECONDS else "",
         }
@@ -65,7 +76,7 @@ class Poller:
         try:
             if self._source is None:
                 self._source = SqliteSource(self._plan["path"]) if is_file else ServerSource(self._plan)
-            readings = self._source.read(self._queues)
+            readings = self._source.read(self._followed)
         except OSError as error:  # the database may be restarting
             self._error = str(error)
             self._pause = _RETRY_SECONDS
@@ -74,6 +85,8 @@ class Poller:
         now = time.time()
         shortest = _FILE_SECONDS if is_file else _SERVER_SECONDS
         self._pause = min(max(shortest, _IDLE_FACTOR * (now - began)), _RETRY_SECONDS)
+        if not self._may_have_queue:
+            self._pause = max(_COUNTING_SECONDS, _COUNTING_FACTOR * (now - began))
         if readings is None:
             return
         for name, reading in readings.items():

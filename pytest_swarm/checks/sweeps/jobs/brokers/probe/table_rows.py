@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import dataclasses
 import re
-from collections import deque
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from pytest_swarm.checks.sweeps.jobs.brokers.probe.job import UNIDENTIFIED, Fate, Job, implies_success
 
-_MAX_CHANGES = 200
 _EMPTY = ("", "0", "f", "false", "null", "[]", "{}")
 _FAILED_COLUMN = re.compile(r"fail|discard", re.IGNORECASE)
 _ERROR_COLUMN = re.compile(r"error|exception|traceback", re.IGNORECASE)
@@ -39,12 +37,21 @@ class LastRows(NamedTuple):
 class Activity(NamedTuple):
     """What has happened to the rows that a table has gained since its first reading."""
 
-    deleted: int
-    changes: list[tuple[float, float]]
-    """The latest pairs of readings between which such a row was changed or deleted."""
-    additions: list[tuple[float, float]]
-    """The same for added rows."""
-    changed_columns: int
+    added: Sequence[float] = ()
+    updated: Sequence[float] = ()
+    """When each lost the values that a row keeps while the workers are paused."""
+    deleted: int = 0
+    held: int = 0
+    """How many were added while the workers were paused."""
+    drained: int = 0
+    """How many of those have been changed or deleted."""
+    changes_in_pause: bool = False
+    """Whether any row, even an earlier one, was changed or deleted while the workers were paused."""
+    changes_later: bool = False
+    """Whether the table changed in any way after a pause."""
+    shows_outcomes: bool = False
+    changed_columns: int = 0
+    may_miss_rows: bool = False
 
 
 @dataclasses.dataclass
@@ -64,6 +71,7 @@ class _Row:
     """Whether the row has changed again after its claim, which may be a heartbeat as well as the job's end."""
     is_hidden: bool = False
     is_deleted: bool = False
+    is_held: bool = False
 
 
 class TableRows:
@@ -77,34 +85,48 @@ class TableRows:
         self._rows: list[_Row] = []
         self._control: list[_Row] = []
         self._changing: set[str] = set()
-        self._changes: deque[tuple[float, float]] = deque(maxlen=_MAX_CHANGES)
-        self._additions: deque[tuple[float, float]] = deque(maxlen=_MAX_CHANGES)
+        self._requested: set[str] = set()
+        """The columns that changed while the workers were paused."""
+        self._pending: Values | None = None
+        self._first_job: int | None = None
+        self._is_paused = False
+        self._changes_in_pause = False
+        self._changes_later = False
         self._keeps_some = False
         self.may_miss_rows = not first.has_newest
         self.is_full = False
 
     def add(self, reading: LastRows, since: float, now: float) -> None:
         """Add a reading that has ended `now`. The previous one, even if it showed no change, began at `since`."""
-        has_changed = False
+        if self._is_paused:
+            earlier = self._latest.rows
+            self._changes_in_pause |= any(
+                reading.rows.get(key) != earlier[key] for key in _within(self._latest, reading)
+            )
+        elif self._first_job is not None:
+            self._changes_later |= reading.rows != self._latest.rows
         for key in list(self._present) if reading.is_whole else _within(self._latest, reading):
             if key not in reading.rows and key in self._present:
                 _delete(self._present.pop(key), now)
-                has_changed = True
         for key in _within(reading, self._latest):
             if key not in self._latest.rows and key not in self._present:
                 self._begin(key, reading.rows[key], since)
-                self._additions.append((since, now))
         for key, row in list(self._present.items()):
             row.is_hidden = key not in reading.rows
             if not row.is_hidden and row.fate is not Fate.FINISHED:
-                has_changed |= self._update(key, reading.rows[key], since, now)
+                self._update(key, reading.rows[key], since, now)
         for row in self._present.values():
             if not row.ended and (fate := self._outcome_of(row)):
                 _end(row, fate, now)
+        has_overflowed = not reading.is_whole and reading.rows.keys().isdisjoint(self._latest.rows)
+        self.may_miss_rows |= has_overflowed or not reading.has_newest
         self._latest = reading
-        self.may_miss_rows |= not reading.has_newest
-        if has_changed:
-            self._changes.append((since, now))
+
+    def note_pause(self, *, is_paused: bool) -> None:
+        """Rows from before the first pause are no jobs, because their readings were too rare to show a claim."""
+        self._is_paused = is_paused
+        if self._first_job is None:
+            self._first_job = len(self._rows)
 
     def lose_sight(self) -> None:
         """Note that the table cannot be read, until the next reading."""
@@ -114,17 +136,37 @@ class TableRows:
     def end_control(self) -> None:
         """Note whether the workers leave some rows waiting, as they do with jobs that are scheduled for later."""
         overtaken = self._last_taken() - _OVERTAKEN_SECONDS
-        self._keeps_some = any(row.fate is Fate.WAITING and row.enqueued < overtaken for row in self._rows)
-        self._control = [row for row in self._rows if row.taken]
+        self._keeps_some = any(row.fate is Fate.WAITING and row.enqueued < overtaken for row in self._jobs())
+        self._control = [row for row in self._jobs() if row.taken]
+        self._pending = self._pending_values()
 
     def activity(self) -> Activity:
-        deleted = sum(row.is_deleted for row in self._rows)
-        return Activity(deleted, list(self._changes), list(self._additions), len(self._changing))
+        rows = [row for row in self._rows if row.origin == row.number]
+        held = [row for row in rows if row.is_held]
+        pending = self._pending or self._pending_values()
+
+        def is_updated(values: Values) -> bool:
+            return bool(pending) and all(values.get(column) != value for column, value in pending.items())
+
+        # A quick job ends before its row is first read.
+        updated = [row.enqueued if is_updated(row.first) else row.taken for row in rows if is_updated(row.values)]
+        return Activity(
+            added=[row.enqueued for row in rows],
+            updated=sorted(updated),
+            deleted=sum(row.is_deleted for row in rows),
+            held=len(held),
+            drained=sum(bool(row.taken) for row in held),
+            changes_in_pause=self._changes_in_pause,
+            changes_later=self._changes_later,
+            shows_outcomes=any(row.ended for row in held),
+            changed_columns=len(self._changing),
+            may_miss_rows=self.may_miss_rows,
+        )
 
     def jobs(self) -> Iterator[Job]:
         shows_ends = self._shows_ends()
         left_until = self._last_taken() + _TOGETHER_SECONDS
-        for row in self._rows:
+        for row in self._jobs():
             job = Job(row.number, row.origin, self._name, row.fate, row.enqueued, row.taken, row.ended)
             job = job._replace(consumer=UNIDENTIFIED if row.taken else "")
             is_unseen = not row.ended and (row.is_hidden or row.is_unclear)
@@ -134,9 +176,22 @@ class TableRows:
                 is_left = row.fate is Fate.WAITING and self._keeps_some and row.enqueued <= left_until
                 yield job._replace(is_delayed=is_left or row.origin != row.number)
 
+    def _jobs(self) -> list[_Row]:
+        return self._rows[self._first_job :]
+
+    def _pending_values(self) -> Values:
+        """Return the values that all rows had in the pause, and have lost since."""
+        held = [row for row in self._rows if row.is_held]
+        first = {column: held[0].first[column] for column in held[0].changed - self._requested} if held else {}
+        return {
+            column: value
+            for column, value in first.items()
+            if all(row.first.get(column) == value != row.values.get(column) for row in held)
+        }
+
     def _shows_ends(self) -> bool:
         """Whether rows end with their jobs. They may be deleted earlier, or stay with a status that is not known."""
-        finished = [row for row in self._rows if row.fate is Fate.FINISHED]
+        finished = [row for row in self._jobs() if row.fate is Fate.FINISHED]
         claimed = sum(row.taken < row.ended or not row.is_deleted for row in finished)
         return claimed > _CLAIMED_SHARE * len(finished) and all(row.ended for row in self._control)
 
@@ -151,17 +206,18 @@ class TableRows:
         if number is None:
             self.is_full = True
             return
-        self._present[key] = _Row(number, earlier.origin if earlier else number, since, values, values)
+        origin = earlier.origin if earlier else number
+        self._present[key] = _Row(number, origin, since, values, values, is_held=self._is_paused and not earlier)
         self._rows.append(self._present[key])
 
-    def _update(self, key: str, values: Values, since: float, now: float) -> bool:
-        """Return whether the row has changed. A column that a migration adds or drops is no change."""
+    def _update(self, key: str, values: Values, since: float, now: float) -> None:
+        """A column that a migration adds or drops is no change."""
         earlier = self._present[key].values
         changed = {column for column in values.keys() & earlier.keys() if values[column] != earlier[column]}
         if changed and self._present[key].ended:
             self._begin(key, earlier, since)
         if not changed or key not in self._present:
-            return False
+            return
         row = self._present[key]
         row.values = values
         row.changed |= changed
@@ -169,7 +225,8 @@ class TableRows:
         row.taken = row.taken or now
         row.fate = Fate.RUNNING
         self._changing |= changed
-        return True
+        if self._is_paused:
+            self._requested |= changed
 
     def _outcome_of(self, row: _Row) -> Fate | None:
         """Return the outcome that the row states, by the name or by the value of a column that workers change."""

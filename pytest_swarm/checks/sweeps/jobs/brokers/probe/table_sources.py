@@ -18,13 +18,12 @@ from typing import Any, NamedTuple, Protocol
 from pytest_swarm.checks.sweeps.jobs.brokers.probe.table_rows import LastRows, Values
 
 _SEARCHED_ROWS = 200
-"""The number of rows that are read of each table, until only the queues are wanted."""
+"""The number of rows that are read of each table, until only some are wanted."""
 _QUEUE_ROWS = 2000
 _WHOLE_ROWS = 10_000
 """Only a counter puts the new rows last. Tables with another key are read whole, up to this many rows in all."""
 _VALUE_LENGTH = 40
-_MAX_TABLES = 300
-_RESPONSE_SECONDS = 5.0
+_RESPONSE_SECONDS = 10.0
 _END = "end"
 _UNFOLLOWED = LastRows({}, is_whole=False, has_newest=False)
 
@@ -159,7 +158,7 @@ class ServerSource:
         uses = Counter(name for name, _ in columns)
         named = {f"{schema}.{name}" if uses[name] > 1 else name: own for (name, schema), own in columns.items()}
         names = sorted(name for name in named if wanted is None or name in wanted)
-        return {name: self._table_of(named[name]) for name in names[:_MAX_TABLES]}
+        return {name: self._table_of(named[name]) for name in names}
 
     def _table_of(self, columns: Sequence[_Column]) -> _Table:
         def quoted(name: str) -> str:
@@ -272,7 +271,7 @@ def _sqlite_tables(connection: sqlite3.Connection, wanted: Collection[str] | Non
     listed = [(name, has_rowid) for name, has_rowid in connection.execute(listing) if wanted is None or name in wanted]
     readings = {}
     keys = {}
-    for name, has_rowid in listed[:_MAX_TABLES]:
+    for name, has_rowid in listed:
         if has_rowid:
             readings[name] = _sqlite_rows(connection, name, (), _limit_for(wanted, is_read_whole=False))
             continue

@@ -21,5 +21,8 @@ def failed_jobs(run_sql, plan, table):
         run_sql(f"INSERT INTO jobs (id, state) SELECT 2 * n + 1, 'waiting' FROM {THOUSAND} WHERE n < {JOBS}")
         poller.report({})
         run_sql("UPDATE jobs SET state = 'failed' WHERE state = 'waiting'")
-        report = poller.report({})
-    return Counter(job.queue for job in report["jobs"] if job.fate is Fate.FAILED), report["unfollowed"]
+        tables = poller.report({})["tables"]
+        failed = Counter(
+            job.queue for table in poller._tables.values() for job in table.jobs() if job.fate is Fate.FAILED
+        )
+    return failed, [name for name, table in tables.items() if table.may_miss_rows]

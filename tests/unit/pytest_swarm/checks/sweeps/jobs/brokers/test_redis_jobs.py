@@ -196,6 +196,8 @@ MOVE = "lb:5 RPOPLPUSH q active"
         (f"{READ}; lb XADD s * user {A} n 1; {READ}; lb:2 XADD s * user {A} n 0", "unknown waiting"),
         (f"{READ}; lb XADD s * job_id {A} attempt 1; {READ}; lb:5 XADD s * job_id {A} attempt 2", "retried waiting"),
         (f"{READ}; lb XADD s MAXLEN ~ 9 77-1 k v; {READ}; lb:5 XACK s g 77-1", "finished"),
+        (f"{READ}; lb XADD s 77-1 k v; {READ}; lb:5 XACKDEL s g ACKED IDS 1 77-1", "finished"),
+        (f"{READ}; lb XADD s 77-1 k v; {READ}; lb:5 XNACK s g FAIL IDS 1 77-1 RETRYCOUNT 2", "returned"),
         (f"{READ}; lb XADD s * k v; lb:5 XREADGROUP GROUP g me STREAMS s 0", "waiting"),
         (f"{READ}; lb XADD s * k v; {READ}; lb:5 XADD audit * k v; lb:5 XACK s g 2000-0", "finished"),
     ],

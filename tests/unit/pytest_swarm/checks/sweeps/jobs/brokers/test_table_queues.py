@@ -2,129 +2,34 @@
 
 import math
 
-import pytest
-
 from pytest_swarm.checks.sweeps.jobs.brokers.probe.job import Fate, Job
 from pytest_swarm.checks.sweeps.jobs.brokers.probe.table_rows import Activity
-from pytest_swarm.checks.sweeps.jobs.brokers.table_queues import (
-    GrownTable,
-    KnownRequests,
-    RequestSpan,
-    Search,
-    search,
-    state_of,
-)
+from pytest_swarm.checks.sweeps.jobs.brokers.table_queues import queues_among, state_of
 from pytest_swarm.checks.sweeps.jobs.ledger import StackTask
 from pytest_swarm.checks.sweeps.jobs.table_workers import Pause, worker_at
-
-ORDERS = [RequestSpan((second, second + 0.1), "POST") for second in range(100)]
-TRAFFIC = KnownRequests((0, 100), ORDERS)
-IN_A_REQUEST = 1.05
-BETWEEN_REQUESTS = 0.5
 
 
 def job(enqueued, taken=0.0):
     return Job(1, 1, "jobs", Fate.FINISHED if taken else Fate.WAITING, enqueued, taken, taken)
 
 
-def table(delay, *, count=5, deletes=True, waiting=0, first=0.0, shows_ends=True, columns=1):
-    """One row is added each second, and changed or deleted after `delay`."""
-    jobs = [job(first + second, first + second + delay) for second in range(count)]
-    if not shows_ends:
-        jobs = [each._replace(fate=Fate.UNKNOWN, ended=0.0) for each in jobs]
-    changes = [(each.taken - 0.02, each.taken) for each in jobs]
-    additions = [(each.enqueued, each.enqueued + 0.02) for each in jobs]
-    return GrownTable([*jobs, *[job(1)] * waiting], Activity(count * deletes, changes, additions, columns))
+DELETING = Activity(deleted=3, held=3, drained=3, shows_outcomes=True)
+KEEPING = DELETING._replace(deleted=0, changed_columns=3)
 
 
-def found(*tables, traffic=TRAFFIC, has_other_queue=False):
-    return search(tables, traffic, has_other_queue=has_other_queue)
+def found(*, has_other_queue=False, **tables):
+    return queues_among(tables, has_other_queue=has_other_queue)
 
 
-def decided(*queues):
-    return Search(list(queues), [], needs_time=False)
+def test_a_table_that_requests_drain_or_that_keeps_most_rows_is_no_queue():
+    assert found(carts=DELETING._replace(changes_in_pause=True), orders=DELETING._replace(held=20)) == []
 
 
-UNDECIDED = Search([], [0], needs_time=True)
-
-
-def test_a_table_whose_rows_go_without_a_request_is_a_queue():
-    assert found(table(BETWEEN_REQUESTS), table(0, count=0, waiting=5)) == decided(0)
-
-
-def test_a_table_that_changes_only_during_requests_stays_undecided():
-    assert found(table(IN_A_REQUEST)) == UNDECIDED
-    assert found(table(IN_A_REQUEST, count=70)) == Search([], [0], needs_time=False)
-
-
-def test_a_change_counts_only_while_all_requests_are_known():
-    assert found(table(IN_A_REQUEST), traffic=KnownRequests((50, 60), [])) == UNDECIDED
-
-
-def test_a_table_that_keeps_most_rows_is_none():
-    assert found(table(BETWEEN_REQUESTS, waiting=20)) == decided()
-
-
-def test_a_single_round_of_a_worker_is_not_enough():
-    jobs = [job(second, 5.5) for second in range(5)]
-
-    assert found(GrownTable(jobs, Activity(5, [(5.3, 5.4), (5.4, 5.5)], [], 0))) == UNDECIDED
-
-
-@pytest.mark.parametrize(("method", "expected"), [("WS", decided(0)), ("GET", decided(0)), ("POST", UNDECIDED)])
-def test_an_open_stream_hides_no_queue_but_a_slow_write_does(method, expected):
-    traffic = KnownRequests((0, 100), [*ORDERS, RequestSpan((0, 100), method)])
-
-    assert found(table(BETWEEN_REQUESTS), traffic=traffic) == expected
-
-
-def test_a_stream_that_may_add_the_rows_may_also_change_them():
-    traffic = KnownRequests((0, 100), [*ORDERS, RequestSpan((0, 100), "WS")])
-
-    assert found(table(0.3, first=0.3), traffic=traffic) == UNDECIDED
-
-
-def test_a_stream_may_change_a_row_when_it_closes():
-    streams = [RequestSpan((second - 2, second + BETWEEN_REQUESTS), "GET") for second in range(5)]
-
-    assert found(table(BETWEEN_REQUESTS), traffic=KnownRequests((0, 100), ORDERS + streams)) == UNDECIDED
-
-
-def test_the_rows_that_jobs_work_on_are_not_counted_again():
-    orders = table(BETWEEN_REQUESTS, deletes=False)
-
-    assert found(orders) == decided(0)
-    assert found(orders, table(BETWEEN_REQUESTS)) == decided(1)
-    assert found(orders, has_other_queue=True) == decided()
-
-
-@pytest.mark.parametrize(
-    "orders",
-    [
-        table(BETWEEN_REQUESTS, deletes=False, shows_ends=False, columns=5),
-        table(BETWEEN_REQUESTS + 1, deletes=False, shows_ends=False, first=-1),
-        table(BETWEEN_REQUESTS, deletes=False),
-    ],
-    ids=["without outcomes", "added earlier", "with outcomes"],
-)
-def test_a_queue_that_keeps_its_rows_is_told_from_the_rows_that_its_jobs_change(orders):
-    jobs = table(BETWEEN_REQUESTS, deletes=False, columns=3)
-
-    assert (found(orders, jobs), found(jobs, orders)) == (decided(1), decided(0))
-
-
-def test_the_search_waits_for_the_table_that_is_more_like_a_queue():
-    orders = table(BETWEEN_REQUESTS, deletes=False, shows_ends=False)
-
-    assert found(orders, table(IN_A_REQUEST, deletes=False)) == Search([0], [1], needs_time=True)
-
-
-@pytest.mark.parametrize("shows_ends", [True, False])
-def test_two_queues_with_jobs_of_their_own_both_count(shows_ends):
-    mails = table(0.8, deletes=False, shows_ends=shows_ends)
-    reports = table(0.3, deletes=False, shows_ends=shows_ends, first=0.4)
-
-    assert found(mails, reports) == decided(0, 1)
+def test_the_rows_that_jobs_work_on_are_no_queue():
+    assert found(orders=KEEPING._replace(shows_outcomes=False)) == []
+    assert found(orders=KEEPING, has_other_queue=True) == []
+    assert found(orders=KEEPING, jobs=DELETING, mails=DELETING) == ["jobs", "mails"]
+    assert found(orders=KEEPING._replace(changed_columns=1), jobs=KEEPING) == ["jobs"]
 
 
 def test_a_queue_is_consumed_only_if_a_job_was_taken_in_the_period():

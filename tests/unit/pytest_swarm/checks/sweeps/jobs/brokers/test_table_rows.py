@@ -71,8 +71,7 @@ def test_a_job_has_the_times_of_the_readings():
 
     (job,) = table.jobs()
     assert (job.enqueued, job.taken, job.ended) == (0, 2, 3)
-    assert table.activity().changes == [(1, 2), (2, 3)]
-    assert table.activity().additions == [(0, 1)]
+    assert table.activity().added == [0]
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,138 @@
+"""Counts jobs by their effects: the rows that a worker inserts or updates for each row that a request adds. Pure.
+
+Only the times of the rows are known. An effect counts for the latest row that still lacks one, so the total is exact,
+and a backlog that drains leaves only the rows of the time in which it did not.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import math
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from pytest_swarm.analysis.audits.release.jobs import EffectCount
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.checks.sweeps.jobs.brokers.probe.job import Fate
+from pytest_swarm.checks.sweeps.jobs.brokers.probe.table_rows import Activity
+from pytest_swarm.checks.sweeps.jobs.brokers.table_queues import MIN_HELD_ROWS
+from pytest_swarm.checks.sweeps.jobs.ledger import Delivery
+
+_READING_SECONDS = 1.5
+"""The tables are read one after another, so an effect may show one reading before its cause."""
+
+Span = tuple[float, float]
+
+
+class JobEffect(NamedTuple):
+    """Each row of `source` gets `ratio` rows in `table`, or an update if that is the same table."""
+
+    source: str
+    table: str
+    ratio: int
+    rows: Sequence[float]
+    effects: Sequence[float]
+
+    def missing(self) -> list[float]:
+        """Return the rows without their whole effect."""
+        owed: list[float] = []
+        ahead = 0
+        events = [(time, False) for time in self.rows for _ in range(self.ratio)]
+        for time, is_effect in sorted([*events, *((time, True) for time in self.effects)]):
+            if is_effect and owed:
+                owed.pop()
+            elif is_effect or ahead:
+                ahead += 1 if is_effect else -1
+            else:
+                owed.append(time)
+        return owed[:: self.ratio]
+
+    def surplus(self, until: float) -> int:
+        """Return the number of jobs by which the effects were ahead at that time."""
+        effects = sum(time < until for time in self.effects)
+        return max(effects // self.ratio - sum(time < until for time in self.rows), 0)
+
+
+def effects_among(tables: Mapping[str, Activity], resumed: float, until: float) -> list[JobEffect]:
+    """Return the effects that fell behind in the pause, and caught up. Only the old version has run `until` then."""
+    kept = {name: table for name, table in tables.items() if not (table.deleted or table.may_miss_rows)}
+    sources = {name: table.added for name, table in kept.items() if table.held >= MIN_HELD_ROWS}
+    found = []
+    for name, table in kept.items():
+        if name in sources:
+            options = [JobEffect(name, name, 1, table.added, table.updated)]
+        elif not table.held:
+            options = [JobEffect(source, name, 0, rows, table.added) for source, rows in sources.items()]
+        else:
+            continue
+        fitting = [each for option in options if (each := _fitted(option, resumed, until))]
+        # Several tables may have grown alike, as orders and order_lines do.
+        found += sorted(fitting, key=lambda each: (len(each.missing()) + each.surplus(math.inf), len(each.source)))[:1]
+    return found
+
+
+def _fitted(effect: JobEffect, resumed: float, until: float) -> JobEffect | None:
+    """Return the effect with its ratio, unless it has ever preceded its rows, or some have never got it."""
+    rows = [time for time in effect.rows if time < until]
+    effects = [time for time in effect.effects if time < until]
+    ratio = round(len(effects) / len(rows)) if rows else 0
+    owed = [time for time in effect.rows for _ in range(ratio)]
+    if not effects or len(effects) > len(owed):
+        return None
+    is_ahead = any(time + _READING_SECONDS < cause for time, cause in zip(effects, owed, strict=False))
+    fitted = effect._replace(ratio=ratio)
+    return None if is_ahead or any(time < resumed for time in fitted.missing()) else fitted
+
+
+def written_by_workers(tables: Mapping[str, Activity]) -> list[str]:
+    """Return the tables that changed only after the pause, apart from their new rows."""
+    quiet = {name: table for name, table in tables.items() if not table.changes_in_pause}
+    return [name for name, table in quiet.items() if table.drained or (table.changes_later and not table.held)]
+
+
+def unexplained(effect: JobEffect, explained: Sequence[float]) -> list[float]:
+    """Return the missing rows, without one for each job that a broker has seen to fail, be cut, or wait."""
+    missing = effect.missing()
+    for time in explained[: len(missing)]:
+        missing.remove(min(missing, key=lambda row: abs(row - time)))
+    return missing
+
+
+def count_of(
+    effect: JobEffect, missing: Sequence[float], steady: Sequence[Span], state_at: Callable[[float], State]
+) -> EffectCount:
+    """Rows that lack their effect in a `steady` time, with one undisturbed version, show that it has other effects."""
+    states = Counter(map(state_at, missing))
+    del states[State.MIGRATION]  # it may add rows itself
+    has_changed = any(began <= time <= ended for time in missing for began, ended in steady)
+    return EffectCount(
+        source=effect.source,
+        table=effect.table,
+        rows=len(effect.rows),
+        done=len(effect.rows) - len(effect.missing()),
+        lost={} if has_changed else dict(states),
+        has_changed=has_changed,
+    )
+
+
+def with_effects(deliveries: Sequence[Delivery], effect: JobEffect) -> Iterator[Delivery]:
+    """Let a job with an unknown outcome finish if a row was added with it, and has got its effect.
+
+    A queue counts only if all its jobs in the control came with such a row.
+    """
+
+    def row_of(delivery: Delivery, rows: Sequence[float]) -> float | None:
+        near = [row for row in rows if abs(row - delivery.job.enqueued) < _READING_SECONDS]
+        return min(near, key=lambda row: abs(row - delivery.job.enqueued), default=None)
+
+    control = [each for each in deliveries if each.state is State.OLD]
+    jobs = Counter(each.job.queue for each in control)
+    others = {each.job.queue for each in control if row_of(each, effect.rows) is None}
+    done = list((Counter(effect.rows) - Counter(effect.missing())).elements())
+    for each in deliveries:
+        is_open = each.fate is Fate.UNKNOWN and not each.is_set_aside and each.job.queue in jobs.keys() - others
+        if is_open and (row := row_of(each, done)) is not None:
+            done.remove(row)
+            each = dataclasses.replace(each, fate=Fate.FINISHED)
+        yield each
