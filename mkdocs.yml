@@ -42,6 +42,7 @@ nav:
       - reference/load-generator.md
       - reference/read-back.md
       - reference/sweeps.md
+      - reference/changed-code.md
       - reference/jobs.md
       - reference/shutdown.md
       - reference/heuristics.md

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from pytest_swarm.analysis.audits.policy import PolicyAudit as PolicyAudit
     from pytest_swarm.analysis.audits.rehearsal import RehearsalAudit as RehearsalAudit
     from pytest_swarm.analysis.audits.release.acceptance import AcceptanceAudit as AcceptanceAudit
+    from pytest_swarm.analysis.audits.release.changed_code import ChangedCodeAudit as ChangedCodeAudit
     from pytest_swarm.analysis.audits.release.release import ReleaseAudit as ReleaseAudit
     from pytest_swarm.analysis.audits.release.replay import ReplayAudit as ReplayAudit
     from pytest_swarm.analysis.audits.release.schema import SchemaAudit as SchemaAudit
@@ -100,6 +101,7 @@ _EXPORTS = {
     "analysis.audits.downtime": ("DowntimeAudit",),
     "analysis.audits.faults": ("ExpectedLossesAudit", "RecoveryAudit"),
     "analysis.audits.rehearsal": ("RehearsalAudit",),
+    "analysis.audits.release.changed_code": ("ChangedCodeAudit",),
     "analysis.audits.locustfile": ("LocustfileAudit",),
     "analysis.audits.policy": ("PolicyAudit",),
     "analysis.audits.stand_in": ("StandInAudit",),

@@ -6,6 +6,7 @@ import dataclasses
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+from pytest_swarm.analysis.audits.release.changed_code import ChangedSource
 from pytest_swarm.analysis.stack_files import StackFiles
 from pytest_swarm.analysis.volumes import StackVolumes
 
@@ -35,3 +36,5 @@ class StackFacts:
     seeds: Seeds = Seeds()
     old_tree: Callable[[Path], Path] | None = None
     """While the stack runs a git ref, a function that returns the counterpart of a path in its checkout."""
+    changed_sources: Sequence[ChangedSource] = dataclasses.field(default=(), repr=False)
+    """The code that the working tree has changed since that ref."""

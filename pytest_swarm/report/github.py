@@ -1,8 +1,9 @@
-"""Reports to GitHub Actions: a step summary in Markdown, and an annotation for each failed run or test."""
+"""Reports to GitHub Actions: a step summary in Markdown, and annotations for failures and for code that did not run."""
 
 from __future__ import annotations
 
 import html
+import itertools
 import re
 from collections.abc import Iterable, Sequence
 from pathlib import Path
@@ -36,6 +37,7 @@ if TYPE_CHECKING:
 # GitHub rejects a step summary of 1 MiB or more, and shows at most 10 errors per step.
 SUMMARY_BYTES_MAX = 1024 * 1024 - 1
 ANNOTATIONS_MAX = 10
+_NOT_RUN = "The release test did not run this changed code: add a Locust task that reaches it."
 _TRUNCATED = "\n\n... truncated at GitHub's size limit.\n"
 _MARKUP = re.compile(r"[\\`*~|]|(?<=\])\(|:(?=//)|(?<=www)\.|(?<!\w)_|_(?!\w)")
 """Characters that Markdown would turn into a link, an image, a column or emphasis."""
@@ -103,7 +105,7 @@ def _verdict(run: RunSummary) -> list[str]:
     if listings := run_text.changes_and_routes(run):
         titles = "".join(f"<th>{listing.title}</th>" for listing in listings)
         cells = "".join(f'<td valign="top">{"<br>".join(map(_code, listing.items))}</td>' for listing in listings)
-        lines += [run_text.CHANGES_UNKNOWN, "", f"<table><tr>{titles}</tr><tr>{cells}</tr></table>", ""]
+        lines += [run_text.changes_caveat(run), "", f"<table><tr>{titles}</tr><tr>{cells}</tr></table>", ""]
     return lines
 
 
@@ -158,6 +160,22 @@ def error_commands(annotations: Sequence[str]) -> list[str]:
         rest = len(annotations) - ANNOTATIONS_MAX + 1
         lines[-1] = f"::error title=swarm::{rest} more loads or tests failed: see the summary of this step"
     return lines
+
+
+def code_annotations(summary: Summary) -> list[str]:
+    """Return a notice for each of the first few stretches of changed lines that no run has reached."""
+    audits = [run.audits.changed_code for run in summary.runs if run.audits and run.audits.changed_code]
+    files = [file for audit in audits for file in audit.files]
+    reached = {(file.path, line.number) for file in files for line in file.diff if line.ran}
+    notices = []
+    for file in files:
+        lines = (line for line in file.diff if line.sign == " " or line.ran is not None)
+        missed = {line.number for line in file.diff if line.ran is False and (file.path, line.number) not in reached}
+        for is_missed, stretch in itertools.groupby((line.number for line in lines), missed.__contains__):
+            numbers = list(stretch)
+            where = f"file={_property(file.path)},line={numbers[0]},endLine={numbers[-1]}"
+            notices += [f"::notice {where},title=not run::{_NOT_RUN}"] if is_missed else []
+    return list(dict.fromkeys(notices))[:ANNOTATIONS_MAX]
 
 
 def run_annotation(run: Result) -> str:

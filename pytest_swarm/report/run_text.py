@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from pytest_swarm.report.model import RunSummary
 
-CHANGES_UNKNOWN = "We do not know whether the changed files ran. If no tested route reaches a change, it is untested."
+_CHANGES_UNKNOWN = "We do not know whether the changed files ran. If no tested route reaches a change, it is untested."
 HOW_TO_TRY = "To try the Compose settings of the fixes, save this as {name}, and add it after your own files:"
 
 
@@ -50,6 +50,10 @@ def changes_and_routes(run: RunSummary) -> list[Listing]:
         _listing("Changed files", names.changed_files.paths, names.changed_files.count),
         _listing("Tested routes", run.routes.names, run.routes.count),
     ]
+
+
+def changes_caveat(run: RunSummary) -> str:
+    return "" if run.audits and run.audits.changed_code else _CHANGES_UNKNOWN
 
 
 def _listing(title: str, shown: Sequence[str], count: int) -> Listing:

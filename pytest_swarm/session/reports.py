@@ -10,7 +10,14 @@ from pathlib import Path
 from msgspec import UNSET, structs
 
 from pytest_swarm.analysis.baseline import Comparison
-from pytest_swarm.report.github import append_summary, early_summary, error_commands, failure_annotations, step_summary
+from pytest_swarm.report.github import (
+    append_summary,
+    code_annotations,
+    early_summary,
+    error_commands,
+    failure_annotations,
+    step_summary,
+)
 from pytest_swarm.report.headline import has_failed, headline
 from pytest_swarm.report.model import RunSummary, Summary
 from pytest_swarm.report.overview import Overview
@@ -63,6 +70,7 @@ def write_reports(
         yield from regression_lines(comparison)
     if os.environ.get("GITHUB_ACTIONS") == "true":
         yield from error_commands(failure_annotations(summary, outcome.annotations, comparison))
+        yield from code_annotations(summary)
     if session.options.save is not None:
         with _collecting(errors):
             yield _save(session, session.options.save, docker_version, has_failed=session.has_failed or bool(errors))

@@ -37,7 +37,7 @@ from pytest_swarm.stack.changes import (
 from pytest_swarm.stack.discovery import files_in
 from pytest_swarm.stack.file_kinds import may_be_migration
 from pytest_swarm.stack.git import BaseCommit, base_of, git
-from pytest_swarm.stack.git_changes import list_changes, read_commits
+from pytest_swarm.stack.git_changes import list_changes, read_commits, read_sources
 from pytest_swarm.stack.git_export import (
     copy_working_tree,
     export_commit,
@@ -258,8 +258,10 @@ def built_versions(
         old_files, before = built(old, old_files, old_merged)
         new_files, after = built(new, new_files, new_merged)
         changed = changed_services(before, after)
-        names = _names(old.base, commits, before, after, request)
+        differing = changed_files(before, after)
+        names = _names(old.base, commits, before, after, request, differing)
         release = dataclasses.replace(request, to=tuple(new_files), names=names, old_tree=old.counterpart)
+        release = dataclasses.replace(release, changed_sources=tuple(read_sources(old.root, new.root, differing)))
         explain = functools.partial(_nothing_to_release, names, new, before, after, changed)
         yield GitVersions((old, new), old_files, release, bool(changed), explain)
 
@@ -281,12 +283,16 @@ def _build_in(checkout: Checkout, build: Callable[[], dict[str, str]], hint: str
 
 
 def _names(
-    base: BaseCommit, commits: Commits, before: BuiltVersion, after: BuiltVersion, request: ReleaseRequest
+    base: BaseCommit,
+    commits: Commits,
+    before: BuiltVersion,
+    after: BuiltVersion,
+    request: ReleaseRequest,
+    files: Sequence[Path],
 ) -> VersionNames:
     given = ", ".join(dict.fromkeys([*request.images, *request.updates.values()]))
     old, new = (tuple(sorted(set(version.images.values()))) for version in (before, after))
     name = f"the working tree with {given}" if given else "the working tree"
-    files = changed_files(before, after)
     return VersionNames(base.name, name, old, new, base.note, commits, list_changes(files) if files else None)
 
 

@@ -7,6 +7,7 @@ import graphlib
 from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 
+from pytest_swarm.analysis.audits.release.changed_code import ChangedSource
 from pytest_swarm.analysis.audits.release.release import KeptService, VersionNames
 from pytest_swarm.cluster.compose.hooks import owner_of
 from pytest_swarm.cluster.compose.translation import BadStack
@@ -37,6 +38,7 @@ class ReleaseRequest:
     names: VersionNames | None = None
     old_tree: Callable[[Path], Path] | None = None
     """If the old version is a git ref, this returns the counterpart of a path in its checkout."""
+    changed_sources: tuple[ChangedSource, ...] = dataclasses.field(default=(), repr=False)
     command_service: str = ""
     """Where the commands of the first deploy ran, if it had any. `migrate` then runs in the same way."""
     replaces_entrypoint: bool = False

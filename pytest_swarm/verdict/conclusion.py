@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from msgspec import structs
+from msgspec import UNSET, structs
 
 from pytest_swarm.analysis.findings import Code, Severity
 from pytest_swarm.runtime.messages import Dialect, Message
@@ -57,6 +57,7 @@ def conclude(run: ExplainedRun, problems: Sequence[Problem], dialect: Dialect) -
         subject=first_text([*texts(Section.SUBJECT), str(versions), image]),
         safety=safety,
         totals=" ".join(filter(None, [_lost(run), scope.injected_faults(run), coverage])),
+        changed_code=str(run.audits.changed_code or "") or UNSET,
         override=override.how_to_try(run.results, dialect) if override else "",
         facts=_distinct(texts(Section.FACT), versions),
         acceptance=tuple(texts(Section.ACCEPTANCE)),

@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 from typing import Annotated
 
-from msgspec import Meta, Struct
+from msgspec import UNSET, Meta, Struct, UnsetType
 
 from pytest_swarm.analysis.causes.fixes import Fix
 from pytest_swarm.runtime.messages import counted
@@ -85,6 +85,7 @@ class Conclusion(_VerdictPart, frozen=True, kw_only=True):
     subject: Annotated[str, Meta(description="The versions and a release's orchestrator, or a URL and command.")] = ""
     safety: Annotated[dict[Step, Safety], Meta(description="Empty unless the change was a release.")] = {}
     totals: Annotated[str, Meta(description="How many requests were lost, and what was tested.")] = ""
+    changed_code: Annotated[str, Meta(description="Which of the changed functions ran.")] | UnsetType = UNSET
     override: Annotated[str, Meta(description="How to try the Compose file with the fixes, and its path.")] = ""
     facts: Annotated[tuple[str, ...], Meta(description="Durations, latencies and other measurements.")] = ()
     acceptance: Annotated[tuple[str, ...], Meta(description="What the settings accepted, and unused entries.")] = ()

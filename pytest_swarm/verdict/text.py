@@ -55,7 +55,8 @@ def _acceptance(conclusion: Conclusion) -> list[Styled]:
 
 def _of_a_pass(conclusion: Conclusion, room: int) -> tuple[list[Styled], int]:
     """Return the lines, and how many facts and notes they omit. The first note is the main limit: it always shows."""
-    totals = _wrap(conclusion.totals, most=max(1, room - 1))
+    code = _wrap(conclusion.changed_code or "", most=1)
+    totals = [*_wrap(conclusion.totals, most=max(1, room - 1 - len(code))), *code]
     room -= len(totals)
     first = [line for note in conclusion.notes[:1] for line in _paragraph(note, "note: ", most=max(1, room))]
     room -= len(first)
@@ -90,10 +91,14 @@ def _of_a_failure(
     if rest := len(problems[_PROBLEMS_SHOWN:]):
         lines += [Styled(f"... and {counted(rest, 'more problem')}"), Styled("")]
     lines += _override(conclusion)
-    lines += map(Styled, _wrap(conclusion.totals))
+    lines += _totals(conclusion)
     lines += [line for fact in conclusion.facts for line in _paragraph(fact)]
     lines += [line for note in conclusion.notes[:_NOTES_SHOWN] for line in _paragraph(note, "note: ")]
     return lines, len(conclusion.notes[_NOTES_SHOWN:])
+
+
+def _totals(conclusion: Conclusion) -> list[Styled]:
+    return list(map(Styled, [*_wrap(conclusion.totals), *_wrap(conclusion.changed_code or "", hanging="  ")]))
 
 
 def _override(conclusion: Conclusion) -> list[Styled]:
@@ -102,14 +107,14 @@ def _override(conclusion: Conclusion) -> list[Styled]:
 
 def quiet(conclusion: Conclusion) -> list[Styled]:
     """Return the verdict of a quiet command that has passed."""
-    return [*header(conclusion), *map(Styled, _wrap(conclusion.totals))]
+    return [*header(conclusion), *_totals(conclusion)]
 
 
 def of_a_test(
     word: str, conclusion: Conclusion, limits: Sequence[str], problems: Sequence[Problem], untested: Sequence[str]
 ) -> list[str]:
     """Return a run's verdict for pytest's summary. It begins with `word`; `limits` are the exceeded ones."""
-    lines = [*header(conclusion, word=word), *map(Styled, _wrap(conclusion.totals))]
+    lines = [*header(conclusion, word=word), *_totals(conclusion)]
     lines += [line for limit in limits for line in _paragraph(limit, "over budget: ")]
     lines += problem_lines(problems, is_cut=True)
     facts = list(conclusion.facts)
@@ -135,7 +140,7 @@ def unabridged(conclusion: Conclusion, problems: Sequence[Problem], word: str = 
     safety = [f"{step}: {value}" for step, value in conclusion.safety.items()]
     first = "    ".join([f"{(word or conclusion.result).upper()}  {conclusion.subject}".rstrip(), *safety])
     failing = [problem for problem in problems if not problem.is_allowed]
-    lines = list(map(Styled, [first, *conclusion.commits, *_wrap(conclusion.totals)]))
+    lines = [*map(Styled, [first, *conclusion.commits]), *_totals(conclusion)]
     if failing:
         lines += [*problem_lines(failing, is_cut=False), Styled("")]
     lines += warnings(structs.replace(conclusion, warnings=()), problems)

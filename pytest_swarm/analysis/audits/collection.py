@@ -14,6 +14,7 @@ from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit
 from pytest_swarm.analysis.audits.policy import PolicyAudit
 from pytest_swarm.analysis.audits.rehearsal import RehearsalAudit, RehearsalOutcome, RehearsedStop
 from pytest_swarm.analysis.audits.release.acceptance import AcceptanceAudit
+from pytest_swarm.analysis.audits.release.changed_code import ChangedCodeAudit
 from pytest_swarm.analysis.audits.release.observations import Aspect
 from pytest_swarm.analysis.audits.release.proof import hidden_code, missing_evidence, missing_of_release
 from pytest_swarm.analysis.audits.release.release import ReleaseAudit, VersionNames
@@ -52,6 +53,7 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
     expected_losses: ExpectedLossesAudit | None = None
     recovery: RecoveryAudit | None = None
     rehearsal: RehearsalAudit | None = None
+    changed_code: ChangedCodeAudit | None = None
 
     @property
     def is_release_without_update(self) -> bool:

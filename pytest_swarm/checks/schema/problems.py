@@ -12,8 +12,9 @@ from pytest_swarm.checks.schema.migration_problems import MigrationProblem, clai
 from pytest_swarm.runtime.messages import Dialect, Message, counted
 from pytest_swarm.verdict.claims import Claim, Consequence, Draft, Harm
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
-from pytest_swarm.verdict.outcome import Measured
+from pytest_swarm.verdict.outcome import Measured, Status
 from pytest_swarm.verdict.problems import judged
+from pytest_swarm.verdict.wording import listed
 
 _CHANGES_SHOWN = 5
 _OF_A_MIGRATION = ("migration", Cause.OLD_VERSION_MIGRATED.code)
@@ -100,6 +101,14 @@ class SchemaExplainer(Explainer):
             yield Section.WARNING(f"a schema change{where} can break the old version: {change.with_use()}")
         if rest := changes[_CHANGES_SHOWN:]:
             yield Section.WARNING(f"{counted(len(rest), 'more schema change')} can break the old version")
+        schema = run.audits.schema
+        # The statistics omit statements that fail.
+        if schema and run.status is Status.PASSED and not any(change.is_in_exception for change in schema.changes):
+            unused = {"read": schema.unread_tables, "inserted into": schema.uninserted_tables}
+            if clauses := [f"never {verb} {listed(tables)}" for verb, tables in unused.items() if tables]:
+                yield Section.NOTE(
+                    f"of the tables that the migration changed, the old version {', and '.join(clauses)}"
+                )
 
 
 def _changes_of(run: Measured) -> list[SchemaChange]:

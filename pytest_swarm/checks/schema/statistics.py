@@ -36,19 +36,20 @@ FROM pg_stat_activity WHERE datname = current_database() AND usesysid IS NOT NUL
 UNION ALL
 SELECT json_build_array('table', current_database(),
   CASE n.nspname WHEN 'public' THEN '' ELSE n.nspname || '.' END || c.relname,
-  sum(s.seq_scan + coalesce(s.idx_scan, 0)), sum(s.n_tup_ins + s.n_tup_upd + s.n_tup_del), 0)
+  sum(s.seq_scan + coalesce(s.idx_scan, 0)), sum(s.n_tup_ins + s.n_tup_upd + s.n_tup_del), 0, sum(s.n_tup_ins))
 FROM parts JOIN pg_stat_user_tables s ON s.relid = part JOIN pg_class c ON c.oid = root
   JOIN pg_namespace n ON n.oid = c.relnamespace GROUP BY n.nspname, c.relname
 """
 # Only MariaDB runs the comments with an M, and only MySQL the others. Both count rows, so a query that finds none
 # shows only in MySQL's table locks, or in MariaDB's cache of open tables, which is emptied at the start.
+# MariaDB does not count inserts apart from other writes.
 MYSQL_START = "SET SESSION lock_wait_timeout = 1 /*M! , GLOBAL userstat = 1 */; /*M! FLUSH LOCAL TABLES */"
 MYSQL_SAMPLE = """
 SELECT JSON_ARRAY('server', UNIX_TIMESTAMP(NOW(6)), /*M! @@userstat */ /*!50700 @@performance_schema */ + 0, 0)
-/*M! UNION ALL SELECT JSON_ARRAY('table', table_schema, table_name, rows_read, rows_changed, 0)
+/*M! UNION ALL SELECT JSON_ARRAY('table', table_schema, table_name, rows_read, rows_changed, 0, rows_changed)
   FROM information_schema.table_statistics */
-/*!50700 UNION ALL SELECT JSON_ARRAY('table', object_schema, object_name, i.count_read, i.count_write, l.count_star)
-  FROM performance_schema.table_io_waits_summary_by_table i
+/*!50700 UNION ALL SELECT JSON_ARRAY('table', object_schema, object_name, i.count_read, i.count_write, l.count_star,
+    i.count_insert) FROM performance_schema.table_io_waits_summary_by_table i
   JOIN performance_schema.table_lock_waits_summary_by_table l USING (object_type, object_schema, object_name) */
 """
 MYSQL_LAST_SAMPLE = f"{MYSQL_SAMPLE}; /*M! SHOW OPEN TABLES */"
@@ -62,6 +63,7 @@ class TableCounts(NamedTuple):
     reads: int = 0
     writes: int = 0
     opens: int = 0
+    inserts: int = 0
 
 
 class Connection(NamedTuple):
@@ -115,6 +117,7 @@ class _TableRow(msgspec.Struct, array_like=True, tag="table"):
     reads: int
     writes: int
     opens: int
+    inserts: int
 
 
 def sample_of(output: str, database: str) -> UseSample:
@@ -128,7 +131,7 @@ def sample_of(output: str, database: str) -> UseSample:
         elif isinstance(row, _ConnectionRow):
             connections[row.pid] = Connection(row.started, row.is_idle, row.since)
         elif name_of(row.database) == database:
-            tables[name_of(row.name)] = TableCounts(row.reads, row.writes, row.opens)
+            tables[name_of(row.name)] = TableCounts(row.reads, row.writes, row.opens, row.inserts)
     if server is None:
         raise ValueError("its client did not print the server's time")
     for owner, name, *_ in (line.split("\t") for line in output.splitlines() if "\t" in line):
@@ -161,9 +164,10 @@ def use_of(table: str, during: Sequence[UseSample], ended: float, later: Sequenc
 
     (read, why_read) = judge(0)
     (written, why_written) = judge(1)
+    lacks_inserts = judge(3)[0] is False
     if last.opens > first.opens and not read:
-        return TableUse(written=written or None, reason=_NO_ROWS)
-    return TableUse(read=read, written=written, reason=why_read or why_written)
+        return TableUse(written=written or None, lacks_inserts=lacks_inserts, reason=_NO_ROWS)
+    return TableUse(read=read, written=written, lacks_inserts=lacks_inserts, reason=why_read or why_written)
 
 
 def first_complete(samples: Sequence[UseSample], ended: float) -> int | None:

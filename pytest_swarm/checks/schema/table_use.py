@@ -26,7 +26,7 @@ class UseCounter:
     ) -> None:
         self._server = server
         self._database = database
-        self._tables = tables
+        self.tables = tables
         self._confidential = confidential
         self._during: list[statistics.UseSample] = []
         self._later: list[statistics.UseSample] = []
@@ -41,7 +41,8 @@ class UseCounter:
         if self._add(self._during, f"{statistics.MYSQL_START}; {statistics.MYSQL_SAMPLE}"):
             self._polling = in_background(self._poll_during, "table-use")
 
-    def stop(self) -> None:
+    def stop(self, *, may_wait: bool) -> None:
+        """Without a wait, a use may stay unknown, but a table that was not used is still found."""
         self._stopping.set()
         if self._polling is None:
             return
@@ -49,7 +50,7 @@ class UseCounter:
         if not self._add(self._during, statistics.MYSQL_LAST_SAMPLE):
             return
         self._ended = self._during[-1].time
-        if self._is_waiting():
+        if may_wait and self._is_waiting():
             # No other client starts until this returns, and busy connections publish their counts meanwhile.
             time.sleep(statistics.PUBLISH_SECONDS)
             self._add(self._during)
@@ -71,9 +72,12 @@ class UseCounter:
 
     def _is_waiting(self) -> bool:
         """Whether counts that are still unpublished can change the result."""
-        uses = [statistics.use_of(table, self._during, self._ended) for table in self._tables]
-        is_open = not all(use.read and use.written for use in uses)
+        uses = {table: statistics.use_of(table, self._during, self._ended) for table in self.tables}
+        is_open = not all(use.read and use.written and self._has_inserts(table) for table, use in uses.items())
         return is_open and statistics.first_complete([*self._during, *self._later], self._ended) is None
+
+    def _has_inserts(self, table: str) -> bool:
+        return len({sample.tables.get(table, statistics.TableCounts()).inserts for sample in self._during}) > 1
 
     def _poll_during(self) -> None:
         """Sample repeatedly, to separate late counts from before the period from the period's own counts."""

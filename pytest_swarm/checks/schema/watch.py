@@ -85,16 +85,21 @@ class DatabaseWatch:
                 change: _uncounted(change, now) for change in breaking_changes(name, self._schemas.before[name], now)
             }
             period.changes |= changes
-            counted = [change for change, reason in changes.items() if not reason]
-            for database in {change.database for change in counted}:
-                assert server is not None
-                tables = {change.table for change in counted if change.database == database}
-                period.counters[name, database] = UseCounter(server, database, tables, set(self._schemas.confidential))
+            for database, tables in now.items():
+                before = self._schemas.before[name].get(database, {})
+                if changed := [
+                    key for key in before if key in tables and before[key] != tables[key] and not tables[key].is_view
+                ]:
+                    assert server is not None
+                    period.counters[name, database] = UseCounter(
+                        server, database, changed, set(self._schemas.confidential)
+                    )
         gather({key: counter.start for key, counter in period.counters.items()}, QUICK_SECONDS)
         try:
             yield
         finally:
-            gather({key: counter.stop for key, counter in period.counters.items()}, QUICK_SECONDS)
+            stop = functools.partial(UseCounter.stop, may_wait=bool(period.changes))
+            gather({key: functools.partial(stop, each) for key, each in period.counters.items()}, QUICK_SECONDS)
 
     def may_break_old_version(self) -> bool:
         """Return True unless `counting_table_use` has read every migrated schema, and found no breaking change."""
@@ -131,9 +136,11 @@ class DatabaseWatch:
         changes: list[SchemaChange] = []
         for name, (_, schema) in sorted(after.items()):
             changes += breaking_changes(name, self._schemas.before[name], schema)
+        uses: list[tuple[str, TableUse]] = []
         if period := self._period:
             gather({key: counter.settle for key, counter in period.counters.items()}, QUICK_SECONDS)
             changes = [structs.replace(change, use=self._use_of(change, period)) for change in changes]
+            uses = [(table, each.use_of(table)) for each in period.counters.values() for table in sorted(each.tables)]
         if self._vanished():
             self.read_rows()  # a table that goes on losing rows does so without the release
         gaps = {name: list(watch.gaps) for name, watch in self._watches.items() if watch.gaps}
@@ -154,6 +161,8 @@ class DatabaseWatch:
                 name for name, (_, schema) in sorted(after.items()) if schema == self._schemas.before[name]
             ),
             not_compared=self._schemas.unread() | problems,
+            unread_tables=tuple(table for table, use in uses if use.read is False),
+            uninserted_tables=tuple(table for table, use in uses if use.lacks_inserts),
             vanished_rows=self._vanished(),
             stranded_rows=tuple(
                 rows for name, readings in sorted(self._readings.items()) for rows in stranded_rows(name, readings)

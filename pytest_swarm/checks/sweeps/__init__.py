@@ -2,8 +2,8 @@
 
 `check.py` connects them to the measurement. Start at `sweeps.py`, which sweeps each state that the release reaches.
 `after_load.py` then sweeps the mixes of versions from `plan.py`, which `mixes.py` and `worker_copies.py` set up.
-`rehearsal/` then stops the new version, and `experiments/` finds out what a failure depends on. All choose their
-services from `call_graph.py`.
+`changed_code/` finds out which changed code runs, `rehearsal/` stops the new version, and `experiments/` finds out what
+a failure depends on. All choose their services from `call_graph.py`.
 
 1. `files.py` has the load generator (`swarm_loadgen.sweep`) run the tasks; `old_file.py` runs a changed file's old
    version. `fault_guard.py` delays a sweep after a fault or a drain, and discards a sweep that one may have disturbed.

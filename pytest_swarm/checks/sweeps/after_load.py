@@ -5,9 +5,10 @@ from __future__ import annotations
 import contextlib
 import functools
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from pytest_swarm.analysis.audits.rehearsal import RehearsalAudit
+from pytest_swarm.analysis.audits.release.changed_code import ChangedCodeAudit
 from pytest_swarm.analysis.audits.release.experiments import Investigation
 from pytest_swarm.analysis.audits.release.observations import (
     CANNOT_START,
@@ -24,6 +25,7 @@ from pytest_swarm.analysis.audits.release.observations import (
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.responses.changes import format_paths
 from pytest_swarm.checks.sweeps.call_graph import CallGraph
+from pytest_swarm.checks.sweeps.changed_code.tracer import Tracer
 from pytest_swarm.checks.sweeps.controls import of_mixes_only, recurs
 from pytest_swarm.checks.sweeps.errors import sweep_errors
 from pytest_swarm.checks.sweeps.experiments.decisions import Question
@@ -98,6 +100,21 @@ class AfterLoad:
                 if failed:
                     with self._sweeps.attempt(state), self._guard.sweeping(state):
                         failed = self._control(state, failed, planned)
+
+    @contextlib.contextmanager
+    def tracing(self) -> Iterator[Callable[[], ChangedCodeAudit | None]]:
+        """Yield a function that finds out which changed code runs. Its copies start meanwhile."""
+        if self._release.names is None:  # only a git ref shows what has changed
+            yield lambda: None
+            return
+        sweeps = self._sweeps
+        obstacle = self._obstacle_to_copies()
+        # A further sweep would only delay the failure, and change the data that the experiments need.
+        if sweeps.failing_tasks():
+            obstacle = obstacle or "Locust tasks fail on the new version"
+        with contextlib.closing(Tracer(sweeps)) as tracer:
+            tracer.prepare(lambda: self._graph, obstacle)
+            yield tracer.run
 
     def stop_workers(self, obstacle: str | None) -> None:
         """Stop a copy of each new worker during a job, unless there is an `obstacle`, and complete the ledger."""

@@ -11,6 +11,7 @@ from msgspec import structs
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.rehearsal import RehearsalAudit
+from pytest_swarm.analysis.audits.release.changed_code import ChangedCodeAudit
 from pytest_swarm.analysis.audits.release.observations import Aspect
 from pytest_swarm.analysis.audits.release.schema import SchemaAudit
 from pytest_swarm.analysis.audits.release.services import ServicesAudit
@@ -54,6 +55,7 @@ class SweepsCheck(Check):
         self._stop_obstacle = TURNED_OFF if shutdown is not None and shutdown.is_turned_off else None
         self._may_rehearse = shutdown is not None
         self._rehearsal: RehearsalAudit | None = None
+        self._changed_code: ChangedCodeAudit | None = None
         self._old_file: OldFile | None = None
         self._tables: TableWatch | None = None
         self._limits: list[str] = []
@@ -96,7 +98,9 @@ class SweepsCheck(Check):
             return
         steps = AfterLoad(self._sweeps)
         steps.sweep_mixes()
-        steps.stop_workers(self._stop_obstacle)
+        with steps.tracing() as trace:
+            steps.stop_workers(self._stop_obstacle)
+            self._changed_code = trace()
         # The job ledger ends here, without the rehearsal's jobs.
         self._close()
         if self._may_rehearse:
@@ -111,7 +115,7 @@ class SweepsCheck(Check):
             output = without_early_failures(ended.output, audit.early_failures, ended.operations)
             ended = dataclasses.replace(ended, output=output, ledger=ended.ledger_of(output))
         rows = self._sweeps.rows if self._sweeps else ()
-        audits = Audits(sweeps=audit, rehearsal=self._rehearsal)
+        audits = Audits(sweeps=audit, rehearsal=self._rehearsal, changed_code=self._changed_code)
         return dataclasses.replace(ended.with_audits(audits), rows=rows)
 
     def before_verdict(self, observed: Observation, config: MeasureConfig) -> Observation:

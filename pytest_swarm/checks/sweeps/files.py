@@ -220,6 +220,13 @@ class LocustFiles:
         """Run the tasks only for their jobs, as users who need no further account."""
         self._run_new(Order(cohorts=list(self._returning), skipped=self._skipped(self._new, State.NEW)))
 
+    def exercise(self, target: str) -> None:
+        """Send all that a sweep of the new version sends, and judge nothing."""
+        fresh = next(self._names)
+        skipped = self._skipped(self._new, State.NEW)
+        self._run_new(Order(cohorts=[*self._returning, fresh], leaving=fresh, skipped=skipped, target=target))
+        self._revisit(State.NEW, target)
+
     def run_once(self, target: str, left_out: Collection[str]) -> Sequence[Step]:
         """Run the other tasks as new users, outside any state."""
         fresh = next(self._names)

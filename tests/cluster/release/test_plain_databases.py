@@ -91,10 +91,12 @@ def test_only_the_use_after_the_migration_counts(start: Start, tmp_path: Path, d
     audit = watch.compare()
     assert audit is not None
     found = {(each.table, each.kind): each.use or TableUse() for each in audit.changes}
-    assert found["t_reads", "column-dropped"] == TableUse(read=True, written=False)
+    assert found["t_reads", "column-dropped"] == TableUse(read=True, written=False, lacks_inserts=True)
     assert found["t_writes", "column-dropped"].written
-    assert found["t_unused", "column-dropped"] == TableUse(read=False, written=False)
+    assert found["t_unused", "column-dropped"] == TableUse(read=False, written=False, lacks_inserts=True)
     assert found["t_empty", "column-dropped"].read is not False
+    assert {"t_reads", "t_writes", "t_unused"} & set(audit.uninserted_tables) == {"t_reads", "t_unused"}
+    assert {"t_reads", "t_unused"} & set(audit.unread_tables) == {"t_unused"}
     assert "gone" in found["t_gone", "table-dropped"].reason
     assert "after the old version" in found["t_unused", "constraint-added"].reason
 
@@ -115,7 +117,7 @@ def test_unflushed_statistics_of_an_idle_connection_do_not_count_as_unused(start
     found = uses(watch)
     assert found["t_reads"] is not None
     assert (found["t_reads"].read, found["t_reads"].written) == (None, False)
-    assert found["t_unused"] == TableUse(read=False, written=False)
+    assert found["t_unused"] == TableUse(read=False, written=False, lacks_inserts=True)
 
 
 def test_an_account_without_privileges_leaves_the_use_unknown(start: Start, tmp_path: Path) -> None:

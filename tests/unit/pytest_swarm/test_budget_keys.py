@@ -65,6 +65,7 @@ from tests.unit.pytest_swarm.books import finished
 from tests.unit.pytest_swarm.checks.faults.healed_cluster import FAULT, HealedCluster
 from tests.unit.pytest_swarm.checks.shutdown.test_after_loads import STOP
 from tests.unit.pytest_swarm.checks.sweeps import test_queues_of_a_release as queues
+from tests.unit.pytest_swarm.checks.sweeps.changed_code.traced_stack import TracedStack
 from tests.unit.pytest_swarm.checks.sweeps.scripted_stack import Site
 from tests.unit.pytest_swarm.measure.scripted_load import BEGAN, ScriptedLoad
 from tests.unit.pytest_swarm.rollouts import books
@@ -375,6 +376,11 @@ def jobs_that_a_stop_cuts(load):
 @fails(queues_stalled=1)
 def queue_without_its_consumer(load):
     return swept(load, queues=queues.queues({queues.MAIL: queues.EMPTY}, queues.GROWING))
+
+
+@fails(code_not_run=0.5)
+def changed_function_that_no_request_reaches(load):
+    return of_skew(load, Audits(changed_code=TracedStack(load.patch, server=[2]).trace()))
 
 
 @fails(statements_failed=1)

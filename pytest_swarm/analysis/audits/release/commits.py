@@ -32,7 +32,7 @@ class Commits(Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class ChangedFiles(Struct, frozen=True, forbid_unknown_fields=True):
-    """The files that a release adds, changes or removes. Whether their code ran is not observed."""
+    """The files that a release adds, changes or removes."""
 
     count: int
     paths: Annotated[tuple[str, ...], Meta(description="The first few, beginning with code and migrations.")]

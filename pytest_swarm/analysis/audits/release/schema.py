@@ -76,6 +76,7 @@ class TableUse(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unk
 
     read: Annotated[bool | None, Meta(description="Absent if unknown.")] = None
     written: Annotated[bool | None, Meta(description="Absent if unknown.")] = None
+    lacks_inserts: Annotated[bool, Meta(description="Whether it is known that no row was inserted.")] = False
     reason: Annotated[str, Meta(description="Why `read` or `written` is unknown, or misleading.")] = ""
     statements: Annotated[
         int | None,
@@ -93,7 +94,7 @@ class TableUse(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unk
     def despite_failures(self) -> TableUse:
         """Withdraw the claims that the table was not used."""
         if False not in (self.read, self.written):
-            return self
+            return structs.replace(self, lacks_inserts=False)
         return TableUse(read=self.read or None, written=self.written or None, reason=_FAILURES_UNCOUNTED)
 
 
@@ -210,6 +211,8 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
         default_factory=dict
     )
     unchanged: Annotated[tuple[str, ...], Meta(description="The services whose schemas are as before.")] = ()
+    unread_tables: Annotated[tuple[str, ...], Meta(description="Changed, but never read by the old version.")] = ()
+    uninserted_tables: Annotated[tuple[str, ...], Meta(description="Changed, but without an insert by it.")] = ()
     vanished_rows: tuple[VanishedRows, ...] = ()
     stranded_rows: tuple[StrandedRows, ...] = ()
     rewritten_values: tuple[RewrittenValues, ...] = ()
@@ -232,6 +235,11 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
         has_other_trace = self.not_compared or self.vanished_rows or self.rewritten_tables or self.locks
         is_same = bool(self.compared) and self.unchanged == self.compared
         return is_same and not (has_other_trace or self.rewritten_values)
+
+    @property
+    def has_untested_change(self) -> bool:
+        """Whether the old version did not both read and insert into a table whose change can break it."""
+        return any(change.table in (*self.unread_tables, *self.uninserted_tables) for change in self.changes)
 
     def lost_rows(self) -> list[VanishedRows | StrandedRows]:
         return [*self.vanished_rows, *self.stranded_rows]

@@ -8,10 +8,12 @@ from msgspec import structs
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.rehearsal import RehearsalAudit, RehearsalOutcome, RehearsedService
+from pytest_swarm.analysis.audits.release.schema import SchemaAudit, SchemaChange
 from pytest_swarm.analysis.audits.shutdown import Exemption, ShutdownAudit
 from pytest_swarm.analysis.load_settings.settings import parse_settings, until_stopped
 from pytest_swarm.runtime.messages import KEYWORDS
 from pytest_swarm.verdict.conclusion import without_routine
+from tests.unit.pytest_swarm.checks.sweeps.changed_code.traced_stack import TracedStack
 from tests.unit.pytest_swarm.verdict.releases import RELEASE, of_one_service, release
 from tests.unit.pytest_swarm.verdicts import audited, conclusion_of
 
@@ -71,3 +73,26 @@ def test_a_rehearsed_service_does_not_hide_an_untested_one(outcome, rollout):
     run = release(Audits(rehearsal=RehearsalAudit(services=(web, RehearsedService(service="api", outcome=outcome)))))
 
     assert conclusion_of(of_one_service(run)).safety["rollout"] == rollout
+
+
+@pytest.mark.parametrize(
+    ("script", "rollout"),
+    [({"server": [2]}, "partly tested"), ({"server": [2], "worker": [4]}, "safe"), ({"silent": "web"}, "safe")],
+)
+def test_safe_needs_the_change_to_have_run_where_that_is_known(monkeypatch, script, rollout):
+    run = release(Audits(changed_code=TracedStack(monkeypatch, **script).trace()))
+
+    conclusion = conclusion_of(of_one_service(run))
+
+    assert (conclusion.result, conclusion.safety["rollout"], conclusion.warnings) == ("passed", rollout, ())
+
+
+@pytest.mark.parametrize(("risky", "rollout"), [("orders", "partly tested"), ("users", "safe")])
+def test_the_changed_tables_that_the_old_version_did_not_use_are_named(risky, rollout):
+    change = SchemaChange(kind="required-column-added", service="db", database="shop", table=risky, column="tax")
+    schema = SchemaAudit(changes=(change,), unread_tables=("notes",), uninserted_tables=("notes", "orders"))
+
+    conclusion = conclusion_of(of_one_service(release(Audits(schema=schema))))
+
+    assert conclusion.safety["rollout"] == rollout
+    assert any(note.endswith("never read notes, and never inserted into notes and orders") for note in conclusion.notes)

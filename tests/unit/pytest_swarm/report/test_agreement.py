@@ -21,6 +21,7 @@ from pytest_swarm.analysis.findings import Code
 from pytest_swarm.session.reports import write_reports
 from pytest_swarm.verdict.conclusion import verdict_of
 from tests.unit.pytest_swarm import proofs
+from tests.unit.pytest_swarm.checks.sweeps.changed_code.traced_stack import TracedStack
 from tests.unit.pytest_swarm.rollouts import books, failed_test, load_run, session_of
 from tests.unit.pytest_swarm.verdict.releases import RELEASE, release, three_problems
 
@@ -98,6 +99,37 @@ def test_both_name_the_commits_and_list_the_changed_files_beside_the_routes(repo
         assert {"invoice.py", "and 58 more", "GET /grants"} <= set(map(text, report.iter("code")))
         assert "We do not know whether the changed files ran" in shown
         assert report.xpath(".//img") == []
+
+
+def with_traced_code(patch, *ran: int) -> Result:
+    audit = TracedStack(patch, server=ran).trace()
+    return release(Audits(release=structs.replace(RELEASE, names=NAMES), changed_code=audit))
+
+
+def test_both_say_which_code_ran_and_the_page_marks_its_lines(reports, monkeypatch) -> None:
+    summary, page = reports(with_traced_code(monkeypatch, 2))
+
+    for report in (summary, page):
+        assert "Ran 1 of 2 changed functions; not run: refund (shop.py:4)." in text(report).replace("`", "")
+        assert "We do not know" not in text(report)
+    assert [list(map(text, row)) for row in page.xpath("//table[@class='diff']/tr")][1:6] == [
+        ["", "", "- return 0"],
+        ["ran", "2", "+ return '<b>'"],
+        ["", "3", "def refund():"],
+        ["not run", "4", "+ return '*'"],
+        ["", "5", ""],
+    ]
+
+
+@pytest.mark.parametrize(("runs", "lines"), [([[2]], [4]), ([[], []], [2, 4]), ([[2], [4]], [])])
+def test_github_marks_the_lines_that_no_run_has_reached(monkeypatch, runs, lines) -> None:
+    monkeypatch.setenv("GITHUB_ACTIONS", "true")
+    monkeypatch.delenv("GITHUB_STEP_SUMMARY", raising=False)
+
+    printed = write_reports(session_of(*(with_traced_code(monkeypatch, *ran) for ran in runs)))
+
+    places = [line.partition(",title=")[0] for line in map(str, printed) if line.startswith("::")]
+    assert places == [f"::notice file=shop.py,line={line},endLine={line}" for line in lines]
 
 
 def test_both_show_the_text_of_the_override_instead_of_a_path_on_the_runner(reports) -> None:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_swarm.stack.git_changes import list_changes, read_commits
+from pytest_swarm.stack.git_changes import list_changes, read_commits, read_sources
 from tests.unit.pytest_swarm.stack.test_git_ref import git, write
 
 
@@ -39,3 +39,18 @@ def test_documents_displace_no_code_from_the_list() -> None:
     changes = list_changes([*(Path(f"docs/{number}.md") for number in range(60)), Path("web/caf\udce9.py")])
 
     assert (changes.count, len(changes.paths), changes.paths[0]) == (61, 50, "web/caf\ufffd.py")
+
+
+def test_only_code_is_read_and_a_moved_file_keeps_its_old_version(tmp_path: Path) -> None:
+    old = {"web.py": "a", "jobs.rb": "b", "gone.js": "c", "Main.java": "d"}
+    others = dict.fromkeys(["tests/test_web.py", "migrations/0002.py", "README.md", "compose.yml"], "e")
+    new = {"web.py": "A", "lib/jobs.rb": "B", "added.js": "f", "Main.java": "D", **others}
+    write(tmp_path / "old", old)
+    write(tmp_path / "new", new)
+
+    assert list(read_sources(tmp_path / "old", tmp_path / "new", sorted(map(Path, {*old, *new})))) == [
+        ("Main.java", b"", b""),
+        ("added.js", b"", b"f"),
+        ("lib/jobs.rb", b"b", b"B"),
+        ("web.py", b"a", b"A"),
+    ]

@@ -55,4 +55,11 @@ def test_a_table_that_was_opened_is_not_unused() -> None:
     last = sample_of('["server", 110, 1, 0]\nshop\tt\t0\t0\nother\tu\t0\t0\n["end"]', "shop")
 
     assert use_of("t", [first, last], 110).read is None
-    assert use_of("u", [first, last], 110) == TableUse(read=False, written=False)
+    assert use_of("u", [first, last], 110) == TableUse(read=False, written=False, lacks_inserts=True)
+
+
+@pytest.mark.parametrize(("inserts", "idle_since", "expected"), [(0, 99, True), (1, 99, False), (0, 109, False)])
+def test_an_update_is_no_insert_and_an_unpublished_count_may_be_one(inserts, idle_since, expected) -> None:
+    last = dataclasses.replace(sample(110, 0, 0, idle_since), tables={"t": TableCounts(4, 4, inserts=inserts)})
+
+    assert use_of("t", [sample(100), last], 110).lacks_inserts is expected

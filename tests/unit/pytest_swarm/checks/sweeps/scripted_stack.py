@@ -246,6 +246,7 @@ class Site:
             changes=changes,
             added={},
             is_held=False,
+            names=None,
             migrations=self.has_migration,
         )
         tables = Fake(row_counts=lambda: {"tickets": self.table(self.live)}, may_break_old_version=lambda: False)

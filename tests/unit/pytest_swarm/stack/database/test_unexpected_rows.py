@@ -41,7 +41,7 @@ READERS = {
     ),
     "statistics": (
         read_sample,
-        [["server", 100.5, True, True], ["connection", 7, 90.0, True, 99.0], ["table", "shop", "orders", 1, 2, 0]],
+        [["server", 100.5, True, True], ["connection", 7, 90.0, True, 99.0], ["table", "shop", "orders", 1, 2, 0, 1]],
     ),
     "sessions": (
         lambda rows: (probe(POSTGRES, rows).waits(9.0), probe(POSTGRES, rows).queries()),
