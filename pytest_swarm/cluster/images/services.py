@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 from pytest_swarm.cluster.images.building import Build as Build
 from pytest_swarm.cluster.images.building import BuildFailed, build_image
+from pytest_swarm.cluster.images.new_layers import layers_in, without_layers
 from pytest_swarm.cluster.images.platforms import image_key, inspect_image, saved_image
 from pytest_swarm.runtime.arguments import read
 from pytest_swarm.runtime.errors import ExpectedError
@@ -230,12 +231,14 @@ def _load_saved(engine: docker.DockerClient, name: str, archive: Archive) -> Ima
     from docker.errors import ImageLoadError
 
     with archive.path.open("rb") as file:
+        # Only an archive of the cache is known to come straight from an engine.
+        known = layers_in(engine) if archive.image_id else ()
         # `images.load` would stop reading at an error, and leak its connection.
-        log = list(engine.api.load_image(file))
+        log = list(engine.api.load_image(without_layers(file, known) if known else file))
     if reason := _first_error(log):
         raise ImageLoadError(reason)
-    if known := _find_loaded(engine, archive):
-        return known
+    if loaded := _find_loaded(engine, archive):
+        return loaded
     names = _LOADED.findall("".join(entry.get("stream", "") for entry in log))
     images = {image.id: image for image in map(engine.images.get, names)}
     if len(images) != 1:

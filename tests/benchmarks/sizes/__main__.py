@@ -14,7 +14,7 @@ from pathlib import Path
 from tests.benchmarks.pull_requests import images
 from tests.benchmarks.pull_requests.runner import TIMEOUT_SECONDS, new_folder, parse_run_options, stop, write_table
 from tests.benchmarks.releases.programs import exit_status_of, say
-from tests.benchmarks.sizes.project import MIGRATE, SEED, Size, write_project
+from tests.benchmarks.sizes.project import MIGRATE, SEED, Size, write_project, write_release
 
 SIZES = {
     "usual": Size(),
@@ -66,9 +66,13 @@ def await_usage(process: subprocess.Popen[bytes]) -> dict[str, float]:
     return usage
 
 
-def run_once(size: Size, front_end: str, options: argparse.Namespace, folder: Path) -> dict[str, float]:
-    project = folder / "sizes"
-    write_project(project, size)
+def run_once(size: str, front_end: str, options: argparse.Namespace, folder: Path) -> dict[str, float]:
+    # The runs of one size share their folder, by which the plugin remembers a project's images.
+    project = folder.parent / "projects" / size / "sizes"
+    if not project.exists():
+        write_project(project, SIZES[size])
+    write_release(project)
+    folder.mkdir()
     for name, image in images.missing(project).items():
         say(f"Building {image}")
         images.build(name, image)
@@ -94,7 +98,7 @@ def measure(options: argparse.Namespace) -> bool:
         for size in options.sizes or SIZES:
             for turn in range(1, options.times + 1):
                 name = f"{size}-{front_end}-{turn}"
-                run = runs[name] = run_once(SIZES[size], front_end, options, folder / name)
+                run = runs[name] = run_once(size, front_end, options, folder / name)
                 is_right &= run["exit status"] == SIZES[size].is_faulty
                 say(f"{name}: {run['whole test, s']:.0f} s, exit status {run['exit status']}")
                 figures = dict.fromkeys(figure for each in runs.values() for figure in each)

@@ -52,14 +52,16 @@ def write_project(folder: Path, size: Size) -> None:
     (folder / "test_release.py").write_text(_TEST)
     (folder / "pytest.ini").write_text("[pytest]\n")
     (folder / ".gitignore").write_text("__pycache__\n")
-    version = folder / "app/version.py"
-    version.write_text("VERSION = 1\n")
+    (folder / "app/version.py").write_text("VERSION = 1\n")
     git = ("git", "-C", folder, "-c", "user.name=bench", "-c", "user.email=bench@example.org")
     run(*git, "init", "-qb", "main")
     run(*git, "add", "-A")
     run(*git, "commit", "-qm", "The old version")
-    # As in a team's next pull request, no earlier run has seen the new image.
-    version.write_text(f"VERSION = 2  # {uuid.uuid4()}\n")
+
+
+def write_release(folder: Path) -> None:
+    """As in a team's next pull request, no earlier run has seen the new image."""
+    (folder / "app/version.py").write_text(f"VERSION = 2  # {uuid.uuid4()}\n")
 
 
 def _services(size: Size) -> dict[str, Any]:

@@ -34,6 +34,7 @@ class FakeEngine:
         self.images = SimpleNamespace(get=self._get, build=self._build)
         self.api = SimpleNamespace(
             get_image=self._save,
+            images=lambda quiet: [],
             load_image=self._load,
             import_image_from_file=self._import,
             inspect_image=self._inspect,
