@@ -128,11 +128,6 @@ def overcommitted_tasks(state: ClusterState, node: Node) -> frozenset[str]:
     return frozenset(overcommitted)
 
 
-def loads_of(state: ClusterState, nodes: Iterable[Node], without: frozenset[str] = frozenset()) -> list[NodeLoad]:
-    """The load of each node, as if the tasks in `without` were not there."""
-    return [load_of(node, number, state.tasks_on_node(node.id), without) for number, node in enumerate(nodes)]
-
-
 def load_of(node: Node, join_order: int, tasks: Iterable[Task], without: Collection[str] = frozenset()) -> NodeLoad:
     """The node's load from `tasks`, excluding the ids in `without`."""
     load = NodeLoad(node, join_order)
