@@ -8,10 +8,10 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 from urllib.parse import urljoin, urlsplit
 
-from pytest_swarm.checks.skew.replay.selectors import route_query
 from pytest_swarm.checks.skew.replay.steps import ReplayStep
 from pytest_swarm.checks.skew.replay.values import members_of
 from pytest_swarm.stack.client.messages import Request, Response
+from swarm_loadgen.crawl.addresses import route_query
 from swarm_loadgen.ids import path_without_ids
 from swarm_loadgen.markup import tags_of
 

@@ -11,7 +11,6 @@ from typing import cast
 from pytest_swarm.analysis.load_settings.routes import MAX_ENTRIES, RouteSettings
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.load_settings.validation import METHODS
-from pytest_swarm.checks.skew.replay.bindings import MARKER
 from pytest_swarm.checks.skew.replay.comparison import asks_for_login, record_of
 from pytest_swarm.checks.skew.replay.destructive import is_destructive
 from pytest_swarm.checks.skew.replay.markers import new_marker
@@ -19,6 +18,7 @@ from pytest_swarm.checks.skew.replay.replayer import Attempt, Replayer, ReplayRo
 from pytest_swarm.checks.skew.replay.steps import has_credentials, has_password
 from pytest_swarm.stack.client.messages import Request
 from swarm_loadgen.config import Method
+from swarm_loadgen.markers import MARKER
 from swarm_loadgen.masking import request_values
 
 _WRITE_INTERVAL_SECONDS = 10.0

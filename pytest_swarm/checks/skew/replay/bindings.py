@@ -10,18 +10,16 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 from urllib.parse import quote, unquote
 
-from pytest_swarm.checks.skew.replay.destructive import words
 from pytest_swarm.checks.skew.replay.fields import Field, fields_of, rewrite_fields
 from pytest_swarm.checks.skew.replay.issued import MIN_DISTINCT_LENGTH, Issued, procedure_of, resource_name
 from pytest_swarm.stack.client.messages import Request
 from swarm_loadgen.browser_rules import parse_cookies
+from swarm_loadgen.crawl.words import words
 from swarm_loadgen.patterns import is_session_cookie
 
 ANYWHERE = ""
 WHOLE_FIELD = "="
 IDEMPOTENCY = "#"
-MARKER = re.compile(r"zqx[a-z]{6}")
-"""Matches a marker. It has only lowercase letters, to be valid in names, slugs, e-mail addresses and URLs."""
 UUID = re.compile(r"(?i:[0-9a-f]{8}(?:-?[0-9a-f]{4}){3}-?[0-9a-f]{12})|0[0-9A-HJKMNP-TV-Z]{25}")
 """A UUID or a ULID."""
 IDEMPOTENCY_NAME = re.compile(r"idempoten|-request-?id$", re.IGNORECASE)

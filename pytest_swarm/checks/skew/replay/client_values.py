@@ -6,11 +6,12 @@ import re
 from collections.abc import Iterator, Sequence
 from http import HTTPStatus
 
-from pytest_swarm.checks.skew.replay.bindings import MARKER, UUID
-from pytest_swarm.checks.skew.replay.destructive import words
+from pytest_swarm.checks.skew.replay.bindings import UUID
 from pytest_swarm.checks.skew.replay.fields import Field, fields_of
 from pytest_swarm.checks.skew.replay.statuses import is_login
 from pytest_swarm.checks.skew.replay.steps import ReplayStep
+from swarm_loadgen.crawl.words import words
+from swarm_loadgen.markers import MARKER
 from swarm_loadgen.masking import is_secret_name
 
 _UNIQUE_FIELD = re.compile(r"name|title|slug|e-?mail|login|label|sku|^(?:id|uuid|key|code|user|tag)$", re.IGNORECASE)

@@ -11,13 +11,13 @@ from http import HTTPStatus
 from pytest_swarm.analysis.audits.release.replay import Outcome
 from pytest_swarm.analysis.responses.denials import reports_quota
 from pytest_swarm.analysis.responses.differences import DifferenceCode, ResponseBaseline, difference
-from pytest_swarm.checks.skew.replay.bindings import MARKER
 from pytest_swarm.checks.skew.replay.statuses import ResponseStatus, is_login
 from pytest_swarm.checks.skew.replay.steps import ASSET_TYPE, ReplayStep, has_credentials
 from pytest_swarm.stack.client.messages import Response
 from pytest_swarm.stack.client.operations import failed_calls
 from swarm_loadgen import patterns
 from swarm_loadgen.content import Body
+from swarm_loadgen.markers import MARKER
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.page_shape import text_of
 from swarm_loadgen.record import ANSWERED, ERROR_PAGE, HTTP_ERROR, SIGNED_OUT, ClientRecord, Shape

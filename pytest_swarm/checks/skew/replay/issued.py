@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 from urllib.parse import parse_qsl, unquote, urljoin, urlsplit
 
-from pytest_swarm.checks.skew.replay.destructive import words
 from pytest_swarm.checks.skew.replay.fields import fields_of
 from pytest_swarm.stack.client.messages import Request, Response
 from swarm_loadgen.browser_rules import parse_cookies
+from swarm_loadgen.crawl.words import words
 from swarm_loadgen.ids import is_id
 from swarm_loadgen.markup import Tag, tags_of
 

@@ -5,14 +5,14 @@ from __future__ import annotations
 import secrets
 import string
 
-from pytest_swarm.checks.skew.replay.bindings import MARKER
+from swarm_loadgen.markers import MARKER, typed_marker
 
 _CHANGED_CHARACTERS = 10
 _CLASSES = (string.digits, "abcdef", "ABCDEF", string.ascii_lowercase, string.ascii_uppercase)
 
 
 def new_marker() -> str:
-    return "zqx" + "".join(secrets.choice(string.ascii_lowercase) for _ in range(6))
+    return typed_marker(secrets.choice)
 
 
 def fresh(value: str) -> str:

@@ -17,7 +17,6 @@ from pytest_swarm.checks.skew.replay.destructive import is_destructive
 from pytest_swarm.checks.skew.replay.explorer.gate import PHASE_HEADER, Gate
 from pytest_swarm.checks.skew.replay.explorer.login_form import ON_REAL_SITES
 from pytest_swarm.checks.skew.replay.explorer.model import Skip
-from pytest_swarm.checks.skew.replay.explorer.routes import is_same_origin, target_of
 from pytest_swarm.checks.skew.replay.steps import Exchange, is_asset, is_code, secrets_of
 from pytest_swarm.checks.skew.replay.suite import MAX_SECONDS, RunSuite, Suite, SuiteRun, run_suite
 from pytest_swarm.measure.process import NOT_EXECUTABLE, NOT_FOUND
@@ -26,6 +25,7 @@ from pytest_swarm.runtime.messages import Message
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.stack.client.messages import MAX_BODY_BYTES, Request, Response
 from pytest_swarm.stack.client.transport import Upstream, send
+from swarm_loadgen.crawl.addresses import is_same_origin, target_of
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.placeholders import location_without_secrets
 

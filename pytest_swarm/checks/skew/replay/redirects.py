@@ -15,10 +15,10 @@ from pytest_swarm.checks.skew.replay.addresses import LOCATION, Label, Offer, ad
 from pytest_swarm.checks.skew.replay.comparison import ReplayResult, redirect_of
 from pytest_swarm.checks.skew.replay.destructive import is_destructive
 from pytest_swarm.checks.skew.replay.explorer import Scope
-from pytest_swarm.checks.skew.replay.selectors import route_query
 from pytest_swarm.checks.skew.replay.statuses import is_login
 from pytest_swarm.checks.skew.replay.steps import ReplayStep
 from pytest_swarm.stack.client.messages import Request, Response
+from swarm_loadgen.crawl.addresses import route_query
 from swarm_loadgen.markup import tags_of
 
 _MAX_HOPS = 3

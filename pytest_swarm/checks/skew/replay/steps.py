@@ -8,14 +8,16 @@ import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 
-from pytest_swarm.checks.skew.replay.bindings import IDEMPOTENCY_NAME, MARKER, Bindings, Key, key_of, keys_in
+from pytest_swarm.checks.skew.replay.bindings import IDEMPOTENCY_NAME, Bindings, Key, key_of, keys_in
 from pytest_swarm.checks.skew.replay.fields import fields_of
 from pytest_swarm.checks.skew.replay.issued import Issued, issued_by
-from pytest_swarm.checks.skew.replay.selectors import route_operation, route_query
+from pytest_swarm.checks.skew.replay.selectors import route_operation
 from pytest_swarm.checks.skew.replay.site_values import site_values
 from pytest_swarm.runtime.secret_values import secret_values
 from pytest_swarm.stack.client.messages import Request, Response
+from swarm_loadgen.crawl.addresses import route_query
 from swarm_loadgen.ids import is_token
+from swarm_loadgen.markers import MARKER
 from swarm_loadgen.masking import MAX_BODY_BYTES, Mask, is_secret_name, printable, request_values
 from swarm_loadgen.page_shape import has_password_field
 from swarm_loadgen.placeholders import location_without_secrets

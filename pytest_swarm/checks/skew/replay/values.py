@@ -9,9 +9,9 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any
 
 from pytest_swarm.analysis.responses.differences import quote_keys
-from pytest_swarm.checks.skew.replay.destructive import phrases, words
 from pytest_swarm.checks.skew.replay.json_fields import Path, objects_in
 from pytest_swarm.stack.client.messages import Response
+from swarm_loadgen.crawl.words import phrases, words
 from swarm_loadgen.ids import is_id
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.server_text import safe_name

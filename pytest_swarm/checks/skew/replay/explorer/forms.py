@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import enum
 
-from pytest_swarm.checks.skew.replay.destructive import phrases, words
-from pytest_swarm.checks.skew.replay.explorer.model import PageControl, PageLink
-from pytest_swarm.checks.skew.replay.explorer.routes import parent_of, route_of
+from swarm_loadgen.crawl.addresses import parent_of, route_of
+from swarm_loadgen.crawl.elements import PageControl, PageLink
+from swarm_loadgen.crawl.words import phrases, words
 
 _CREATES = phrases("add|new|create|upload|compose|write|invite")
 _EDITS = phrases("edit|change|modify|update")

@@ -7,16 +7,13 @@ actions. When nothing is left, pages that a write may have changed are opened ag
 
 from __future__ import annotations
 
+import dataclasses
 import heapq
 import itertools
 from collections import Counter
 from dataclasses import dataclass
 from typing import NamedTuple
 
-import msgspec
-
-from pytest_swarm.checks.skew.replay.destructive import phrases, words
-from pytest_swarm.checks.skew.replay.explorer.danger import is_dangerous_control, is_dangerous_link
 from pytest_swarm.checks.skew.replay.explorer.forms import (
     QUOTAS,
     Lead,
@@ -25,8 +22,8 @@ from pytest_swarm.checks.skew.replay.explorer.forms import (
     lead_of_link,
     resource_of,
 )
-from pytest_swarm.checks.skew.replay.explorer.model import PageControl, PageLink, Scope, Skip, Survey
-from pytest_swarm.checks.skew.replay.explorer.routes import (
+from pytest_swarm.checks.skew.replay.explorer.model import Scope, Skip, Survey
+from swarm_loadgen.crawl.addresses import (
     is_plain,
     page_address,
     parent_of,
@@ -35,6 +32,9 @@ from pytest_swarm.checks.skew.replay.explorer.routes import (
     target_of,
     without_ids,
 )
+from swarm_loadgen.crawl.danger import is_dangerous_control, is_dangerous_link
+from swarm_loadgen.crawl.elements import PageControl, PageLink
+from swarm_loadgen.crawl.words import phrases, words
 
 EXAMPLES_PER_ROUTE = 2
 QUERIES_PER_ROUTE = 3
@@ -140,7 +140,7 @@ class Frontier:
             or (query and len(examples) > QUERIES_PER_ROUTE)
             or (is_new and parent and self._siblings[parent] >= MAX_SIBLINGS)
         )
-        reason = None if is_start else refusal(msgspec.structs.replace(link, url=url), self._scope)
+        reason = None if is_start else refusal(dataclasses.replace(link, url=url), self._scope)
         if reason or is_similar:
             self.skipped[url] = reason or Skip.SIMILAR
             return False

@@ -10,8 +10,7 @@ import dataclasses
 import enum
 import itertools
 
-from pytest_swarm.checks.skew.replay.destructive import is_destructive
-from pytest_swarm.checks.skew.replay.explorer.danger import is_dangerous_request
+from pytest_swarm.checks.skew.replay.destructive import is_dangerous_request, is_destructive
 from pytest_swarm.checks.skew.replay.explorer.login_form import carries, names_login
 from pytest_swarm.checks.skew.replay.explorer.model import Login, Scope, Skip
 from pytest_swarm.checks.skew.replay.fields import fields_of

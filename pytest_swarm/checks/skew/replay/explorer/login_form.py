@@ -5,9 +5,10 @@ from __future__ import annotations
 import json
 from urllib.parse import unquote_plus
 
-from pytest_swarm.checks.skew.replay.destructive import DESTRUCTIVE, phrases, words
-from pytest_swarm.checks.skew.replay.explorer.danger import route_words
-from pytest_swarm.checks.skew.replay.explorer.model import FormField, Login, PageControl, PageLink, Survey
+from pytest_swarm.checks.skew.replay.explorer.model import Login, Survey
+from swarm_loadgen.crawl.danger import route_words
+from swarm_loadgen.crawl.elements import FormField, PageControl, PageLink
+from swarm_loadgen.crawl.words import DESTRUCTIVE, phrases, words
 
 COMMON_PATHS = (
     *("/login", "/accounts/login/", "/admin/", "/signin", "/users/sign_in", "/user/login", "/auth/login"),

@@ -5,12 +5,11 @@ from __future__ import annotations
 import enum
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from fnmatch import fnmatchcase
-from urllib.parse import unquote
 
 import msgspec
 
-from pytest_swarm.checks.skew.replay.explorer.routes import is_plain
+from swarm_loadgen.crawl.addresses import is_plain, matches
+from swarm_loadgen.crawl.elements import PageControl, PageLink
 
 
 @dataclass(frozen=True)
@@ -33,16 +32,10 @@ class Scope:
         return (is_plain(target) or self.includes(target)) and not self.excludes(target)
 
     def includes(self, target: str) -> bool:
-        return self.allow_writes or _matches(target, self.include)
+        return self.allow_writes or matches(target, self.include)
 
     def excludes(self, target: str) -> bool:
-        return _matches(target, self.exclude)
-
-
-def _matches(target: str, patterns: tuple[str, ...]) -> bool:
-    return any(
-        fnmatchcase(unquote(text), pattern) for text in (target, target.partition("?")[0]) for pattern in patterns
-    )
+        return matches(target, self.exclude)
 
 
 class Skip(enum.StrEnum):
@@ -91,54 +84,6 @@ class Update(msgspec.Struct, frozen=True):
     error: str = ""
     is_last: bool = False
     """Whether this is the last line, which has no counts and may have an error."""
-
-
-class FormField(msgspec.Struct, frozen=True):
-    """An editable field of a form."""
-
-    index: int = 0
-    """The element's position in the page's latest survey."""
-    type: str = "text"
-    name: str = ""
-    hints: str = ""
-    """The label, placeholder, id and autocomplete attribute."""
-    value: str = ""
-    """The current value. For a checkbox or a radio button, it is not empty if one of its group is checked."""
-    is_required: bool = False
-    options: tuple[tuple[str, str], ...] = ()
-    """The value and text of each choice."""
-    min: str = ""
-    max: str = ""
-    max_length: int = -1
-
-
-class PageControl(msgspec.Struct, frozen=True):
-    """Something visible to click, with the fields that belong to it."""
-
-    index: int = 0
-    label: str = ""
-    hints: str = ""
-    """The attributes of the control and its icon that may reveal its purpose."""
-    shape: str = ""
-    """The tag and classes, which the items of a list or a menu share."""
-    target: str = ""
-    """The address that it sends a request to, if the page says so."""
-    method: str = ""
-    """The method of the form that it submits; empty if it submits none."""
-    heading: str = ""
-    """The title of the dialog that it is in."""
-    fields: tuple[FormField, ...] = ()
-
-
-class PageLink(msgspec.Struct, frozen=True):
-    url: str
-    label: str = ""
-    hints: str = ""
-    """The classes and alternative texts of the link and its icon."""
-    is_anchor: bool = True
-    """Whether this is an anchor, rather than an address in an attribute or in the text."""
-    has_handler: bool = False
-    """Whether a script may do something else when it is clicked, such as asking for a confirmation."""
 
 
 class Survey(msgspec.Struct, frozen=True):

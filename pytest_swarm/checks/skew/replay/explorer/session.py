@@ -11,9 +11,10 @@ from playwright.async_api import Error
 from pytest_swarm.checks.skew.replay.explorer import login_form
 from pytest_swarm.checks.skew.replay.explorer.frontier import identity, refusal
 from pytest_swarm.checks.skew.replay.explorer.gate import WalkPhase
-from pytest_swarm.checks.skew.replay.explorer.model import BrowserJob, Login, PageControl, Survey
-from pytest_swarm.checks.skew.replay.explorer.routes import page_address, route_of
+from pytest_swarm.checks.skew.replay.explorer.model import BrowserJob, Login, Survey
 from pytest_swarm.checks.skew.replay.explorer.tab import Tab
+from swarm_loadgen.crawl.addresses import page_address, route_of
+from swarm_loadgen.crawl.elements import PageControl
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.server_text import safe_text
 

@@ -11,12 +11,13 @@ from typing import Any
 import msgspec
 from playwright.async_api import BrowserContext, Dialog, Error, Page, Request, Response
 
-from pytest_swarm.checks.skew.replay.explorer.danger import is_dangerous_text
 from pytest_swarm.checks.skew.replay.explorer.gate import PHASE_HEADER, WalkPhase
-from pytest_swarm.checks.skew.replay.explorer.model import BrowserJob, PageControl, Survey
-from pytest_swarm.checks.skew.replay.explorer.routes import is_same_origin, route_of
+from pytest_swarm.checks.skew.replay.explorer.model import BrowserJob, Survey
 from pytest_swarm.checks.skew.replay.markers import new_marker
 from swarm_loadgen.config import SAFE_METHODS
+from swarm_loadgen.crawl.addresses import is_same_origin, route_of
+from swarm_loadgen.crawl.danger import is_dangerous_text
+from swarm_loadgen.crawl.elements import PageControl
 
 SETTLE_SECONDS = 8.0
 POLL_SECONDS = 2.0

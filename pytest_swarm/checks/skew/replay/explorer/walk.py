@@ -11,23 +11,16 @@ from datetime import date
 import msgspec
 from playwright.async_api import BrowserContext, Error
 
-from pytest_swarm.checks.skew.replay.explorer.danger import is_dangerous_control
 from pytest_swarm.checks.skew.replay.explorer.frontier import Frontier, WalkStep, identity
 from pytest_swarm.checks.skew.replay.explorer.gate import WalkPhase
-from pytest_swarm.checks.skew.replay.explorer.model import (
-    BrowserJob,
-    Exploration,
-    PageControl,
-    PageLink,
-    Skip,
-    Survey,
-    Update,
-)
-from pytest_swarm.checks.skew.replay.explorer.routes import route_of
+from pytest_swarm.checks.skew.replay.explorer.model import BrowserJob, Exploration, Skip, Survey, Update
 from pytest_swarm.checks.skew.replay.explorer.session import LoginSession
 from pytest_swarm.checks.skew.replay.explorer.tab import Tab
-from pytest_swarm.checks.skew.replay.explorer.values import entries
 from pytest_swarm.checks.skew.replay.markers import new_marker
+from swarm_loadgen.crawl.addresses import route_of
+from swarm_loadgen.crawl.danger import is_dangerous_control
+from swarm_loadgen.crawl.elements import PageControl, PageLink
+from swarm_loadgen.crawl.values import entries
 
 STEP_SECONDS = 35.0
 LOGIN_SECONDS = 60.0

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_swarm.checks.skew.replay.selectors import route_query
+from swarm_loadgen.crawl.addresses import route_query
 
 
 @pytest.mark.parametrize(

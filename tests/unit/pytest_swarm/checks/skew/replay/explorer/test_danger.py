@@ -2,13 +2,10 @@
 
 import pytest
 
-from pytest_swarm.checks.skew.replay.explorer.danger import (
-    is_dangerous_control,
-    is_dangerous_link,
-    is_dangerous_request,
-)
-from pytest_swarm.checks.skew.replay.explorer.model import FormField, PageControl, PageLink
+from pytest_swarm.checks.skew.replay.destructive import is_dangerous_request
 from pytest_swarm.stack.client.messages import Request
+from swarm_loadgen.crawl.danger import is_dangerous_control, is_dangerous_link
+from swarm_loadgen.crawl.elements import FormField, PageControl, PageLink
 
 SITE = "http://127.0.0.1:8000"
 NAME, PASSWORD = FormField(name="name"), FormField(type="password", name="password")

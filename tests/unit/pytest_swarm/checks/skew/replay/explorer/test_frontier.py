@@ -3,7 +3,8 @@
 from collections import Counter
 
 from pytest_swarm.checks.skew.replay.explorer.frontier import FRUITLESS_CLICKS, Frontier, WalkStep
-from pytest_swarm.checks.skew.replay.explorer.model import FormField, PageControl, PageLink, Scope, Skip, Survey
+from pytest_swarm.checks.skew.replay.explorer.model import Scope, Skip, Survey
+from swarm_loadgen.crawl.elements import FormField, PageControl, PageLink
 
 SITE = "http://127.0.0.1:8000"
 FORM = PageControl(label="Save", method="POST", target=f"{SITE}/notes")

@@ -11,7 +11,8 @@ from pytest_swarm.checks.skew.replay.explorer.login_form import (
     password_form,
     user_form,
 )
-from pytest_swarm.checks.skew.replay.explorer.model import FormField, PageControl, PageLink, Survey
+from pytest_swarm.checks.skew.replay.explorer.model import Survey
+from swarm_loadgen.crawl.elements import FormField, PageControl, PageLink
 
 LOGIN = Login("ann", 's3 "é"')
 EMAIL, PASSWORD = FormField(1, "email", "email"), FormField(2, "password", "password")

@@ -19,9 +19,9 @@ from pytest_swarm.checks.skew.replay import proxy
 from pytest_swarm.checks.skew.replay.explorer import Exploration, Login, Scope, explore, process, require_browser
 from pytest_swarm.checks.skew.replay.explorer.gate import Gate
 from pytest_swarm.checks.skew.replay.explorer.tab import SETTLE_SECONDS
-from pytest_swarm.checks.skew.replay.markers import MARKER
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.stack.client.transport import Upstream
+from swarm_loadgen.markers import MARKER
 from tests.support.until import wait_until
 from tests.unit.pytest_swarm.checks.skew.replay.explorer import sites
 from tests.unit.pytest_swarm.checks.skew.replay.explorer.sites import Notes, Reply, Request, Site, redirect, serving

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import date
 
-from pytest_swarm.checks.skew.replay.destructive import phrases, words
-from pytest_swarm.checks.skew.replay.explorer.danger import is_dangerous_text
-from pytest_swarm.checks.skew.replay.explorer.model import FormField
+from swarm_loadgen.crawl.danger import is_dangerous_text
+from swarm_loadgen.crawl.elements import FormField
+from swarm_loadgen.crawl.words import phrases, words
 
 _BY_TYPE = {
     "email": "{marker}@example.com",

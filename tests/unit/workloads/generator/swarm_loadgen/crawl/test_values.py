@@ -4,8 +4,8 @@ from datetime import date
 
 import pytest
 
-from pytest_swarm.checks.skew.replay.explorer.model import FormField
-from pytest_swarm.checks.skew.replay.explorer.values import entries, value_for
+from swarm_loadgen.crawl.elements import FormField
+from swarm_loadgen.crawl.values import entries, value_for
 
 MARKER, TODAY = "zqxabcdef", date(2026, 3, 4)
 ACTIONS = (("", "---"), ("delete_selected", "Delete selected"), ("a1", "Deactivate users"), ("publish", "Publish"))

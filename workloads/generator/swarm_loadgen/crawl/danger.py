@@ -1,14 +1,14 @@
-"""Decides what the explorer must not do: log out, delete something, or lock itself out. Pure."""
+"""Decides what a generated request must not do: log out, delete something, or lock itself out. Pure."""
 
 from __future__ import annotations
 
 import re
 from urllib.parse import urlsplit
 
-from pytest_swarm.checks.skew.replay.destructive import DESTRUCTIVE, is_destructive, operation_of, phrases, words
-from pytest_swarm.checks.skew.replay.explorer.model import PageControl, PageLink
-from pytest_swarm.checks.skew.replay.explorer.routes import target_of
-from pytest_swarm.stack.client.messages import Request
+from swarm_loadgen.config import SAFE_METHODS
+from swarm_loadgen.crawl.addresses import target_of
+from swarm_loadgen.crawl.elements import PageControl, PageLink
+from swarm_loadgen.crawl.words import DESTRUCTIVE, phrases, words
 
 _ACCESS = phrases(
     r"password|passwd|2 ?fa|mfa|t?otp|two factor|webauthn|passkeys?|sudo|permissions?|roles?|transfer|regenerate|rotate"
@@ -25,19 +25,20 @@ def is_dangerous_text(*texts: str) -> bool:
     return bool(DESTRUCTIVE.search(text) or _ACCESS.search(text))
 
 
-def is_dangerous_request(request: Request) -> bool:
-    return is_destructive(request) or (request.is_write and bool(_ACCESS.search(operation_of(request))))
+def is_dangerous_operation(operation: str, *, is_write: bool) -> bool:
+    return bool(DESTRUCTIVE.search(operation) or (is_write and _ACCESS.search(operation)))
 
 
 def is_dangerous_link(link: PageLink) -> bool:
     has_warning = DESTRUCTIVE.search(words(link.label, link.hints)) or _WARNING_STYLE.search(words(link.hints))
-    return bool(has_warning or _SETS_LANGUAGE.search(link.url)) or is_destructive(Request("GET", target_of(link.url)))
+    return bool(has_warning or _SETS_LANGUAGE.search(link.url) or DESTRUCTIVE.search(words(target_of(link.url))))
 
 
 def is_dangerous_control(control: PageControl, page_url: str) -> bool:
     if is_dangerous_text(control.label, control.hints, control.heading) or _WARNING_STYLE.search(words(control.hints)):
         return True
-    if control.target and is_dangerous_request(Request(control.method or "POST", target_of(control.target))):
+    operation = words(control.method, target_of(control.target))
+    if control.target and is_dangerous_operation(operation, is_write=control.method not in SAFE_METHODS):
         return True
     page = route_words(page_url)
     if control.fields and control.method != "GET" and not control.target and is_dangerous_text(page):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_swarm.checks.skew.replay.explorer.routes import page_address, route_of
+from swarm_loadgen.crawl.addresses import page_address, route_of
 
 SITE = "http://127.0.0.1:8000"
 

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
+from fnmatch import fnmatchcase
 from urllib.parse import parse_qsl, unquote, urlsplit
 
-from pytest_swarm.checks.skew.replay.bindings import MARKER
-from pytest_swarm.checks.skew.replay.selectors import route_query
-from swarm_loadgen.ids import is_id, is_token
+from swarm_loadgen.ids import is_id, is_token, path_without_ids
+from swarm_loadgen.markers import MARKER
 
 _ASSET = re.compile(
     r"\.(png|jpe?g|gif|webp|avif|ico|svg|css|m?js|map|woff2?|ttf|otf|eot|mp[34]|webm|ogg|wav|mov"
@@ -15,6 +16,12 @@ _ASSET = re.compile(
     re.IGNORECASE,
 )
 _PLACEHOLDER = re.compile(r"[<>{}$*]|%3[ce]|%7[bd]|/:\w|__\w+__", re.IGNORECASE)
+_NAME = re.compile(
+    r"\w*action|act|do|op|cmd|task|method|mode?|module|controller|option|page|view|tab|section|r|(?:rest_)?route",
+    re.IGNORECASE | re.ASCII,
+)
+"""The names of selectors in a query. Only the name tells a selector from a search word or a password."""
+_VALUE = re.compile(r"[\w./:-]{1,60}", re.ASCII)
 MAX_URL_LENGTH = 1000
 
 
@@ -40,6 +47,25 @@ def route_of(url: str) -> str:
     segments = ((parts.path or "/") + fragment).split("/")
     path = "/".join("{id}" if is_id(segment) or MARKER.search(segment) else segment for segment in segments)
     return f"{path}?{selector}" if (selector := route_query(f"{parts.path}?{parts.query}")) else path
+
+
+def route_query(target: str) -> str:
+    """Return the selectors in the query of a request target or URL, sorted and without ids; "" if it has none."""
+    pairs = dict(parse_qsl(target.partition("#")[0].partition("?")[2]))
+    return selectors(pairs, _NAME)
+
+
+def selectors(pairs: dict[str, str], names: re.Pattern[str]) -> str:
+    named = {name: value for name, value in pairs.items() if names.fullmatch(name) and _VALUE.fullmatch(value)}
+    plain = {name: path_without_ids(value) for name, value in named.items() if not MARKER.search(value)}
+    return "&".join(f"{name}={value}" for name, value in sorted(plain.items()) if re.search(r"(?i)[a-z]", value))
+
+
+def matches(target: str, patterns: Iterable[str]) -> bool:
+    """Whether a shell glob matches the path, with or without its query."""
+    return any(
+        fnmatchcase(unquote(text), pattern) for pattern in patterns for text in (target, target.partition("?")[0])
+    )
 
 
 def target_of(url: str) -> str:
