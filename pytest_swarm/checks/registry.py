@@ -45,9 +45,11 @@ def checks_for(
     checks = [DowntimeCheck(), PolicyCheck(), faults, SafetyCheck(), SkewCheck(), schema]
     if shutdown is not None:
         checks.append(shutdown)
-    if workload.locustfile is not None:
+    if workload.locustfile is not None or workload.sweeps_own_page:
         from pytest_swarm.checks.sweeps.check import SweepsCheck  # it imports 90 further modules
 
-        checks += [SweepsCheck(schema, shutdown), LocustfileCheck()]
+        checks.append(SweepsCheck(schema, shutdown))
+    if workload.locustfile is not None:
+        checks.append(LocustfileCheck())
     checks.append(WritesCheck())
     return checks

@@ -185,6 +185,8 @@ class ServiceTarget:
         try:
             with self._timed("cooldown"):
                 output, route = self._end_early() if change.test_error else self._cool_down()
+                if self._started.load.workload.sweeps_own_page and not change.test_error:
+                    self._after_users()
                 self._during_load.close()
         except KeyboardInterrupt:
             raise  # `abort` follows

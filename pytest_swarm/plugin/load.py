@@ -168,6 +168,9 @@ class Load:
             before: How long a Locust file's users measure the old version before the block begins (default: 4 s).
             sweep: Each task of a Locust file also runs in each state of a stack's release, and writes data there.
                 `False` turns that off.
+            crawl: The sweeps also follow the application's links, call the reads of its OpenAPI document, and submit
+                its forms. Without a Locust file, they start at `path`. `False` turns that off.
+            exclude_paths: Patterns such as `"/admin/*"` for the paths that `crawl` must not request.
             url: The URL as users request it, which sets the scheme, the path, and the name in the `Host` header and in
                 TLS. Requests go to its port if that is published. It replaces a Locust file's `host`.
             scheme: `"http"` (the default) or `"https"`, if there is no `url`. Any certificate is then accepted.
@@ -233,7 +236,7 @@ class Load:
         """
         keywords = with_files_read(settings)
         if isinstance(service, Mapping):
-            keywords = until_stopped(keywords)  # a fixed number of requests would end before the release
+            keywords = until_stopped({"crawl": True, **keywords})  # a number of requests would end before the release
         workload = parse_settings(keywords)
         if workload.reads_root and settings.get("expect") is None:
             workload = dataclasses.replace(workload, follows_redirects=True)

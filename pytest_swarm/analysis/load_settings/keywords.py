@@ -111,3 +111,5 @@ class LoadOptions(SharedOptions, total=False):
     exclude_tags: Sequence[str]
     before: Duration
     sweep: bool
+    crawl: bool
+    exclude_paths: Sequence[str]

@@ -98,6 +98,9 @@ class LoadSettings:
     exclude_tags: Sequence[str] = ()
     before: float = 4.0
     sweep: bool = True
+    crawl: bool = False
+    """The default is `True` for a stack, and for a Locust file."""
+    exclude_paths: Sequence[str] = ()
     workers: int = 1
     remote_workers: int = 0
     master_address: str | None = None
@@ -122,6 +125,11 @@ class LoadSettings:
     def is_open_ended(self) -> bool:
         """Whether the load runs until it is stopped, rather than for a duration or a number of requests."""
         return self.duration is None and (self.requests is None or self.locustfile is not None)
+
+    @property
+    def sweeps_own_page(self) -> bool:
+        """Whether the sweeps start at the page of a built-in load. They would use up one that ends by itself."""
+        return self.locustfile is None and self.crawl and self.is_open_ended and self.deadline == MAX_LOAD_SECONDS
 
     @property
     def reads_root(self) -> bool:
@@ -213,8 +221,10 @@ def _parse(keywords: Mapping[str, Any]) -> LoadSettings:
         raise invalid("locustfile", "defines its own requests: remove {extra}", extra=_names(extra))
     if not 0 < values.get("longest_request", 1) <= MAX_STOP_SECONDS:
         raise unexpected("longest_request", keywords["longest_request"], "a time of up to 10 minutes, such as '30s'")
+    if bad := [path for path in values.get("exclude_paths", ()) if not path.startswith(("/", "*"))]:
+        raise unexpected("exclude_paths", bad[0], "a pattern for a path, such as '/admin/*'")
     if has_locustfile:
-        return _locustfile_load(values)
+        return _locustfile_load({"crawl": True, **values})
     _read_request(values)
     if extra := [name for name in locustfile.OWN_KEYWORDS if values.get(name)]:
         raise invalid("locustfile", "is missing: add {use.locustfile}, or remove {extra}", extra=_names(extra))

@@ -8,8 +8,9 @@ a failure depends on. All choose their services from `call_graph.py`.
 1. `files.py` has the load generator (`swarm_loadgen.sweep`) run the tasks; `old_file.py` runs a changed file's old
    version. `fault_guard.py` delays a sweep after a fault or a drain, and discards a sweep that one may have disturbed.
 2. *Observers* return *rows* of attempts and failures (`analysis/audits/release/observations.py`): `control.py` for
-   requests and tasks, `responses.py`, `stack_logs.py`, `tables.py`, `container_files.py`, `emptied_stores.py`, and
-   `background.py` for jobs. `spans.py` selects the requests of a task that changes versions.
+   requests and tasks, `responses.py`, `stack_logs.py`, `tables.py`, `container_files.py`, `emptied_stores.py`,
+   `generated.py` for links and forms, and `background.py` for jobs.
+   `spans.py` selects the requests of a task that changes versions.
    A row's `Weight` says whether its rate decides, one failure is proof, it can only warn, or an observation is missing.
 3. `judge.py` compares the rows with the *control*, the rows of the state `old`, and returns a *cell* for each symptom:
    failed, suspect, passed or untested. It knows no observer. `trials.py` repeats a sweep while a cell is undecided.

@@ -18,6 +18,7 @@ from pytest_swarm.analysis.audits.release.services import ServicesAudit
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import SweepAudit
 from pytest_swarm.analysis.causes.exceptions import exception_kind
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.checks.schema.check import SchemaCheck
 from pytest_swarm.checks.shutdown.check import TURNED_OFF, ShutdownCheck
 from pytest_swarm.checks.sweeps.after_load import AfterLoad
@@ -27,12 +28,13 @@ from pytest_swarm.checks.sweeps.fault_guard import Disturbed
 from pytest_swarm.checks.sweeps.files import LocustFiles
 from pytest_swarm.checks.sweeps.jobs.brokers.table_watch import TableWatch
 from pytest_swarm.checks.sweeps.jobs.problems import JobExplainer
-from pytest_swarm.checks.sweeps.old_file import OldFile, old_project
+from pytest_swarm.checks.sweeps.old_file import OldFile, old_project, start_page_project
 from pytest_swarm.checks.sweeps.problems import SweepExplainer
 from pytest_swarm.checks.sweeps.rehearsal.problems import RehearsalExplainer
 from pytest_swarm.checks.sweeps.service_roles import has_worker
 from pytest_swarm.checks.sweeps.sweeps import ReleaseSweeps
 from pytest_swarm.load.launcher import has_local_network
+from pytest_swarm.load.project.scan import LocustProject
 from pytest_swarm.load.user_file import UserFileGenerator
 from pytest_swarm.measure.check import Check, EndedLoad
 from pytest_swarm.measure.result import MeasureConfig, Observation
@@ -43,7 +45,7 @@ from pytest_swarm.stack.release import Release
 
 
 class SweepsCheck(Check):
-    """The sweeps of one load with a Locust file. They read the databases through the schema check."""
+    """The sweeps of one load. They read the databases through the schema check."""
 
     explainers = (SweepExplainer(), JobExplainer(), RehearsalExplainer())
 
@@ -70,14 +72,17 @@ class SweepsCheck(Check):
         self._load = load
         self._observers = observers
         try:
-            self._start_old_file()
+            if self._has_file:
+                self._start_old_file()
+            else:
+                self._start_stand_in()
             self._follow_tables()
             yield
         finally:
             self._close()
 
     def on_state(self, release: Release, state: State) -> bool:
-        if not self._load.workload.sweep:
+        if not (self._load.workload.sweep and (self._has_file or self._old_file)):
             return False
         if self._release is None:
             self._release = release
@@ -87,8 +92,10 @@ class SweepsCheck(Check):
             return False
         if self._sweeps is None or state is State.OLD:
             return False
-        with self._generator.outside_duration():
+        with self._outside_duration():
             self._sweeps.sweep(state)
+        if not self._has_file:  # the load itself may be the only one to write
+            return False
         # A limit means that a Locust file was not swept.
         return not self._limits and not self._schema.may_break_old_version() and self._sweeps.has_passed(state)
 
@@ -103,6 +110,8 @@ class SweepsCheck(Check):
             self._changed_code = trace()
         # The job ledger ends here, without the rehearsal's jobs.
         self._close()
+        if not self._has_file:
+            return
         if self._may_rehearse:
             self._rehearsal = steps.rehearse(self._stop_obstacle)
         steps.investigate()
@@ -132,13 +141,27 @@ class SweepsCheck(Check):
             return
         if (project := old_project(load.workload, old_tree)) is None:
             return
+        if error := self._start_file(project, load.workload):
+            self._limits.append(f"the old version's Locust file did not run, so old clients were not tested: {error}")
+
+    def _start_stand_in(self) -> None:
+        """Start it before the load too, which its start could make late."""
+        swarm = self._load.swarm
+        if has_local_network(swarm) and (error := self._start_file(*start_page_project(self._load.workload))):
+            swarm.progress.note(f"the application's links were not followed: {error}")
+
+    def _start_file(self, project: LocustProject, settings: LoadSettings) -> str:
+        """Return why it did not start, or ""."""
+        load = self._load
+        assert has_local_network(load.swarm)
         proxied = load.service.published_ports if load.is_proxied else []
-        self._old_file = OldFile(load.swarm, f"{load.config.name}-old", project, load.workload, load.entrance, proxied)
+        self._old_file = OldFile(load.swarm, f"{load.config.name}-old", project, settings, load.entrance, proxied)
         try:
             self._old_file.start()
         except sweep_errors() as error:
-            self._limits.append(f"the old version's Locust file did not run, so old clients were not tested: {error}")
             self._close()
+            return one_line(error)
+        return ""
 
     def _follow_tables(self) -> None:
         """Begin before the load, when no job is on its way, so that the rows and their effects add up exactly."""
@@ -157,6 +180,8 @@ class SweepsCheck(Check):
         """Return the sweeps' audit, or None if none was due."""
         if self._sweeps is not None:
             return self._sweeps.audit(list(dict.fromkeys(self._limits)), schema, self._observers.cpu.samples)
+        if not self._has_file:  # the verdict then says that only the load has tested the release
+            return None
         if self._not_swept:
             limits = tuple(self._reached_limits)
             return SweepAudit(not_swept=self._not_swept, interruption=self._interruption or "", reached_limits=limits)
@@ -175,8 +200,15 @@ class SweepsCheck(Check):
             old_file.stop()
 
     @property
+    def _has_file(self) -> bool:
+        return self._load.workload.locustfile is not None
+
+    @property
     def _generator(self) -> UserFileGenerator:
         return cast(UserFileGenerator, self._load.generator)
+
+    def _outside_duration(self) -> contextlib.AbstractContextManager[None]:
+        return self._generator.outside_duration() if self._has_file else contextlib.nullcontext()
 
     def _begin(self, release: Release) -> None:
         swarm = self._load.swarm
@@ -184,9 +216,10 @@ class SweepsCheck(Check):
             self._not_swept = "that is done only on a disposable cluster"
             return
         old = self._old_file.channel if self._old_file else None
-        files = LocustFiles(self._generator.sweeps, old, swarm.confidential, swarm.limit_factor)
+        new, old = (old, None) if old and not self._has_file else (self._generator.sweeps, old)
+        files = LocustFiles(new, old, swarm.confidential, swarm.limit_factor)
         try:
-            with self._generator.outside_duration(), contextlib.ExitStack() as on_failure:
+            with self._outside_duration(), contextlib.ExitStack() as on_failure:
                 sweeps = ReleaseSweeps(swarm, release, self._load, files, self._schema, self._tables)
                 on_failure.callback(sweeps.close)
                 sweeps.control()

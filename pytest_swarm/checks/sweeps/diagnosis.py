@@ -100,6 +100,9 @@ def _add_failures(groups: _Groups, failures: Mapping[TaskFailure, list[Cell]], r
         homes = [by_name[first.state, name] for name in earlier if (first.state, name) in by_name]
         if not found[failure].has_fix:
             homes += groups.broken_with(failure.status)
+        if failure.visitor is Visitor.GENERATED and not found[failure].has_fix:  # no experiment has separated it
+            alike = [each for (_, status), each in by_symptom.items() if status == failure.status]
+            homes += [each for each in alike if each is firsts.get(first.state)]
         if first.state.is_span and failure.is_denied:
             homes += groups.of_sessions()
         group = group or next(iter(homes), None) or groups.of(found[failure])

@@ -23,6 +23,7 @@ from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import EarlyFailure
 from pytest_swarm.analysis.responses.changes import format_paths
 from pytest_swarm.checks.sweeps.control import ControlSweep, lacks_account, observe_load, observe_steps
+from pytest_swarm.checks.sweeps.generated import GeneratedRequests
 from pytest_swarm.checks.sweeps.responses import Responses
 from pytest_swarm.checks.sweeps.spans import Spans
 from pytest_swarm.load.sweep_channel import SweepChannel, SweepFailed
@@ -78,6 +79,7 @@ class LocustFiles:
         self.urls: dict[int, tuple[str, str]] = {}
         """The route and the unmasked path of each URL from before the release, by its number."""
         self.responses = Responses()
+        self.generated = GeneratedRequests(new, confidential, self.responses)
         self.lacks_accounts = False
         """Whether a new user could not log in, because the file had handed out all its accounts."""
         self.early_failures: list[EarlyFailure] = []
@@ -226,6 +228,7 @@ class LocustFiles:
         skipped = self._skipped(self._new, State.NEW)
         self._run_new(Order(cohorts=[*self._returning, fresh], leaving=fresh, skipped=skipped, target=target))
         self._revisit(State.NEW, target)
+        self.generated.send(target)
 
     def run_once(self, target: str, left_out: Collection[str]) -> Sequence[Step]:
         """Run the other tasks as new users, outside any state."""

@@ -1,4 +1,4 @@
-"""Runs the old version's Locust file for sweeps, in its own container, because both versions share module names."""
+"""Runs a Locust file only for sweeps, in its own container: the old version's, or the stand-in of a built-in load."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from pytest_swarm.analysis.load_settings.settings import MAX_LOAD_SECONDS, LoadSettings
+from pytest_swarm.cluster.images.locust import GENERATOR
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.load.generator_config import build_config, user_workload
@@ -17,7 +18,7 @@ from pytest_swarm.load.locust_output import exit_reason
 from pytest_swarm.load.node_targets import NodeTargets, other_targets
 from pytest_swarm.load.project.scan import LocustProject, scan_project
 from pytest_swarm.load.sweep_channel import SweepChannel
-from swarm_loadgen.config import PublishedPorts
+from swarm_loadgen.config import SAFE_METHODS, PublishedPorts
 from swarm_loadgen.sweep.messages import Order
 
 OldTree = Callable[[Path], Path]
@@ -33,6 +34,17 @@ def old_project(settings: LoadSettings, old_tree: OldTree) -> LocustProject | No
     if not has_changed or not old_tree(new.file).is_file():
         return None
     return scan_project(old_tree(new.file), settings.options, settings.env, old_tree)
+
+
+def start_page_project(settings: LoadSettings) -> tuple[LocustProject, LoadSettings]:
+    """Return a file that stands in for a built-in load, and its settings."""
+    file = GENERATOR / "locustfiles" / "start_page.py"
+    path, name = (settings.path, settings.shown_path) if settings.method in SAFE_METHODS else ("/", "/")
+    # The others describe the load's own body.
+    headers = {key: value for key, value in settings.headers.items() if not key.lower().startswith("content-")}
+    env = {"START_PAGE": path, "START_PAGE_NAME": name}
+    own = dataclasses.replace(settings, locustfile=file, users=1, headers=headers, env=env)
+    return LocustProject(file, file.parent, [], {file}), own
 
 
 class OldFile:

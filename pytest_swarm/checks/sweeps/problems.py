@@ -247,7 +247,9 @@ def _of_problem(problem: SweepProblem, audit: SweepAudit) -> Harm:
     harm.routes = set(_routes_of(failures))
     harm.logged = [LoggedLine(error.line, error.version, error.service) for error in problem.errors[:_ERRORS_SHOWN]]
     harm.add("when", when)
-    if failures:
+    if any(failure.visitor is Visitor.GENERATED for failure in failures):
+        harm.add("found", "by following the application's own links, forms and OpenAPI document")
+    if failures := tuple(failure for failure in failures if failure.visitor is not Visitor.GENERATED):
         of_old_file = ", in the old Locust file" if all(failure.is_of_old_file for failure in failures) else ""
         harm.add(
             "tasks", f"Locust's {listed(failure.task for failure in failures)}{of_old_file}, for {_users_of(failures)}"
@@ -255,7 +257,7 @@ def _of_problem(problem: SweepProblem, audit: SweepAudit) -> Harm:
     harm.steps = {Step.ROLLBACK if first is State.ROLLED_BACK else Step.ROLLOUT}
     if problem.version != "new" and any(state in _OF_A_ROLLBACK for state in problem.states):
         harm.steps.add(Step.ROLLBACK)
-    harm.keys = {TASK_ERRORS_KEY if failure.location else "routes_failed" for failure in failures}
+    harm.keys = {TASK_ERRORS_KEY if failure.location else "routes_failed" for failure in problem.failures}
     if problem.errors:
         harm.keys.add("errors_logged")
     if problem.crashes:

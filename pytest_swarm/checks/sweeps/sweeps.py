@@ -109,7 +109,7 @@ class ReleaseSweeps:
             self._written.begin()
 
         with self.guard.sweeping(State.OLD), self.step(State.OLD.description):
-            self.trials.control(records, between_sweeps, status_only=load.workload.status_only)
+            self.trials.control(records, between_sweeps, load.workload)
             self._tables.end(State.OLD)
             self._written.end()
             self._stores.after_sweep(State.OLD)
@@ -148,6 +148,7 @@ class ReleaseSweeps:
                 self.rows += self._unshared_folders(written)
                 queues = self._brokers.tables.names
                 self.rows += [row for row in self._tables.end(state) if row.subject.name not in queues]
+            self.trials.crawl(state)
 
     def has_passed(self, state: State) -> bool:
         judgments = {cell.judgment for cell in self.trials.cells(state)}
@@ -199,7 +200,8 @@ class ReleaseSweeps:
             slower_routes=files.responses.slower(),
             fails_on_assets=self.load.workload.assets,
             early_failures=tuple(files.early_failures),
-            limits=(*audit.limits, *self.limits),
+            limits=(*audit.limits, *self.limits, *dict.fromkeys(files.generated.notes)),
+            generated_routes=tuple(route for route in files.generated.routes if route not in files.new_control.routes),
             reached_limits=tuple(dict.fromkeys(reached_limits)),
             jobs=self.background.audit(audit.cells),
             interruption=self._interruption or self.guard.doubt,

@@ -16,10 +16,13 @@ from pytest_swarm.analysis.audits.release.observations import (
     Judgment,
     Row,
     Subject,
+    Visitor,
     Weight,
     gap,
 )
 from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.analysis.audits.release.sweeps import FORMS, LINKS
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.checks.sweeps.background import SWEEPS_BESIDE_PAUSED, BackgroundWork
 from pytest_swarm.checks.sweeps.files import LocustFiles
 from pytest_swarm.checks.sweeps.judge import judge
@@ -100,10 +103,11 @@ class Trials:
 
     def successful_tasks(self, state: State) -> set[str]:
         cells = self.cells(state)
-        return {cell.subject.task for cell in cells if cell.subject.aspect is Aspect.STATUS and not cell.symptom} - {""}
+        tasks = {cell.subject.task for cell in cells if cell.subject.aspect is Aspect.STATUS and not cell.symptom}
+        return tasks - {"", LINKS, FORMS}
 
     def control(
-        self, records: Callable[[], Sequence[ClientRecord]], between: Callable[[], None], *, status_only: bool
+        self, records: Callable[[], Sequence[ClientRecord]], between: Callable[[], None], workload: LoadSettings
     ) -> None:
         """Learn what is normal from two sweeps of the old version, and from the load's `records` so far."""
         of_load = records()
@@ -111,8 +115,10 @@ class Trials:
             began = clock.now()
             first = self._files.warm_up()
             self._control_seconds = clock.now() - began
+            # Before the second half, which then shows whatever the forms have done to the tasks.
+            self.rows += self._files.generated.learn(workload)
             between()
-            self.rows += self._files.learn(first, of_load, status_only=status_only)
+            self.rows += self._files.learn(first, of_load, status_only=workload.status_only)
             self._background.learn_effects()
             self.rows += self._background.settle(State.OLD, 0.0)
         self.rows += self._logs.observe(SweepAttempt(State.OLD, 0.0))
@@ -133,6 +139,8 @@ class Trials:
         """Sweep a state that began at `since`."""
         self._first_row = len(self.rows)
         with self._background.watching(state):
+            if setting.target:  # first, so that the jobs of its forms end before the copies do
+                self.crawl(state, setting)
             for count in range(1, SWEEPS_BESIDE_PAUSED + 1):
                 began = clock.now()
                 with self._ending_if_hanging(state):
@@ -209,6 +217,14 @@ class Trials:
         if Aspect.URL in failed and Aspect.STATUS not in failed:
             self.sweep(state, clock.now())
 
+    def crawl(self, state: State, setting: Setting = _LIVE) -> None:
+        """Send the generated requests. `sweep` does that itself in a mix with a copied server."""
+        if not self._files.generated.is_enabled:
+            return
+        self._crawl(state, setting)
+        for _ in self._repetitions(state, (Aspect.STATUS,), is_generated=True):
+            self._crawl(state, setting)
+
     def try_refusals_on_old(self, state: State, target: str = "") -> None:
         """Request the URLs that the new version refused from the old version."""
         served = self._files.revisit(state, target).served if self.refusals else ()
@@ -247,12 +263,15 @@ class Trials:
         self.discard(state, self._first_row)
         raise Hanging(f"requests hang {state.description}, and the load has already exceeded its budget there")
 
-    def _repetitions(self, state: State, aspects: Collection[Aspect]) -> Iterator[list[Cell]]:
+    def _repetitions(
+        self, state: State, aspects: Collection[Aspect], *, is_generated: bool = False
+    ) -> Iterator[list[Cell]]:
         """Yield the undecided cells before each further attempt."""
         deadline = time.monotonic() + _REPEAT_SECONDS
         for count in range(_MAX_REPETITIONS):
             cells = self.cells(state)
             open_cells = [cell for cell in cells if cell.is_open and cell.subject.aspect in aspects]
+            open_cells = [cell for cell in open_cells if (cell.subject.visitor is Visitor.GENERATED) == is_generated]
             is_proven = any(cell.judgment is Judgment.FAILED for cell in cells)
             # The judge's threshold grows with the number of subjects.
             is_frequent = any(2 * cell.failures > cell.attempts and not cell.control_failures for cell in open_cells)
@@ -296,6 +315,17 @@ class Trials:
             time.sleep(LOG_DELAY_SECONDS)
         self._append(self._logs.observe(SweepAttempt(state, since, any(row.failures for row in rows))), setting)
         setting.check_copies()
+
+    def _crawl(self, state: State, setting: Setting) -> None:
+        since = clock.now()
+        rows, has_errors = self._files.generated.crawl(state, setting.target)
+        self._append(rows, setting)
+        if has_errors or any(row.failures for row in rows):
+            time.sleep(LOG_DELAY_SECONDS)
+            has_failed = any(row.failures and row.weight is Weight.SAMPLE for row in rows)
+            attempt = SweepAttempt(state, since, has_failed, expects_errors=not has_failed)
+            self._append(self._logs.observe(attempt), setting)
+            setting.check_copies()
 
     def _revisit(self, state: State) -> dict[int, Row]:
         since = clock.now()

@@ -199,6 +199,7 @@ def _workload(args: argparse.Namespace) -> LoadSettings:
     keywords = {"rate": _DEFAULT_RATE if args.rate is None else args.rate, "targets": "all-nodes", **request}
     if args.locustfile is not None:
         keywords = {"locustfile": args.locustfile, "users": args.users, "sweep": args.sweep, **request}
+        keywords |= {"crawl": args.crawl, "exclude_paths": args.exclude_paths}
     require_locustfile(workload := parse_settings(keywords))
     return workload
 

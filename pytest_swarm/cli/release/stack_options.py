@@ -155,6 +155,10 @@ def _add_load_options(command: argparse.ArgumentParser) -> None:
     add("--before", type=duration, metavar="TIME", help="how long --locustfile measures the old version (default: 4s)")
     text = "do not run each task of --locustfile in each state of the release"
     add("--no-sweep", dest="sweep", action="store_const", const=False, help=text)
+    text = "in those sweeps, do not follow the application's links, OpenAPI reads and forms"
+    add("--no-crawl", dest="crawl", action="store_const", const=False, help=text)
+    text = "path that they must not follow, such as '/admin/*' (repeatable)"
+    add("--exclude-path", dest="exclude_paths", action="append", metavar="PATTERN", help=text)
     add("--read-timeout", type=duration, metavar="TIME", help="time after which a request is lost (default: 30s)")
     group = command.add_argument_group("cluster")
     add = group.add_argument

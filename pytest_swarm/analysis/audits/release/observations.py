@@ -31,6 +31,7 @@ class Visitor(enum.StrEnum):
     FROM_OLD = "users who started on the old version"
     FROM_NEW = "users who started on the new version"
     EARLIER_URL = "URLs from before the release"
+    GENERATED = "generated requests"
 
 
 class Aspect(enum.StrEnum):

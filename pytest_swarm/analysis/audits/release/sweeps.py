@@ -38,6 +38,12 @@ from pytest_swarm.analysis.responses.changes import format_paths
 from pytest_swarm.runtime.messages import counted
 from swarm_loadgen.sweep.messages import START
 
+GENERATED = "generated."
+"""The prefix of the tasks that no user has written."""
+LINKS = f"{GENERATED}links"
+FORMS = f"{GENERATED}forms"
+UNTRIED = "untried"
+"""The symptom of a server error on a generated request that the control has not sent."""
 SLOWER = "slower"
 STILL = "still"
 """The symptom of a table that has stopped gaining rows."""
@@ -66,6 +72,7 @@ class SweepFinding(FindingKind):
     )
     ERROR_NOT_REPEATED = Severity.CAVEAT, "a new error was logged, but did not recur or failed no request: {error}"
     FAILURE_NOT_CONFIRMED = Severity.CAVEAT, "a failure is new or more frequent, but not confirmed: {cell}"
+    NEW_LINK_FAILS = Severity.CAVEAT, "a link or a form that the old version did not offer fails: {cell}"
     SHAPE_CHANGED = (
         Severity.CAVEAT,
         "a response has a new shape: {cell}; the budget key routes_changed accepts or fails this",
@@ -91,6 +98,7 @@ class SweepFinding(FindingKind):
 
 
 _WARNINGS: Mapping[str, SweepFinding] = {
+    UNTRIED: SweepFinding.NEW_LINK_FAILS,
     SLOWER: SweepFinding.ROUTE_SLOWER,
     STILL: SweepFinding.TABLES_STOPPED_GROWING,
     ELSEWHERE: SweepFinding.JOB_IN_DOUBT,
@@ -118,7 +126,7 @@ def _warning(kind: SweepFinding, cells: Sequence[Cell]) -> RunFinding:
             return kind(route=f"{first.what}{others}")
         case SweepFinding.ERROR_NOT_REPEATED:
             return kind(error=f"{first}{others}")
-        case SweepFinding.WORKER_KILLED:
+        case SweepFinding.WORKER_KILLED | SweepFinding.NEW_LINK_FAILS:
             return kind(cell=f"{first.what}{others}")
     return kind(cell=f"{first}{others}")
 
@@ -237,6 +245,7 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
     lacks_budget: Annotated[bool, Meta(description="Only in the files of version 0.1.")] | UnsetType = UNSET
     states: tuple[State, ...] = ()
     untested: Annotated[dict[State, str], Meta(description="Why a state was not swept.")] = field(default_factory=dict)
+    generated_routes: Annotated[tuple[str, ...], Meta(description="The links and forms that were judged too.")] = ()
     mixes: dict[State, MixedServices] = field(default_factory=dict)
     tasks: tuple[SweptTask, ...] = ()
     problems: tuple[SweepProblem, ...] = ()
@@ -333,9 +342,11 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
 
     def coverage(self) -> str:
         """Return a text such as "5 of 5 Locust tasks in 6 states"."""
-        tasks = [task for task in self.tasks if not task.is_start]
+        tasks = [task for task in self.tasks if not (task.is_start or task.name.startswith(GENERATED))]
         judged = [task for task in tasks if not task.not_judged]
-        return f"{len(judged)} of {counted(len(tasks), 'Locust task')} in {counted(len(self.states), 'state')}"
+        parts = [f"{len(judged)} of {counted(len(tasks), 'Locust task')}" if tasks else "the load's page"]
+        parts += [counted(len(self.generated_routes), "discovered route")] if self.generated_routes else []
+        return f"{' and '.join(parts)} in {counted(len(self.states), 'state')}"
 
     def doubts(self) -> list[RunFinding]:
         """Return why a run that would pass is unproven."""

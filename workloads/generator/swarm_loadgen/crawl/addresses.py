@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from fnmatch import fnmatchcase
-from urllib.parse import parse_qsl, unquote, urlsplit
+from urllib.parse import parse_qsl, unquote, urljoin, urlsplit
 
 from swarm_loadgen.ids import is_id, is_token, path_without_ids
 from swarm_loadgen.markers import MARKER
@@ -23,6 +23,14 @@ _NAME = re.compile(
 """The names of selectors in a query. Only the name tells a selector from a search word or a password."""
 _VALUE = re.compile(r"[\w./:-]{1,60}", re.ASCII)
 MAX_URL_LENGTH = 1000
+
+
+def absolute(base_url: str, address: str) -> str:
+    """Resolve the address of a link. Return "" for one that cannot be parsed."""
+    try:
+        return urljoin(base_url, address.strip())
+    except ValueError:
+        return ""
 
 
 def is_same_origin(url: str, base_url: str) -> bool:

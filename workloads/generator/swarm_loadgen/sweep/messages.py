@@ -39,6 +39,9 @@ class Order:
     is_control: bool = False
     """The first such sweep divides each large class among several users, and the next undoes that where it matters."""
     revisits: bool = False
+    crawls: bool = False
+    """Whether to send the generated requests instead, except to the `excluded` paths."""
+    excluded: Sequence[str] = ()
     target: str = ""
     """HOST:PORT of a copy that receives the entrance's requests."""
     switches: Mapping[str, int] = dataclasses.field(default_factory=dict)
@@ -98,6 +101,17 @@ class Revisit:
 
 
 @dataclasses.dataclass(frozen=True)
+class Generated:
+    """A request for a link or an OpenAPI read, or a submitted form."""
+
+    record: ClientRecord
+    is_of_control: bool = True
+    """Whether the same request has worked in the control."""
+    is_offered: bool = True
+    """Whether a response of this crawl has led to it."""
+
+
+@dataclasses.dataclass(frozen=True)
 class Result:
     number: int
     tasks: Sequence[str]
@@ -109,6 +123,7 @@ class Result:
     """The user classes that cannot be swept, because they override `run`."""
     steps: Sequence[Step] = ()
     revisits: Sequence[Revisit] = ()
+    generated: Sequence[Generated] = ()
     secrets: Sequence[str] = dataclasses.field(default=(), repr=False)
     """The secrets that the users have sent, which a service may log."""
 
@@ -121,8 +136,9 @@ class Result:
         for step in fields["steps"]:
             step["records"] = [ClientRecord.from_json(record) for record in step["records"]]
             step["error"] = step["error"] and TaskError(**step["error"])
-        for revisit in fields["revisits"]:
-            revisit["record"] = ClientRecord.from_json(revisit["record"])
+        for sent in (*fields["revisits"], *fields["generated"]):
+            sent["record"] = ClientRecord.from_json(sent["record"])
+        fields["generated"] = [Generated(**sent) for sent in fields["generated"]]
         fields["steps"] = [Step(**step) for step in fields["steps"]]
         fields["revisits"] = [Revisit(**revisit) for revisit in fields["revisits"]]
         return cls(**fields)

@@ -24,7 +24,8 @@ from urllib3.exceptions import InsecureRequestWarning
 
 from swarm_loadgen import patches
 from swarm_loadgen.config import DEFAULT_USERS, Config, UserLocustfile
-from swarm_loadgen.record import ClientRecord
+from swarm_loadgen.crawl.crawler import Crawler
+from swarm_loadgen.record import ANSWERED, ClientRecord
 from swarm_loadgen.record_files import write_atomically
 from swarm_loadgen.sweep.context import SweepContext, current_sweep, spawn_in
 from swarm_loadgen.sweep.messages import ORDER_FILE, RESULT_FILE, SWEEP_SECONDS, Order, Result, Step
@@ -92,6 +93,10 @@ class Sweeper:
     def _shares(self) -> Shares:
         return Shares(self._users // _CONTROL_COHORTS)
 
+    @functools.cached_property
+    def _crawler(self) -> Crawler:
+        return Crawler([functools.partial(self._sign_in, tree) for tree in self._trees], self._record)
+
     @property
     def has_begun(self) -> bool:
         return self._order.number > 0
@@ -137,9 +142,11 @@ class Sweeper:
         return f"outside the tasks, {found.location} raised {found.kind}: {found.message}".removesuffix(": ")
 
     def _sweep(self, order: Order) -> Result:
-        if order.follows_load:
+        if order.follows_load and not self._load.only_sweeps:
             self._has_load_ended.wait()
         target = parse_target(order.target) if order.target else None
+        if order.crawls:
+            return self._crawl(order, target)
         if order.repeated or self._repetitions is not None:
             return Result(order.number, (), steps=self._repeat(order, target), secrets=SENT.values())
         trees = [tree for tree in self._trees if not tree.is_skipped(order.skipped)]
@@ -159,6 +166,34 @@ class Sweeper:
             revisits=sorted(self._revisits.results, key=lambda each: each.number) if order.revisits else (),
             secrets=SENT.values(),
         )
+
+    def _crawl(self, order: Order, target: Target | None) -> Result:
+        warnings.simplefilter("ignore", InsecureRequestWarning)
+        crawl = self._crawler.control if order.is_control else self._crawler.crawl
+        running = spawn_in(SweepContext(lambda **_: None, target), functools.partial(crawl, order))
+        _await([running], 1, order)
+        generated, note = running.get()
+        return Result(order.number, (), reached_limit=note, generated=generated, secrets=SENT.values())
+
+    def _sign_in(self, tree: Node) -> tuple[Any, list[Any]]:
+        """Run the tasks that are known to work as a new user. Return it, and its successful responses."""
+        responses = []
+
+        def record(step: Step, event: Mapping[str, Any]) -> ClientRecord:
+            found = self._record(event)
+            if found.request_class == ANSWERED and found.shape and hasattr(event["response"], "request"):
+                responses.append((id(step), event["response"]))
+            return found
+
+        visitor = Visitor(tree, "", self._environment, self._load.path, record, self._habits)
+        skipped = [task for task in tree.task_names() if task not in self._habits.requests]
+        target = parse_target(self._order.target) if self._order.target else None
+        try:
+            _await([visitor.start_sweep(skipped, target, "")], 1, self._order)
+        finally:
+            visitor.end_sweep()
+        live = set(map(id, visitor.live_steps))
+        return visitor.user, [response for step, response in responses if step in live]
 
     def _repeat(self, order: Order, target: Target | None) -> list[Step]:
         """Begin, redirect or end the repetitions. Only their end has steps."""

@@ -121,6 +121,11 @@ class Visitor:
         self._is_retired = False
 
     @property
+    def user(self) -> Any:
+        """None until it has started."""
+        return self._user
+
+    @property
     def live_steps(self) -> list[Step]:
         """The steps of the latest sweep whose user has not been stopped since."""
         return self.steps[self._first_live_step :]

@@ -55,7 +55,7 @@ from pytest_swarm.verdict.model import Step as ReleaseStep
 from swarm_loadgen.json_shape import json_shape
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.record import ClientRecord, Shape
-from swarm_loadgen.sweep.messages import Result, Revisit, Step
+from swarm_loadgen.sweep.messages import Generated, Result, Revisit, Step
 from tests.unit.pytest_swarm.books import busy_samples
 
 TASKS = ("list", "export")
@@ -97,6 +97,8 @@ class Locust:
             state = State.NEW_COPIES
         elif self.order.target and site.has_worker_copy:
             state = State.OLD_COPIES
+        if self.order.crawls:
+            return self._crawl(state)
         if self.order.target.startswith("old"):
             return Result(1, self.tasks, steps=self._steps(self._respond_in_control, "copy"))
         if self.order.target.startswith("fresh"):
@@ -116,6 +118,13 @@ class Locust:
             site.write_logs(state)
             site.enqueue(state, site.jobs(state))
         return Result(1, self.tasks, steps=steps, revisits=revisits)
+
+    def _crawl(self, state):
+        links = self.site.links(state)
+        if any(status >= 500 for status in links.values()):
+            self.site.write_line("web", "old" if state.has_old_server else "new", "KeyError: 'total'")
+        generated = [Generated(record(path, links[path]), path in self.site.links(State.OLD)) for path in links]
+        return Result(1, (), generated=generated, reached_limit=self.site.crawl_limit)
 
     def _steps(self, respond, place):
         steps = []
@@ -168,6 +177,9 @@ class Site:
     """The old version in an experiment. Gets the names of the fresh parts, and the path."""
     form: object = None
     """If it is set, each task also posts a form. Gets the versions of the page and the post, and returns a status."""
+    links: object = None
+    """If it is set, the sweeps crawl. Gets the state, and returns the status of each link."""
+    crawl_limit: str = ""
     has_migration: bool = True
     unstartable: tuple = ()
     """The services and versions whose copies exit at their start after the release, such as "old web"."""
@@ -226,7 +238,7 @@ class Site:
         self._replace_the_cluster()
         limits = Budget.parse(budget) if budget else Budget()
         config = MeasureConfig("test_release", Path(), limits)
-        settings = LoadSettings(locustfile=Path("locustfile.py"))
+        settings = LoadSettings(locustfile=Path("locustfile.py"), crawl=bool(self.links))
         records = self.records = [record("/", at=self.advance(0.1)) for _ in range(5)]
         generator = Fake(
             sweeps=Locust(self, self.tasks), outside_duration=contextlib.nullcontext, reader=Fake(records=records.copy)

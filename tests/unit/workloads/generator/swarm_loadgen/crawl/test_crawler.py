@@ -1,0 +1,132 @@
+"""A real Locust process crawls a small site, and the real judge decides on each change of that site."""
+
+import contextlib
+import itertools
+import json
+from types import SimpleNamespace
+from urllib.parse import parse_qs
+
+import pytest
+
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.checks.sweeps.generated import GeneratedRequests
+from pytest_swarm.checks.sweeps.judge import judge
+from pytest_swarm.checks.sweeps.responses import Responses
+from tests.unit.pytest_swarm.locust_runs import records_in
+from tests.unit.workloads.generator.swarm_loadgen.sweep.swept_site import HEAD, Handler, running, serving
+
+pytestmark = pytest.mark.integration
+
+LINKS = ("/about", "/notes/1", "/notes/2", "/notes/3", "/once", "/broken", "/logout", "/private/a", "/away", "/events")
+FORM = '<form method="post" action="/notes"><input type="hidden" name="token" value="{}"><input name="text"></form>'
+DOCUMENT = {"openapi": "3", "paths": {"/api/orders/{id}": {"get": {}, "delete": {}}, "/api/orders": {"get": {}}}}
+
+
+class Site(Handler):
+    def do_GET(self):
+        server = self.server
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
+        if self.path.startswith("/login/"):
+            return super().do_GET()
+        server.seen.append((self.path, self.headers["Cookie"]))
+        status, content = server.changes.get(self.path) or self._usual(parse_qs(body))
+        if self.headers["Cookie"] in (None, *server.signed_out):
+            status, content = 401, ""
+        data = (content if isinstance(content, str) else json.dumps(content)).encode()
+        media_type = "text/html" if isinstance(content, str) else "application/json"
+        self.send_response(status)
+        self.send_header("Location", "/logout")
+        self.send_header("Content-Type", "text/event-stream" if self.path == "/events" else media_type)
+        self.send_header("Content-Length", str(len(data) + (self.path == "/events")))  # which never ends
+        self.end_headers()
+        return self.wfile.write(data)
+
+    def _usual(self, form):
+        server = self.server
+        if self.path == "/browse":
+            return 200, "".join(f'<a href="{link}">x</a>' for link in server.links)
+        if self.path == "/about":
+            server.token = str(next(server.tokens))
+            return 200, FORM.format(server.token)
+        if self.path == "/notes":
+            return (200, "saved") if form["token"] == [server.token] and form["text"] else (403, "")
+        others = {"/openapi.json": (200, DOCUMENT), "/api/orders": (200, [{"id": 41}]), "/api/orders/41": (200, {})}
+        others |= {"/once": (200 if server.paths.count("/once") == 1 else 410, "x"), "/broken": (500, "")}
+        return (others | {"/away": (302, "")}).get(self.path, (200, "x") if self.path in LINKS else (404, ""))
+
+
+@contextlib.contextmanager
+def crawled(folder, head=HEAD):
+    with serving() as server:
+        server.RequestHandlerClass = Site
+        vars(server).update(changes={}, links=LINKS, signed_out=set(), tokens=itertools.count())
+        with running(folder, "", server, head=head) as order:
+            order(cohorts=["first"])
+            orders = []
+            channel = SimpleNamespace(send=orders.append, receive=lambda: order(**vars(orders.pop())))
+            generated = GeneratedRequests(channel, set(), Responses())
+            control = generated.learn(LoadSettings(crawl=True, exclude_paths=["/private/*"]))
+            yield SimpleNamespace(server=server, generated=generated, control=control, folder=folder)
+
+
+@pytest.fixture(scope="class")
+def site(tmp_path_factory):
+    with crawled(tmp_path_factory.mktemp("crawl")) as site:
+        yield site
+
+
+def judged(site, changes, links=LINKS):
+    vars(site.server).update(changes=changes, links=links)
+    rows = [row for _ in range(4) for row in site.generated.crawl(State.NEW)[0]]
+    return [f"{cell.judgment}: {cell.what}" for cell in judge([*site.control, *rows]) if cell.failures]
+
+
+class TestOneSite:
+    """These share one process, and only one can run at a time."""
+
+    def test_the_control_keeps_what_works_twice(self, site):
+        reads = ["/about", "/api/orders", "/api/orders/*", "/away", "/events", "/notes/*", "/openapi.json"]
+
+        assert site.generated.routes == (*(f"GET {path}" for path in reads), "POST /notes")
+        assert site.generated.notes == []
+
+    def test_the_requests_are_harmless(self, site):
+        assert judged(site, {}) == []
+        paths = site.server.paths
+
+        assert not {"/logout", "/private/a", "/notes/3"} & set(paths)
+        assert paths.count("/broken") == 1
+        assert {record.path for record in records_in(site.folder / "requests.jsonl")} <= {"/login", "/browse"}
+        # The load has the first account, and the sweep the second.
+        assert {cookie for path, cookie in site.server.seen if path == "/notes"} == {"session=account-2"}
+
+    @pytest.mark.parametrize(
+        ("changes", "links", "expected"),
+        [
+            ({"/api/orders/41": (500, "")}, LINKS, ["failed: GET /api/orders/* returns 500"]),
+            ({"/notes/2": (500, "")}, LINKS, ["failed: GET /notes/* returns 500"]),
+            ({"/about": (404, "")}, LINKS, ["failed: GET /about returns 404"]),
+            ({"/about": (404, "")}, LINKS[1:], []),
+            ({"/about": (403, "")}, LINKS, ["suspect: GET /about returns 403"]),
+            ({"/notes": (500, "")}, LINKS, ["failed: POST /notes returns 500"]),
+            ({"/notes": (200, "<b>Fatal error</b>: x")}, LINKS, ['failed: POST /notes shows "Fatal error"']),
+            ({"/notes": (422, "")}, LINKS, []),
+            ({"/notes": (429, "")}, LINKS, []),
+            ({"/added": (500, "")}, (*LINKS, "/added"), ["suspect: GET /added returns 500"]),
+            ({}, (*LINKS, "/added"), []),
+        ],
+    )
+    def test_a_change_is_judged(self, site, changes, links, expected):
+        assert judged(site, changes, links) == expected
+
+
+def test_a_lost_session_is_renewed_and_a_general_rate_limit_ends_the_requests(tmp_path):
+    with crawled(tmp_path, HEAD.replace("(HttpUser)", "(FastHttpUser)")) as site:
+        site.server.signed_out.add("session=account-2")
+        assert judged(site, {"/notes": (500, "")}) == ["failed: POST /notes returns 500"]
+
+        site.server.seen.clear()
+        assert judged(site, {"/about": (429, ""), "/browse": (429, "")}) == []
+        assert "/about" not in site.server.paths
+        assert site.generated.notes == ["no further request was generated, because the application limits their rate"]

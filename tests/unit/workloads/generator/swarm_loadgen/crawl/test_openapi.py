@@ -1,0 +1,50 @@
+"""The addresses of an OpenAPI document's reads."""
+
+import pytest
+
+from swarm_loadgen.crawl.openapi import KnownValues, folders_of, reads
+
+SITE = "http://shop.test"
+
+
+def urls(paths, *, guesses=False, **document):
+    known = KnownValues()
+    list(known.learn(f"{SITE}/api/categories/", {"results": [{"id": 5, "slug": "a/b", "owner": {"id": 9}}]}))
+    found = reads({"paths": paths, **document}, SITE, known, guesses=guesses)
+    return list(dict.fromkeys(url.removeprefix(SITE) for url, _ in found))
+
+
+@pytest.mark.parametrize(
+    ("path", "expected"),
+    [
+        ("/categories/{id}", ["/categories/5"]),
+        ("/lists/{categoryId}/owners/{pk}", ["/lists/5/owners/9"]),
+        ("/pages/{slug}", ["/pages/a%2Fb"]),
+        ("/orders/{id}", []),
+    ],
+)
+def test_a_parameter_gets_the_values_of_its_own_resource(path, expected):
+    assert urls({path: {"get": {}}}) == expected
+
+
+def test_an_unknown_parameter_is_guessed_and_a_write_is_never_sent():
+    assert urls({"/orders/{id}": {"get": {}}, "/orders": {"post": {}}}, guesses=True) == ["/orders/1"]
+
+
+def test_a_required_query_and_the_prefix_come_from_the_document_but_not_its_host():
+    parameter = {"name": "kind", "in": "query", "required": True, "schema": {"enum": ["open"]}}
+    paths = {"/orders": {"get": {"parameters": [{"$ref": "#/shared/kind"}, {"name": "page", "in": "query"}]}}}
+
+    assert urls(paths, shared={"kind": parameter}, servers=[{"url": "https://other.test/v2"}]) == [
+        "/v2/orders?kind=open"
+    ]
+
+
+def test_a_malformed_document_yields_what_it_can():
+    paths = {"/a": {"get": {"parameters": [3, {"$ref": "#/no/such"}]}, "parameters": 1}, "/b": [], "c": {"get": 1}}
+
+    assert urls(paths, servers="x") == ["/a"]
+
+
+def test_the_document_is_sought_in_the_folders_of_the_api():
+    assert folders_of([f"{SITE}/api/v1/orders/7"]) == ["/", "/api/", "/api/v1/"]
