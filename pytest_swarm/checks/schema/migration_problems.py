@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from http import HTTPStatus
 
 from pytest_swarm.analysis.audits.release.schema import BlockedRoute, SchemaAudit, StrandedRows, VanishedRows
+from pytest_swarm.analysis.audits.release.skew import CODES
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.budget import ANY, LOCK_KEY, LOCK_SECONDS, ROWS_KEY
 from pytest_swarm.analysis.causes.advice import Cause
@@ -25,6 +26,10 @@ _MAY_MISS_RECORDS = {
 _ABOUT_THE_SCHEMA = {
     *(SkewCause.STARTUP, SkewCause.MIGRATION, SkewCause.MIGRATION_OF_BOTH, SkewCause.RESTART),
     Cause.DURING_MIGRATION,
+}
+_AFTER_A_MIGRATION = {
+    *(CODES[cause] for cause in (SkewCause.MIGRATION, SkewCause.MIGRATION_OF_BOTH)),
+    *(cause.code for cause in (Cause.OLD_VERSION_MIGRATED, Cause.BOTH_VERSIONS_BROKEN)),
 }
 _UNCHANGED = Source.DATABASES("schema", "it did not change, and no rows vanished")
 _QUEUE_FIX = (
@@ -98,10 +103,7 @@ def claims_of_migration(run: Measured, harms: Sequence[Harm]) -> Iterator[Claim 
 def _of_rewritten_values(schema: SchemaAudit, harms: Sequence[Harm]) -> Iterator[Claim]:
     """Blame the values if the migration has changed nothing else that could break a version."""
     values = schema.rewritten_values
-    codes = (Cause.OLD_VERSION_MIGRATED.code, Cause.BOTH_VERSIONS_BROKEN.code)
-    failing = [
-        harm for harm in harms if harm.kind in (SkewCause.MIGRATION, SkewCause.MIGRATION_OF_BOTH) or harm.code in codes
-    ]
+    failing = [harm for harm in harms if harm.code in _AFTER_A_MIGRATION]
     is_of_schema = any(shows_wrong_schema(logged.line) for harm in failing for logged in harm.logged)
     if values and failing and not (schema.changes or schema.vanished_rows or is_of_schema):
         first, *others = map(str, values)

@@ -88,7 +88,7 @@ class BackgroundWork:
                 self.effects.old_until = clock.now()
             elif state is State.NEW:
                 self.effects.end_new(began, is_only_witness=bool(self._unread))
-            elif state.is_mix and self._unread:  # the copies are about to be killed
+            elif state.is_mix:  # the copies are about to be killed
                 self.effects.settle(began)
         finally:
             self._periods[state] = began, clock.now()
@@ -116,7 +116,8 @@ class BackgroundWork:
             if of_brokers:
                 self._wait_for_jobs(State.OLD, 0.0, clock.now())
 
-        self.effects.learn(await_brokers, has_other_queue=bool(of_brokers), may_sleep=bool(candidates))
+        may_sleep = bool(candidates) and not of_brokers
+        self.effects.learn(await_brokers, has_other_queue=bool(of_brokers), may_sleep=may_sleep)
         self.jobs.resumed = self.effects.resumed
         if tables.names and len(candidates) == 1:
             self.jobs.table_worker = candidates.pop()

@@ -73,8 +73,8 @@ class JobEffects:
         _wait(has_caught_up, _SLEEP_SECONDS if may_sleep else 0)
         firsts = [min(time for time in (*each.effects, clock.now()) if time >= self.resumed) for each in self.known]
         self._quiet_seconds += max(firsts, default=self.resumed) - self.resumed
-        # The effects of a queue's jobs, and the last effect of a job, may come a moment later.
-        tables.end_search(keeps_others=bool(self.known or tables.names))
+        # Slow workers may catch up later.
+        tables.end_search(keeps_others=bool(self.known or written_by_workers(tables.activity)))
 
     def read(self) -> list[JobEffect]:
         is_counting = self.resumed and not self._final

@@ -8,6 +8,7 @@ from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.schema import (
     LockWait,
     RewrittenTable,
+    RewrittenValues,
     SchemaAudit,
     StrandedRows,
     VanishedRows,
@@ -183,3 +184,14 @@ def test_a_refilled_table_was_not_rewritten() -> None:
 
     assert SchemaAudit(rewritten_tables=(rewritten,)).findings() != []
     assert SchemaAudit(vanished_rows=(REFILLED,), rewritten_tables=(rewritten,)).findings() == []
+
+
+def test_rewritten_values_are_no_problem_but_explain_the_failures_that_follow() -> None:
+    values = RewrittenValues(service="db", database="app", table="orders", column="status", rows=40)
+    schema = SchemaAudit(compared=("db",), unchanged=("db",), rewritten_values=(values,))
+    assert not verdict_of(release(Audits(schema=schema)), KEYWORDS)[1]
+
+    _, (found,) = verdict_of(release(Audits(**checked(problem("migration", "GET /orders")), schema=schema)), KEYWORDS)
+
+    assert (found.code, evidence(found, "rows")) == ("migration", [str(values)])
+    assert "reads both" in found.fix

@@ -4,8 +4,12 @@ import itertools
 
 import pytest
 
+from pytest_swarm.analysis.audits.release.jobs import EffectCount
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.task_lifetimes import Transition
+from pytest_swarm.checks.sweeps.job_effects import JobEffects
+from pytest_swarm.checks.sweeps.jobs.brokers.probe.job import Fate, Job
+from pytest_swarm.checks.sweeps.jobs.brokers.states import QueueName, QueueState
 
 WITH_SIGINT = {"other_signal": "SIGINT", "other_exit_seconds": 1.0}
 
@@ -162,3 +166,50 @@ def test_a_retry_that_fails_after_the_load_adds_nothing_to_its_first_failure(sta
     site.release(after_users=fail_late)
 
     assert any("failed a job" in warning for warning in site.conclusion.warnings) is warns
+
+
+NOT_FOUND = [("worker", "java.lang.ClassNotFoundException: shop.OrderPlaced")]
+AT_STOP = {"stop": {"outcome": "lost", "met_backlog": True}}
+WITH_ERROR = {"log": lambda state: NOT_FOUND if state is State.NEW else ()}
+
+
+@pytest.mark.parametrize(
+    ("lost", "settings", "code"),
+    [
+        ({State.UPDATE: 3}, {}, "jobs-lost"),
+        ({State.UPDATE: 1, State.OLD_WEB: 2}, {}, "services"),
+        ({State.UPDATE: 3}, WITH_ERROR, "services"),
+        ({State.NEW: 1, State.AFTER_LOAD: 2}, WITH_ERROR, "jobs-lost"),
+        ({State.UPDATE: 1, State.WORKER_STOP: 2}, AT_STOP, "job-not-redelivered"),
+        ({State.WORKER_STOP: 3}, AT_STOP | {"cut_by_update": 2}, "job-not-redelivered"),
+    ],
+)
+def test_rows_without_their_effect_are_one_problem(stack, monkeypatch, lost, settings, code):
+    counts = [
+        EffectCount(source="orders", table=table, rows=80, done=77, lost=lost) for table in ("invoices", "orders")
+    ]
+    monkeypatch.setattr(JobEffects, "counts", lambda *_, **__: counts)
+
+    run = stack(**settings).release()
+
+    (problem,) = run.problems
+    assert (run.rollout, problem.code) == ("unsafe", code)
+    assert "of 80 rows of orders never got a row in invoices" in " ".join(str(problem).split())
+    assert "harmless" not in problem.fix
+    assert run.audit.jobs.lost == 3 + settings.get("cut_by_update", 0)
+
+
+def test_other_effects_only_warn(stack, monkeypatch):
+    count = EffectCount(source="orders", table="invoices", rows=80, done=50, lost={}, has_changed=True)
+    monkeypatch.setattr(JobEffects, "counts", lambda *_, **__: [count])
+
+    run = stack().release()
+
+    assert (run.rollout, len(run.conclusion.warnings)) == ("suspect", 1)
+
+
+def test_a_lasting_backlog_makes_the_run_unproven(stack):
+    site = stack(queues=lambda _: {QueueName("redis", "mail"): QueueState(9, has_grown=True, is_consumed=True)})
+    site.enqueue = lambda *_: site.enqueued.append(("redis", Job(1, 1, "mail", Fate.WAITING, site.advance())))
+
+    assert site.release().audit.reached_limits == ("the queue mail kept a backlog for 60 s",)
