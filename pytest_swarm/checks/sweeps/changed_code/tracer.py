@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import copy
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Set
 
 from pytest_swarm.analysis.audits.release.changed_code import ChangedCodeAudit
 from pytest_swarm.checks.sweeps.call_graph import CallGraph
@@ -18,7 +18,7 @@ from pytest_swarm.checks.sweeps.jobs.job_watch import JobWatch
 from pytest_swarm.checks.sweeps.mixes import await_copy
 from pytest_swarm.checks.sweeps.sweeps import ReleaseSweeps
 from pytest_swarm.checks.sweeps.worker_copies import WorkerCopies
-from pytest_swarm.cluster.services.service_spec import Spec
+from pytest_swarm.cluster.services.service_spec import Spec, pinned_image_of
 from pytest_swarm.measure.observers.task_spans import name_in_stack
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.nested import lookup
@@ -43,6 +43,7 @@ class Tracer:
         self._sweeps = sweeps
         self._cluster = sweeps.cluster
         release = self._release = sweeps.release
+        self._roles = sweeps.background.roles
         self._changed = {*release.changes, *release.added}
         self._changes = changes_of(sweeps.cluster.stack_facts[sweeps.load.service.deployment.stack].changed_sources)
         self._traces = Traces(self._changes)
@@ -59,28 +60,9 @@ class Tracer:
         with self._attempt():
             if obstacle:
                 raise CopyFailed(obstacle)
-            services = self._release.services
-            wanted = {change.runtime for change in self._changes} - {""}
-            for name in sorted(self._changed) if wanted else ():
-                if found := runtimes_in(containers_of(self._cluster, [services[name].id]), wanted):
-                    self._runtimes[name] = found
-            if not self._runtimes:
-                return
-            graph = calls()
-            entrance = name_in_stack(self._sweeps.load.entrance)
-            servers = self._runtimes.keys() - self._sweeps.background.roles.workers
-            path = graph.between(entrance, servers)
-            for name in servers:
-                if name not in path or any(call.caller not in path for call in graph.calls_to(name)):
-                    self._doubts[name] = f"a copy of {name} cannot get all its requests"
-            if path:
-                specs = {services[name].name: self._spec_of(name) for name in path}
-                copied = RequestPath(
-                    self._cluster, [services[name] for name in path], specs, {}, self._sweeps.load.workload
-                )
-                self._servers = SwarmCopy(copied, "a traced copy", is_new=True)
-                if not self._sweeps.background.roles.both:  # or else it would take jobs that are judged
-                    self._servers.start()
+            self._find_runtimes()
+            if servers := self._runtimes.keys() - self._roles.workers:
+                self._create_servers(servers, calls())
 
     def run(self) -> ChangedCodeAudit:
         if self._runtimes and not self._failure:
@@ -93,6 +75,32 @@ class Tracer:
         if self._servers is not None:
             self._servers.close()
         self._traces.close()
+
+    def _find_runtimes(self) -> None:
+        wanted = {change.runtime for change in self._changes} - {""}
+        images = {name: pinned_image_of(new_spec_of(self._release, name)) for name in self._changed}
+        for name in sorted(self._changed) if wanted else ():
+            if found := runtimes_in(containers_of(self._cluster, [self._release.services[name].id]), wanted):
+                self._runtimes[name] = found
+        # A worker may be a loop in a shell, which starts its runtime only sometimes.
+        of_image = {images[name]: found for name, found in self._runtimes.items()}
+        for name in self._changed & self._roles.workers:
+            if images[name] in of_image:
+                self._runtimes.setdefault(name, of_image[images[name]])
+
+    def _create_servers(self, servers: Set[str], graph: CallGraph) -> None:
+        load = self._sweeps.load
+        path = graph.between(name_in_stack(load.entrance), servers)
+        for name in servers:
+            if name not in path or any(call.caller not in path for call in graph.calls_to(name)):
+                self._doubts[name] = f"a copy of {name} cannot get all its requests"
+        if path:
+            services = [self._release.services[name] for name in path]
+            specs = {service.name: self._spec_of(name) for name, service in zip(path, services, strict=True)}
+            copied = RequestPath(self._cluster, services, specs, {}, load.workload)
+            self._servers = SwarmCopy(copied, "a traced copy", is_new=True)
+            if not self._roles.both:  # or else it would take jobs that are judged
+                self._servers.start()
 
     def _trace(self) -> None:
         sweeps = self._sweeps
@@ -110,11 +118,10 @@ class Tracer:
             target = servers.address
             sweeps.files.exercise(target)
             self._read()
-        # Most changes need no worker, whose start takes the longest.
+        # A worker's start takes the longest.
         if self._reports.has_run_all(number for number, change in enumerate(self._changes) if change.runtime):
             return
-        roles = sweeps.background.roles
-        specs = {name: self._spec_of(name) for name in self._runtimes.keys() & roles.workers}
+        specs = {name: self._spec_of(name) for name in self._runtimes.keys() & self._roles.workers}
         workers = WorkerCopies(self._cluster, self._release, jobs, specs, "traced")
         with workers.running():
             containers = dict(workers.containers)
@@ -122,7 +129,7 @@ class Tracer:
                 if servers and (key := servers.ids.get(self._release.services[name].name)):
                     jobs.add_copy(key, name)
                     containers.update((name, each) for each in containers_of(self._cluster, [key]))
-            if specs or roles.both:
+            if specs or self._roles.both:
                 self._cause_jobs(jobs, target)
                 self._read()
             workers.check()
@@ -145,10 +152,8 @@ class Tracer:
             )
             return NotYet("they are waiting or running") if is_running else Done(diverted)
 
-        # A scheduler only enqueues jobs.
-        unobserved = self._sweeps.background.roles.unobserved & self._runtimes.keys() - set(
-            map(jobs.producer_of, jobs.deliveries)
-        )
+        schedulers = set(map(jobs.producer_of, jobs.deliveries))
+        unobserved = (self._roles.unobserved - schedulers) & self._runtimes.keys()
         for _ in range(_MAX_SWEEPS):
             since = clock.now()
             self._sweeps.files.exercise(target)
@@ -162,10 +167,9 @@ class Tracer:
         """Run the healthcheck and the stop of each copy, which the stack's own tasks have had too."""
         for name, (node, key, _) in containers.items():
             spec = new_spec_of(self._release, name)
-            image = node.client.api.inspect_image(lookup(spec, "TaskTemplate.ContainerSpec.Image"))
-            test = lookup(spec, "TaskTemplate.ContainerSpec.Healthcheck.Test") or lookup(
-                image, "Config.Healthcheck.Test"
-            )
+            image = node.client.api.inspect_image(pinned_image_of(spec))
+            test = lookup(spec, "TaskTemplate.ContainerSpec.Healthcheck.Test")
+            test = test or lookup(image, "Config.Healthcheck.Test")
             if test and test[1:]:
                 command = ["/bin/sh", "-c", *test[1:]] if test[0] == "CMD-SHELL" else test[1:]
                 node.client.api.exec_start(node.client.api.exec_create(key, command), detach=True)

@@ -33,6 +33,7 @@ def test_the_tracer_goes_on_only_while_a_line_is_left(monkeypatch, script, line,
     ("script", "reason"),
     [
         ({"silent": "worker"}, "worker did not report what it ran"),
+        ({"silent": "worker", "with_runtime": ["web"]}, "worker did not report what it ran"),
         ({"crashing": "worker"}, "worker exited"),
         ({"crashing": "web"}, "web exited"),
         ({"diverted_sweeps": 9}, "the copy of worker may not have got its jobs"),
@@ -53,7 +54,7 @@ def test_a_line_that_may_have_run_unseen_is_unknown(monkeypatch, script, reason)
     ("script", "reason"),
     [
         ({"sources": [ChangedSource("Main.java")]}, "only Python, Ruby and plain JavaScript are traced (Main.java)"),
-        ({"runtimes": []}, "no copy loaded the file as it is in the repository (shop.py)"),
+        ({"with_runtime": []}, "no copy loaded the file as it is in the repository (shop.py)"),
         ({"obstacle": "Locust tasks fail"}, "Locust tasks fail (shop.py)"),
     ],
 )

@@ -33,7 +33,7 @@ class TracedStack:
     worker: Sequence[int] = ()
     at_stop: Sequence[int] = ()
     sources: Sequence[ChangedSource] = (SHOP,)
-    runtimes: Sequence[str] = ("python",)
+    with_runtime: Sequence[str] = ("web", "worker")
     silent: str = ""
     """The service whose runtime ignores the hook."""
     crashing: str = ""
@@ -76,8 +76,8 @@ class TracedStack:
         replace(tracer, "Traces", lambda _: traces)
         replace(tracer, "SwarmCopy", lambda *_, **__: servers)
         replace(tracer, "WorkerCopies", lambda *_: workers)
-        replace(tracer, "containers_of", lambda *_: [(node, "key", "task")])
-        replace(tracer, "runtimes_in", lambda _, wanted: wanted.intersection(self.runtimes))
+        replace(tracer, "containers_of", lambda _, keys: [(node, keys[0], "task")])
+        replace(tracer, "runtimes_in", lambda own, wanted: wanted if own[0][1] in self.with_runtime else set())
         replace(tracer, "name_in_stack", lambda _: "web")
         replace(tracer, "node_of", lambda _: "id")
         replace(tracer, "await_copy", lambda *_: None)
