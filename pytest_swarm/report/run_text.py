@@ -53,7 +53,7 @@ def changes_and_routes(run: RunSummary) -> list[Listing]:
 
 
 def changes_caveat(run: RunSummary) -> str:
-    return "" if run.audits and run.audits.changed_code else _CHANGES_UNKNOWN
+    return "" if run.concluded.changed_code else _CHANGES_UNKNOWN
 
 
 def _listing(title: str, shown: Sequence[str], count: int) -> Listing:

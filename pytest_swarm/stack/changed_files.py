@@ -1,4 +1,4 @@
-"""States that a passing release without sweeps may never have run the code that it changes. Pure."""
+"""States that a pass may never have run its change, if that has no sweep, or is not in a file with code. Pure."""
 
 from __future__ import annotations
 
@@ -17,7 +17,8 @@ class ChangedFilesExplainer(Explainer):
 
     def applies_to(self, run: Measured) -> bool:
         names = Versions.of(run).names
-        return run.status is Status.PASSED and bool(names and names.changed_files) and run.audits.changed_code is None
+        is_stated = str(run.audits.changed_code or "")
+        return run.status is Status.PASSED and bool(names and names.changed_files) and not is_stated
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         yield Section.CLOSING_NOTE.routine(_NOTE, untested="whether the changed code ran")

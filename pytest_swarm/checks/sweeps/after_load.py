@@ -111,7 +111,7 @@ class AfterLoad:
         obstacle = self._obstacle_to_copies()
         # A further sweep would only delay the failure, and change the data that the experiments need.
         if sweeps.failing_tasks():
-            obstacle = obstacle or "Locust tasks fail on the new version"
+            obstacle = obstacle or "requests fail on the new version"
         with contextlib.closing(Tracer(sweeps)) as tracer:
             tracer.prepare(lambda: self._graph, obstacle)
             yield tracer.run

@@ -174,3 +174,11 @@ def test_an_unproven_load_is_red_if_it_fails_its_test(reports) -> None:
 
     assert text(summary.find("h2")).startswith("❌ FAILED")
     assert text(summary.find("table/tbody/tr/td")) == "❌"
+
+
+def test_a_change_without_code_is_not_said_to_have_run(reports, monkeypatch) -> None:
+    audit = TracedStack(monkeypatch, sources=[]).trace()
+
+    for report in reports(release(Audits(release=structs.replace(RELEASE, names=NAMES), changed_code=audit))):
+        assert "We do not know whether the changed files ran" in text(report)
+        assert "the changed code may not have run" in text(report)
