@@ -73,5 +73,10 @@ def log(lines_per_second):
 
 threading.Thread(target=log, args=[int(os.environ.get("LINES_PER_SECOND", 0))], daemon=True).start()
 with Server(("", 8000), Handler) as server:
-    signal.signal(signal.SIGTERM, lambda *_: threading.Thread(target=server.shutdown).start())
-    server.serve_forever(poll_interval=0.2)
+    # A handler that starts a thread can deadlock the loop that starts the requests' threads.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    threading.Thread(target=server.serve_forever, args=[0.2]).start()
+    with contextlib.suppress(KeyboardInterrupt):
+        while True:
+            time.sleep(0.05)
+    server.shutdown()
