@@ -51,7 +51,9 @@ class JobEffects:
         self._redelivery_seconds = _REDELIVERY_SECONDS * factor
         self._quiet_seconds = JOB_SECONDS
         """How long the count may stand still while a job is on its way."""
-        self._steady: list[Span] = []
+        self._on_new: Span = (0.0, 0.0)
+        self._missing_on_new = 0
+        self._last_sweeps = math.inf
         self._final: list[EffectCount] = []
         """The counts of a new version that has none of the effects."""
         self.resumed = 0.0
@@ -126,7 +128,8 @@ class JobEffects:
                 self._final = [replace(count, is_idle=is_idle) for count in counts]
         # A broker may drop the jobs of a worker that is still starting, and a rollback may cut the last ones.
         firsts = [time for each in self.read() for time in each.effects if time >= began]
-        self._steady.append((min(firsts, default=began), ended - self._quiet_seconds))
+        self._on_new = min(firsts, default=began), ended - self._quiet_seconds
+        self._missing_on_new = self._missing_until(self._on_new[1])
 
     def conclude(self, explained: Callable[[], Sequence[float]], *, is_only_witness: bool) -> None:
         """Wait until no missing row can be merely late. `explained` returns the jobs that a broker accounts for."""
@@ -150,20 +153,24 @@ class JobEffects:
         if not (rows := missing()):
             return
         # Enough later jobs also show whether the version gives only some rows their effect.
-        began = self.cause(lambda since: self.rows_since(since) >= _STEADY_ROWS, _STEADY_ROWS)
+        self._last_sweeps = self.cause(lambda since: self.rows_since(since) >= _STEADY_ROWS, _STEADY_ROWS)
         _wait(lambda: not missing(), max(rows) + self._redelivery_seconds - clock.now())
         seconds = _DRAIN_FACTOR * self._redelivery_seconds
         if is_only_witness and not _wait(is_decided, seconds):
             self.reached_limits.append(f"the workers did not catch up with their jobs within {seconds:g} s")
             self.abandon()
-        self._steady.append((began, math.inf))
 
     def counts(
         self, explained: Sequence[float], state_at: Callable[[float], State], *, has_errors: bool
     ) -> list[EffectCount]:
         """Return a count for each effect. With errors of a new worker, a missing effect is no change of design."""
-        steady = [] if has_errors else self._steady
+        # If some rows of the new version got their effects later, it had a backlog, and later losses seem to be its own.
+        had_backlog = self._missing_until(self._on_new[1]) < self._missing_on_new
+        steady = [] if has_errors else [(self._last_sweeps, math.inf), *([] if had_backlog else [self._on_new])]
         return self._final or [count_of(each, unexplained(each, explained), steady, state_at) for each in self.known]
+
+    def _missing_until(self, moment: float) -> int:
+        return sum(time <= moment for each in self.known for time in each.missing())
 
     def _pause_during_sweeps(self, tables: TableWatch) -> float:
         """Return when the workers were resumed."""

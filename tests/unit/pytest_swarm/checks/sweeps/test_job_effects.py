@@ -211,3 +211,18 @@ def test_a_backlog_that_stalls_behind_failing_jobs_is_not_lost(shop):
     shop.is_in_order = True
 
     assert shop.count().lost == {State.UPDATE: 4}
+
+
+def test_a_loss_behind_a_backlog_of_the_new_version_is_no_change_of_design(shop):
+    shop.learn()
+    delays = iter([0.1, *[30] * 30])
+
+    def job(_):
+        shop.delay = next(delays)
+        return [INVOICE]
+
+    shop.run(State.NEW, job, orders=25)
+    shop.run(State.OLD_WEB, lambda _: [], orders=3)
+    shop.run(State.WORKER_STOP, lambda _: [INVOICE])
+
+    assert shop.count().total_lost == 3
