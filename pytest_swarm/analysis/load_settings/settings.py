@@ -228,6 +228,8 @@ def _parse(keywords: Mapping[str, Any]) -> LoadSettings:
     _read_request(values)
     if extra := [name for name in locustfile.OWN_KEYWORDS if values.get(name)]:
         raise invalid("locustfile", "is missing: add {use.locustfile}, or remove {extra}", extra=_names(extra))
+    if values.get("sweep") is False:
+        values["crawl"] = False
     for name in locustfile.OWN_KEYWORDS:
         values.pop(name, None)
     has_body = values.get("body") is not None or values.get("method") in METHODS_WITH_BODY

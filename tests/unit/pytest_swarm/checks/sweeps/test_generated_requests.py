@@ -55,9 +55,15 @@ def test_a_new_link_only_warns_although_its_error_is_logged(stack):
 
 @pytest.mark.parametrize(
     ("keywords", "is_swept"),
-    [({"rate": 5}, True), ({"requests": None}, True), ({"rate": 5, "duration": 9}, False), ({"requests": 9}, False)],
+    [
+        ({"rate": 5}, True),
+        ({"requests": None}, True),
+        ({"rate": 5, "duration": 9}, False),
+        ({"requests": 9}, False),
+        ({"rate": 5, "sweep": False}, False),
+    ],
 )
-def test_a_load_that_ends_by_itself_is_not_held_up_by_sweeps(keywords, is_swept):
+def test_only_a_built_in_load_that_outlasts_the_release_gets_sweeps(keywords, is_swept):
     assert parse_settings({"crawl": True, **keywords}).sweeps_own_page == is_swept
 
 
