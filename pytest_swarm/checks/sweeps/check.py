@@ -147,6 +147,8 @@ class SweepsCheck(Check):
     def _start_stand_in(self) -> None:
         """Start it before the load too, which its start could make late."""
         swarm = self._load.swarm
+        if swarm.running_loads:  # the mixes would disturb a load that outlasts this one
+            return
         if has_local_network(swarm) and (error := self._start_file(*start_page_project(self._load.workload))):
             swarm.progress.note(f"the application's links were not followed: {error}")
 
