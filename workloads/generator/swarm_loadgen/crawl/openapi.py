@@ -20,6 +20,8 @@ DOCUMENTS = (
 )
 _WRAPPERS = ("", "data", "results", "items", "content")
 _PARAMETER = re.compile(r"([\w-]*)/\{([^}]+)\}")
+_LINK = re.compile(r'^(?:/|http)\S*$|(?<=href=")[^"]+')
+"""A whole value, or a link in a fragment of a page."""
 _MAX_FOLDERS = 5
 _MAX_ITEMS = 20
 _MAX_DEPTH = 8
@@ -52,8 +54,7 @@ class KnownValues:
         for owner, name, value in _members(content, resource, _MAX_DEPTH):
             for key in (words(name), f"{_noun(owner)} {words(name)}"):
                 found.setdefault(key, {})[value] = None
-            if isinstance(value, str) and value.startswith(("/", "http")):
-                yield absolute(url, value)
+            yield from (absolute(url, address) for address in _LINK.findall(str(value)))
         self._values |= {key: list(values)[:_CANDIDATES] for key, values in found.items()}
 
     def of(self, name: str, resource: str) -> list[object]:

@@ -17,6 +17,8 @@ from swarm_loadgen.markup import Tag, tags_of
 
 _IN_TEXT = re.compile(r"""https?://[\w.:-]+/[\w/.?=&%~-]*(?<!\.)|(?<=["'])/\w[\w/.?=&%~-]*(?=["'])""")
 _ADDRESS_ATTRIBUTES = ("data-", "hx-get", "src")
+_LAYOUT = re.compile(r"\bblock(?!\S)")
+"""Ends classes such as `btn-block`, which block nobody."""
 _CHOICES = ("select", "radio", "checkbox")
 _ENDS_A_RECORD = phrases("cancel|close|reject|decline|void|discard")
 """The load may still need that record."""
@@ -85,7 +87,7 @@ def _label_and_hints(tags: Sequence[Tag], index: int) -> tuple[str, str]:
     own = [tags[index], *_inside(tags, index, _MAX_TAGS_OF_LABEL)] if tags[index].name in ("a", "button") else []
     own = [tag for tag in own if "badge" not in tag.attributes.get("class", "")]  # a red counter is no warning
     hints = (value for tag in own or [tags[index]] for name, value in tag.attributes.items() if name != "href")
-    return " ".join(tag.text.strip() for tag in own)[:80], " ".join(hints)[:400]
+    return " ".join(tag.text.strip() for tag in own)[:80], _LAYOUT.sub("", " ".join(hints)[:400])
 
 
 def _form(page: str, form: Tag, tags: Sequence[Tag]) -> Form:
@@ -126,14 +128,15 @@ def _field(tags: Sequence[Tag], index: int, kind: str) -> FormField:
     if kind in _CHOICES:
         chosen = [option for option, tag in options if {"selected", "checked"} & tag.attributes.keys()]
         value = next(iter(chosen or [option for option, _ in options if kind == "select"]), "")
+    is_scripted = kind == "select" and not options  # a script would add its choices
     length = own.get("maxlength", "")
     return FormField(
         index=index,
-        type=kind,
+        type="text" if is_scripted else kind,
         name=own["name"],
         hints=f"{own.get('placeholder', '')} {own.get('id', '')}",
         value=value,
-        is_required="required" in own,
+        is_required=is_scripted or "required" in own,
         options=tuple((option, tag.text) for option, tag in options),
         min=own.get("min", ""),
         max=own.get("max", ""),

@@ -52,7 +52,7 @@ def test_a_blank_form_is_filled_in_and_keeps_its_token():
         <input type="email" name="to"><input name="off" disabled><input type="checkbox" name="urgent">
         <select name="kind"><option value="">None<option value="bug">Bug</select>
         <input type="radio" name="size" value="s"><input type="radio" name="size" value="m" checked>
-        <button type="button">Cancel</button><button name="save" value="1">Save</button></form>""")[1]
+        <button type="button">Cancel</button><button name="save" value="1" class="btn-block">Save</button></form>""")[1]
 
     assert form.target == f"{SITE}/notes/"
     assert dict(form.filled("word", TODAY)) == {
@@ -67,9 +67,9 @@ def test_a_blank_form_is_filled_in_and_keeps_its_token():
 
 def test_a_form_that_edits_something_gets_only_what_it_requires():
     (form,) = offered("""<form method="post"><input name="name" value="Shop"><input name="allowed_ip">
-        <textarea name="reason" required></textarea></form>""")[1]
+        <textarea name="reason" required></textarea><select name="tz"></select></form>""")[1]
 
-    assert form.filled("word", TODAY) == [("name", "Shop"), ("allowed_ip", ""), ("reason", "word")]
+    assert form.filled("word", TODAY) == [("name", "Shop"), ("allowed_ip", ""), ("reason", "word"), ("tz", "UTC")]
 
 
 def test_new_routes_come_first_and_a_folder_of_articles_ends():
