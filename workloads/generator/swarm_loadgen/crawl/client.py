@@ -15,6 +15,7 @@ from swarm_loadgen.crawl.danger import is_dangerous_link
 from swarm_loadgen.crawl.elements import PageLink
 from swarm_loadgen.reading_limits import MAX_JSON_BYTES
 from swarm_loadgen.record import ClientRecord
+from swarm_loadgen.sweep.connections import close_connections
 from swarm_loadgen.user_file.events import headers_of
 
 Recording = Callable[[Mapping[str, Any]], ClientRecord]
@@ -42,16 +43,16 @@ class CrawlClient:
         self.origin = origin
         self._excluded = excluded
         self._record = record
-        self.session = requests.Session()
-        self.session.trust_env = False
-        self.session.cookies.update(cookies)
+        self._session = requests.Session()
+        self._session.trust_env = False
+        self._session.cookies.update(cookies)
         headers = [headers_of(request) for request in sent]
         for name, value in (pair for own in headers for pair in own.items()):
             is_constant = all(own.get(name) == value for own in headers)
             is_shared = (is_constant or _OF_A_SESSION.fullmatch(name)) and not _OF_A_REQUEST.fullmatch(name)
-            is_own_cookie = name.lower() == "cookie" and not self.session.cookies  # the file writes this header itself
+            is_own_cookie = name.lower() == "cookie" and not self._session.cookies  # the file writes this header itself
             if is_shared or is_own_cookie:
-                self.session.headers[name] = value
+                self._session.headers[name] = value
 
     def allows(self, url: str) -> bool:
         if not addresses.is_same_origin(url, self.origin) or is_dangerous_link(PageLink(url)):
@@ -80,8 +81,12 @@ class CrawlClient:
         history: list[requests.Response] = []
         while True:
             # FastHttpUser accepts any certificate, and these requests stay in a disposable cluster.
-            with self.session.request(method, url, allow_redirects=False, stream=True, verify=False, **keywords) as hop:
+            with self._session.request(
+                method, url, allow_redirects=False, stream=True, verify=False, **keywords
+            ) as hop:
                 hop._content = _start_of(hop)
+            # Some servers close a connection after an error without saying so, which would fail the next request.
+            close_connections(self._session)
             url = addresses.absolute(url, hop.headers.get("Location", ""))
             if not (hop.is_redirect and self.allows(url) and len(history) < _MAX_REDIRECTS):
                 hop.history = history

@@ -25,7 +25,6 @@ from swarm_loadgen.crawl.offers import Link, Offers
 from swarm_loadgen.crawl.pages import Form
 from swarm_loadgen.markers import typed_marker
 from swarm_loadgen.record import ANSWERED, ClientRecord
-from swarm_loadgen.sweep.connections import close_connections
 from swarm_loadgen.sweep.messages import FAILING_SECONDS, Generated, Order
 from swarm_loadgen.user_file.events import url_of
 
@@ -140,7 +139,6 @@ class _Crawl:
                 for link in self._unexplored():
                     self._read(link)
         finally:
-            close_connections(self._client.session)
             links = self._offers.links
             self.offered[user].update(link.route for link in links.values())
             for index, each in enumerate(self.sent):
@@ -154,7 +152,6 @@ class _Crawl:
         self._begin(self._user.client)
         replies = self._read_starts()
         if any(_is_denied(reply.record) for reply in replies):
-            close_connections(self._client.session)
             return False
         for reply in replies:
             self._learn(reply)

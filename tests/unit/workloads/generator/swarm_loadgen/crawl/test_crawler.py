@@ -27,6 +27,9 @@ class Site(Handler):
     def do_GET(self):
         server = self.server
         body = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
+        if getattr(self, "has_failed", False):  # as Uvicorn drops the connection after an exception
+            self.close_connection = True
+            return None
         if self.path.startswith("/login/"):
             return super().do_GET()
         server.seen.append((self.path, self.headers["Cookie"]))
@@ -35,6 +38,7 @@ class Site(Handler):
             status, content = 401, ""
         data = (content if isinstance(content, str) else json.dumps(content)).encode()
         media_type = "text/html" if isinstance(content, str) else "application/json"
+        self.has_failed = status == 500
         self.send_response(status)
         self.send_header("Location", "/logout")
         self.send_header("Content-Type", "text/event-stream" if self.path == "/events" else media_type)
