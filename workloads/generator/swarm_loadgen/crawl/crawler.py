@@ -6,7 +6,6 @@ The control explores, and keeps what works twice. Each later crawl repeats that,
 from __future__ import annotations
 
 import dataclasses
-import itertools
 import secrets
 import time
 from collections import Counter
@@ -190,15 +189,21 @@ class _Crawl:
         return [self._send("GET", link.url, link.route) for link in self._user.starts]
 
     def _try_usual_places(self) -> None:
+        """Some applications respond to any path, so a guess counts only if it is data that offers something."""
+        offers = self._offers
+        offers.add([PageLink(f"{self._client.origin}/")])
         folders = openapi.folders_of(link.url for link in self._user.starts)
-        self._offers.add(PageLink(self._client.origin + path) for path in (*folders, "/sitemap.xml"))
-        for name, folder in itertools.product(openapi.DOCUMENTS, folders):
-            link = Link.of(self._client.origin + folder + name)
-            if self._offers.document is None and self._client.allows(link.url) and self._may_explore():
-                reply = self._send("GET", link.url, link.route)
-                # A single-page application returns its page for any path.
-                if "json" in reply.media_type and _works(reply.record):
-                    self._note(link, reply)
+        documents = [folder + name for name in openapi.DOCUMENTS for folder in folders]
+        for path in (*folders[1:], "/sitemap.xml", *documents):
+            link = Link.of(self._client.origin + path)
+            if (offers.document and path in documents) or not (self._client.allows(link.url) and self._may_explore()):
+                continue
+            reply = self._send("GET", *link)
+            before = len(offers.links), offers.document
+            if _works(reply.record) and "html" not in reply.media_type:
+                self._learn(reply, submits=False)
+            if (len(offers.links), offers.document) != before:
+                self._note(link, reply)
 
     def _unexplored(self) -> Iterator[Link]:
         while True:

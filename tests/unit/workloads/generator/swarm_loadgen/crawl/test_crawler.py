@@ -57,7 +57,9 @@ class Site(Handler):
             return (200, "saved") if form["token"] == [server.token] and form["text"] else (403, "")
         others = {"/openapi.json": (200, DOCUMENT), "/api/orders": (200, [{"id": 41}]), "/api/orders/41": (200, {})}
         others |= {"/once": (200 if server.paths.count("/once") == 1 else 410, "x"), "/broken": (500, "")}
-        return (others | {"/away": (302, "")}).get(self.path, (200, "x") if self.path in LINKS else (404, ""))
+        return (others | {"/away": (302, ""), "/api/": (200, {}), "/sitemap.xml": (200, "any page")}).get(
+            self.path, (200, "x") if self.path in LINKS else (404, "")
+        )
 
 
 @contextlib.contextmanager
