@@ -8,8 +8,6 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 
-from msgspec.structs import replace
-
 from pytest_swarm.analysis.audits.release.jobs import UNFINISHED, EffectCount, JobsAudit, WorkerStop
 from pytest_swarm.analysis.audits.release.observations import Aspect, Cell, Judgment, Row, Subject, gap
 from pytest_swarm.analysis.audits.release.states import State
@@ -19,7 +17,7 @@ from pytest_swarm.checks.sweeps.jobs.brokers.probe.job import Fate
 from pytest_swarm.checks.sweeps.jobs.brokers.states import QueueName, Queues
 from pytest_swarm.checks.sweeps.jobs.brokers.watch import Brokers
 from pytest_swarm.checks.sweeps.jobs.containers import is_any_busy
-from pytest_swarm.checks.sweeps.jobs.effects import with_effects
+from pytest_swarm.checks.sweeps.jobs.effects import unfinished, with_effects, with_outcomes
 from pytest_swarm.checks.sweeps.jobs.job_watch import JobWatch
 from pytest_swarm.checks.sweeps.jobs.ledger import Delivery, audit_of, with_doubts
 from pytest_swarm.checks.sweeps.service_roles import ServiceRoles
@@ -128,22 +126,10 @@ class BackgroundWork:
         """Complete the count of the effects, unless a fault may have lost jobs. The stack's own workers run again."""
         if is_disturbed:
             self.effects.abandon()
-        self._periods[State.WORKER_STOP] = self._periods.get(State.WORKER_STOP, (math.inf,))[0], clock.now()
-
-        def explained() -> list[float]:
-            self.jobs.refresh()
-            return self._explained()
-
-        self.effects.conclude(explained, is_only_witness=bool(self._unread))
-        has_lost = any(State.WORKER_STOP in count.lost for count in self._effect_counts())
-        stops = {name: stop for name, stop in self.stops.items() if isinstance(stop, WorkerStop)}
-        # Of several workers, those that were caught in a query are the ones with a job.
-        busy = [name for name in stops if stops[name].held] or list(stops)
-        for name in self.counted_by_effects.intersection(busy):
-            stop = stops[name]
-            if has_lost or stop.held:
-                outcome = "lost" if has_lost else "returned" if stop.has_cut_hold else "finished"
-                self.stops[name] = replace(stop, outcome=outcome, met_backlog=True)
+        self._periods[State.WORKER_STOP] = self._stops_began, clock.now()
+        self.effects.conclude(lambda: self._explained(self.jobs.refresh()), is_only_witness=bool(self._unread))
+        stops = [stop for name in self.counted_by_effects if isinstance(stop := self.stops.get(name), WorkerStop)]
+        self.stops |= {stop.service: stop for stop in with_outcomes(stops, self._effect_counts())}
 
     def discard(self, state: State) -> None:
         """Forget the sweeps of this state. Their jobs get no rows."""
@@ -213,7 +199,8 @@ class BackgroundWork:
         overdue = {each.job.number for each in self.jobs.overdue()}
         yield from rows.of_others((each for each in others if not is_disturbed(*_span(each))), overdue)
         yield from rows.of_queues(self.jobs.deliveries)
-        yield from rows.of_effects(self._effect_counts(), self._repeated_jobs())
+        surpluses = self.effects.surpluses(self.jobs.first_pause, self._stops_began)
+        yield from rows.of_effects(self._effect_counts(), surpluses)
         for name, stop in self.stops.items():
             yield from rows.of_stop(stop) if isinstance(stop, WorkerStop) else [rows.untested_stop(name, stop)]
         for name, state in self._backlogs:
@@ -243,29 +230,16 @@ class BackgroundWork:
     def close(self) -> None:
         self._brokers.close()
 
+    @property
+    def _stops_began(self) -> float:
+        return self._periods.get(State.WORKER_STOP, (math.inf,))[0]
+
     def _effect_counts(self, *, has_errors: bool = False) -> list[EffectCount]:
-        return self.effects.counts(self._explained(), self._state_at, has_errors=has_errors)
+        return self.effects.counts(self._explained(self.jobs.deliveries), self._state_at, has_errors=has_errors)
 
-    def _explained(self) -> list[float]:
-        """Return when each job was enqueued that a broker shows as unfinished, so that it lacks its effect."""
-        latest = {each.job.origin: each for each in self.jobs.deliveries}
-        stalled = {name.name for name in self.queues.stalled}
-        times = []
-        for origin, each in latest.items():
-            is_unfinished = each.fate not in (Fate.FINISHED, Fate.UNKNOWN) or each.is_open or each.is_set_aside
-            # A table may only mirror the jobs of a broker that cannot be read.
-            is_passed_over = each.fate is Fate.WAITING and each.is_due and each.job.queue not in stalled
-            is_mirror = is_passed_over and each.job.queue in self._brokers.tables.names
-            if (is_unfinished and not is_mirror) or self.jobs.at_stops.get(origin) is Fate.UNKNOWN:
-                times.append(each.job.enqueued)
-        return times
-
-    def _repeated_jobs(self) -> Iterator[tuple[State, str, int]]:
-        """Yield the surplus of each effect. In a mix, a broker may also give each job to the paused workers."""
-        stops_began = self._periods.get(State.WORKER_STOP, (math.inf,))[0]
-        for each in self.effects.known:
-            yield State.NEW, each.table, each.surplus(self.jobs.first_pause)
-            yield State.WORKER_STOP, each.table, each.surplus(math.inf) - each.surplus(stops_began)
+    def _explained(self, deliveries: Sequence[Delivery]) -> list[float]:
+        tables = set(self._brokers.tables.names) - {name.name for name in self.queues.stalled}
+        return list(unfinished(deliveries, tables, self.jobs.at_stops))
 
     def _untested_jobs(self) -> Iterator[tuple[str, Sequence[State], str]]:
         """Yield the services whose jobs were not tested, with the states and the reason."""

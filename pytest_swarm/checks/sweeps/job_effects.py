@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent import futures
 
 from msgspec.structs import replace
@@ -164,10 +164,16 @@ class JobEffects:
         self, explained: Sequence[float], state_at: Callable[[float], State], *, has_errors: bool
     ) -> list[EffectCount]:
         """Return a count for each effect. With errors of a new worker, a missing effect is no change of design."""
-        # If some rows of the new version got their effects later, it had a backlog, and later losses seem to be its own.
+        # Later losses seem to be those of the new version, if it had a backlog.
         had_backlog = self._missing_until(self._on_new[1]) < self._missing_on_new
         steady = [] if has_errors else [(self._last_sweeps, math.inf), *([] if had_backlog else [self._on_new])]
         return self._final or [count_of(each, unexplained(each, explained), steady, state_at) for each in self.known]
+
+    def surpluses(self, mixes_began: float, stops_began: float) -> Iterator[tuple[State, str, int]]:
+        """Yield the repeated jobs of each effect. In a mix, a broker may also give each job to the paused workers."""
+        for each in self.known:
+            yield State.NEW, each.table, each.surplus(mixes_began)
+            yield State.WORKER_STOP, each.table, each.surplus(math.inf) - each.surplus(stops_began)
 
     def _missing_until(self, moment: float) -> int:
         return sum(time <= moment for each in self.known for time in each.missing())

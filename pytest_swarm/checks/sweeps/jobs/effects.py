@@ -9,11 +9,14 @@ from __future__ import annotations
 import dataclasses
 import math
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from pytest_swarm.analysis.audits.release.jobs import EffectCount
+from msgspec.structs import replace
+
+from pytest_swarm.analysis.audits.release.jobs import EffectCount, WorkerStop
 from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.analysis.responses.significance import is_significant
 from pytest_swarm.checks.sweeps.jobs.brokers.probe.job import Fate
 from pytest_swarm.checks.sweeps.jobs.brokers.probe.table_rows import Activity
 from pytest_swarm.checks.sweeps.jobs.brokers.table_queues import MIN_HELD_ROWS
@@ -21,6 +24,8 @@ from pytest_swarm.checks.sweeps.jobs.ledger import Delivery
 
 _READING_SECONDS = 1.5
 """The tables are read one after another, so an effect may show one reading before its cause."""
+_LOSS_FACTOR = 4
+_LOSS_LEVEL = 0.01
 
 Span = tuple[float, float]
 
@@ -91,6 +96,17 @@ def written_by_workers(tables: Mapping[str, Activity]) -> list[str]:
     return [name for name, table in quiet.items() if table.drained or (table.changes_later and not table.held)]
 
 
+def unfinished(
+    deliveries: Sequence[Delivery], tables: Collection[str], at_stops: Mapping[int, Fate]
+) -> Iterator[float]:
+    """Yield when each job was enqueued that a broker shows as unfinished. `tables` may only mirror another broker."""
+    for origin, each in {each.job.origin: each for each in deliveries}.items():
+        is_unfinished = each.fate not in (Fate.FINISHED, Fate.UNKNOWN) or each.is_open or each.is_set_aside
+        is_passed_over = each.fate is Fate.WAITING and each.is_due and each.job.queue in tables
+        if (is_unfinished and not is_passed_over) or at_stops.get(origin) is Fate.UNKNOWN:
+            yield each.job.enqueued
+
+
 def unexplained(effect: JobEffect, explained: Sequence[float]) -> list[float]:
     """Return the missing rows, without one for each job that a broker has seen to fail, be cut, or wait."""
     missing = effect.missing()
@@ -102,18 +118,37 @@ def unexplained(effect: JobEffect, explained: Sequence[float]) -> list[float]:
 def count_of(
     effect: JobEffect, missing: Sequence[float], steady: Sequence[Span], state_at: Callable[[float], State]
 ) -> EffectCount:
-    """Rows that lack their effect in a `steady` time, with one undisturbed version, show that it has other effects."""
+    """Rows that lack their effect in a `steady` time, with one undisturbed version, show that it has other effects.
+
+    A state then loses jobs only if it lacks a far larger share.
+    """
+    lacking, usual = (
+        sum(began <= time <= ended for time in times for began, ended in steady) for times in (missing, effect.rows)
+    )
     states = Counter(map(state_at, missing))
     del states[State.MIGRATION]  # it may add rows itself
-    has_changed = any(began <= time <= ended for time in missing for began, ended in steady)
+    added = Counter(map(state_at, effect.rows))
+
+    def is_loss(rows: int, total: int) -> bool:
+        is_larger = rows * usual > _LOSS_FACTOR * lacking * total
+        return not lacking or (is_larger and is_significant(rows, total, usual, lacking, _LOSS_LEVEL))
+
     return EffectCount(
         source=effect.source,
         table=effect.table,
         rows=len(effect.rows),
         done=len(effect.rows) - len(effect.missing()),
-        lost={} if has_changed else dict(states),
-        has_changed=has_changed,
+        lost={state: rows for state, rows in states.items() if is_loss(rows, added[state])},
+        has_changed=bool(lacking),
     )
+
+
+def with_outcomes(stops: Sequence[WorkerStop], counts: Sequence[EffectCount]) -> Iterator[WorkerStop]:
+    """Yield the stops that the effects decide. Of several workers, those that were caught in a query had the jobs."""
+    has_lost = any(State.WORKER_STOP in count.lost for count in counts)
+    for stop in [stop for stop in stops if stop.held] or (stops if has_lost else ()):
+        outcome = "lost" if has_lost else "returned" if stop.has_cut_hold else "finished"
+        yield replace(stop, outcome=outcome, met_backlog=True)
 
 
 def with_effects(deliveries: Sequence[Delivery], effect: JobEffect) -> Iterator[Delivery]:

@@ -2,6 +2,8 @@
 
 import math
 
+import pytest
+
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.sweeps.jobs.brokers.probe.job import Fate, Job
 from pytest_swarm.checks.sweeps.jobs.brokers.probe.table_rows import Activity
@@ -57,3 +59,14 @@ def test_an_effect_settles_the_outcome_of_the_job_that_came_with_its_row():
     settled = with_effects(deliveries, effect([10, 20, 30], [11, 31]))
 
     assert [each.fate for each in settled] == ["finished", "unknown", "unknown", "unknown", "finished"]
+
+
+@pytest.mark.parametrize(("lacking", "lost"), [(1, {State.WORKER_STOP: 8}), (10, {})])
+def test_a_few_rows_of_a_steady_time_do_not_hide_the_losses_of_a_stop(lacking, lost):
+    missing = [*range(8), *range(20, 20 + lacking)]
+
+    count = count_of(
+        effect(range(40), []), missing, [(10, 40)], lambda time: State.WORKER_STOP if time < 10 else State.NEW
+    )
+
+    assert (count.has_changed, count.lost) == (True, lost)
