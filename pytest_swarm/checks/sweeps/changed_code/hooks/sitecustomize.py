@@ -63,7 +63,7 @@ def _is_wanted(path: str) -> bool:
     if path not in _waiting:
         _waiting[path] = {}
         if os.path.basename(path) in _NAMES:
-            with contextlib.suppress(OSError, SyntaxError, ValueError):
+            with contextlib.suppress(OSError, SyntaxError, ValueError, RecursionError):
                 _load(path)
     return bool(_waiting[path])
 
@@ -118,10 +118,11 @@ def _trace() -> None:
     sys.addaudithook(on_audit)
 
 
-_report("process", "python", os.getpid(), "inf")
+_IS_SUPPORTED = hasattr(sys, "addaudithook")  # since 3.8
+_report("process", "python", os.getpid(), "inf" if _IS_SUPPORTED else 0)
 if hasattr(sys, "monitoring"):
     _monitor(sys.monitoring)
-else:
+elif _IS_SUPPORTED:
     _trace()
 # The image may have a module of this name too.
 sys.path.remove(_FOLDER)

@@ -122,6 +122,14 @@ def test_the_own_sitecustomize_of_an_image_still_runs(tmp_path):
     assert program.reports.ran == {(0, 1)}
 
 
+def test_an_old_python_runs_untraced(tmp_path):
+    program = Program(tmp_path, "shop.py", "print('shop')")
+    as_before_3_8 = "import sys; sys.__dict__.pop('monitoring', 0); del sys.addaudithook; import sitecustomize, shop"
+
+    assert program.run(sys.executable, "-Sc", as_before_3_8) == "shop\n"
+    assert not program.is_complete
+
+
 def test_an_isolated_python_is_silent(tmp_path):
     program = Program(tmp_path, "shop.py", "print('shop')")
 
