@@ -12,7 +12,7 @@ from pytest_swarm.analysis.audits.release.schema import SchemaAudit, SchemaChang
 from pytest_swarm.analysis.audits.shutdown import Exemption, ShutdownAudit
 from pytest_swarm.analysis.load_settings.settings import parse_settings, until_stopped
 from pytest_swarm.runtime.messages import KEYWORDS
-from pytest_swarm.verdict.conclusion import without_routine
+from pytest_swarm.verdict.conclusion import verdict_of, without_routine
 from tests.unit.pytest_swarm.checks.sweeps.changed_code.traced_stack import TracedStack
 from tests.unit.pytest_swarm.verdict.releases import RELEASE, of_one_service, release
 from tests.unit.pytest_swarm.verdicts import audited, conclusion_of
@@ -96,3 +96,13 @@ def test_the_changed_tables_that_the_old_version_did_not_use_are_named(risky, ro
 
     assert conclusion.safety["rollout"] == rollout
     assert any(note.endswith("never read notes, and never inserted into notes and orders") for note in conclusion.notes)
+
+
+@pytest.mark.parametrize(("limit", "result"), [(0, "failed"), (0.4, "failed"), (0.5, "passed")])
+def test_a_demanded_share_fails_the_test_but_makes_no_step_unsafe(monkeypatch, limit, result):
+    audits = Audits(release=RELEASE, changed_code=TracedStack(monkeypatch, server=[2]).trace())
+
+    conclusion, problems = verdict_of(audited(audits, f"code_not_run={limit}"), KEYWORDS)
+
+    assert (conclusion.result, conclusion.safety["rollout"]) == (result, "partly tested")
+    assert [each.evidence[0].text for each in problems[:1]] == ["`refund` (shop.py:4)"] * (result == "failed")
