@@ -180,10 +180,11 @@ class SweepsCheck(Check):
 
     def _audit(self, schema: SchemaAudit) -> SweepAudit | None:
         """Return the sweeps' audit, or None if none was due."""
+        # The control of a rollback alone is the new version. The verdict says that only the load has tested that.
+        if not self._has_file and (self._sweeps is None or self._sweeps.reached == [State.ROLLED_BACK]):
+            return None
         if self._sweeps is not None:
             return self._sweeps.audit(list(dict.fromkeys(self._limits)), schema, self._observers.cpu.samples)
-        if not self._has_file:  # the verdict then says that only the load has tested the release
-            return None
         if self._not_swept:
             limits = tuple(self._reached_limits)
             return SweepAudit(not_swept=self._not_swept, interruption=self._interruption or "", reached_limits=limits)

@@ -105,6 +105,8 @@ class ReleaseSweeps:
             return self.guard.undisturbed(load.generator.reader.records())
 
         def between_sweeps() -> None:
+            if any(route.startswith("POST ") for route in self.files.generated.routes):
+                self._tables.begin()  # this uses up a cached reading, which would lack the rows of the forms
             self._tables.begin()
             self._written.begin()
 
