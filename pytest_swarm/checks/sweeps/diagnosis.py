@@ -96,11 +96,13 @@ def _add_failures(groups: _Groups, failures: Mapping[TaskFailure, list[Cell]], r
         # A route that fails in one way has one cause, whichever users it affects later.
         group = None if failure.is_denied else by_symptom.get(symptom)
         # So has what follows an earlier failure of its task, or lacks a cause where its task or its login has one.
-        earlier = [first.example.follows, *(() if found[failure].has_fix else (failure.task, start_of(failure.task)))]
+        is_generated = failure.visitor is Visitor.GENERATED  # its task is only a list of unrelated requests
+        own = () if found[failure].has_fix or is_generated else (failure.task, start_of(failure.task))
+        earlier = [first.example.follows, *own]
         homes = [by_name[first.state, name] for name in earlier if (first.state, name) in by_name]
         if not found[failure].has_fix:
             homes += groups.broken_with(failure.status)
-        if failure.visitor is Visitor.GENERATED and not found[failure].has_fix:  # no experiment has separated it
+        if is_generated and not found[failure].has_fix:  # no experiment has separated it
             alike = [each for (_, status), each in by_symptom.items() if status == failure.status]
             homes += [each for each in alike if each is firsts.get(first.state)]
         if first.state.is_span and failure.is_denied:

@@ -159,6 +159,8 @@ class _Crawl:
     def _sign_in(self) -> bool:
         user = self._user
         own, responses = user.sign_in()
+        if own is None:
+            self.note = "the links and forms of a user class were not followed, because its further user did not start"
         origin = addresses.absolute(str(getattr(own, "host", "")), "/").rstrip("/")
         responses = [each for each in responses if addresses.is_same_origin(url_of(each.request), origin)]
         if not responses:

@@ -46,6 +46,13 @@ def test_a_link_that_fails_like_a_task_belongs_to_its_problem(stack):
     assert {failure.route for failure in problem.failures} == {"GET /list", "GET /about"}
 
 
+def test_a_link_that_fails_later_than_another_has_its_own_problem(stack):
+    def links(state):
+        return {"/about": 200 if state is State.OLD else 500, "/help": 500 if state is State.NEW else 200}
+
+    assert stack(links=links).release().messages == [SkewCause.MIGRATION_OF_BOTH, SkewCause.NEW_VERSION]
+
+
 def test_a_new_link_only_warns_although_its_error_is_logged(stack):
     site = stack(links=lambda state: {"/added": 500} if state is State.NEW else {}).release()
 
