@@ -29,7 +29,7 @@ _CHUNK_BYTES = 64 * 1024
 class Reply(NamedTuple):
     record: ClientRecord
     url: str
-    """The last one, after any redirects."""
+    """The last one, or the target of a redirect that was not followed."""
     media_type: str
     body: bytes
 
@@ -75,7 +75,8 @@ class CrawlClient:
         event = {"request_type": method, "name": name, "url": url, "response": response, "exception": error, **sizes}
         if response is None:
             return Reply(self._record(event), url, "", body)
-        return Reply(self._record(event), response.url, response.headers.get("Content-Type", ""), body)
+        url = addresses.absolute(response.url, response.headers["Location"]) if response.is_redirect else response.url
+        return Reply(self._record(event), url, response.headers.get("Content-Type", ""), body)
 
     def _follow(self, method: str, url: str, keywords: Mapping[str, Any]) -> requests.Response:
         history: list[requests.Response] = []
@@ -88,12 +89,11 @@ class CrawlClient:
             # Some servers close a connection after an error without saying so, which would fail the next request.
             close_connections(self._session)
             url = addresses.absolute(url, hop.headers.get("Location", ""))
-            if not (hop.is_redirect and self.allows(url) and len(history) < _MAX_REDIRECTS):
+            # The page after a form is only another link.
+            if not (method == "GET" and hop.is_redirect and self.allows(url) and len(history) < _MAX_REDIRECTS):
                 hop.history = history
                 return hop
             history.append(hop)
-            method = "GET"
-            keywords = {}
 
 
 def _start_of(response: requests.Response) -> bytes:

@@ -239,6 +239,8 @@ class _Crawl:
     def _learn(self, reply: Reply, *, submits: bool = True) -> None:
         """Submit the forms of a page at once, while their tokens are valid."""
         forms = self._offers.learn(reply.url, reply.media_type, reply.body, date.today())
+        if reply.record.status in (HTTPStatus.FOUND, HTTPStatus.SEE_OTHER):
+            self._offers.add([PageLink(reply.url)])
         user = self._user
         for form in forms if submits and _works(reply.record) else ():
             if form.key in self.offered[user] or not self._client.allows(form.target):

@@ -40,7 +40,7 @@ class Site(Handler):
         media_type = "text/html" if isinstance(content, str) else "application/json"
         self.has_failed = status == 500
         self.send_response(status)
-        self.send_header("Location", "/logout")
+        self.send_header("Location", "/saved" if self.command == "POST" else "/logout")
         self.send_header("Content-Type", "text/event-stream" if self.path == "/events" else media_type)
         self.send_header("Content-Length", str(len(data) + (self.path == "/events")))  # which never ends
         self.end_headers()
@@ -54,12 +54,12 @@ class Site(Handler):
             server.token = str(next(server.tokens))
             return 200, FORM.format(server.token)
         if self.path == "/notes":
-            return (200, "saved") if form["token"] == [server.token] and form["text"] else (403, "")
+            return (303, "") if form["token"] == [server.token] and form["text"] else (403, "")
         others = {"/openapi.json": (200, DOCUMENT), "/api/orders": (200, [{"id": 41}]), "/api/orders/41": (200, {})}
         others |= {"/once": (200 if server.paths.count("/once") == 1 else 410, "x"), "/broken": (500, "")}
-        return (others | {"/away": (302, ""), "/api/": (200, {}), "/sitemap.xml": (200, "any page")}).get(
-            self.path, (200, "x") if self.path in LINKS else (404, "")
-        )
+        return (
+            others | {"/away": (302, ""), "/saved": (200, "x"), "/api/": (200, {}), "/sitemap.xml": (200, "any page")}
+        ).get(self.path, (200, "x") if self.path in LINKS else (404, ""))
 
 
 @contextlib.contextmanager
@@ -92,7 +92,7 @@ class TestOneSite:
     """These share one process, and only one can run at a time."""
 
     def test_the_control_keeps_what_works_twice(self, site):
-        reads = ["/about", "/api/orders", "/api/orders/*", "/away", "/events", "/notes/*", "/openapi.json"]
+        reads = ["/about", "/api/orders", "/api/orders/*", "/away", "/events", "/notes/*", "/openapi.json", "/saved"]
 
         assert site.generated.routes == (*(f"GET {path}" for path in reads), "POST /notes")
         assert site.generated.notes == []
