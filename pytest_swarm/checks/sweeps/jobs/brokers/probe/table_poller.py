@@ -86,7 +86,7 @@ class Poller:
         shortest = _FILE_SECONDS if is_file else _SERVER_SECONDS
         self._pause = min(max(shortest, _IDLE_FACTOR * (now - began)), _RETRY_SECONDS)
         if not self._may_have_queue:
-            self._pause = max(_COUNTING_SECONDS, _COUNTING_FACTOR * (now - began))
+            self._pause = min(max(_COUNTING_SECONDS, _COUNTING_FACTOR * (now - began)), _STALE_SECONDS)
         if readings is None:
             return
         for name, reading in readings.items():
