@@ -217,6 +217,8 @@ class BackgroundWork:
         stops = [stop for stop in self.stops.values() if isinstance(stop, WorkerStop)]
         logged = [cell for cell in cells if cell.subject.aspect is Aspect.LOG and cell.judgment is Judgment.FAILED]
         counts = self._effect_counts(has_errors=any(c.state is State.NEW and c.subject.is_worker for c in logged))
+        # The ledger already has the jobs of a table.
+        counts = [count for count in counts if count.lost or count.table not in self._brokers.tables.names]
         if not (self.jobs.deliveries or counts):
             return None
         hanging = {(cell.state, cell.subject.name) for cell in cells if cell.symptom == UNFINISHED}

@@ -166,6 +166,8 @@ def _name(cell: Cell) -> str:
             return f"the jobs of {subject.name}"
         case Aspect.LOG | Aspect.EXIT | Aspect.STOP | Aspect.LATENCY | Aspect.SHAPE | Aspect.MIX:
             return f"the {subject.aspect} of {subject.name or 'the stack'}"
+        case Aspect.EFFECT:
+            return f"the table {subject.name}"
         case Aspect.TABLE | Aspect.QUEUE:
             return f"the {subject.aspect} {subject.name}"
     return cell.example.route or subject.name
