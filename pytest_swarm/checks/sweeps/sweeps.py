@@ -105,8 +105,8 @@ class ReleaseSweeps:
             return self.guard.undisturbed(load.generator.reader.records())
 
         def between_sweeps() -> None:
-            if any(route.startswith("POST ") for route in self.files.generated.routes):
-                self._tables.begin()  # this uses up a cached reading, which would lack the rows of the forms
+            if self.files.generated.routes:
+                self._tables.begin()  # this uses up a cached reading, which would lack the rows that those have written
             self._tables.begin()
             self._written.begin()
 

@@ -72,6 +72,8 @@ def test_each_version_mounts_its_own_code_and_both_use_the_seeded_database(swarm
 
     assert run.versions == {"1", "mounted"}
     assert {"migrated", "new"} <= set(run.result.audits.sweeps.states)
+    assert run.result.audits.sweeps.generated_routes
+    assert run.result.audits.sweeps.still_tables == ()
     assert run.result.status == "passed"
     assert [migration.is_command for migration in run.result.audits.release.migrations] == [True]
     assert run.result.audits.schema.compared
