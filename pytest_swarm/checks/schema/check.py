@@ -83,6 +83,11 @@ class SchemaCheck(Check):
         """Whether the migration has made a breaking change, or one of the migrated schemas could not be read."""
         return self._watch is not None and self._watch.may_break_old_version()
 
+    def expire_rows(self) -> None:
+        """Make the next `row_counts` read the databases."""
+        if self._watch is not None:
+            self._watch.expire_reading()
+
     def row_counts(self) -> Mapping[str, int]:
         """Return the size of each table that can be counted, by name."""
         if self._watch is None:

@@ -76,6 +76,7 @@ class ReleaseSweeps:
         self.load = load
         self.files = files
         self._tables = TableGrowth(schema.row_counts)
+        self._schema = schema
         self._brokers = brokers = Brokers(cluster, load.service.deployment.stack, tables)
         self.background = BackgroundWork(cluster, release, brokers, self._state_at, files.cause_jobs)
         self._restarts = AcceptedRestarts(release, load.config.budget.downtimes)
@@ -106,7 +107,7 @@ class ReleaseSweeps:
 
         def between_sweeps() -> None:
             if self.files.generated.routes:
-                self._tables.begin()  # this uses up a cached reading, which would lack the rows that those have written
+                self._schema.expire_rows()  # a cached reading would lack the rows that those have written
             self._tables.begin()
             self._written.begin()
 

@@ -263,6 +263,7 @@ class Site:
         )
         tables = Fake(row_counts=lambda: {"tickets": self.table(self.live)}, may_break_old_version=lambda: False)
         tables.schemas = None
+        tables.expire_rows = nothing
         self.sweeps = check.SweepsCheck(tables, None)
         self.sweeps._load = load
         if self.old_tasks:
