@@ -26,11 +26,10 @@ from pytest_swarm.analysis.kinds import describe_kind, kind_of
 from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
 from pytest_swarm.analysis.responses.changes import baselines_of, endpoint_of
 from pytest_swarm.analysis.responses.differences import ResponseBaseline, difference
-from swarm_loadgen.record import ACCEPTED, ANSWERED, HTTP_ERROR, SIGNED_OUT, ClientRecord
+from swarm_loadgen.record import ACCEPTED, ANSWERED, DENIALS, HTTP_ERROR, SIGNED_OUT, ClientRecord
 from swarm_loadgen.sweep.messages import TASK_SECONDS, Step, class_of
 from swarm_loadgen.user_file.accepted import has_error_status, route_of
 
-_DENIALS = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, 419)
 _NO_END = "no-end"
 
 
@@ -225,7 +224,7 @@ def _loss(record: ClientRecord) -> StepFault | None:
     if record.request_class != HTTP_ERROR:
         return StepFault(UNSERVED, f"fails: {describe_kind(kind_of(record, was_finished=False))}")
     if has_error_status(record):
-        return StepFault(str(record.status), f"returns {record.status}", record.status in _DENIALS)
+        return StepFault(str(record.status), f"returns {record.status}", record.status in DENIALS)
     return StepFault("rejected", f"fails the Locust task's own check: {record.detail}")
 
 

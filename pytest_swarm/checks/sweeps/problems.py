@@ -37,11 +37,11 @@ from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured, Status
 from pytest_swarm.verdict.scope import tested_by_load
 from pytest_swarm.verdict.wording import listed, sentence
+from swarm_loadgen.record import DENIALS
 
 _FAILURES_SHOWN = 4
 _ERRORS_SHOWN = 4
 _OF_SESSIONS = (SkewCause.OLD_SESSIONS, SkewCause.STORE_EMPTIED)
-_REFUSALS = (401, 403, 419)  # the last is Laravel's status for an expired token
 _OF_A_ROLLBACK = (State.ROLLED_BACK, State.OLD_WEB, State.OLD_WORKERS)
 
 
@@ -194,7 +194,7 @@ def _of_same_routes(own: Harm, of_load: Sequence[Harm]) -> Iterator[Claim | Cons
 
 def _is_of(own: Harm, loss: Entry) -> bool:
     """A user who has lost the session is refused on any route, also on one that needs a form's token."""
-    is_signed_out = own.kind in _OF_SESSIONS and loss.record.status in _REFUSALS and not loss.was_lost_before
+    is_signed_out = own.kind in _OF_SESSIONS and loss.record.status in DENIALS and not loss.was_lost_before
     return is_signed_out or route_of_loss(loss) in own.routes
 
 

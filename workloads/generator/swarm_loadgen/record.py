@@ -21,6 +21,9 @@ LOST_CLASSES = (HTTP_ERROR, REFUSED, RESET, CLOSED_EARLY, TRUNCATED, TIMED_OUT)
 CLASSES = (ANSWERED, *LOST_CLASSES, DUPLICATE, UNSENT)
 """Each request has exactly one of these classes."""
 
+DENIALS = (401, 403, 419)
+"""The statuses for a missing session or permission. The last is Laravel's for an expired token."""
+
 # Values of `ClientRecord.error`.
 WITHOUT_TEXT = "without-text"  # the response lacks the expected text
 WITHOUT_END = "without-end"  # the response does not end with the expected text

@@ -23,14 +23,13 @@ from swarm_loadgen.crawl.elements import PageLink
 from swarm_loadgen.crawl.offers import Link, Offers
 from swarm_loadgen.crawl.pages import Form
 from swarm_loadgen.markers import typed_marker
-from swarm_loadgen.record import ANSWERED, ClientRecord
+from swarm_loadgen.record import ANSWERED, DENIALS, ClientRecord
 from swarm_loadgen.sweep.messages import FAILING_SECONDS, Generated, Order
 from swarm_loadgen.user_file.events import url_of
 
 MAX_REQUESTS = 200
 EXPLORING_SECONDS = 20.0
 _URLS_PER_ROUTE = 2
-_DENIALS = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, 419)
 _PAUSE_SECONDS = 0.001
 
 SignIn = Callable[[], tuple[Any, Sequence[Any]]]
@@ -280,7 +279,7 @@ def _route(request: Link | str) -> str:
 
 def _is_denied(record: ClientRecord) -> bool:
     location = record.shape.location if record.shape else ""
-    return record.status in _DENIALS or patterns.LOGIN in patterns.classify_location(location)
+    return record.status in DENIALS or patterns.LOGIN in patterns.classify_location(location)
 
 
 def _works(record: ClientRecord) -> bool:
