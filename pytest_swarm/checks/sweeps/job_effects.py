@@ -33,6 +33,8 @@ _PAUSE_SECONDS = 2.0
 _PAUSES = 3
 _SLEEP_SECONDS = 12.0
 """How long a worker may sleep between two polls."""
+_CLAIM_SECONDS = 5.0
+"""How long a worker that has claimed all rows of a queue at once may take to end a job."""
 _REDELIVERY_SECONDS = 60.0
 """NATS and SQS deliver a job again after 30 s by default, and Kafka after 45 s."""
 _DRAIN_FACTOR = 5
@@ -67,12 +69,16 @@ class JobEffects:
         self.resumed = self._pause_during_sweeps(tables)
         await_brokers()
 
-        def has_caught_up() -> bool:
+        def has_queue() -> bool:
             self.read()
-            has_queue = tables.search(has_other_queue=has_other_queue)
-            return bool(has_queue or self.known) or not any(table.held for table in tables.activity.values())
+            return tables.search(has_other_queue=has_other_queue)
+
+        def has_caught_up() -> bool:
+            return has_queue() or bool(self.known) or not any(table.held for table in tables.activity.values())
 
         _wait(has_caught_up, _SLEEP_SECONDS if may_sleep else 0)
+        if may_sleep and self.known and all(each.table == each.source for each in self.known):
+            _wait(has_queue, _CLAIM_SECONDS)
         firsts = [min(time for time in (*each.effects, clock.now()) if time >= self.resumed) for each in self.known]
         self._quiet_seconds += max(firsts, default=self.resumed) - self.resumed
         # Slow workers may catch up later.

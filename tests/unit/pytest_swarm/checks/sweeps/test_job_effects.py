@@ -35,7 +35,7 @@ class Shop:
         self.delay = 0.1
         self.job = lambda _: [INVOICE]
         self.states = [(0, State.OLD)]
-        for table in ("orders (id INTEGER PRIMARY KEY, status)", "invoices (id INTEGER PRIMARY KEY, order_id)"):
+        for table in ("orders (id INTEGER PRIMARY KEY, status, worker)", "invoices (id INTEGER PRIMARY KEY, order_id)"):
             database.execute(f"CREATE TABLE {table}")
         database.execute("CREATE TABLE receipts (order_id)")
         patch.setattr(clock, "now", self.now)
@@ -71,7 +71,7 @@ class Shop:
                 self.database.execute(statement, {"id": job[1]})
 
     def order(self):
-        key = self.database.execute("INSERT INTO orders VALUES (NULL, 'placed')").lastrowid
+        key = self.database.execute("INSERT INTO orders VALUES (NULL, 'placed', NULL)").lastrowid
         self.queue.append((self.time + self.delay, key, self.job(key)))
         self.sleep(0.2)
 
@@ -130,6 +130,31 @@ def test_a_table_that_fills_and_drains_is_a_queue(shop, statement):
     shop.learn()
 
     assert shop.tables.names == ["orders"]
+
+
+def test_a_queue_is_found_if_its_worker_claims_all_rows_at_once(shop):
+    def job(key):
+        shop.queue.append((shop.time + 3, key, ["DELETE FROM orders WHERE id = :id"]))
+        return ["UPDATE orders SET status = 'picked' WHERE id = :id"]
+
+    shop.job = job
+    shop.learn()
+
+    assert shop.tables.names == ["orders"]
+
+
+@pytest.mark.parametrize(("status", "lost"), [("succeeded", {}), ("doing", {State.WORKER_STOP: 2})])
+def test_a_finished_job_need_not_keep_the_id_of_its_stopped_worker(shop, status, lost):
+    def job(status, worker):
+        return lambda _: [f"UPDATE orders SET status = '{status}', worker = {worker} WHERE id = :id"]
+
+    shop.job = job("succeeded", 1)
+    shop.learn()
+    shop.run(State.NEW, job("succeeded", 2))
+    shop.run(State.WORKER_STOP, job(status, "NULL"), orders=2)
+    shop.run(State.AFTER_LOAD, job("succeeded", 2))
+
+    assert shop.count().lost == lost
 
 
 @pytest.mark.parametrize("statement", [INVOICE, UPDATE])

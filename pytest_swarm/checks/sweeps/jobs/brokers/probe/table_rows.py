@@ -113,7 +113,9 @@ class TableRows:
                 self._begin(key, reading.rows[key], since)
         for key, row in list(self._present.items()):
             row.is_hidden = key not in reading.rows
-            if not row.is_hidden and row.fate is not Fate.FINISHED:
+            if row.fate is Fate.FINISHED:
+                row.values = reading.rows.get(key, row.values)
+            elif not row.is_hidden:
                 self._update(key, reading.rows[key], since, now)
         for row in self._present.values():
             if not row.ended and (fate := self._outcome_of(row)):
@@ -145,11 +147,14 @@ class TableRows:
         held = [row for row in rows if row.is_held]
         pending = self._pending or self._pending_values()
 
-        def is_updated(values: Values) -> bool:
-            return bool(pending) and all(values.get(column) != value for column, value in pending.items())
+        def is_updated(row: _Row, values: Values) -> bool:
+            differences = [values.get(column) != value for column, value in pending.items()]
+            # A finished job's column may return to its first value, as a worker's id does when that worker stops.
+            return any(differences) and (all(differences) or row.fate is Fate.FINISHED)
 
         # A quick job ends before its row is first read.
-        updated = [row.enqueued if is_updated(row.first) else row.taken for row in rows if is_updated(row.values)]
+        done = [row for row in rows if is_updated(row, row.values)]
+        updated = [row.enqueued if is_updated(row, row.first) else row.taken for row in done]
         return Activity(
             added=[row.enqueued for row in rows],
             updated=sorted(updated),
