@@ -232,7 +232,9 @@ def describe_losses(draft: Draft, run: Measured) -> None:
         draft.add("version", _stopped_version(draft, run) or _affected_version(draft, len(assets)))
     if run.service is not None and any(not operation.is_fault for operation in run.operations):
         times = Counter(describe_moment(entry.record.finished, run.operations) for entry in draft.losses)
-        draft.add("when", ", ".join(f"{count} {when}" if len(times) > 1 else when for when, count in times.items()))
+        moments = ", ".join(f"{count} {when}" if len(times) > 1 else when for when, count in times.items())
+        if not any(each.label == "when" and each.text.startswith(moments) for each in draft.evidence):
+            draft.add("when", moments)
 
 
 def _steps_of(draft: Draft, run: Measured) -> set[Step]:

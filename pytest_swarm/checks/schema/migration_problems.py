@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Iterator, Sequence
 from http import HTTPStatus
 
@@ -94,10 +95,12 @@ def claims_of_migration(run: Measured, harms: Sequence[Harm]) -> Iterator[Claim 
     yield from _of_rewritten_values(schema, harms)
     # The schema is no cause then, and so a fix for it is none.
     for harm in harms if schema.shows_no_change else ():
+        # This only rules a cause out, so it must not outrank a check that has found one.
+        unchanged = dataclasses.replace(_UNCHANGED, source=harm.claim.source or Source.RESPONSES)
         if harm.code == Cause.BOTH_VERSIONS_BROKEN.code:
-            yield MigrationProblem.BOTH_VERSIONS_FAILED.claim(proof=_UNCHANGED).about(harm)
+            yield MigrationProblem.BOTH_VERSIONS_FAILED.claim(proof=unchanged).about(harm)
         elif harm.kind in _ABOUT_THE_SCHEMA:
-            yield harm.claim.proven_by(_UNCHANGED).about(harm)
+            yield harm.claim.proven_by(unchanged).about(harm)
 
 
 def _of_rewritten_values(schema: SchemaAudit, harms: Sequence[Harm]) -> Iterator[Claim]:

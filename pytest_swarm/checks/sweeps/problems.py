@@ -59,7 +59,7 @@ class SweptProblem(ProblemKind):
     OWN_ASSETS = (
         Rank.RELEASE,
         "Pages of the new version load assets that it does not serve",
-        "Add these files to the image, or correct their addresses.",
+        "Make the new version serve these files, or correct their addresses.",
         CODES[SkewCause.ASSETS],
     )
     QUEUE_STALLED = (
