@@ -81,8 +81,8 @@ def for_missing_healthcheck(context: AdviceContext) -> Advice:
         check = default_check(facts.target_port, facts.served_path, speaks_http=facts.speaks_http)
         return f"Add a healthcheck (not tried in a task; the image needs {check[0]}):", [fixes.healthcheck(check)]
     if not facts.check:
-        problem = f"No program in the image can reach 127.0.0.1:{facts.target_port}"
-        return f"Add a healthcheck. {problem}: install curl, or make the service listen on that address.", []
+        problem = f"No check that was tried in a task reached 127.0.0.1:{facts.target_port}"
+        return f"Add a healthcheck. {problem}: install curl or nc, or let the service listen there.", []
     return "Add a healthcheck:", [fixes.healthcheck(facts.check)]
 
 

@@ -174,7 +174,7 @@ def test_a_healthcheck_is_advised_as_it_was_tried() -> None:
     assert advice == "Add a healthcheck (not tried in a task; the image needs curl):"
 
     advice, lines = advice_for_cause(Cause.NOT_LISTENING, dataclasses.replace(FACTS, check=()), 1.0)
-    assert ("No program in the image can reach 127.0.0.1:8080: install curl" in advice, lines) == (True, "")
+    assert ("No check that was tried in a task reached 127.0.0.1:8080: install curl" in advice, lines) == (True, "")
 
 
 def test_errors_at_the_start_need_a_healthcheck_that_sends_a_request() -> None:
