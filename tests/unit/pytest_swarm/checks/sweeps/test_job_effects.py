@@ -32,6 +32,7 @@ class Shop:
         self.is_paused = False
         self.is_in_order = False
         self.queue = []
+        self.source = "orders"
         self.delay = 0.1
         self.job = lambda _: [INVOICE]
         self.states = [(0, State.OLD)]
@@ -71,7 +72,7 @@ class Shop:
                 self.database.execute(statement, {"id": job[1]})
 
     def order(self):
-        key = self.database.execute("INSERT INTO orders VALUES (NULL, 'placed', NULL)").lastrowid
+        key = self.database.execute(f"INSERT INTO {self.source} VALUES (NULL, 'placed', NULL)").lastrowid
         self.queue.append((self.time + self.delay, key, self.job(key)))
         self.sleep(0.2)
 
@@ -199,6 +200,16 @@ def test_a_change_of_design_is_no_loss(shop, job):
     count = shop.count()
 
     assert (count.has_changed, count.lost, shop.effects.reached_limits) == (True, {}, [])
+
+
+@pytest.mark.parametrize(("source", "job", "surplus"), [("orders", [INVOICE] * 2, 4), ("purchases", [INVOICE], 0)])
+def test_jobs_run_twice_only_if_their_requests_still_write_the_same_table(shop, source, job, surplus):
+    shop.learn()
+    shop.database.execute("CREATE TABLE purchases (id INTEGER PRIMARY KEY, status, worker)")
+    shop.source = source
+    shop.run(State.NEW, lambda _: job)
+
+    assert sum(jobs for *_, jobs in shop.effects.surpluses(shop.now(), shop.now())) == surplus
 
 
 def test_a_new_worker_that_logs_errors_has_not_changed_its_design(shop):
