@@ -54,8 +54,8 @@ class JobEffects:
         self._quiet_seconds = JOB_SECONDS
         """How long the count may stand still while a job is on its way."""
         self._on_new: Span = (0.0, 0.0)
-        self._unused_sources: set[str] = set()
-        """The tables to which the new version's requests have added no row."""
+        self._has_other_sources = False
+        """Whether the new version's requests no longer write a table, so that effects may follow other rows."""
         self._missing_on_new = 0
         self._last_sweeps = math.inf
         self._final: list[EffectCount] = []
@@ -138,7 +138,7 @@ class JobEffects:
         firsts = [time for each in self.read() for time in each.effects if time >= began]
         self._on_new = min(firsts, default=began), ended - self._quiet_seconds
         self._missing_on_new = self._missing_until(self._on_new[1])
-        self._unused_sources = {each.source for each in self.known if each.rows[-1] < began}
+        self._has_other_sources = any(each.held and each.added[-1] < began for each in self._tables.activity.values())
 
     def conclude(self, explained: Callable[[], Sequence[float]], *, is_only_witness: bool) -> None:
         """Wait until no missing row can be merely late. `explained` returns the jobs that a broker accounts for."""
@@ -180,9 +180,7 @@ class JobEffects:
 
     def surpluses(self, mixes_began: float, stops_began: float) -> Iterator[tuple[State, str, int]]:
         """Yield the repeated jobs of each effect. In a mix, a broker may also give each job to the paused workers."""
-        for each in self.known:
-            if each.source in self._unused_sources:  # its effects now follow the rows of another table
-                continue
+        for each in () if self._has_other_sources else self.known:
             yield State.NEW, each.table, each.surplus(mixes_began)
             yield State.WORKER_STOP, each.table, each.surplus(math.inf) - each.surplus(stops_began)
 

@@ -84,7 +84,7 @@ class SweepFinding(FindingKind):
         "a job did not end as before: {cell}; if that is intended, accept it with the budget key jobs_failed",
     )
     JOBS_UNACKNOWLEDGED = Severity.CAVEAT, "a stop or a crash may lose jobs: {cell}; acknowledge each job after it ran"
-    JOBS_REPEATED = Severity.CAVEAT, "jobs may have run twice: {cell}; make them idempotent"
+    JOBS_REPEATED = Severity.CAVEAT, "jobs may have run twice: {cell}; unless that is intended, make them idempotent"
     EFFECTS_CHANGED = (
         Severity.CAVEAT,
         "jobs have other effects, and were not counted: {cell}; check that this is intended",

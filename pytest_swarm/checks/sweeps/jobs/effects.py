@@ -7,6 +7,7 @@ and a backlog that drains leaves only the rows of the time in which it did not.
 from __future__ import annotations
 
 import dataclasses
+import itertools
 import math
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -24,6 +25,8 @@ from pytest_swarm.checks.sweeps.jobs.ledger import Delivery
 
 _READING_SECONDS = 1.5
 """The tables are read one after another, so an effect may show one reading before its cause."""
+_MAX_SOURCES = 4
+_MAX_COMBINATIONS = 70
 _LOSS_FACTOR = 4
 _LOSS_LEVEL = 0.01
 
@@ -31,7 +34,7 @@ Span = tuple[float, float]
 
 
 class JobEffect(NamedTuple):
-    """Each row of `source` gets `ratio` rows in `table`, or an update if that is the same table."""
+    """Each row of the tables in `source` gets `ratio` rows in `table`, or an update if that is the same table."""
 
     source: str
     table: str
@@ -63,18 +66,28 @@ def effects_among(tables: Mapping[str, Activity], resumed: float, until: float) 
     """Return the effects that fell behind in the pause, and caught up. Only the old version has run `until` then."""
     kept = {name: table for name, table in tables.items() if not (table.deleted or table.may_miss_rows)}
     sources = {name: table.added for name, table in kept.items() if table.held >= MIN_HELD_ROWS}
+    groups = dict(_groups_of(sources))
     found = []
     for name, table in kept.items():
         if name in sources:
             options = [JobEffect(name, name, 1, table.added, table.updated)]
-        elif not table.held:
-            options = [JobEffect(source, name, 0, rows, table.added) for source, rows in sources.items()]
+        elif table.added and not table.held:
+            options = [JobEffect(source, name, 0, rows, table.added) for source, rows in groups.items()]
         else:
             continue
         fitting = [each for option in options if (each := _fitted(option, resumed, until))]
         # Several tables may have grown alike, as orders and order_lines do.
         found += sorted(fitting, key=lambda each: (len(each.missing()) + each.surplus(math.inf), len(each.source)))[:1]
     return found
+
+
+def _groups_of(sources: Mapping[str, Sequence[float]]) -> Iterator[tuple[str, Sequence[float]]]:
+    """Yield the rows of each table, and of several together: tickets and comments may each cause a mail."""
+    yield from sources.items()
+    for size in range(2, _MAX_SOURCES + 1):
+        if math.comb(len(sources), size) <= _MAX_COMBINATIONS:
+            for names in itertools.combinations(sorted(sources), size):
+                yield " and ".join(names), sorted(time for name in names for time in sources[name])
 
 
 def _fitted(effect: JobEffect, resumed: float, until: float) -> JobEffect | None:

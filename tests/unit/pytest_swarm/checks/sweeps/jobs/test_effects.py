@@ -37,6 +37,19 @@ def test_a_table_that_only_happens_to_grow_alike_is_no_source():
     assert effects_among(tables, 10, 20) == []
 
 
+def test_two_tables_may_cause_the_same_effect():
+    tables = {
+        "tickets": Activity([8, 9, 21, 22, 23], held=2),
+        "comments": Activity([8, 9, 24], held=2),
+        "visits": Activity([8, 9], held=2),
+        "mails": Activity([11, 11, 12, 12, 21, 22, 23, 24]),
+    }
+
+    (found,) = effects_among(tables, 10, 20)
+
+    assert (found.source, found.ratio, found.missing()) == ("comments and tickets", 1, [])
+
+
 def test_a_table_that_requests_write_is_no_effect():
     assert effects_among({"orders": Activity([8, 9], held=2), "lines": Activity([9, 11], held=1)}, 10, 20) == []
 
