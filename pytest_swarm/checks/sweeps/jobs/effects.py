@@ -56,6 +56,12 @@ class JobEffect(NamedTuple):
                 owed.append(time)
         return owed[:: self.ratio]
 
+    def has_run_ahead(self, until: float) -> bool:
+        """Whether the effects have outnumbered their causes at any time until then."""
+        causes = [time for time in self.rows for _ in range(self.ratio)]
+        pairs = zip(self.effects, itertools.chain(causes, itertools.repeat(math.inf)), strict=False)
+        return any(time + _READING_SECONDS < cause for time, cause in pairs if time < until)
+
     def surplus(self, until: float) -> int:
         """Return the number of jobs by which the effects were ahead at that time."""
         effects = sum(time < until for time in self.effects)
@@ -77,8 +83,14 @@ def effects_among(tables: Mapping[str, Activity], resumed: float, until: float) 
             continue
         fitting = [each for option in options if (each := _fitted(option, resumed, until))]
         # Several tables may have grown alike, as orders and order_lines do.
-        found += sorted(fitting, key=lambda each: (len(each.missing()) + each.surplus(math.inf), len(each.source)))[:1]
+        found += sorted(fitting, key=_misfit)[:1]
     return found
+
+
+def _misfit(effect: JobEffect) -> tuple[bool, int, int]:
+    """Jobs that still wait make the true source lack effects, whereas a false one may break even by chance."""
+    difference = abs(len(effect.rows) * effect.ratio - len(effect.effects))
+    return effect.has_run_ahead(math.inf), difference, len(effect.source)
 
 
 def _groups_of(sources: Mapping[str, Sequence[float]]) -> Iterator[tuple[str, Sequence[float]]]:
@@ -95,12 +107,10 @@ def _fitted(effect: JobEffect, resumed: float, until: float) -> JobEffect | None
     rows = [time for time in effect.rows if time < until]
     effects = [time for time in effect.effects if time < until]
     ratio = round(len(effects) / len(rows)) if rows else 0
-    owed = [time for time in effect.rows for _ in range(ratio)]
-    if not effects or len(effects) > len(owed):
+    if not effects or len(effects) > len(effect.rows) * ratio:
         return None
-    is_ahead = any(time + _READING_SECONDS < cause for time, cause in zip(effects, owed, strict=False))
     fitted = effect._replace(ratio=ratio)
-    return None if is_ahead or any(time < resumed for time in fitted.missing()) else fitted
+    return None if fitted.has_run_ahead(until) or any(time < resumed for time in fitted.missing()) else fitted
 
 
 def written_by_workers(tables: Mapping[str, Activity]) -> list[str]:

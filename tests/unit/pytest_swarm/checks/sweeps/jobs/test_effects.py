@@ -50,6 +50,16 @@ def test_two_tables_may_cause_the_same_effect():
     assert (found.source, found.ratio, found.missing()) == ("comments and tickets", 1, [])
 
 
+def test_a_source_that_only_breaks_even_at_the_end_is_not_chosen():
+    tables = {
+        "tickets": Activity([8, 9, 30], held=2),
+        "comments": Activity([8, 9, 21, 22, 31], held=2),
+        "mails": Activity([11, 11, 12, 12, 21, 22]),
+    }
+
+    assert [each.source for each in effects_among(tables, 10, 20)] == ["comments and tickets"]
+
+
 def test_a_table_that_requests_write_is_no_effect():
     assert effects_among({"orders": Activity([8, 9], held=2), "lines": Activity([9, 11], held=1)}, 10, 20) == []
 
