@@ -76,7 +76,11 @@ class JobEffects:
             return tables.search(has_other_queue=has_other_queue)
 
         def has_caught_up() -> bool:
-            return has_queue() or bool(self.known) or not any(table.held for table in tables.activity.values())
+            if has_queue():
+                return True
+            filled = [table for table in tables.activity.values() if table.held]
+            may_drain = any(table.deleted and not table.changes_in_pause for table in filled)
+            return not filled or (bool(self.known) and not may_drain)
 
         _wait(has_caught_up, _SLEEP_SECONDS if may_sleep else 0)
         if may_sleep and self.known and all(each.table == each.source for each in self.known):

@@ -144,6 +144,22 @@ def test_a_queue_is_found_if_its_worker_claims_all_rows_at_once(shop):
     assert shop.tables.names == ["orders"]
 
 
+def test_a_queue_is_found_if_it_drains_later_than_the_effects_show(shop):
+    def job(key):
+        shop.database.execute("INSERT INTO receipts VALUES (?)", [key])
+        shop.queue.append((shop.time + key * 2, key, ["DELETE FROM receipts WHERE order_id = :id"]))
+        return [INVOICE]
+
+    shop.job = job
+    shop.order()
+    for _ in range(2):
+        shop.tables.read()
+        shop.sleep(2)
+    shop.learn()
+
+    assert shop.tables.names == ["receipts"]
+
+
 @pytest.mark.parametrize(("status", "lost"), [("succeeded", {}), ("doing", {State.WORKER_STOP: 2})])
 def test_a_finished_job_need_not_keep_the_id_of_its_stopped_worker(shop, status, lost):
     def job(status, worker):
