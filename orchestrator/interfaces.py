@@ -241,6 +241,14 @@ class FailureDetector(Protocol):
         """Probe other nodes and respond to their probes until cancelled. Then `dead` and all other state is cleared."""
 
 
+class DrainProgress(Struct, frozen=True):
+    """The connections of a draining task."""
+
+    in_flight: int
+    has_never_idle: bool = False
+    """Whether there are further connections, for which waiting cannot help."""
+
+
 class Connections(Protocol):
     """Inspects the sockets in a task's network namespace. Implemented by `network`."""
 
@@ -256,13 +264,31 @@ class Connections(Protocol):
         idle_timeout: float = inf,
         ingress_sockets: Set[tuple[str, int]] = frozenset(),
         min_request_age: float = 0.0,
+        *,
+        with_never_idle: bool = True,
     ) -> int:
         """Count the open connections to servers in the process's namespace, including those with unread responses.
 
         A connection does not count if its last request got a response and it has been idle for `idle_timeout` seconds.
         At one of the `ingress_sockets`, the response alone is enough. A request counts once it has been in flight for
-        `min_request_age` seconds.
+        `min_request_age` seconds. `with_never_idle` includes the connections that `drain` leaves out.
         """
+
+    async def drain(
+        self,
+        process_id: int,
+        idle_timeout: float,
+        ingress_sockets: Set[tuple[str, int]],
+        is_balancer: Callable[[str], bool],
+    ) -> DrainProgress:
+        """Count like `count_in_flight`, and close keep-alive connections between two requests where that is safe.
+
+        Only connections from an address for which `is_balancer` holds are closed, or left out because they are never
+        idle. This goes on until `end_drain`, or until the connections are no longer counted.
+        """
+
+    def end_drain(self, process_id: int) -> None:
+        """Leave the process's connections alone from now on. Idempotent."""
 
     async def block_new_requests(self, process_id: int) -> None:
         """Block further requests on keep-alive connections on which the namespace's servers have already responded."""

@@ -8,11 +8,13 @@ Two kinds of clients do not notice that a task has exited, and connect to its ad
 Pure.
 """
 
-from collections.abc import Iterable, Mapping, Set
+from collections.abc import Callable, Iterable, Mapping, Set
+from functools import cache
+from ipaddress import ip_address
 
-from orchestrator.model.network import NetworkConfiguration
+from orchestrator.model.network import NetworkConfiguration, parse_subnet
 from orchestrator.model.task import Task
-from orchestrator.model.zero_loss import DEFAULT_DRAIN_IDLE_TIMEOUT_S, zero_loss_settings
+from orchestrator.model.zero_loss import ZeroLossSettings, zero_loss_settings
 
 SCAN_INTERVAL_S = 0.5
 """Interval between scans of possible clients' connections. A scan takes about a millisecond per task."""
@@ -23,9 +25,21 @@ IDLE_REPORT_S = 1.0
 _SOCKETS = ("/var/run/docker.sock", "/run/docker.sock")
 
 
-def idle_timeout(task: Task | None) -> float:
-    """Seconds of inactivity after which a connection to the task counts as idle."""
-    return zero_loss_settings(task.labels).drain_idle_timeout if task else DEFAULT_DRAIN_IDLE_TIMEOUT_S
+def drain_settings(task: Task | None) -> ZeroLossSettings:
+    return zero_loss_settings(task.labels if task else ())
+
+
+def balancer_test(configuration: NetworkConfiguration) -> Callable[[str], bool]:
+    """Whether a client's address is a load balancer's: one of a cluster network that belongs to no container."""
+    tasks = {task.address for zone in configuration.dns_zones for task in zone.tasks}
+    subnets = [network.subnet for network in configuration.networks]
+    standalone = [network.standalone_ip_range for network in configuration.networks if network.standalone_ip_range]
+    standalone += [block for peer in configuration.peers for block in peer.standalone_ip_ranges]
+
+    def is_in(address: str, blocks: list[str]) -> bool:
+        return any(ip_address(address) in parse_subnet(block) for block in blocks)
+
+    return cache(lambda address: address not in tasks and is_in(address, subnets) and not is_in(address, standalone))
 
 
 def ingress_sockets(configuration: NetworkConfiguration, task_id: str) -> frozenset[tuple[str, int]]:

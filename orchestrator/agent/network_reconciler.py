@@ -9,14 +9,15 @@ from orchestrator.agent.client_rules import (
     LONG_REQUEST_S,
     SCAN_INTERVAL_S,
     IdleLatch,
+    balancer_test,
     clients_of_draining,
-    idle_timeout,
+    drain_settings,
     ingress_sockets,
     mounts_docker_socket,
     possible_clients,
 )
 from orchestrator.agent.network_rules import RETRY_INTERVAL_S, NetworkProgress, draining_in
-from orchestrator.interfaces import Connections, DataPlane, Memory
+from orchestrator.interfaces import Connections, DataPlane, DrainProgress, Memory
 from orchestrator.model.network import NetworkConfiguration
 from orchestrator.model.replacing import replace
 from orchestrator.model.session import Flows, Heartbeat, MemoryUse
@@ -99,40 +100,49 @@ class NetworkReconciler:
             return
         if self._state.must_apply(clock.monotonic()):
             self._state.record_rejected(await self._data_plane.apply(desired), clock.monotonic())
-        flows = await self._measure(desired)
-        has_changed = self._state.record_applied(desired, flows, self._data_plane.recently_resolved(desired))
+        flows, never_idle = await self._measure(desired)
+        resolved = self._data_plane.recently_resolved(desired)
+        has_changed = self._state.record_applied(desired, flows, resolved, never_idle)
         async with self._applied:
             self._applied.notify_all()
         if has_changed:
             self._on_progress()
 
-    async def _measure(self, configuration: NetworkConfiguration) -> Flows:
+    async def _measure(self, configuration: NetworkConfiguration) -> tuple[Flows, tuple[str, ...]]:
+        """Return `Heartbeat.flows` and `Heartbeat.never_idle`."""
         draining = draining_in(configuration)
         self._idle_latch.retain(draining)
         if not draining:
             self._memory_use = None
-            return ()
+            return (), ()
         counts = dict(await self._data_plane.flows(configuration))
         process_ids = self._process_ids()
         resolved = self._data_plane.recently_resolved(configuration)
-        for task_id, process_id in process_ids.items():
-            if task_id in draining:
-                # Connections that entered through this node appear in both counts.
-                idle_s, ingress = idle_timeout(self._task(task_id)), ingress_sockets(configuration, task_id)
-                # Later requests are blocked until the task has stopped (`task_runner`).
-                min_request_age = 0.0 if idle_s else LONG_REQUEST_S
-                count = await self._connections.count_in_flight(process_id, idle_s, ingress, min_request_age)
-                if idle_s:
-                    counts[task_id] = max(counts.get(task_id, 0), count)
-                else:
-                    reported = self._idle_latch.count_to_report(task_id, count, clock.monotonic())
-                    counts[task_id] = max(reported, task_id in resolved)
+        local = {task_id: process_ids[task_id] for task_id in sorted(draining & process_ids.keys())}
+        never_idle: list[str] = []
+        for task_id, process_id in local.items():
+            progress = await self._drain(configuration, task_id, process_id)
+            if progress.has_never_idle:
+                never_idle.append(task_id)
+            # Connections that entered through this node appear in both counts, but only sockets show their requests.
+            is_own_count = progress.has_never_idle or drain_settings(self._task(task_id)).clients_retry
+            counts[task_id] = max(progress.in_flight, task_id in resolved if is_own_count else counts.get(task_id, 0))
         if not draining <= self._scanned or clock.monotonic() >= self._next_scan_at:
             await self._scan_clients(configuration, process_ids)
-            local = {task_id: process_ids[task_id] for task_id in draining & process_ids.keys()}
             self._memory_use = await self._memory.measure(local)
             self._scanned = draining
-        return tuple(sorted((task_id, count) for task_id, count in counts.items() if count))
+        return tuple(sorted((task_id, count) for task_id, count in counts.items() if count)), tuple(never_idle)
+
+    async def _drain(self, configuration: NetworkConfiguration, task_id: str, process_id: int) -> DrainProgress:
+        settings, ingress = drain_settings(self._task(task_id)), ingress_sockets(configuration, task_id)
+        idle_s = settings.drain_idle_timeout
+        if settings.clients_retry:
+            # Later requests are blocked until the task has stopped (`task_runner`).
+            count = await self._connections.count_in_flight(process_id, idle_s, ingress, LONG_REQUEST_S)
+            return DrainProgress(self._idle_latch.count_to_report(task_id, count, clock.monotonic()))
+        if not settings.drain:
+            return DrainProgress(await self._connections.count_in_flight(process_id, idle_s, ingress))
+        return await self._connections.drain(process_id, idle_s, ingress, balancer_test(configuration))
 
     async def _scan_clients(self, configuration: NetworkConfiguration, process_ids: Mapping[str, int]) -> None:
         self._next_scan_at = clock.monotonic() + SCAN_INTERVAL_S

@@ -29,13 +29,15 @@ class NetworkProgress:
         self._retry_at = 0.0
         self._flows: Flows = ()
         self._resolved: tuple[str, ...] | None = None
+        self._never_idle: tuple[str, ...] = ()
         self._has_draining = False
         """Whether the applied configuration has withdrawn tasks. If so, the node polls flows ten times a second."""
 
     @property
     def heartbeat(self) -> Heartbeat:
         """The applied revision, and the flows measured after it took effect."""
-        return Heartbeat(self._applied.revision if self._applied else 0, self._flows, recently_resolved=self._resolved)
+        revision = self._applied.revision if self._applied else 0
+        return Heartbeat(revision, self._flows, recently_resolved=self._resolved, never_idle=self._never_idle)
 
     def set_desired(self, configuration: NetworkConfiguration) -> bool:
         """Set the desired configuration, and return whether it changed."""
@@ -62,7 +64,11 @@ class NetworkProgress:
         self._retry_at = now + RETRY_INTERVAL_S
 
     def record_applied(
-        self, configuration: NetworkConfiguration, flows: Flows, resolved: frozenset[str] | None = None
+        self,
+        configuration: NetworkConfiguration,
+        flows: Flows,
+        resolved: frozenset[str] | None = None,
+        never_idle: tuple[str, ...] = (),
     ) -> bool:
         """Record the applied configuration and its flows, and return whether the managers must be notified.
 
@@ -72,7 +78,7 @@ class NetworkProgress:
         before = self.heartbeat
         if configuration is not self._applied:
             self._has_draining = any(service.draining for service in configuration.services)
-        self._applied, self._flows = configuration, flows
+        self._applied, self._flows, self._never_idle = configuration, flows, never_idle
         self._resolved = tuple(sorted(resolved)) if flows and resolved is not None else None
         return self.heartbeat != before
 

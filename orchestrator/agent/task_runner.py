@@ -7,6 +7,7 @@ from typing import Any
 
 from msgspec import Struct
 
+from orchestrator import clock
 from orchestrator.agent.readiness import ReadinessGate
 from orchestrator.agent.task_rules import Operation, OperationKind, Operations, Result, TaskStateMachine
 from orchestrator.interfaces import Connections, Engine, TaskFailed, TaskFiles, TaskRejected
@@ -19,6 +20,8 @@ logger = logging.getLogger(__name__)
 
 FIRST_RETRY_S, MAX_RETRY_S = 0.1, 5.0
 IN_FLIGHT_POLL_INTERVAL_S = 0.02
+QUIET_MOMENT_TIMEOUT_S = 1.5
+"""How long a stop waits for a moment at which even the connections that are never idle have no in-flight request."""
 
 
 class TaskEnvironment(Struct, frozen=True):
@@ -53,7 +56,7 @@ class TaskRunner:
             ),
             OperationKind.AWAIT_WITHDRAWAL: lambda: self._node.wait_revision_applied(self._task.withdrawn_revision),
             OperationKind.AWAIT_RESPONSES: self._await_responses,
-            OperationKind.STOP: lambda: self._node.engine.stop(self._task),
+            OperationKind.STOP: self._stop,
             OperationKind.IDLE: _wait_forever,
         }
 
@@ -154,11 +157,18 @@ class TaskRunner:
     async def _await_responses(self) -> None:
         process_id = self._machine.status.process_id
         must_block = zero_loss_settings(self._task.labels).clients_retry
-        while await self._node.connections.count_in_flight(process_id, idle_timeout=0.0):
+        deadline = clock.monotonic() + QUIET_MOMENT_TIMEOUT_S
+        count_in_flight = self._node.connections.count_in_flight
+        while await count_in_flight(process_id, idle_timeout=0.0, with_never_idle=clock.monotonic() < deadline):
             if must_block:
                 await self._node.connections.block_new_requests(process_id)
                 must_block = False
             await asyncio.sleep(IN_FLIGHT_POLL_INTERVAL_S)
+
+    async def _stop(self) -> None:
+        # A response that waited for the daemon when the container exits would be lost.
+        self._node.connections.end_drain(self._machine.status.process_id)
+        await self._node.engine.stop(self._task)
 
     def _report_wait(self, reason: str, timed_out: bool) -> None:
         logger.warning("a task is not ready task=%s reason=%s", self._task.id, reason)

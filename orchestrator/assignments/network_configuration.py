@@ -171,4 +171,9 @@ def peers(state: ClusterState) -> tuple[Peer, ...]:
     for node in sorted(members, key=lambda node: (node.is_ready, node.created_at)):
         by_address[node.address] = node
     found = sorted(by_address.values(), key=lambda node: node.id)
-    return tuple(Peer(node.id, node.address, node.description.data_path_address) for node in found)
+    return tuple(map(_peer, found))
+
+
+def _peer(node: Node) -> Peer:
+    ranges = tuple(block for _, block in node.standalone_ip_ranges if block)
+    return Peer(node.id, node.address, node.description.data_path_address, ranges)

@@ -188,39 +188,45 @@ def _advance(context: ReconcileContext, task: Task, reports: _Reports) -> Plan:
         if context.now < deadline:
             return Plan(wake_at=deadline)
         dropped_connections = reports.connections(task.id)
-    release_at = _routable_until(context.state, task, settings, reports)
+    release_at = _routable_until(context, task, settings, reports)
     if context.now < release_at:
         return Plan(wake_at=release_at)
     return Plan((ReleaseEndpoint(task.id, dropped_connections),))
 
 
-def _routable_until(state: ClusterState, task: Task, settings: ZeroLossSettings, reports: _Reports) -> float:
+def _routable_until(context: ReconcileContext, task: Task, settings: ZeroLossSettings, reports: _Reports) -> float:
     """Until when a client outside our load balancers may still route to the task, in seconds since the epoch."""
     if not settings.withdraw:
         return task.confirmed_at
     deregistration_delay = (
         settings.host_port_deregistration_delay if task.status.is_up and task.host_mode_ports else 0.0
     )
-    dns_wait = DNS_CACHE_WAIT_S if _may_be_in_dns_cache(state, task, settings, reports) else 0.0
+    dns_wait = DNS_CACHE_WAIT_S if _may_be_in_dns_cache(context, task, settings, reports) else 0.0
     return max(task.withdrawn_at + deregistration_delay, task.confirmed_at + dns_wait)
 
 
-def _may_be_in_dns_cache(state: ClusterState, task: Task, settings: ZeroLossSettings, reports: _Reports) -> bool:
+def _may_be_in_dns_cache(context: ReconcileContext, task: Task, settings: ZeroLossSettings, reports: _Reports) -> bool:
     """Whether a client may still have a cached DNS response with the task's address.
 
     Nodes count clients with such a response as connections, so none is left if the drain has waited for all nodes. If
-    clients retry requests, the drain has waited only for the task's own node, so the other nodes are checked here: only
-    for DNS responses, because a busy client's connections through their load balancers never pause.
+    it has waited only for the task's own node, the others are checked here, for DNS responses alone.
     """
-    if not state.has_dns_records(task):
+    if not context.state.has_dns_records(task):
         return False
-    has_drained_clients = settings.drain and effective_drain_timeout(state, task) >= DNS_CACHE_WAIT_S
-    return not (has_drained_clients and _has_no_dns_clients(task, settings, reports))
+    has_drained_clients = settings.drain and effective_drain_timeout(context.state, task) >= DNS_CACHE_WAIT_S
+    if not has_drained_clients or not reports.summary.do_all_report:
+        return True
+    return _only_own_node_counts(context, task, settings) and task.id in reports.summary.recently_resolved
 
 
-def _has_no_dns_clients(task: Task, settings: ZeroLossSettings, reports: _Reports) -> bool:
-    summary = reports.summary
-    return summary.do_all_report and not (settings.clients_retry and task.id in summary.recently_resolved)
+def _only_own_node_counts(context: ReconcileContext, task: Task, settings: ZeroLossSettings) -> bool:
+    """Whether some connections do not delay the stop although they are busy. Other nodes cannot tell them apart.
+
+    The task's node blocks their next requests if clients retry (`agent/task_runner.py`), and otherwise leaves those
+    that are never idle to the server (`network/balancing/keep_alive_rules.py`).
+    """
+    observation = context.observations.get(task.node_id)
+    return settings.clients_retry or (observation is not None and task.id in observation.never_idle)
 
 
 def _confirm(context: ReconcileContext, task: Task, settings: ZeroLossSettings, reports: _Reports) -> Plan:
@@ -241,13 +247,11 @@ def _is_drained(context: ReconcileContext, task: Task, settings: ZeroLossSetting
 
     The state of the task's node is irrelevant: one that was marked DOWN for a late acknowledgement still serves. Nodes
     that have not applied the withdrawal are waited for only if the `withdraw` safeguard is enabled.
-
-    Other nodes cannot distinguish an in-flight request from one that arrives just after the last response. If clients
-    retry such requests, the task's node blocks them (`agent/task_runner.py`), and only its report counts.
     """
-    has_connections = (
-        _reports_connection(context, task.node_id, task.id) if settings.clients_retry else reports.is_connected(task.id)
-    )
+    if _only_own_node_counts(context, task, settings):
+        has_connections = _reports_connection(context, task.node_id, task.id)
+    else:
+        has_connections = reports.is_connected(task.id)
     if has_connections or not has_recent_heartbeat(context, task.node_id):
         return False
     if not settings.withdraw:

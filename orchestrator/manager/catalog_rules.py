@@ -230,4 +230,6 @@ class Catalog:
 
 def _shared_fields(node: Node | None) -> tuple[object, ...] | None:
     """The node's fields that affect other nodes, through the peer list or through its tasks' services."""
-    return None if node is None else (node.state, node.is_leaving, node.address, node.description)
+    if node is None:
+        return None
+    return node.state, node.is_leaving, node.address, node.description, node.standalone_ip_ranges

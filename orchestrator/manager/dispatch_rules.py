@@ -72,14 +72,15 @@ class Observations:
             period=period,
             memory=heartbeat.memory,
             recently_resolved=heartbeat.recently_resolved,
+            never_idle=heartbeat.never_idle,
             host_probe=None,
             daemon_exited=False,
             resumed_at=now if was_unresponsive else observation.resumed_at,
         )
         if before is None or before.recently_resolved != heartbeat.recently_resolved:
             return True
-        reported = (heartbeat.revision, heartbeat.flows, period, heartbeat.memory is None)
-        return (before.revision, before.flows, before.period, before.memory is None) != reported
+        reported = (heartbeat.revision, heartbeat.flows, heartbeat.never_idle, period, heartbeat.memory is None)
+        return (before.revision, before.flows, before.never_idle, before.period, before.memory is None) != reported
 
     def record_hello(self, node_id: str, hello: Hello) -> None:
         """Record what a node reports once per session: its host subnets."""

@@ -154,6 +154,8 @@ class Peer(Struct, frozen=True):
     address: str
     data_path_address: str = field(default="", name="data_path")
     """The peer's data path address, which tunnels use; empty = `address`."""
+    standalone_ip_ranges: tuple[str, ...] = ()
+    """The addresses of the peer's standalone containers, on all attachable networks."""
 
 
 def other_peers(peers: Iterable[Peer], node_id: str, address: str) -> tuple[Peer, ...]:

@@ -113,6 +113,8 @@ class Heartbeat(Struct, frozen=True):
     """Set only while tasks are withdrawn."""
     recently_resolved: tuple[str, ...] | None = field(default=None, name="resolved")
     """Sorted ids of the tasks in `flows` that appeared in a recent DNS response. None = unknown, so possibly all."""
+    never_idle: tuple[str, ...] = ()
+    """Sorted ids of the node's draining tasks with connections for which waiting cannot help. `flows` omits those."""
 
 
 class StatusReport(Struct, frozen=True):
@@ -284,6 +286,8 @@ class NodeObservation(Struct, frozen=True):
     memory: MemoryUse | None = None
     """From the node's last heartbeat."""
     recently_resolved: tuple[str, ...] | None = None
+    """From the node's last heartbeat."""
+    never_idle: tuple[str, ...] = ()
     """From the node's last heartbeat."""
 
     @property

@@ -12,6 +12,7 @@ import msgspec
 
 from orchestrator.network.balancing.conntrack import Conntrack
 from orchestrator.network.balancing.ingress_rules import MARK, MARK_MASK
+from orchestrator.network.balancing.keep_alive_rules import QUEUE_RULE
 from orchestrator.network.commands import run
 
 Probe = Callable[[], Awaitable[object]]
@@ -74,6 +75,12 @@ FEATURES = (
     Feature("netdev", "NF_TABLES_NETDEV", _rule("accept", "filter hook ingress devices = { lo }", "netdev")),
     NUMGEN,
     FIB,
+    Feature(
+        "NFQUEUE",
+        "NETFILTER_XT_TARGET_NFQUEUE",
+        _isolated(f"iptables -t mangle -A INPUT {QUEUE_RULE}"),
+        "keep-alive connections that are never idle delay a task's stop until its drain timeout",
+    ),
 )
 
 

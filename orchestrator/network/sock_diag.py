@@ -34,7 +34,7 @@ _REQUEST = struct.Struct("=BBBxI48x")
 _SOCKET = struct.Struct(">BB2xHH16s16s")
 """Family, state, timer and retransmissions; then local port, remote port, local address, remote address."""
 _QUEUES = struct.Struct("=II")
-_QUEUES_AT, _SOCKET_BYTES = 56, 72
+_QUEUES_AT, _INODE_AT, _SOCKET_BYTES = 56, 68, 72
 _U32 = struct.Struct("=I")
 _UNACKNOWLEDGED, _LAST_DATA_SENT, _LAST_DATA_RECV, _LAST_ACK_RECV, _PACKETS_SENT = 24, 44, 52, 56, 136
 _DATA_PACKETS_RECEIVED, _DATA_PACKETS_SENT = 152, 156
@@ -70,7 +70,7 @@ def _parse_listener(protocol: str, body: bytes) -> Listener | None:
 
 def read_sockets(netns: Path) -> list[TcpSocket]:
     """The TCP sockets in a network namespace, such as `/proc/<pid>/ns/net`, with their activity."""
-    return _in_namespace(netns, lambda: [*_dump(AF_INET, _STATES), *_dump(AF_INET6, _STATES)])
+    return in_namespace(netns, lambda: [*_dump(AF_INET, _STATES), *_dump(AF_INET6, _STATES)])
 
 
 def read_listeners(netns: Path) -> list[TcpSocket]:
@@ -78,7 +78,7 @@ def read_listeners(netns: Path) -> list[TcpSocket]:
 
     Any other dump makes the kernel walk the machine's connection hash table, which takes milliseconds even when empty.
     """
-    return _in_namespace(netns, lambda: [*_dump(AF_INET, _LISTENING), *_dump(AF_INET6, _LISTENING)])
+    return in_namespace(netns, lambda: [*_dump(AF_INET, _LISTENING), *_dump(AF_INET6, _LISTENING)])
 
 
 def _dump(family: int, states: int) -> list[TcpSocket]:
@@ -90,11 +90,13 @@ def _dump(family: int, states: int) -> list[TcpSocket]:
 
 def parse_socket(body: bytes) -> TcpSocket:
     """Parse one message of a socket dump."""
-    family, state, port, _, local, remote = _SOCKET.unpack_from(body)
+    family, state, port, remote_port, local, remote = _SOCKET.unpack_from(body)
     length = 4 if family == AF_INET else 16
     info = attributes(body[_SOCKET_BYTES:]).get(_INFO, b"")
     activity = _parse_activity(info, body) if len(info) >= _DATA_PACKETS_SENT + _U32.size else None
-    return TcpSocket(unmap_address(local[:length]), port, unmap_address(remote[:length]), SocketState(state), activity)
+    local_address, remote_address = unmap_address(local[:length]), unmap_address(remote[:length])
+    (inode,) = _U32.unpack_from(body, _INODE_AT)
+    return TcpSocket(local_address, port, remote_address, SocketState(state), activity, remote_port, inode)
 
 
 def _parse_activity(info: bytes, body: bytes) -> Activity:
@@ -115,7 +117,7 @@ def _parse_activity(info: bytes, body: bytes) -> Activity:
     )
 
 
-def _in_namespace(netns: Path, call: Callable[[], Result]) -> Result:
+def in_namespace(netns: Path, call: Callable[[], Result]) -> Result:
     """Run `call` in the namespace, on a disposable thread that never leaves it."""
 
     def run() -> Result:

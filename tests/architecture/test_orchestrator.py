@@ -22,6 +22,7 @@ PURE_STDLIB = (
     "math",
     "operator",
     "re",
+    "struct",
     "typing",
     "urllib.parse",
 )
@@ -44,7 +45,7 @@ def test_pure_code_imports_only_data_modules_and_pure_code() -> None:
         return (
             imported in pure
             or imported in packages
-            or within(imported, "durationpy", "msgspec", "prometheus_client.core", *PURE_STDLIB)
+            or within(imported, "durationpy", "h11", "msgspec", "prometheus_client.core", *PURE_STDLIB)
         )
 
     assert violations(list(pure.values()), is_allowed) == []

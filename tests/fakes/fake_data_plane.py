@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Mapping, Set
 from math import inf
 
+from orchestrator.interfaces import DrainProgress
 from orchestrator.model.network import NetworkConfiguration
 from orchestrator.model.session import Flows, MemoryUse
 
@@ -85,6 +86,9 @@ class FakeConnections:
         """(local address, server address) of keep-alive connections, by the client's process ID."""
         self.idle: dict[int, list[float]] = {}
         """The idle time of each idle connection in seconds, by process ID."""
+        self.never_idle: set[int] = set()
+        """The IDs of the processes with a further connection that is always busy."""
+        self.ended_drains: list[int] = []
 
     async def is_listening(self, process_id: int, port: int | None = None) -> bool:
         """Whether the pair is in `accepting`; without a port, whether the process accepts on any port."""
@@ -103,10 +107,19 @@ class FakeConnections:
         idle_timeout: float = inf,
         known: Set[tuple[str, int]] = frozenset(),
         min_request_age: float = 0.0,
+        *,
+        with_never_idle: bool = True,
     ) -> int:
         """Count the connections in `open`, and those in `idle` that have been idle for less than `idle_timeout`."""
         idle = sum(idle_for < idle_timeout for idle_for in self.idle.get(process_id, ()))
-        return self.open.get(process_id, 0) + idle
+        return self.open.get(process_id, 0) + idle + (with_never_idle and process_id in self.never_idle)
+
+    async def drain(self, process_id, idle_timeout, known, is_balancer) -> DrainProgress:
+        count = await self.count_in_flight(process_id, idle_timeout, known, with_never_idle=False)
+        return DrainProgress(count, process_id in self.never_idle)
+
+    def end_drain(self, process_id: int) -> None:
+        self.ended_drains.append(process_id)
 
     async def block_new_requests(self, process_id: int) -> None:
         """Complete all in-flight requests in `open` immediately."""

@@ -11,7 +11,7 @@ from math import inf
 from orchestrator import clock
 from orchestrator.agent.agent import Agent
 from orchestrator.agent.certificate_renewer import CertificateRenewer
-from orchestrator.interfaces import Adapters
+from orchestrator.interfaces import Adapters, DrainProgress
 from orchestrator.model.gossip import GossipConfiguration
 from orchestrator.model.network import NetworkConfiguration
 from orchestrator.model.node import NodeTrust
@@ -67,8 +67,16 @@ class OpenConnections:
         idle_timeout: float = inf,
         known: Set[tuple[str, int]] = frozenset(),
         min_request_age: float = 0.0,
+        *,
+        with_never_idle: bool = True,
     ) -> int:
         return 0
+
+    async def drain(self, process_id, idle_timeout, known, is_balancer) -> DrainProgress:
+        return DrainProgress(await self.count_in_flight(process_id, idle_timeout, known))
+
+    def end_drain(self, process_id: int) -> None:
+        """No-op."""
 
     async def block_new_requests(self, process_id: int) -> None:
         """No-op."""

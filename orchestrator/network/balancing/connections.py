@@ -8,20 +8,25 @@ import asyncio
 import errno
 import logging
 from collections.abc import Callable, Set
+from functools import partial
 from math import inf
 from pathlib import Path
 
-from orchestrator.interfaces import Connections
+from orchestrator.interfaces import Connections, DrainProgress
+from orchestrator.model.zero_loss import DEFAULT_DRAIN_IDLE_TIMEOUT_S
 from orchestrator.network.balancing.connections_rules import (
+    ConnectionKey,
     TcpSocket,
     accepting_ports,
     accepts_on,
+    active_connections,
     block_requests_script,
     count_in_flight,
     keep_alive_connections,
     listening_ports,
     parse_sockets,
 )
+from orchestrator.network.balancing.keep_alive import KeepAliveDrain
 from orchestrator.network.commands import run
 from orchestrator.network.sock_diag import read_listeners, read_sockets
 
@@ -32,6 +37,8 @@ _PROCESS_EXITED = (errno.ENOENT, errno.ESRCH, errno.EINVAL)
 """Errors from reading the table of an exited process; EINVAL while it is a zombie."""
 _MAX_CACHED = 4096
 """The number of processes whose ports are cached: far more than a node runs. The oldest are evicted."""
+_DRAIN_EXPIRY_S = 5.0
+"""A drain ends if its connections are not counted for this long, as when its task has crashed."""
 
 
 class NamespaceConnections(Connections):
@@ -44,6 +51,8 @@ class NamespaceConnections(Connections):
         self._server_ports: dict[int, frozenset[int]] = {}
         """Ports that have had a listener, by process id. A server that has stopped listening may still be responding.
         """
+        self._drains: dict[int, KeepAliveDrain] = {}
+        self._expiries: dict[int, asyncio.TimerHandle] = {}
 
     async def is_listening(self, process_id: int, port: int | None = None) -> bool:
         return accepts_on(await self._listeners(process_id), port)
@@ -57,12 +66,54 @@ class NamespaceConnections(Connections):
         idle_timeout: float = inf,
         ingress_sockets: Set[tuple[str, int]] = frozenset(),
         min_request_age: float = 0.0,
+        *,
+        with_never_idle: bool = True,
     ) -> int:
         read = self._read if idle_timeout == inf else self._read_with_activity
         sockets = await self._sockets(process_id, read)
+        if drain := self._drains.get(process_id):
+            self._renew(process_id)
+            sockets = sockets if with_never_idle else _without(sockets, drain.never_idle)
         return count_in_flight(
             sockets, self._server_ports.get(process_id, ()), idle_timeout, ingress_sockets, min_request_age
         )
+
+    async def drain(
+        self,
+        process_id: int,
+        idle_timeout: float,
+        ingress_sockets: Set[tuple[str, int]],
+        is_balancer: Callable[[str], bool],
+    ) -> DrainProgress:
+        read = partial(self._sockets, process_id, self._read_with_activity)
+        sockets = await read()
+        ports = self._server_ports.get(process_id, frozenset())
+        balanced = [
+            each
+            for each in active_connections(sockets, ports)
+            if is_balancer(str(each.remote_address))
+            and (str(each.local_address), each.local_port) not in ingress_sockets
+        ]
+        if process_id not in self._drains:
+            self._drains[process_id] = KeepAliveDrain(self._proc, process_id)
+        drain = self._drains[process_id]
+        self._renew(process_id)
+        await drain.inspect(balanced, read)
+        # A longer `swarm.drain-idle` asks for waiting: the server has slow requests, and no graceful shutdown.
+        never_idle = drain.never_idle if idle_timeout <= DEFAULT_DRAIN_IDLE_TIMEOUT_S else frozenset()
+        others = _without(sockets, never_idle)
+        return DrainProgress(count_in_flight(others, ports, idle_timeout, ingress_sockets), len(others) < len(sockets))
+
+    def end_drain(self, process_id: int) -> None:
+        if drain := self._drains.pop(process_id, None):
+            self._expiries.pop(process_id).cancel()
+            drain.close()
+
+    def _renew(self, process_id: int) -> None:
+        if expiry := self._expiries.get(process_id):
+            expiry.cancel()
+        loop = asyncio.get_running_loop()
+        self._expiries[process_id] = loop.call_later(_DRAIN_EXPIRY_S, self.end_drain, process_id)
 
     async def block_new_requests(self, process_id: int) -> None:
         ports = self._server_ports.get(process_id)
@@ -126,3 +177,7 @@ class NamespaceConnections(Connections):
             if error.errno not in _PROCESS_EXITED:
                 raise
             return ""
+
+
+def _without(sockets: list[TcpSocket], keys: Set[ConnectionKey]) -> list[TcpSocket]:
+    return [socket for socket in sockets if socket.key not in keys]

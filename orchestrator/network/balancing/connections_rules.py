@@ -34,6 +34,8 @@ from math import inf
 from msgspec import Struct
 
 Address = IPv4Address | IPv6Address
+ConnectionKey = tuple[bytes, int, int]
+"""A client's packed address and port, and the server's port."""
 
 KEEP_ALIVE_AFTER_S = 0.02
 """A connection that is not keep-alive is closed within this time after a response."""
@@ -47,7 +49,9 @@ GONE_AFTER_RETRIES = 5
 GONE_AFTER_S = 6.0
 """A client that has closed is gone after this many retries and this long a silence. The retries take at least 6.2 s."""
 _IP_HEADER_BYTES = 20
-_TCP_HEADER_WORDS = range(5, 16)
+_HEADER_LENGTHS = ", ".join(f"{_IP_HEADER_BYTES + 4 * words} . {words}" for words in range(5, 16))
+WITHOUT_DATA = f"ip length . tcp doff {{ {_HEADER_LENGTHS} }}"
+"""The nftables match for a segment without data, such as an ACK or a FIN."""
 
 
 class SocketState(IntEnum):
@@ -108,7 +112,14 @@ class TcpSocket(Struct, frozen=True):
     remote_address: Address
     state: SocketState
     activity: Activity | None = None
-    """The connection's activity; None if the socket was read from `/proc`."""
+    """The connection's activity; None if the socket was read from `/proc`. The next two fields are then 0."""
+    remote_port: int = 0
+    inode: int = 0
+    """0 until a process has accepted the connection, and after it has closed it."""
+
+    @property
+    def key(self) -> ConnectionKey:
+        return self.remote_address.packed, self.remote_port, self.local_port
 
 
 def parse_sockets(table: str) -> list[TcpSocket]:
@@ -157,7 +168,7 @@ def count_in_flight(
             0.0 if (str(socket.local_address), socket.local_port) in ingress_sockets else idle_timeout,
             min_request_age,
         )
-        for socket in _active_connections(sockets, ports)
+        for socket in active_connections(sockets, ports)
     )
 
 
@@ -176,7 +187,8 @@ def keep_alive_connections(sockets: Sequence[TcpSocket]) -> frozenset[tuple[str,
     )
 
 
-def _active_connections(sockets: Sequence[TcpSocket], ports: Iterable[int]) -> Iterator[TcpSocket]:
+def active_connections(sockets: Sequence[TcpSocket], ports: Iterable[int]) -> Iterator[TcpSocket]:
+    """The open connections of other hosts to the servers; see `count_in_flight`."""
     server_ports = frozenset(listening_ports(sockets)).union(ports)
     return (
         socket
@@ -287,8 +299,6 @@ def block_requests_script(ports: Iterable[int]) -> str:
     `ports` are the task's server ports. The rules live in the container's network namespace, and disappear with it.
     """
     server_ports = ", ".join(map(str, sorted(ports)))
-    # Packets without data (ACK, SYN, FIN, RST) always pass.
-    without_data = ", ".join(f"{_IP_HEADER_BYTES + 4 * words} . {words}" for words in _TCP_HEADER_WORDS)
     return f"""\
 table ip swarmd_hold
 delete table ip swarmd_hold
@@ -296,12 +306,12 @@ table ip swarmd_hold {{
   set answered {{ type ipv4_addr . inet_service; flags dynamic; size 65535; }}
   chain answers {{
     type filter hook output priority filter
-    ip length . tcp doff {{ {without_data} }} accept
+    {WITHOUT_DATA} accept
     oifname != "lo" tcp sport {{ {server_ports} }} add @answered {{ ip daddr . tcp dport }}
   }}
   chain requests {{
     type filter hook input priority filter
-    ip length . tcp doff {{ {without_data} }} accept
+    {WITHOUT_DATA} accept
     iifname != "lo" tcp dport {{ {server_ports} }} ip saddr . tcp sport @answered drop
   }}
 }}

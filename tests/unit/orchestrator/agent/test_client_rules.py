@@ -2,10 +2,16 @@
 
 import pytest
 
-from orchestrator.agent.client_rules import clients_of_draining, idle_timeout, mounts_docker_socket, possible_clients
+from orchestrator.agent.client_rules import (
+    balancer_test,
+    clients_of_draining,
+    drain_settings,
+    mounts_docker_socket,
+    possible_clients,
+)
 from orchestrator.model.container import ContainerSpec, Mount
-from orchestrator.model.dns_records import DnsClient, DnsZone
-from orchestrator.model.network import Endpoint, LoadBalancedService, NetworkConfiguration
+from orchestrator.model.dns_records import DnsClient, DnsZone, TaskRecords
+from orchestrator.model.network import AttachedNetwork, Endpoint, LoadBalancedService, NetworkConfiguration, Peer
 from orchestrator.model.service import TaskSpec
 from orchestrator.model.task import Task
 
@@ -47,5 +53,20 @@ def test_proxies_read_the_api_through_the_engines_socket(mount: Mount, reads: bo
 
 
 def test_drain_idle_label_sets_the_idle_timeout() -> None:
-    assert idle_timeout(task(labels=(("swarm.drain-idle", "1m"),))) == 60.0
-    assert idle_timeout(None) == idle_timeout(task()) == 5.0
+    assert drain_settings(task(labels=(("swarm.drain-idle", "1m"),))).drain_idle_timeout == 60.0
+    assert drain_settings(None) == drain_settings(task())
+
+
+@pytest.mark.parametrize(
+    ("address", "is_balancer"),
+    [("10.0.4.3", True), ("10.0.4.21", False), ("10.0.4.250", False), ("10.0.4.241", False), ("172.18.0.2", False)],
+    ids=["gateway", "task", "standalone container", "one on another node", "client of a host-mode port"],
+)
+def test_only_a_nodes_address_on_a_cluster_network_is_a_load_balancers(address, is_balancer) -> None:
+    configuration = NetworkConfiguration(
+        networks=(AttachedNetwork("id", "front", "10.0.4.0/24", 1, "10.0.4.2", standalone_ip_range="10.0.4.248/29"),),
+        peers=(Peer("n2", "172.18.0.3", standalone_ip_ranges=("10.0.4.240/29",)),),
+        dns_zones=(DnsZone("front", "front", tasks=(TaskRecords("pool.1.a", "10.0.4.21"),)),),
+    )
+
+    assert balancer_test(configuration)(address) is is_balancer

@@ -138,6 +138,21 @@ def test_recent_dns_lookup_counts_even_if_clients_retry() -> None:
     virtual_time.run(scenario())
 
 
+def test_only_the_sockets_count_while_a_connection_is_never_idle() -> None:
+    async def scenario() -> None:
+        async with Node() as node:
+            node.process_ids["old"] = 7
+            node.data_plane.open["old"] = 3
+            node.connections.open[7] = 1
+            await node.apply(configuration(1, draining=("old",)))
+            assert (node.reported[-1].flows, node.reported[-1].never_idle) == ((("old", 3),), ())
+            node.connections.never_idle.add(7)
+            await node.until(lambda: node.reported[-1].never_idle == ("old",))
+            assert node.reported[-1].flows == (("old", 1),)
+
+    virtual_time.run(scenario())
+
+
 def test_memory_is_reported_only_while_a_task_drains() -> None:
     async def scenario() -> None:
         async with Node() as node:

@@ -240,6 +240,23 @@ def test_later_requests_are_blocked_if_clients_retry(label: str, waits: bool) ->
     virtual_time.run(scenario())
 
 
+def test_a_connection_that_is_never_idle_delays_the_signal_only_for_a_moment() -> None:
+    async def scenario() -> None:
+        async with node() as n1:
+            await n1.worker.assign([task()])
+            await n1.until_state(S.RUNNING)
+            process_id = n1.status["t1"].process_id
+            n1.connections.never_idle.add(process_id)
+            await n1.worker.assign([released(task())])
+            await asyncio.sleep(1)
+            assert n1.status["t1"].state is S.RUNNING
+            await asyncio.sleep(1)
+            assert n1.status["t1"].state is S.SHUTDOWN
+            assert n1.connections.ended_drains == [process_id]
+
+    virtual_time.run(scenario())
+
+
 def test_exited_container_is_complete_or_failed() -> None:
     async def scenario() -> None:
         for code, state in ((0, S.COMPLETE), (3, S.FAILED)):

@@ -1,8 +1,7 @@
 """A task's secrets exist from before its container is created until the task ends."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Set
-from math import inf
+from collections.abc import Awaitable, Callable
 
 from orchestrator.agent.worker import Worker
 from orchestrator.model.container import ContainerSpec, FileReference
@@ -10,6 +9,7 @@ from orchestrator.model.files import FilePayload
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import TaskSpec
 from orchestrator.model.task import EndpointState, Task, TaskState, TaskStatus
+from tests.fakes.fake_data_plane import FakeConnections
 from tests.fakes.fake_engine import FakeEngine
 from tests.fakes.fake_task_files import FakeTaskFiles
 from tests.support import virtual_time
@@ -17,31 +17,6 @@ from tests.support import virtual_time
 SPEC = TaskSpec(ContainerSpec("web:1", secrets=(FileReference("s1", "key", "key"),)))
 TASK = Task("t1", "s", "web", 1, SPEC, 1, node_id="n1", status=TaskStatus(TaskState.ASSIGNED))
 SECRET = FilePayload("s1", b"payload")
-
-
-class NoConnections:
-    """No port is published in these tests, so no connection is ever reported."""
-
-    async def is_listening(self, process_id: int, port: int | None = None) -> bool:
-        return False
-
-    async def listening(self, process_id: int) -> tuple[int, ...]:
-        return ()
-
-    async def idle_keep_alives(self, process_id: int) -> frozenset[tuple[str, str]]:
-        return frozenset()
-
-    async def count_in_flight(
-        self,
-        process_id: int,
-        idle_timeout: float = inf,
-        known: Set[tuple[str, int]] = frozenset(),
-        min_request_age: float = 0.0,
-    ) -> int:
-        return 0
-
-    async def block_new_requests(self, process_id: int) -> None:
-        pass
 
 
 class Rig:
@@ -54,7 +29,7 @@ class Rig:
         self._reported = asyncio.Event()
         self.worker = Worker(
             self.engine,
-            NoConnections(),
+            FakeConnections(),
             self.files,
             wait_networks_ready=self._wait_networks_ready,
             wait_revision_applied=self._wait_revision_applied,

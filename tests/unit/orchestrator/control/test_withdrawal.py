@@ -4,6 +4,7 @@ import pytest
 
 from orchestrator.control import withdrawal
 from orchestrator.model.node import NodeState
+from orchestrator.model.replacing import replace
 from orchestrator.model.service import PortConfig, PublishMode, RestartPolicy
 from orchestrator.model.task import EndpointState, Task, TaskState
 from orchestrator.state.actions import (
@@ -106,6 +107,17 @@ def test_only_the_tasks_own_node_counts_if_clients_retry() -> None:
     assert actions(scene) == ()
     scene.record_heartbeats("n1")
     assert actions(scene) == (ReleaseEndpoint(task.id),)
+
+
+@pytest.mark.parametrize(("own_flows", "is_released"), [(0, True), (1, False)])
+def test_only_the_tasks_own_node_counts_if_it_has_connections_that_are_never_idle(own_flows, is_released) -> None:
+    scene, task = a_scene()
+    scene.apply(ConfirmWithdrawal(task.id))
+    scene.record_heartbeats("n2", "n3", flows=((task.id, 2),))
+    scene.record_heartbeats("n1", flows=((task.id, own_flows),))
+    assert actions(scene) == ()
+    scene.observations["n1"] = replace(scene.observations["n1"], never_idle=(task.id,))
+    assert actions(scene) == ((ReleaseEndpoint(task.id),) if is_released else ())
 
 
 def test_releases_when_the_drain_times_out() -> None:

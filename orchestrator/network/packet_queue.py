@@ -1,0 +1,72 @@
+"""Receives the TCP segments that the firewall diverts (NFQUEUE). The kernel holds each until it is accepted.
+
+Layouts: include/uapi/linux/netfilter/nfnetlink_queue.h. All functions raise `OSError`.
+"""
+
+import socket
+import struct
+from collections.abc import Callable
+
+from orchestrator import clock
+from orchestrator.network import netlink
+from orchestrator.network.balancing.keep_alive_rules import QUEUE, Segment, parse_segment
+
+_VERDICT, _CONFIGURE = 0x301, 0x302
+_HEADER = struct.pack(">BBH", socket.AF_UNSPEC, 0, QUEUE)
+_BIND = netlink.attribute(1, struct.pack(">BxH", 1, socket.AF_INET))
+_COPY_WHOLE_PACKETS = netlink.attribute(2, struct.pack(">IB", 0xFFFF, 2))
+_FLAGS = struct.pack(">I", 1 | 4)
+"""A full queue accepts packets instead of dropping them, and large ones are not segmented for it."""
+_SET_FLAGS = netlink.attribute(4, _FLAGS) + netlink.attribute(5, _FLAGS)
+_PACKET_HEADER, _VERDICT_HEADER, _TIMESTAMP, _PAYLOAD = 1, 2, 4, 10
+_INPUT_HOOK, _ACCEPT = 1, 1
+_SO_TIMESTAMP, _SO_RCVBUFFORCE, _SOL_NETLINK, _NETLINK_NO_ENOBUFS = 29, 33, 270, 5
+_QUEUE_BYTES, _MESSAGE_BYTES = 8 << 20, 1 << 17
+_BATCH = 64
+"""The most packets that one call handles, so that a busy task cannot starve the event loop."""
+
+
+def open_queue() -> socket.socket:
+    """Bind the queue in the calling thread's network namespace."""
+    queue = netlink.open_socket(netlink.NETFILTER)
+    try:
+        queue.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _QUEUE_BYTES)
+        queue.setsockopt(_SOL_NETLINK, _NETLINK_NO_ENOBUFS, 1)
+        # The kernel then records when packets arrive, so a busy daemon does not take its own delay for a client's.
+        queue.setsockopt(socket.SOL_SOCKET, _SO_TIMESTAMP, 1)
+        settings = _HEADER + _BIND + _COPY_WHOLE_PACKETS + _SET_FLAGS
+        netlink.transact(queue, netlink.message(_CONFIGURE, netlink.REQUEST | netlink.ACK, settings))
+    except OSError:
+        queue.close()
+        raise
+    queue.setblocking(False)
+    return queue
+
+
+def pass_segments(queue: socket.socket, inspect: Callable[[Segment], None]) -> bool:
+    """Inspect waiting segments, and then let each pass unchanged. Returns whether more may be waiting."""
+    for _ in range(_BATCH):
+        try:
+            received = queue.recv(_MESSAGE_BYTES)
+        except BlockingIOError:
+            return False
+        for kind, body in netlink.split_messages(received):
+            if kind != netlink.ERROR:  # the kernel drops queued packets when their interface disappears
+                _pass(queue, netlink.attributes(body[len(_HEADER) :]), inspect)
+    return True
+
+
+def _pass(queue: socket.socket, packet: dict[int, bytes], inspect: Callable[[Segment], None]) -> None:
+    packet_id, hook = struct.unpack(">I2xB", packet[_PACKET_HEADER])
+    try:
+        inspect(parse_segment(packet[_PAYLOAD], _arrival(packet), is_from_client=hook == _INPUT_HOOK))
+    finally:
+        verdict = netlink.attribute(_VERDICT_HEADER, struct.pack(">II", _ACCEPT, packet_id))
+        queue.send(netlink.message(_VERDICT, netlink.REQUEST, _HEADER + verdict))
+
+
+def _arrival(packet: dict[int, bytes]) -> float:
+    if _TIMESTAMP not in packet:
+        return clock.now()
+    seconds, microseconds = struct.unpack(">QQ", packet[_TIMESTAMP])
+    return float(seconds + microseconds / 1e6)
