@@ -135,6 +135,11 @@ class Code(FindingKind):
         "{count} {plural.count:request was|requests were} denied (first: {first}) and not judged: the recorded "
         "credentials may have expired, or the load may have used up a quota",
     )
+    DRAIN_TIMED_OUT = (
+        _CAVEAT,
+        "{count} old {plural.count:task|tasks} of {service} waited for open connections until the drain timeout: if "
+        "it shuts down gracefully, its label swarm.drain=off ends that wait",
+    )
     REACH_UNKNOWN = _CAVEAT, "it is unknown whether requests reached {service} behind {proxy}"
     UPSTREAMS_UNKNOWN = _CAVEAT, "it is unknown whether {proxy} still sends requests to stopped tasks of {service}"
     SAME_VERSION = _CAVEAT, "all responses still name version {version}"

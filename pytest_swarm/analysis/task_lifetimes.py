@@ -14,6 +14,8 @@ NEAR_SECONDS = 1.0
 """The usual timing tolerance: tasks are polled five times a second, and a client notices an exit a little later."""
 SIGNAL_SECONDS = 2.0
 """Docker signals a task this long after its withdrawal."""
+DEFAULT_DRAIN_SECONDS = 60
+"""How long `swarmd` keeps an old task for its open connections."""
 DEFAULT_STOP_SIGNAL = "SIGTERM"
 KILLED_EXIT_CODE = 137  # 128 + SIGKILL
 
@@ -36,6 +38,8 @@ class Transition:
     """When the task was created, by a manager's clock."""
     reported: float | None = dataclasses.field(default=None, compare=False)
     """When the task reached this state, by its node's clock."""
+    drain_timed_out: bool = dataclasses.field(default=False, compare=False)
+    """Whether `swarmd` has given up waiting for the task's connections."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -53,6 +57,7 @@ class TaskLifetime:
     """How late these times may be. It is larger if a busy machine delayed the polls."""
     begun: float = dataclasses.field(default=math.inf, compare=False)
     """When the container started. With a healthcheck, that is before the task counts as running."""
+    drain_timed_out: bool = dataclasses.field(default=False, compare=False)
 
     @property
     def since(self) -> float:
@@ -136,4 +141,5 @@ def _lifetime(history: list[Transition]) -> TaskLifetime:
         task=running[0].task,
         near=max(NEAR_SECONDS, *(transition.unseen_seconds for transition in history)),
         begun=next(transition.time for transition in history if transition.state in ("starting", "running")),
+        drain_timed_out=history[-1].drain_timed_out,
     )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import functools
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.causes.causes import Cause
@@ -75,6 +75,8 @@ def observe(
 
     findings = [*route_findings(ledger, operations, route), *load.findings, *early_cuts, *not_saved]
     findings += missed_moments(operations)
+    if not any(found.cause is Cause.DRAIN_TIMEOUT for found in ended.causes):
+        findings += _drain_timeouts(observers, collected.warmed_up)
     findings += load.swarm.stack_facts[load.service.deployment.stack].volumes.findings()
     if ledger.lost == ledger.sent > 0:
         failures = [entry.record for entry in ledger.entries]
@@ -130,6 +132,14 @@ def _diagnose(
     )
     not_saved = save_input(recording, file, ended.rows)
     return dataclasses.replace(ended, causes=inspection.causes(recording), diagnosed=recording.services), not_saved
+
+
+def _drain_timeouts(observers: ServiceObservers, since: float) -> Iterator[RunFinding]:
+    """A service that sets its own timeout expects to reach it."""
+    for each in observers.watched:
+        count = sum(task.drain_timed_out for task in each.lifetimes if task.finished >= since)
+        if count and "swarm.drain-timeout" not in (each.before["Spec"].get("Labels") or {}):
+            yield Code.DRAIN_TIMED_OUT(count=count, service=each.name)
 
 
 def _service_info(load: ServiceLoad, observers: ServiceObservers, ended: EndedLoad) -> ServiceInfo:

@@ -17,7 +17,6 @@ from pytest_swarm.cluster.services.hold import Hold
 from pytest_swarm.cluster.services.observer import replacements
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.service_spec import Spec, pinned_image_of
-from pytest_swarm.cluster.services.waits import explaining_delays
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.errors import is_expected
 
@@ -70,7 +69,6 @@ def roll_out(steps: Sequence[ServiceStep], hold: float, timeout: float, disturba
     With `hold`, half of each service's tasks are replaced first; a single task keeps the old version until the hold
     ends. Raises DeadlineExceeded if a service needs more than `timeout` seconds, and OperationFailed.
     """
-    started = clock.now()
     holds = [Hold(step.service, step.change, step.image, step.superseded) for step in steps] if hold else []
     held = {step.service: held for step, held in zip(steps, holds, strict=False) if held.half}
     before = {service: service.inspect()["Spec"] for service in held}
@@ -79,9 +77,8 @@ def roll_out(steps: Sequence[ServiceStep], hold: float, timeout: float, disturba
     for service, step_hold in held.items():
         # A service's pause must outlast the wait for all the others.
         service.reconfigure(step_hold.begin(hold + timeout * len(held)), timeout=timeout)
-    for service, step_hold in held.items():
-        with explaining_delays(service, started):
-            step_hold.wait_halfway(timeout)
+    for step_hold in held.values():
+        step_hold.wait_halfway(timeout)
     time.sleep(hold)
     for step in steps:
         if step.service in held:
@@ -89,4 +86,4 @@ def roll_out(steps: Sequence[ServiceStep], hold: float, timeout: float, disturba
             step.service.spec_before_hold = before[step.service]
         else:
             step.service.reconfigure(step.change, timeout=timeout)
-    disturbance.wait_for([Goal(step.service, step.image, step.superseded) for step in steps], started, timeout)
+    disturbance.wait_for([Goal(step.service, step.image, step.superseded) for step in steps], timeout)

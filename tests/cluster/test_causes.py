@@ -163,9 +163,8 @@ def test_a_stalled_task_with_a_short_backlog_is_reported_and_does_not_delay_the_
         resume.start()
         # Some clients time out before the task is withdrawn.
         time.sleep(1.5)
-        began = time.time()
         web.update(image=NEXT_IMAGE)
         resume.join()
 
     assert [finding.cause for finding in run.causes] == [Cause.BACKLOG_FULL], run.explain()
-    assert not web.kept_connections(began)
+    assert run.update_seconds < 30

@@ -14,6 +14,7 @@ from pytest_swarm.analysis.causes.advice_context import AdviceContext
 from pytest_swarm.analysis.causes.fixes import Advice as Advice
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.causes.stops import Ending, Stop
+from pytest_swarm.analysis.task_lifetimes import DEFAULT_DRAIN_SECONDS
 
 
 def _for_stale_address(context: AdviceContext) -> Advice:
@@ -70,6 +71,19 @@ def _describe_ending(stop: Stop) -> str:
     if stop.ending is Ending.EXITED:
         return f"The task exited with code {stop.facts.exit_code} before the end of {grace_period}. "
     return f"The task was killed (exit code {stop.facts.exit_code}) at the end of {grace_period}. "
+
+
+def _for_drain_timeout(context: AdviceContext) -> Advice:
+    drained = min(context.stop.seconds, DEFAULT_DRAIN_SECONDS)
+    if context.max_latency > drained / 2 or drained < DEFAULT_DRAIN_SECONDS / 2:
+        seconds = max(math.ceil(2 * context.max_latency), DEFAULT_DRAIN_SECONDS)
+        advice = "The requests need more time. Raise the timeout above the longest, or end streams gracefully:"
+        return advice, [fixes.label("swarm.drain-timeout", f"{seconds}s")]
+    busy = "The clients kept their connections busy, and `swarmd` could not close them."
+    if context.facts.is_proxied or context.facts.has_host_ports:
+        advice = f"{busy} Shut down gracefully, or make them retry and set this label:"
+        return advice, [fixes.label("swarm.drain-idle", "0s")]
+    return f"{busy} Shut down gracefully, or for plain HTTP set this label:", [fixes.label("swarm.ingress", "http")]
 
 
 def _for_errors_while_stopping(context: AdviceContext) -> Advice:
@@ -190,6 +204,12 @@ class Cause(Enum):
         "stopped-in-flight",
         "a task was stopped with in-flight requests",
         _for_shutdown,
+    )
+    DRAIN_TIMEOUT = (
+        "a task was stopped at its drain timeout",
+        "drain-timeout",
+        "a task still had open connections at its drain timeout",
+        _for_drain_timeout,
     )
     ERRORS_WHILE_STOPPING = (
         "a task returned errors while it was stopping",
@@ -333,7 +353,7 @@ DOWN_CAUSES = frozenset({Cause.ONE_REPLICA, Cause.ALL_REPLICAS, Cause.PROXY_DOWN
 """The service had no task to serve these requests."""
 START_CAUSES = frozenset({Cause.NOT_LISTENING, Cause.NOT_READY, Cause.HEALTHY_TOO_EARLY})
 """These losses belong to the version whose task started."""
-STOP_CAUSES = frozenset({Cause.STOPPED_BUSY, Cause.ERRORS_WHILE_STOPPING, Cause.CLOSED_IDLE})
+STOP_CAUSES = frozenset({Cause.STOPPED_BUSY, Cause.DRAIN_TIMEOUT, Cause.ERRORS_WHILE_STOPPING, Cause.CLOSED_IDLE})
 """These losses belong to the version whose task stopped."""
 
 

@@ -334,7 +334,7 @@ def _context(blame: Blame, facts: ServiceFacts, services: Sequence[Circumstances
     was_replaced = any(loss.gap for loss in blame.losses)
     facts = dataclasses.replace(facts, has_stale_upstreams=not run.reaches_new_tasks, was_replaced=was_replaced)
     # An interrupted request would have taken at least as long as it ran.
-    interrupted = entries if blame.cause is Cause.STOPPED_BUSY else ()
+    interrupted = entries if blame.cause in (Cause.STOPPED_BUSY, Cause.DRAIN_TIMEOUT) else ()
     return AdviceContext(
         facts=facts,
         max_latency=max(

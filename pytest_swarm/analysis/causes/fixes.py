@@ -81,6 +81,10 @@ def stop_grace_period(seconds: int) -> Fix:
     return Fix(GRACE_PERIOD, f"{seconds}s")
 
 
+def label(name: str, value: str) -> Fix:
+    return Fix("deploy.labels", {name: value})
+
+
 def update_config(key: str, value: str | int) -> Fix:
     return Fix(f"deploy.update_config.{key}", value)
 

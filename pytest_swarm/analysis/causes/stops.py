@@ -30,6 +30,8 @@ class Stop:
     facts: TaskFacts = dataclasses.field(default_factory=TaskFacts)
     ending: Ending = Ending.UNKNOWN
     images: tuple[str, ...] = ()
+    seconds: float = 0.0
+    """From that task's withdrawal to its exit."""
 
 
 def stop_behind(losses: Sequence[Entry], tasks: Sequence[TaskLifetime], stops: Mapping[str, TaskFacts]) -> Stop:
@@ -43,7 +45,7 @@ def stop_behind(losses: Sequence[Entry], tasks: Sequence[TaskLifetime], stops: M
     worst = max(losses_by_task, key=lambda task_id: len(losses_by_task[task_id]))
     ending = _ending(stopped[worst], stops[worst], losses_by_task[worst])
     images = tuple(dict.fromkeys(stops[task_id].image for task_id in losses_by_task))
-    return Stop(stops[worst], ending, images)
+    return Stop(stops[worst], ending, images, stopped[worst].finished - stopped[worst].left_service)
 
 
 def _task_of(entry: Entry, stopped: Mapping[str, TaskLifetime]) -> str:

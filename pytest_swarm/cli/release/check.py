@@ -19,7 +19,6 @@ from pytest_swarm.cli.reporting import FAILED, PASSED, Reporter, exit_status
 from pytest_swarm.load.generator import InvalidRun, LoadFailed, Overloaded
 from pytest_swarm.measure.result import Result
 from pytest_swarm.measure.result_files import save_files
-from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.errors import message_of
 from pytest_swarm.runtime.host.entry_point import INTERRUPTED
 from pytest_swarm.stack.release import take_steps
@@ -42,7 +41,6 @@ def check(deploying: Deploying, config: CheckConfig, reporter: Reporter) -> int:
 
 def _measure(deployment: DeployedStack, config: CheckConfig, reporter: Reporter) -> int:
     dialect = reporter.session.dialect
-    began = clock.now()
     try:
         with _change(deployment, config) as change:
             result = deployment.measure(change)
@@ -51,7 +49,7 @@ def _measure(deployment: DeployedStack, config: CheckConfig, reporter: Reporter)
     except (InvalidRun, LoadFailed) as error:
         return reporter.invalid("\n".join([message_of(error, dialect), *getattr(error, "__notes__", ())]))
     result = _test_shutdown(result, deployment, reporter)
-    reporter.console.notes(deployment.service.kept_connections(began), deployment.hint)
+    reporter.console.notes(deployment.hint)
     return reporter.record(result, exit_status(result, if_invalid=FAILED))
 
 

@@ -18,7 +18,6 @@ from pytest_swarm.cluster.services.hold import Hold
 from pytest_swarm.cluster.services.observer import replacements
 from pytest_swarm.cluster.services.service_spec import Spec, pinned_image_of
 from pytest_swarm.cluster.services.submission import send_spec
-from pytest_swarm.cluster.services.waits import explaining_delays
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.values import BadArgument
@@ -63,9 +62,8 @@ class SpecChange:
             has_failed = True
             try:
                 with reporting_drains([service]):
-                    with explaining_delays(service, started):
-                        after_submit()
-                    disturbance.wait_for([goal], started, self.timeout)
+                    after_submit()
+                    disturbance.wait_for([goal], self.timeout)
                 has_failed = disturbance.has_failed
             finally:
                 # A failed operation is recorded too: it affected clients.

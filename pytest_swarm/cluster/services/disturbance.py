@@ -20,7 +20,7 @@ from pytest_swarm.cluster.services.convergence import Convergence
 from pytest_swarm.cluster.services.steps import Steps
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.services.update_moments import Moment, hides_rollback, is_at
-from pytest_swarm.cluster.services.waits import explaining_delays, wait_for_service
+from pytest_swarm.cluster.services.waits import wait_for_service
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.values import BadArgument
@@ -49,7 +49,7 @@ class Disturbance:
     def __exit__(self, *_: object) -> None:
         self._faults.close()
 
-    def wait_for(self, goals: Sequence[Goal], started: float, timeout: float) -> None:
+    def wait_for(self, goals: Sequence[Goal], timeout: float) -> None:
         """Take the steps at their moment, and wait for the goals that they leave. Each wait may take `timeout` seconds.
 
         Raises OperationFailed, DeadlineExceeded, and whatever a step raises.
@@ -57,12 +57,11 @@ class Disturbance:
         may_fail = False
         if self._untaken is not None:
             steps, self._moment = self._untaken._for_update([goal.service for goal in goals], self._moment)
-            if _wait_for_moment(self._moment, goals, started, timeout):
+            if _wait_for_moment(self._moment, goals, timeout):
                 goals = self._take(steps, goals, timeout)
                 may_fail = steps._may_fail
         for goal in goals:
-            with explaining_delays(goal.service, started):
-                self._wait_for_goal(goal, timeout, may_fail=may_fail)
+            self._wait_for_goal(goal, timeout, may_fail=may_fail)
 
     def noted_in(self, operation: Operation) -> Operation:
         """Return the update's operation with the outcome of the disturbance."""
@@ -133,15 +132,11 @@ def _own_frames() -> int:
     return len(list(itertools.takewhile(lambda module: module.startswith("pytest_swarm."), modules)))
 
 
-def _wait_for_moment(moment: Moment, goals: Sequence[Goal], started: float, timeout: float) -> bool:
+def _wait_for_moment(moment: Moment, goals: Sequence[Goal], timeout: float) -> bool:
     """Return True as soon as any service is at the moment, or False when all have converged."""
     if moment == "submitted":
         return True
-    for goal in goals:
-        with explaining_delays(goal.service, started):
-            if _comes_before_convergence(moment, goals, goal, timeout):
-                return True
-    return False
+    return any(_comes_before_convergence(moment, goals, goal, timeout) for goal in goals)
 
 
 def _comes_before_convergence(moment: Moment, goals: Sequence[Goal], goal: Goal, timeout: float) -> bool:

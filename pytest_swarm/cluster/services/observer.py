@@ -115,6 +115,8 @@ class TaskObserver:
             last = self._latest.get(task["ID"])
             if last is None or (last.state, last.desired) != states:
                 self._add(_transition_of(task, now, unseen))
+            elif _has_drain_timed_out(task):  # a removed task may never be seen in its last state
+                self._latest[last.task] = dataclasses.replace(last, drain_timed_out=True)
         self._is_changing = any(
             (task["Status"]["State"] == "running") != (task["DesiredState"] == "running") for task in tasks
         )
@@ -143,7 +145,13 @@ def _transition_of(task: Mapping[str, Any], now: float, unseen: float) -> Transi
         version=version_of_tasks(task.get("Spec") or {}),
         created=parse_timestamp(created) if created else None,
         reported=parse_timestamp(reported) if reported else None,
+        drain_timed_out=_has_drain_timed_out(task),
     )
+
+
+def _has_drain_timed_out(task: Mapping[str, Any]) -> bool:
+    """The Engine API has no field for that, so `swarmd` adds this prefix and a count to the task's error."""
+    return any(error.startswith("drain timeout: ") for error in (task["Status"].get("Err") or "").split("; "))
 
 
 def replacements(transitions: Sequence[Transition], started: float, finished: float) -> tuple[Replacement, ...]:

@@ -24,11 +24,10 @@ from pytest_swarm.cluster.services.observer import TaskObserver
 from pytest_swarm.cluster.services.service_options import ServiceOptions, read_options
 from pytest_swarm.cluster.services.service_spec import Deployment, Replicas, Spec, pinned_image_of, with_image
 from pytest_swarm.cluster.services.steps import Steps
-from pytest_swarm.cluster.services.submission import api_errors, send_spec, submit
-from pytest_swarm.cluster.services.update_limits import keep_alive_hint, longest_drain, longest_start, longest_update
+from pytest_swarm.cluster.services.submission import send_spec, submit
+from pytest_swarm.cluster.services.update_limits import longest_start, longest_update
 from pytest_swarm.cluster.services.update_moments import Moment
 from pytest_swarm.cluster.services.waits import wait_for_service
-from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.host.engine_client import API_TIMEOUT_SECONDS, SERVICE_LABEL
@@ -463,16 +462,6 @@ class Service:
         spec = self._submit(self.inspect)["Spec"]
         tasks = sum(map(is_running, self._submit(self.tasks)))
         return max(longest_update(spec, tasks), longest_update(change(spec), tasks))
-
-    def kept_connections(self, since: float) -> str:
-        """Return advice if keep-alive connections have delayed a change since this Unix time, or an empty string."""
-        if self.cluster.engine.name == "docker":  # Docker's swarm mode does not wait for connections
-            return ""
-        try:
-            spec = self.inspect()["Spec"]
-        except api_errors():  # the caller's timeout message already reports this error
-            return ""
-        return keep_alive_hint(spec, longest_drain(self.transitions, since, clock.now()))
 
     def _submit(self, request: Callable[[], T], kind: str = "lookup", timeout: float = CONVERGE_SECONDS) -> T:
         what = f"the {kind} of service {self.name}"

@@ -1,20 +1,19 @@
-"""Computes how long a deploy or an update may take, and explains delays by keep-alive connections. Pure."""
+"""Computes how long a deploy or an update may take, and explains a long drain. Pure."""
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import durationpy
 
-from pytest_swarm.analysis.task_lifetimes import Transition
+from pytest_swarm.analysis.task_lifetimes import DEFAULT_DRAIN_SECONDS
 from pytest_swarm.cluster.services.service_options import NANOSECONDS
 from pytest_swarm.cluster.services.service_spec import stop_grace_seconds, update_policy
 from pytest_swarm.runtime.messages import counted
 
 BASE_SECONDS = 120.0  # for everything that the specification does not state, such as loading images
-_DEFAULT_DRAIN_SECONDS = 60.0  # how long our orchestrator keeps an old task for its open connections
 _SHORT_DRAIN = "3s"  # outlasts cached DNS responses, for which `swarmd` would otherwise always wait
 _HEALTHCHECK_DEFAULTS = {"StartPeriod": 0, "Interval": 30 * NANOSECONDS, "Timeout": 30 * NANOSECONDS, "Retries": 3}
 
@@ -30,20 +29,6 @@ def longest_update(spec: Mapping[str, Any], tasks: int) -> float:
     batches = math.ceil(tasks / (policy.parallelism or max(1, tasks)))
     per_batch = _drain_timeout(spec) + stop_grace_seconds(spec) + policy.delay_seconds + policy.monitor_seconds
     return BASE_SECONDS + batches * (per_batch + _healthcheck_seconds(spec))
-
-
-def longest_drain(transitions: Iterable[Transition], since: float, now: float) -> float:
-    """Return the longest time, from `since` on, that a task kept running after it was scheduled to stop."""
-    draining: dict[str, float] = {}
-    longest = 0.0
-    for transition in transitions:
-        if transition.time < since:
-            continue
-        if transition.state == "running" and transition.desired != "running":
-            draining.setdefault(transition.task, transition.time)
-        elif transition.task in draining:
-            longest = max(longest, transition.time - draining.pop(transition.task))
-    return max([longest, *(now - time for time in draining.values())])
 
 
 def with_short_drain(spec: Mapping[str, Any]) -> dict[str, Any]:
@@ -69,14 +54,11 @@ def drain_notice(spec: Mapping[str, Any], clients: Sequence[str]) -> str:
     is_published = bool((spec.get("EndpointSpec") or {}).get("Ports"))
     others = "the clients of its published port" if is_published else "unidentified clients"
     names = sorted({client or others for client in clients})
-    if not any(clients) and _has_tcp_ingress(spec):
-        remedy = "swarm.ingress=http ends this wait"
-    else:
-        remedy = "swarm.drain=off ends this wait, and leaves them to the server's graceful shutdown"
     return (
         f"an old task of {spec['Name']} waits up to {_drain_timeout(spec):g} s for "
         f"{counted(len(clients), 'open connection')} from {' and '.join(names)}: "
-        f"the service label (deploy.labels) {remedy}"
+        "the service label (deploy.labels) swarm.drain=off ends this wait, and leaves them to the server's graceful "
+        "shutdown"
     )
 
 
@@ -84,21 +66,6 @@ def has_http_ingress(spec: Mapping[str, Any], port: Mapping[str, Any]) -> bool:
     """Whether `swarmd` proxies the requests of a published port. The port's label overrides the service's."""
     labels = spec.get("Labels") or {}
     return bool(labels.get(f"swarm.ingress.{port.get('PublishedPort')}", labels.get("swarm.ingress")) == "http")
-
-
-def _has_tcp_ingress(spec: Mapping[str, Any]) -> bool:
-    ports = (spec.get("EndpointSpec") or {}).get("Ports") or ()
-    return any(not has_http_ingress(spec, port) for port in ports if port.get("PublishMode", "ingress") == "ingress")
-
-
-def keep_alive_hint(spec: Mapping[str, Any], drain_seconds: float) -> str:
-    """Return advice if keep-alive connections delayed an update, or "". The remedy exists only for ingress ports."""
-    if drain_seconds < _drain_timeout(spec) / 2 or not _has_tcp_ingress(spec):
-        return ""
-    return (
-        f"old tasks kept running for up to {drain_seconds:.0f} s because of keep-alive connections: if the clients use "
-        f"HTTP, the label swarm.ingress=http on {spec['Name']} ends this wait (docs/swarmd/updates.md)"
-    )
 
 
 def _healthcheck_seconds(spec: Mapping[str, Any]) -> float:
@@ -114,4 +81,4 @@ def _drain_timeout(spec: Mapping[str, Any]) -> float:
     try:
         return float(durationpy.from_str((spec.get("Labels") or {})["swarm.drain-timeout"]).total_seconds())
     except (KeyError, durationpy.DurationError):
-        return _DEFAULT_DRAIN_SECONDS
+        return DEFAULT_DRAIN_SECONDS

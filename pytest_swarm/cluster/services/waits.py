@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator
 from typing import TypeVar
 
 from pytest_swarm.analysis.log_errors import SEARCHED_LINES, excerpt
@@ -49,15 +48,3 @@ def with_diagnostics(service: ServiceAccess, reason: str) -> str:
         reason += f"; {service.cluster._missing_image_advice(reason)}"
     reason = redact.mask_known(reason) + (f"; healthcheck output: {health}" if health else "")
     return "\n    ".join([f"{reason}\nThe log of {service.name} ends:", *log]) if log else reason
-
-
-@contextlib.contextmanager
-def explaining_delays(service: ServiceAccess, since: float) -> Iterator[None]:
-    """Add the advice of `kept_connections` to a DeadlineExceeded from the block."""
-    try:
-        yield
-    except DeadlineExceeded as error:
-        if hint := service.kept_connections(since):
-            message, newline, log = str(error).partition("\n")
-            raise type(error)(f"{message}; {hint}{newline}{log}") from None
-        raise

@@ -21,13 +21,16 @@ def stops(run: Circumstances) -> Iterator[Candidate]:
     for task in run.tasks:
         since = task.left_service - task.near
         stop = Candidate(Cause.STOPPED_BUSY, Symptom.CUT, since, task.finished + NEAR_SECONDS, task)
+        if task.drain_timed_out:
+            stop = dataclasses.replace(stop, cause=Cause.DRAIN_TIMEOUT)
         yield dataclasses.replace(
             stop,
             refuted_by=[partial(_is_no_cut, task), _was_idle, partial(_is_proxys_race, task)],
             doubted_by=[partial(_was_routed_late, task)],
             unproven_by=[_is_in_a_series],
         )
-        yield dataclasses.replace(stop, cause=Cause.CLOSED_IDLE, refuted_by=[partial(_is_no_race, task)])
+        race = Cause.DRAIN_TIMEOUT if task.drain_timed_out else Cause.CLOSED_IDLE
+        yield dataclasses.replace(stop, cause=race, refuted_by=[partial(_is_no_race, task)])
         # A task's network may go before its connections are closed.
         yield dataclasses.replace(stop, symptoms=Symptom.TIMEOUT, refuted_by=[partial(_was_not_left_hanging, task)])
         yield dataclasses.replace(

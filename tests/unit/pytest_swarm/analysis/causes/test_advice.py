@@ -39,6 +39,24 @@ def test_each_cause_has_a_unique_code_a_message_and_advice(cause: Cause) -> None
     assert str(finding).startswith(f"2 lost because {cause.message}. {finding.advice}".rstrip())
 
 
+@pytest.mark.parametrize(
+    ("drained", "slowest", "is_proxied", "label"),
+    [
+        (60.2, 61.0, False, '"swarm.drain-timeout": "122s"'),
+        (2.1, 0.5, False, '"swarm.drain-timeout": "60s"'),
+        (60.2, 1.0, False, '"swarm.ingress": "http"'),
+        (60.2, 1.0, True, '"swarm.drain-idle": "0s"'),
+    ],
+    ids=["long request", "short timeout", "busy client", "busy proxy"],
+)
+def test_a_drain_timeout_gets_the_label_that_fits_its_requests(drained, slowest, is_proxied, label) -> None:
+    facts = dataclasses.replace(DEPLOYED, is_proxied=is_proxied)
+
+    _, settings = advice_for_cause(Cause.DRAIN_TIMEOUT, facts, slowest, stop=Stop(seconds=drained))
+
+    assert f"labels={{{label}}}" in settings
+
+
 def test_programs_still_match_on_the_value() -> None:
     cause = Cause("a task was stopped with requests in hand")
 

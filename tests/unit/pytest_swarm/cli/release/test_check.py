@@ -72,7 +72,7 @@ def run_check(outcome: Result | Exception, *options: str) -> tuple[int, Reporter
     args = arguments(*options)
     config, session_options = check_config(args)
     reporter = Reporter("check", session_options, Console(Progress(None)), args.junitxml, args.dialect)
-    service = mock.Mock(kept_connections=lambda since: "", transitions=())
+    service = mock.Mock(transitions=())
     deployed: Any = SimpleNamespace(service=service, measure=measure, through=None, hint="", is_restored=True)
     deployed.sources = None
     deployed.release = SimpleNamespace(swarm=SimpleNamespace(services=()))

@@ -16,9 +16,10 @@ from pytest_swarm.cluster.services.observer import TaskObserver, replacements
 TASK = {"ID": "a", "Slot": 1, "NodeID": "n1", "Status": {"State": "running"}, "DesiredState": "running"}
 
 
-def test_the_tasks_of_a_removed_service_have_ended() -> None:
+@pytest.mark.parametrize("error", ["", "unhealthy container; drain timeout: 2 connections cut off"])
+def test_the_tasks_of_a_removed_service_have_ended(error: str) -> None:
     has_looked_again = threading.Event()
-    responses = iter([[TASK], NotFound("no such service")])
+    responses = iter([[TASK], [TASK | {"Status": {"State": "running", "Err": error}}], NotFound("no such service")])
 
     def list_tasks() -> list[dict[str, object]]:
         response = next(responses, None)
@@ -42,6 +43,7 @@ def test_the_tasks_of_a_removed_service_have_ended() -> None:
     (life,) = lifetimes_of(observer.transitions)
     assert life.started < life.finished == observer.transitions[-1].time
     assert not life.has_failed
+    assert life.drain_timed_out is bool(error)
 
 
 def test_a_transition_records_the_time_since_the_last_poll() -> None:

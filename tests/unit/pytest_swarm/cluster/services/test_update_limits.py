@@ -6,20 +6,16 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.analysis.task_lifetimes import Transition
 from pytest_swarm.cluster.services.listening_ports import client_addresses
 from pytest_swarm.cluster.services.update_limits import (
     BASE_SECONDS,
     drain_notice,
-    keep_alive_hint,
-    longest_drain,
     longest_start,
     longest_update,
     with_short_drain,
 )
 
 PORTS = {"Ports": [{"PublishedPort": 80, "TargetPort": 80}]}
-HOST_PORTS = {"Ports": [{"PublishedPort": 80, "TargetPort": 80, "PublishMode": "host"}]}
 
 
 def spec(parallelism: int = 1, ports: Any = PORTS, **labels: str) -> dict[str, Any]:
@@ -30,10 +26,6 @@ def spec(parallelism: int = 1, ports: Any = PORTS, **labels: str) -> dict[str, A
         "UpdateConfig": {"Parallelism": parallelism, "Delay": 2_000_000_000},
         "EndpointSpec": ports,
     }
-
-
-def seen(time: float, task: str, state: str, desired: str) -> Transition:
-    return Transition(time, task, 1, "n1", state, desired)
 
 
 @pytest.mark.parametrize(("parallelism", "steps"), [(1, 6), (4, 2), (0, 1)])
@@ -47,46 +39,9 @@ def test_without_a_policy_one_task_is_updated_after_the_other() -> None:
     assert longest_update(without, 3) == BASE_SECONDS + 3 * (60 + 5)
 
 
-def test_a_drain_lasts_while_a_stopping_task_keeps_running() -> None:
-    transitions = [
-        seen(1.0, "a", "running", "running"),
-        seen(10.0, "a", "running", "shutdown"),
-        seen(70.0, "a", "shutdown", "shutdown"),
-        seen(72.0, "b", "running", "shutdown"),
-    ]
-
-    assert longest_drain(transitions, 0.0, 80.0) == 60.0
-    assert longest_drain(transitions, 0.0, 140.0) == 68.0
-    assert longest_drain(transitions, 71.0, 80.0) == 8.0
-    assert longest_drain([], 0.0, 80.0) == 0.0
-
-
-def test_keep_alive_connections_are_reported_with_the_fix() -> None:
-    assert keep_alive_hint(spec(), 59.0) == (
-        "old tasks kept running for up to 59 s because of keep-alive connections: if the clients use HTTP, "
-        "the label swarm.ingress=http on web ends this wait (docs/swarmd/updates.md)"
-    )
-
-
-@pytest.mark.parametrize(
-    ("service", "held"),
-    [
-        (spec(), 5.0),
-        (spec(ports=HOST_PORTS), 59.0),
-        (spec(ports=None), 59.0),
-        (spec(swarm_ingress="http"), 59.0),
-        (spec(swarm_ingress_80="http"), 59.0),
-    ],
-    ids=["a moment", "host ports", "no ports", "http already", "http on this port"],
-)
-def test_there_is_no_hint_if_the_label_would_not_help(service: dict[str, Any], held: float) -> None:
-    assert keep_alive_hint(service, held) == ""
-
-
 def test_the_drain_timeout_of_the_service_is_used() -> None:
     labels = {"swarm.drain-timeout": "10s"}
 
-    assert keep_alive_hint({**spec(), "Labels": labels}, 9.0)
     assert longest_update({**spec(), "Labels": labels}, 1) == BASE_SECONDS + 10 + 5 + 2
 
 
@@ -108,14 +63,14 @@ def test_new_tasks_get_the_time_that_their_healthcheck_allows(healthcheck: Any, 
 
 
 @pytest.mark.parametrize(
-    ("clients", "who", "label"),
+    ("clients", "who"),
     [
-        (["", ""], "2 open connections from the clients of its published port", "swarm.ingress=http"),
-        (["shop_edge"], "1 open connection from shop_edge", "swarm.drain=off"),
+        (["", ""], "2 open connections from the clients of its published port"),
+        (["shop_edge"], "1 open connection from shop_edge"),
     ],
 )
-def test_a_long_drain_names_its_clients_and_the_label_that_applies_to_them(clients, who, label) -> None:
-    assert f"up to 60 s for {who}: the service label (deploy.labels) {label} " in drain_notice(spec(), clients)
+def test_a_long_drain_names_its_clients_and_the_label_that_ends_it(clients, who) -> None:
+    assert f"up to 60 s for {who}: the service label (deploy.labels) swarm.drain=off " in drain_notice(spec(), clients)
 
 
 def test_a_service_without_a_published_port_has_no_clients_there() -> None:
