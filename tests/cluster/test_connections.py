@@ -21,8 +21,7 @@ pytestmark = pytest.mark.cluster
 def test_the_nodes_and_the_service_name_the_same_task(
     deploy: Callable[..., Service], load: Load, keep_alive: bool
 ) -> None:
-    # Otherwise a task with keep-alive connections drains for a minute.
-    web = deploy(replicas=3, env=QUICK, labels={"swarm.drain": "off"})
+    web = deploy(replicas=3, env=QUICK)
 
     with load(web, rate=40, targets="all-nodes", keep_alive=keep_alive) as run:
         web.update(image=NEXT_IMAGE)

@@ -135,41 +135,32 @@ def test_a_drain_times_out_and_reports_the_requests_it_cut_off(deploy: Callable[
 
     assert run.lost > 0, run.explain()
     assert all(loss.received for loss in run.ledger.losses), run.explain()
+    assert [found.code for found in run.causes] == ["drain-timeout"], run.explain()
+    assert '"swarm.drain-timeout": "60s"' in run.explain()
     errors = [task["Status"].get("Err", "") for task in web.tasks() if task["DesiredState"] == "shutdown"]
     cut_off = [int(error.split(":")[1].split()[0]) for error in errors if "drain timeout" in error]
     # A request that completed between the last poll and the stop is not lost.
     assert run.lost <= sum(cut_off) <= run.lost + len(cut_off), (errors, run.explain())
 
 
-@pytest.mark.loss_budget(lost="any")
-def test_keep_alive_connections_lose_only_the_request_in_flight_at_the_drain_timeout(
-    deploy: Callable[..., Service], load: Load
-) -> None:
-    """A connection outlives its task's withdrawal; when the drain timeout closes it, at most one request is lost.
+def test_pausing_keep_alive_clients_need_no_graceful_shutdown(deploy: Callable[..., Service], load: Load) -> None:
+    web = deploy(replicas=3, env=QUICK)
 
-    Keep-alive clients are expected to retry such a request: RFC 9112, section 9.3.1.
-    """
-    web = deploy(replicas=3, env=QUICK, labels={"swarm.drain-timeout": "3s"})
-
-    with load(web, users=USERS, requests=None, targets="all-nodes", keep_alive=True) as run:
+    with load(web, rate=20, targets="all-nodes", keep_alive=True) as run:
         web.update(image=NEXT_IMAGE)
 
-    assert all(loss.record.reused for loss in run.ledger.losses), run.explain()
-    # Each connection is cut once with each task it leads to, and there are three.
-    assert run.lost <= 3 * USERS, run.explain()
-    assert run.duplicates == 0, run.explain()
+    assert_nothing_lost(run)
+    assert run.update_seconds < 45
 
 
-def test_keep_alive_connections_to_a_service_with_graceful_shutdown_lose_nothing(
-    deploy: Callable[..., Service], load: Load
-) -> None:
-    web = deploy(replicas=3, env={**QUICK, "GRACEFUL": "1"}, labels={"swarm.drain-timeout": "3s"})
+def test_clients_that_never_pause_do_not_delay_a_graceful_shutdown(deploy: Callable[..., Service], load: Load) -> None:
+    web = deploy(replicas=3, env={**QUICK, "GRACEFUL": "1"})
 
-    # Use one node: a connection that is idle for seconds may be closed just as it is reused.
     with load(web, users=USERS, requests=None, targets="one-node", keep_alive=True) as run:
         web.update(image=NEXT_IMAGE)
 
     assert_nothing_lost(run)
+    assert run.update_seconds < 45
 
 
 LATE_SECONDS = 20
