@@ -71,6 +71,7 @@ class KeepAliveDrain:
     async def _select(self, wanted: Mapping[ConnectionKey, TcpSocket]) -> None:
         enter = ("nsenter", f"--net={self._namespace}")
         found = await asyncio.to_thread(find_descriptors, self._proc, self._namespace)
+        self._tracker.can_close &= bool(found)
         self._descriptors = {key: found[each.inode] for key, each in wanted.items() if each.inode in found}
         if self._queue is None:
             await run(*enter, "iptables-restore", "--noflush", stdin=QUEUE_SCRIPT)
