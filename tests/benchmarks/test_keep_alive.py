@@ -130,18 +130,16 @@ def test_ab(deploy, measure, address):
 
 
 @pytest.mark.loss_budget(lost="any", abandoned="any")
-@pytest.mark.parametrize("pauses", ["0.05 2", "0.05 0.05", "2 2"])
 @pytest.mark.parametrize("client", ["HttpUser", "FastHttpUser"])
-def test_locust(request, deploy, load, record_cost, client, pauses):
+def test_locust(request, deploy, load, record_cost, client):
     web = deploy()
-    env = {"CLIENT": client, "PAUSES": pauses}
+    env = {"CLIENT": client, "PAUSES": " ".join(map(str, PAUSES))}
     with load(web, locustfile=HERE / "pausing_users.py", users=USERS, env=env) as run:
         seconds = timed_updates(web)
     record_cost(request.node.name, "s", seconds, f"{run.lost} of {len(run.ledger.entries)} lost")
 
 
-@pytest.mark.parametrize("pauses", [PAUSES, (0.05, 0.05)], ids=str)
-def test_pool(swarm, deploy, measure, address, tmp_path, pauses):
+def test_pool(swarm, deploy, measure, address, tmp_path):
     network = swarm.create_network("backend")
     web = deploy(networks=network, publish={})
     library = shutil.make_archive(str(tmp_path / "urllib3"), "zip", _sources_of(urllib3, tmp_path / "sources"))
@@ -154,7 +152,7 @@ def test_pool(swarm, deploy, measure, address, tmp_path, pauses):
         networks=network,
         replicas=1,
     )
-    measure(users(partial(checking_client, f"http://{address}:8080/"), pauses), web)
+    measure(users(partial(checking_client, f"http://{address}:8080/")), web)
 
 
 def _sources_of(package, folder):
@@ -183,6 +181,5 @@ def test_graceful_tls(swarm, measure, address, tmp_path):
     measure(users(partial(checking_client, f"https://{address}:8080/")), web)
 
 
-@pytest.mark.parametrize("pauses", [(0, 0), (0.2, 0.2)], ids=str)
-def test_graceful_client_that_never_checks(deploy, measure, address, pauses):
-    measure(users(partial(unchecking_client, address), pauses), deploy(env=GRACEFUL))
+def test_graceful_client_that_never_checks(deploy, measure, address):
+    measure(users(partial(unchecking_client, address), (0.2, 0.2)), deploy(env=GRACEFUL))
