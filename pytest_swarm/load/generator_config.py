@@ -32,7 +32,7 @@ def builtin_workload(settings: LoadSettings, url_clients: UrlClients | None = No
 
 
 def user_workload(
-    settings: LoadSettings, path: str, target: str, *, follows_tasks: bool = False, ports: PublishedPorts | None = None
+    settings: LoadSettings, path: str, target: str, *, ports: PublishedPorts | None = None
 ) -> UserLocustfile:
     """Describe the user's Locust file. `path` is as the generator sees it, and `target` is HOST:PORT."""
     tags = ["--tags", *settings.tags] if settings.tags else []
@@ -42,7 +42,6 @@ def user_workload(
         users=None if "users" in settings.left_to_file else settings.users,
         host=f"{settings.scheme}://{target}",
         arguments=[*settings.options, *tags, *excluded],
-        follows_tasks=follows_tasks,
         ports=ports or PublishedPorts(),
         url=_as_host(settings.url) if settings.url else "",
         headers=settings.headers,

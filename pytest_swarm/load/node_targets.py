@@ -54,7 +54,6 @@ class NodeTargets:
         self._subscription = contextlib.ExitStack()
         self.current: list[str] = []
         self.follows_tasks = selection == "task-nodes" or entrance.deployment.publish_mode == "host"
-        self.may_change = self.follows_tasks or selection == "one-node"
 
     def start(self, directory: Path) -> None:
         """Write the file. If the targets may change, rewrite it on every change until `stop`."""

@@ -56,7 +56,6 @@ class UserFileGenerator(LoadGenerator):
         super().__init__(targets, launcher, files, settings, run_id, results)
         self._others = others
         self._secrets = SecretsReader(results, launcher.confidential)
-        self._may_change_targets = targets.may_change
         self._known_secrets = known_secrets
         self._ports = PublishedPorts(
             entrance=targets.published_ports,
@@ -203,10 +202,7 @@ class UserFileGenerator(LoadGenerator):
         launcher = self._launcher
         # The duration counts from the end of the baseline, which the generator does not know.
         settings = dataclasses.replace(self._settings, deadline=MAX_LOAD_SECONDS + (self._settings.duration or 0.0))
-        target = self._targets.current[0]
-        workload = user_workload(
-            settings, launcher.locustfile, target, follows_tasks=self._may_change_targets, ports=self._ports
-        )
+        workload = user_workload(settings, launcher.locustfile, self._targets.current[0], ports=self._ports)
         config = build_config(settings, workload, self._run_id, control, launcher.files, launcher.results)
         return dataclasses.replace(config, confidential=self._known_secrets)
 

@@ -179,7 +179,7 @@ class Load:
                 the shutdown check.
             targets: The nodes that get requests, in turn: `"one-node"` (the default: the first, or another once that is
                 killed), `"all-nodes"`, `"task-nodes"` (those that run a task), or node names. For host-mode ports,
-                nodes without a task are skipped. A Locust file uses only the first target.
+                nodes without a task are skipped. With a Locust file, each new connection goes to the next node.
             connect_to: Connect to another address than that of `url`, as curl does: `"shop.example:443::8443"`.
             insecure: Accept any TLS certificate. Otherwise it must be valid for the host of `url`.
             cacert: The CA certificates to verify the server with: the `Path` of a PEM file, or its text.

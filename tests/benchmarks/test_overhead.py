@@ -68,6 +68,7 @@ def test_custom_locustfile_with_and_without_records(
 
     def observed(target: str, control: str, records: Path) -> None:
         settings = LoadSettings(locustfile=THEIRS, options=arguments(target))
+        (records / "targets").write_text(target)
         workload = user_workload(settings, str(THEIRS), target)
         _launch(build_config(settings, workload, "run", control, str(records), str(records)))
 

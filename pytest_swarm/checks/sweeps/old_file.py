@@ -78,13 +78,7 @@ class OldFile:
         launcher.prepare(settings.env)
         for targets in (self._targets, *self._others.values()):
             targets.start(self._files)
-        workload = user_workload(
-            settings,
-            launcher.locustfile,
-            self._targets.current[0],
-            follows_tasks=self._targets.may_change,
-            ports=self._ports,
-        )
+        workload = user_workload(settings, launcher.locustfile, self._targets.current[0], ports=self._ports)
         workload = dataclasses.replace(workload, only_sweeps=True)
         launcher.start(build_config(settings, workload, self._name, "", launcher.files, launcher.results))
         self.channel.send(Order())

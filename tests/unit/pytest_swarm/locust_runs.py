@@ -58,13 +58,12 @@ def config_for(
     return build_config(settings, workload, "run", control, str(directory), str(directory))
 
 
-def run_user_file(
-    settings: LoadSettings, target: str, *, control: str = "", follows_tasks: bool = False
-) -> tuple[int, str]:
-    """Run a user's Locust file, with the results in its folder."""
+def run_user_file(settings: LoadSettings, target: str, *, control: str = "", targets: str = "") -> tuple[int, str]:
+    """Run a user's Locust file, with the results in its folder. The targets are by default only its host's."""
     assert settings.locustfile is not None
     folder = str(settings.locustfile.parent)
-    workload = user_workload(settings, str(settings.locustfile), target, follows_tasks=follows_tasks)
+    Path(folder, "targets").write_text(targets or target)
+    workload = user_workload(settings, str(settings.locustfile), target)
     return run_locust(build_config(settings, workload, "load1", control, folder, folder), settings.env)
 
 

@@ -121,11 +121,9 @@ class UserLocustfile:
     users: int | None
     """None leaves the number to Locust's configuration."""
     host: str
-    """The URL of the first target."""
+    """The URL of the first target. Connections to it go to the targets in the targets file, in turn."""
     arguments: Sequence[str] = dataclasses.field(repr=False)
     """The user's options and tags, as Locust takes them."""
-    follows_tasks: bool
-    """Whether connections to `host` are redirected to the targets in the targets file."""
     ports: PublishedPorts = dataclasses.field(default_factory=PublishedPorts)
     url: str = ""
     """Replaces the hosts of the file and of Locust's options."""

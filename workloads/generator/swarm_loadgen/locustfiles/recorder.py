@@ -161,7 +161,7 @@ def _recording_exit(original: Callable[..., bool], on_request: Callable[..., Non
 
 @functools.cache
 def _connect_to_cluster(environment: Environment) -> tuple[UserConnections, Site]:
-    nodes = Nodes(_load(), locustfiles.CONFIG.targets_file)
+    nodes = Nodes(_load(), locustfiles.CONFIG.targets_file, lambda: locustfiles.ROLE.share)
     site = assign_hosts(environment, _load(), nodes)
     connections = UserConnections(_load().host)
     connections.observe()

@@ -63,11 +63,11 @@ class Server(http.server.BaseHTTPRequestHandler):
 def test_only_a_request_that_the_server_never_took_is_unacknowledged_and_a_retry_saves_it(tmp_path):
     _, (fix,) = retry_advice(is_of_locust_file=True)
     with http.server.ThreadingHTTPServer(("127.0.0.2", 0), Server) as server:
-        (tmp_path / "targets").write_text(f"127.0.0.2:{server.server_port}")
+        target = f"127.0.0.2:{server.server_port}"
         threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01}).start()
         text = USERS.format(retry=textwrap.indent(fix.instruction, " " * 8))
         try:
-            _, _, records = run(tmp_path, "users.py", text, users=2, follows_tasks=True)
+            _, _, records = run(tmp_path, "users.py", text, users=2, targets=target)
         finally:
             server.shutdown()
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import http.server
 import json
 import threading
@@ -120,14 +121,14 @@ class Fast(FastHttpUser):
 
 
 def run(
-    directory: Path, name: str, source: str, *, follows_tasks: bool = False, **keywords: object
+    directory: Path, name: str, source: str, *, targets: str = "", **keywords: object
 ) -> tuple[int, str, list[ClientRecord]]:
     """Run the file as a load container does, and return its exit status, its output and its records."""
     file = directory / name
     file.write_text(source)
     settings = parse_settings({"locustfile": file, "users": 1, "duration": 1, "read_timeout": 1, **keywords})
     with refusing_port() as port:
-        status, output = run_user_file(settings, f"127.0.0.1:{port}", follows_tasks=follows_tasks)
+        status, output = run_user_file(settings, f"127.0.0.1:{port}", targets=targets)
     return status, output, records_in(directory / "requests.jsonl")
 
 
@@ -179,17 +180,16 @@ class Task(http.server.BaseHTTPRequestHandler):
 
 
 @pytest.fixture
-def moved_task(tmp_path: Path) -> Iterator[None]:
-    """The targets file of a load whose only task is on another node than that of `--host`."""
+def moved_task() -> Iterator[str]:
+    """The target of a load whose only task is on another node than that of `--host`."""
     with http.server.ThreadingHTTPServer(("127.0.0.2", 0), Task) as server:
         threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01}).start()
-        (tmp_path / "targets").write_text(f"127.0.0.2:{server.server_port}")
-        yield
+        yield f"127.0.0.2:{server.server_port}"
         server.shutdown()
 
 
-def test_connections_follow_a_task_that_has_moved(tmp_path: Path, moved_task: None) -> None:
-    _, _, records = run(tmp_path, "visitors.py", FOLLOWING, users=2, follows_tasks=True)
+def test_connections_follow_a_task_that_has_moved(tmp_path: Path, moved_task: str) -> None:
+    _, _, records = run(tmp_path, "visitors.py", FOLLOWING, users=2, targets=moved_task)
 
     assert {(each.path, each.request_class) for each in records} == {("Plain", "answered"), ("Fast", "answered")}
     # The node and the local port identify the connection, and with it the task.
@@ -199,8 +199,40 @@ def test_connections_follow_a_task_that_has_moved(tmp_path: Path, moved_task: No
     assert {each.nth_on_connection for each in records} == {1}
 
 
-def test_no_report_repeats_what_a_request_sent(tmp_path: Path, moved_task: None) -> None:
-    _, _, records = run(tmp_path, "visitors.py", ECHOED, users=2, follows_tasks=True)
+class SessionTask(http.server.BaseHTTPRequestHandler):
+    """Keeps its connections, and fails a later request on one without the cookie of its first response."""
+
+    protocol_version = "HTTP/1.1"
+    has_responded = False
+
+    def do_GET(self) -> None:
+        self.send_response(403 if self.has_responded and self.headers["Cookie"] != "session=1" else 200)
+        self.send_header("Set-Cookie", "session=1")
+        self.send_header("Content-Length", "0")
+        self.end_headers()
+        self.has_responded = True
+
+
+@pytest.mark.parametrize("workers", [{}, {"workers": 2}], ids=["one process", "workers"])
+def test_the_users_connect_to_the_targets_in_turn(tmp_path: Path, workers: dict[str, int]) -> None:
+    with contextlib.ExitStack() as running:
+        targets = []
+        for number in range(2, 6):
+            server = running.enter_context(http.server.ThreadingHTTPServer((f"127.0.0.{number}", 0), SessionTask))
+            threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01}).start()
+            running.callback(server.shutdown)
+            targets.append(f"127.0.0.{number}:{server.server_port}")
+        _, output, records = run(tmp_path, "visitors.py", FOLLOWING, users=4, targets=",".join(targets), **workers)
+
+    assert {(each.path, each.request_class) for each in records} == {("Plain", "answered"), ("Fast", "answered")}, (
+        output
+    )
+    assert {each.target.removeprefix("http://") for each in records} == set(targets)
+    assert len({(each.target, each.local_port) for each in records}) == 4 < len(records)
+
+
+def test_no_report_repeats_what_a_request_sent(tmp_path: Path, moved_task: str) -> None:
+    _, _, records = run(tmp_path, "visitors.py", ECHOED, users=2, targets=moved_task)
 
     assert {each.detail for each in records} == {"CatchResponseError: bad key * for *"}
     reports = [path for path in tmp_path.iterdir() if path.suffix not in (".py", "")]

@@ -101,6 +101,7 @@ def running(folder: Path, source: str, server: Server, *, only_sweeps: bool = Fa
     limit_factor = keywords.pop("limit_factor", 1)
     settings = parse_settings({"locustfile": file, "users": 1, "duration": 60, **keywords})
     ports = PublishedPorts([server.server_port], is_isolated=True)
+    (folder / "targets").write_text(server.address)
     workload = user_workload(settings, str(file), server.address, ports=ports)
     workload = dataclasses.replace(workload, only_sweeps=only_sweeps)
     locust = start_locust(build_config(settings, workload, "load1", "", str(folder), str(folder)), folder)

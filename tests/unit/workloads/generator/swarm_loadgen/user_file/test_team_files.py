@@ -75,7 +75,9 @@ def run(folder: Path, source: str, certificate: Path | None = None, confidential
     settings = parse_settings(with_files_read({"locustfile": file, "users": 1, "duration": 30, **keywords}))
     with serving(certificate) as server:
         ports = PublishedPorts([server.server_port], is_isolated=True)
-        workload = user_workload(settings, str(file), f"127.0.0.2:{server.server_port}", ports=ports)
+        target = f"127.0.0.2:{server.server_port}"
+        (folder / "targets").write_text(target)
+        workload = user_workload(settings, str(file), target, ports=ports)
         config = build_config(settings, workload, "load1", "", str(folder), str(folder))
         config = dataclasses.replace(config, confidential=confidential)
         status, output = run_locust(config, {"PORT": str(server.server_port), **settings.env})
