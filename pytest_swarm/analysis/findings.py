@@ -180,6 +180,10 @@ class Code(FindingKind):
     NO_REQUEST_LOG = _NOTE, "the service does not log request ids: duplicates cannot be detected"
     NO_VERSION_HEADER = _NOTE, "no response names a version: the run does not show that both versions responded"
     CONSTANT_VERSION = _NOTE, "X-Version was always {version}: the run does not show that both versions responded"
+    OTHER_SERVICE_CHANGED = (
+        _NOTE,
+        "the load does not measure {service}: the run does not show that both of its versions got requests",
+    )
     BROKEN_ASSETS = _NOTE, "{assets}"
     NOT_CHECKED = _NOTE, "{limit}"
 

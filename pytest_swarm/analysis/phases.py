@@ -39,6 +39,7 @@ class _Details(TypedDict, total=False):
     disrupted: tuple[str, ...]
     killed_task: str
     had_no_tasks: bool
+    service: str
 
 
 @dataclasses.dataclass(frozen=True)
@@ -75,6 +76,8 @@ class Operation:
     """The ID of the task whose container a fault killed."""
     had_no_tasks: bool = dataclasses.field(default=False, compare=False)
     """Whether a drain found its node empty."""
+    service: str = dataclasses.field(default="", compare=False)
+    """The name of the service that `images` are of."""
 
     def __post_init__(self) -> None:
         # Older recordings, and tests that record their own operations, give a name instead of a kind.
@@ -157,9 +160,9 @@ class Phase:
     operations: tuple[Operation, ...] = ()
 
 
-def images_in_service(operations: Iterable[Operation]) -> frozenset[str]:
-    """Return the images that must have served requests. That of a failed or superseded update may never have run."""
-    changes = [operation for operation in operations if operation.images]
+def images_in_service(operations: Iterable[Operation], service: str) -> frozenset[str]:
+    """Return the service's images that must have run. That of a failed or superseded update may never have."""
+    changes = [operation for operation in operations if operation.images and operation.service == service]
     images = {image for change in changes if not change.has_failed for image in change.images}
     deployed = {change.images[-1] for change in changes if change.outcome is OperationOutcome.COMPLETED}
     abandoned = {change.images[-1] for change in changes if change.outcome is not OperationOutcome.COMPLETED}

@@ -77,6 +77,8 @@ def observe(
     findings += missed_moments(operations)
     if not any(found.cause is Cause.DRAIN_TIMEOUT for found in ended.causes):
         findings += _drain_timeouts(observers, collected.warmed_up)
+    updated = [other for other in observers.others if len(images_in_service(operations, other.service.name)) > 1]
+    findings += [Code.OTHER_SERVICE_CHANGED(service=other.name) for other in updated]
     findings += load.swarm.stack_facts[load.service.deployment.stack].volumes.findings()
     if ledger.lost == ledger.sent > 0:
         failures = [entry.record for entry in ledger.entries]
@@ -84,7 +86,7 @@ def observe(
         findings.insert(0, Code.ALL_FAILED(reason=reason))
     expected = Expectations(
         minimum_sent=workload.minimum_sent,
-        versions=len(images_in_service(operations)),
+        versions=len(images_in_service(operations, load.service.name)),
         output=ended.output,
         minimum_rate=workload.minimum_rate,
         log_problems=observers.logs.problems,

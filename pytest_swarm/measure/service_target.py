@@ -303,8 +303,7 @@ class ServiceTarget:
         name = self._shown_name
         seconds = self._cooldown_left()
         if not load.is_proxied:
-            task_changes = [transition.time for transition in service.transitions]
-            cooldown = cooldown_after(swarm.operations, task_changes, clock.now())
+            cooldown = cooldown_after(swarm.operations, self._changes_of_all_tasks(), clock.now())
             return load.generator.finish(min(cooldown, seconds)), ServiceRoute(name)
         arrivals = ArrivalCounter(swarm, service)
         arrivals.start()

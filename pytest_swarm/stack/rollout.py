@@ -55,7 +55,9 @@ def recorded(
         finally:
             finished = clock.now()
             replaced = replacements(followed.transitions, started, finished)
-            ended = Operation.of(kind, started, finished, has_failed=has_failed, replacements=replaced, images=images)
+            ended = Operation.of(
+                kind, started, finished, has_failed=has_failed, replacements=replaced, images=images, service=main.name
+            )
             result.append(disturbance.noted_in(ended))
             swarm.operations += result
     if result[0].outcome is OperationOutcome.COMPLETED:

@@ -105,6 +105,7 @@ class SpecChange:
             has_failed=has_failed,
             replacements=replacements(self.goal.service.transitions, started, finished),
             images=() if self.goal.image is None else version_names(old_image, self.goal.image),
+            service=self.goal.service.name,
         )
 
 

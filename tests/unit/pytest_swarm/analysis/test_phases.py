@@ -119,5 +119,15 @@ def test_an_image_that_never_came_up_served_nothing() -> None:
         Operation("scale 3 to 6", 3.5, 3.8),
         Operation("update", 4.0, 5.0, images=("nowhere:1", "web:3")),
     ]
-    assert images_in_service(changes) == {"web:1", "web:2", "web:3"}
-    assert images_in_service(changes[1:3]) == set()
+    assert images_in_service(changes, "") == {"web:1", "web:2", "web:3"}
+    assert images_in_service(changes[1:3], "") == set()
+
+
+def test_the_images_of_another_service_are_no_versions_of_this_one() -> None:
+    changes = [
+        Operation("update", 0.0, 1.0, images=("api:1", "api:2"), service="api"),
+        Operation("rollback", 2.0, 3.0, images=("api:2", "api:1"), service="api"),
+        Operation("update", 4.0, 5.0, images=("web:1", "web:2"), service="web"),
+    ]
+    assert images_in_service(changes[:2], "web") == set()
+    assert images_in_service(changes, "web") == {"web:1", "web:2"}

@@ -136,7 +136,7 @@ def test_after_a_scaling_the_update_goes_on(memory, web):
     assert memory.api.wanted("web") == [NEW] * 3
     assert names(memory) == ["scale 2 to 3", "update"]
     assert not operation.is_superseded
-    assert images_in_service(memory.operations) == {"shop:1", "shop:2"}
+    assert images_in_service(memory.operations, "web") == {"shop:1", "shop:2"}
 
 
 def test_a_new_policy_does_not_supersede_the_update(memory, web):
@@ -152,7 +152,7 @@ def test_a_second_update_supersedes_the_first(memory, web):
 
     assert memory.api.wanted("web") == [("shop:3", "running")] * 2
     assert (operation.is_superseded, operation.has_failed) == (True, False)
-    assert images_in_service(memory.operations) == {"shop:1", "shop:3"}
+    assert images_in_service(memory.operations, "web") == {"shop:1", "shop:3"}
 
 
 @pytest.mark.parametrize("change", [{"image": "shop:2"}, {"env": {"POOL": "5"}}, {"image": "shop:2", "hold": 0.01}])

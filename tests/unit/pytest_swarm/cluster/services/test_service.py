@@ -242,7 +242,7 @@ def test_a_failed_update_is_still_recorded_as_an_operation(monkeypatch: pytest.M
 
     (operation,) = service.cluster.operations
     assert (operation.name, operation.has_failed) == ("failed update", True)
-    assert images_in_service([operation]) == set()
+    assert images_in_service([operation], operation.service) == set()
 
 
 def test_a_service_is_removed_once_there_is_a_leader_again() -> None:
