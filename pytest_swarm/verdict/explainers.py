@@ -87,7 +87,8 @@ class OrchestrationExplainer(Explainer):
         if run.audits.orchestration:
             yield from map(Section.FACT, run.audits.orchestration.facts())
         losses = run.service.hidden_losses if run.service else ()
-        if hidden := [loss for loss in losses if loss not in _failing_hidden_losses(run)]:
+        # The sample is never deployed, so what it would lose on Docker needs no fix.
+        if hidden := [loss for loss in losses if not loss.is_of_sample and loss not in _failing_hidden_losses(run)]:
             text = " ".join([_HIDDEN, *(loss.text for loss in hidden)])
             config = [fixes.render(loss.fixes) for loss in hidden if loss.fixes]
             if downtimes := dict(loss.downtime for loss in hidden if loss.downtime):

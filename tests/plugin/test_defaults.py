@@ -22,9 +22,9 @@ HIDDEN = """
     def test_update(load, swarm_engine, monkeypatch):
         check = ("curl", "-f", "http://127.0.0.1:80/")
         facts = ServiceFacts(
-            replicas=1, order="start-first", has_healthcheck=False, check=check, {image}
+            replicas=1, order="start-first", has_healthcheck=False, awaits_listening=True, check=check, {image}
         )
-        hidden = (hidden_loss(Safeguards(withheld_seconds=2.0), facts),)
+        hidden = (hidden_loss(Safeguards(awaited_listening=True), facts),)
         service = ServiceInfo("orchestrator", "shop:1", 1, update_policy({{}}), hidden_losses=hidden)
         finish = Target.finish
         monkeypatch.setattr(Target, "finish", lambda *args: dataclasses.replace(finish(*args), service=service))
@@ -101,7 +101,10 @@ def test_a_pass_that_is_owed_to_swarmd_fails_until_the_printed_option_accepts_it
     ids=["ini", "parameter", "sample", "only measured", "another key", "named key"],
 )
 def test_when_a_hidden_loss_is_judged(run, marker: str, image: str, arguments: list[str], outcome: str) -> None:
-    run(FAKE_LOAD, HIDDEN.format(marker=marker, image=image), *arguments).assert_outcomes(**{outcome: 1})
+    result = run(FAKE_LOAD, HIDDEN.format(marker=marker, image=image), *arguments)
+
+    result.assert_outcomes(**{outcome: 1})
+    assert ("Add a healthcheck" in " ".join(result.stdout.str().split())) == (outcome == "failed" or not image)
 
 
 @pytest.mark.parametrize(

@@ -19,8 +19,6 @@ from pytest_swarm.analysis.task_lifetimes import TaskLifetime, Transition, lifet
 
 UPDATE_CONFIG = "update_config"
 ROLLBACK_CONFIG = "rollback_config"
-SLOW_START_SECONDS = 0.06
-"""swarmd's wait for a server that listens after 25 ms. Docker's losses begin there: tests/benchmarks/README.md."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -34,8 +32,6 @@ class NewTask:
     """The policy's key below `deploy`."""
     order: str = ""
     parallelism: int = 1
-    waited_seconds: float = 0.0
-    """From the start of its container until it counted as running; 0 if that is unknown."""
 
     @property
     def stops_all_replicas(self) -> bool:
@@ -47,15 +43,15 @@ class NewTask:
 class Safeguards:
     """What `swarmd` did for one service, and Docker's swarm mode would not."""
 
-    withheld_seconds: float = 0.0
-    """The longest time for which a task without a healthcheck got no traffic, because it did not listen yet."""
+    awaited_listening: bool = False
+    """Whether a new task had no healthcheck. Docker races its start against the traffic, however quick it is here."""
     overruled: Mapping[str, int] = dataclasses.field(default_factory=dict)
     """The sections whose policy stops all replicas at once, with the number of those."""
     drained_replicas: int = 0
     """How many replicas a drained node ran, if it ran all, and one of them served until a replacement did."""
 
     def __bool__(self) -> bool:
-        return bool(self.withheld_seconds or self.overruled or self.drained_replicas)
+        return bool(self.awaited_listening or self.overruled or self.drained_replicas)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -98,12 +94,11 @@ def safeguards_used(
     started = {lifetime.task: lifetime.started for lifetime in lifetimes}
     beside = {new: _serving_at(started[new.task], lifetimes) for new in new_tasks if new.task in started}
     covered = [new for new, serving in beside.items() if serving]
-    waits = [new.waited_seconds for new in covered if new.task in facts and not facts[new.task].healthcheck]
     moved = {new: serving for new, serving in beside.items() if not new.section}
     drains = of_kind(operations, OperationKind.DRAIN)
     drained = [_replicas_bridged(drain, moved, lifetimes, nodes) for drain in drains]
     return Safeguards(
-        withheld_seconds=max((wait for wait in waits if wait >= SLOW_START_SECONDS), default=0.0),
+        awaited_listening=any(new.task in facts and not facts[new.task].healthcheck for new in covered),
         overruled={new.section: new.replicas for new in covered if new.stops_all_replicas},
         drained_replicas=max(drained, default=0),
     )
@@ -131,7 +126,7 @@ def _replicas_bridged(
 
 def hidden_loss(used: Safeguards, facts: ServiceFacts) -> HiddenLoss | None:
     """Return None if the service's newest version needs none of these safeguards."""
-    parts = [*_of_slow_start(used, facts), *_of_policy(used, facts), *_of_drain(used, facts)]
+    parts = [*_of_start(used, facts), *_of_policy(used, facts), *_of_drain(used, facts)]
     if not parts:
         return None
     is_named = not facts.is_measured or facts.form is fixes.Form.COMPOSE
@@ -143,14 +138,14 @@ def hidden_loss(used: Safeguards, facts: ServiceFacts) -> HiddenLoss | None:
     return HiddenLoss(facts.name, text, to_paste, downtime, is_of_sample=is_sample(facts.newest.image))
 
 
-def _of_slow_start(used: Safeguards, facts: ServiceFacts) -> Iterator[Advice]:
+def _of_start(used: Safeguards, facts: ServiceFacts) -> Iterator[Advice]:
     # Neither orchestrator can withhold the traffic that goes straight to a node's port.
     is_direct = facts.has_host_ports and not facts.is_proxied
-    if used.withheld_seconds and not facts.has_healthcheck and not is_direct:
+    if used.awaited_listening and facts.awaits_listening and not facts.has_healthcheck and not is_direct:
         advice, settings = for_missing_healthcheck(AdviceContext(facts, 0.0, 0.0, Stop()))
         yield (
-            f"A new task of {facts.name} took {used.withheld_seconds:.1f} s to listen: swarmd withheld its traffic, "
-            f"but Docker routes to it at once. {advice}",
+            f"A new task of {facts.name} had no healthcheck: swarmd withheld its traffic until it listened, but Docker "
+            f"routes to it at once. {advice}",
             settings,
         )
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import dataclasses
 from collections.abc import Callable, Sequence
 
 from pytest_swarm.analysis.causes.hidden_losses import ROLLBACK_CONFIG, UPDATE_CONFIG, NewTask
@@ -22,20 +21,15 @@ from pytest_swarm.runtime.host.engine_client import engine_errors
 
 
 class NewTasks:
-    """Records the update policy of each new task of a service, and how long swarmd waited for the task.
+    """Records the update policy of each new task of a service.
 
     `on_tasks` follows the service's observer. `inspect` returns the service's JSON, and `before` is the first.
-    `started_at` returns when a task's container started, or None if that is unknown.
     """
 
-    def __init__(
-        self, inspect: Callable[[], ApiObject], before: ApiObject, started_at: Callable[[ApiObject], float | None]
-    ) -> None:
+    def __init__(self, inspect: Callable[[], ApiObject], before: ApiObject) -> None:
         self._inspect = inspect
-        self._started_at = started_at
         self._earlier: set[str] | None = None
         self._tasks: dict[str, NewTask] = {}
-        self._timed: set[str] = set()
         self._first_template: ApiObject | None = None
         self.policy: UpdatePolicy = update_policy(before["Spec"])
         """The policy of the first update, which may have brought its own; until then, the service's."""
@@ -52,8 +46,6 @@ class NewTasks:
         if unknown := [task for task in new if task["ID"] not in self._tasks]:
             with contextlib.suppress(*engine_errors()):  # the leader may be changing; the next poll tries again
                 self._add(unknown, self._inspect(), _slots_wanted(tasks))
-        for task in new:
-            self._time_start(task)
 
     def _add(self, tasks: Sequence[ApiObject], service: ApiObject, replicas: int) -> None:
         """Record new tasks with the policy under which they were created."""
@@ -71,18 +63,6 @@ class NewTasks:
             # A hold replaces its first half under a policy of its own, so the last task counts.
             if task["Spec"] == self._first_template and not is_rollback:
                 self.policy = policy
-
-    def _time_start(self, task: ApiObject) -> None:
-        """Record how long swarmd waited between the start of a task's container and its state `running`."""
-        task_id = task["ID"]
-        status = task["Status"]
-        if state_of(task) != "running" or task_id not in self._tasks or task_id in self._timed:
-            return
-        self._timed.add(task_id)
-        # The error names a published port that stays closed. The wait for that is no measure of the start.
-        if not status.get("Err") and (started := self._started_at(task)) is not None:
-            seconds = parse_timestamp(status["Timestamp"]) - started  # both times are the node's own
-            self._tasks[task_id] = dataclasses.replace(self._tasks[task_id], waited_seconds=seconds)
 
 
 def _slots_wanted(tasks: Sequence[ApiObject]) -> int:

@@ -10,15 +10,12 @@ from typing import Any
 from pytest_swarm.analysis.audits.release.quotes import LogLine
 from pytest_swarm.analysis.causes.service_facts import TaskFacts
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime, lifetimes_of
-from pytest_swarm.cluster.inspection_errors import inspection_errors
 from pytest_swarm.cluster.logs.log_lines import parse_lines
-from pytest_swarm.cluster.services.conditions import ApiObject, parse_timestamp
+from pytest_swarm.cluster.services.conditions import ApiObject
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.service_spec import stack_of
 from pytest_swarm.cluster.swarm import Swarm
-from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.observers.new_tasks import NewTasks
-from pytest_swarm.measure.observers.service_inspection import container_of
 from pytest_swarm.measure.observers.stopped_tasks import StoppedTasks
 from pytest_swarm.measure.observers.unobserved import Unobserved
 from pytest_swarm.runtime.host.engine_client import engine_errors
@@ -34,7 +31,7 @@ class WatchedService:
         self.before = before
         self.unobserved = Unobserved()
         self.tasks = StoppedTasks(swarm, self.unobserved)
-        self.new = NewTasks(service.inspect, before, self._started_at)
+        self.new = NewTasks(service.inspect, before)
         stack = stack_of(before["Spec"])
         self.name = service.name.removeprefix(f"{stack}_")
 
@@ -42,14 +39,6 @@ class WatchedService:
         """Follow the service's observer."""
         self.tasks.on_tasks(tasks)
         self.new.on_tasks(tasks)
-
-    def _started_at(self, task: ApiObject) -> float | None:
-        """Only `swarmd` waits for a task without a healthcheck."""
-        if self._swarm.engine.name == "orchestrator" and has_local_network(self._swarm):
-            with contextlib.suppress(*inspection_errors()):
-                if not (node := self._swarm.node_of(task)).is_down:
-                    return parse_timestamp(node.client.api.inspect_container(container_of(task))["State"]["StartedAt"])
-        return None
 
     @functools.cached_property
     def after(self) -> ApiObject:

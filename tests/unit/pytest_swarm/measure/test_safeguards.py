@@ -15,31 +15,31 @@ from pytest_swarm.measure import safeguards
 from tests.unit.pytest_swarm.analysis.causes.test_hidden_losses import ran
 
 
-def updated(name: str, waited: float) -> Any:
-    service = mock.Mock(stops={"new": TaskFacts()})
+def updated(name: str, check: tuple[str, ...]) -> Any:
+    service = mock.Mock(stops={"new": TaskFacts(healthcheck=check)})
     service.name = name
-    service.new.tasks = [NewTask("new", 1, "update_config", "start-first", waited_seconds=waited)]
+    service.new.tasks = [NewTask("new", 1, "update_config", "start-first")]
     service.service.transitions = [*ran("old", 0, 15), *ran("new", 14)]
     return service
 
 
 @pytest.mark.parametrize(
-    ("engine", "network", "waited", "inspected", "named"),
+    ("engine", "network", "check", "inspected", "named"),
     [
-        ("orchestrator", "local", 5.0, ["web", "worker"], ["web"]),
-        ("orchestrator", "local", 0.05, [], []),
-        ("orchestrator", None, 5.0, [], []),
-        ("docker", "local", 5.0, [], []),
+        ("orchestrator", "local", (), ["web", "worker"], ["web"]),
+        ("orchestrator", "local", ("true",), [], []),
+        ("orchestrator", None, (), [], []),
+        ("docker", "local", (), [], []),
     ],
-    ids=["slow", "fast", "existing swarm", "docker"],
+    ids=["no healthcheck", "healthcheck", "existing swarm", "docker"],
 )
-def test_which_services_are_inspected_and_named(monkeypatch, engine, network, waited, inspected, named) -> None:
-    on_path = {"web": ServiceFacts(replicas=1, order="start-first", has_healthcheck=False)}
+def test_which_services_are_inspected_and_named(monkeypatch, engine, network, check, inspected, named) -> None:
+    on_path = {"web": ServiceFacts(replicas=1, order="start-first", has_healthcheck=False, awaits_listening=True)}
     facts_on_path = mock.Mock(side_effect=lambda service: on_path.get(service.name))
     monkeypatch.setattr(safeguards, "LossInspection", lambda *_: SimpleNamespace(facts_on_path=facts_on_path))
     load: Any = SimpleNamespace(swarm=SimpleNamespace(engine=engine_named(engine), network=network))
 
-    found = safeguards.hidden_losses(load, [updated("web", waited), updated("worker", waited)], mock.Mock(), (), ())
+    found = safeguards.hidden_losses(load, [updated("web", check), updated("worker", check)], mock.Mock(), (), ())
 
     assert [call.args[0].name for call in facts_on_path.call_args_list] == inspected
     assert [loss.fixes[0].service for loss in found] == named

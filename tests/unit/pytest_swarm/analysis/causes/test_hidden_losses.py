@@ -17,7 +17,7 @@ from pytest_swarm.analysis.task_lifetimes import Transition
 from tests.support.pasting import keywords_in
 
 CHECK = ("curl", "-f", "http://127.0.0.1:80/")
-WEB = ServiceFacts(replicas=1, order="start-first", has_healthcheck=False, check=CHECK)
+WEB = ServiceFacts(replicas=1, order="start-first", has_healthcheck=False, awaits_listening=True, check=CHECK)
 DRAIN = Operation("drain n1", 10.0, 15.0)
 
 
@@ -31,7 +31,10 @@ def ran(task: str, since: float, withdrawn: float = math.inf, node: str = "n1") 
 
 
 def used(
-    new: Sequence[NewTask], *tasks: list[Transition], healthcheck: tuple[str, ...] = (), during: Operation | None = None
+    new: Sequence[NewTask],
+    *tasks: list[Transition],
+    healthcheck: tuple[str, ...] = CHECK,
+    during: Operation | None = None,
 ) -> Safeguards:
     transitions = [transition for task in tasks for transition in task]
     facts = {transition.task: TaskFacts(healthcheck=healthcheck) for transition in transitions}
@@ -39,16 +42,22 @@ def used(
 
 
 @pytest.mark.parametrize(
-    ("waited", "withdrawn", "healthcheck", "withheld"),
-    [(0.06, 14.2, (), 0.06), (4.0, 14.0, (), 4.0), (0.05, 14.2, (), 0), (4.0, 14.2, CHECK, 0), (4.0, 9.0, (), 0)],
-    ids=["slow", "withdrawn in the same poll", "fast", "healthcheck", "no other task served"],
+    ("since", "withdrawn", "healthcheck", "is_awaited"),
+    [
+        (14.0, 14.2, (), True),
+        (0.001, 0.2, (), True),
+        (14.0, 14.0, (), True),
+        (14.0, 14.2, CHECK, False),
+        (14.0, 9.0, (), False),
+    ],
+    ids=["slow", "fast", "withdrawn in the same poll", "healthcheck", "no other task served"],
 )
-def test_traffic_is_withheld_from_a_slow_task_without_a_healthcheck(waited, withdrawn, healthcheck, withheld) -> None:
-    new = NewTask("new", 1, "update_config", "start-first", waited_seconds=waited)
+def test_a_task_without_a_healthcheck_is_awaited_at_any_speed(since, withdrawn, healthcheck, is_awaited) -> None:
+    new = NewTask("new", 1, "update_config", "start-first")
 
-    found = used([new], ran("old", 0, withdrawn), ran("new", 14), healthcheck=healthcheck)
+    found = used([new], ran("old", 0, withdrawn), ran("new", since), healthcheck=healthcheck)
 
-    assert found == Safeguards(withheld_seconds=withheld)
+    assert found == Safeguards(awaited_listening=is_awaited)
 
 
 def test_a_task_that_never_ran_needed_no_safeguard() -> None:
@@ -117,9 +126,9 @@ def test_only_a_drain_counts_as_one(new: NewTask, operation: Operation) -> None:
 def test_the_fixes_of_a_stack_are_compose_keys() -> None:
     facts = dataclasses.replace(WEB, name="api")
 
-    loss = hidden_loss(Safeguards(4.04, {"update_config": 2, "rollback_config": 2}), facts)
+    loss = hidden_loss(Safeguards(True, {"update_config": 2, "rollback_config": 2}), facts)
 
-    assert loss.text.startswith("A new task of api took 4.0 s to listen: swarmd withheld its traffic, but Docker ")
+    assert loss.text.startswith("A new task of api had no healthcheck: swarmd withheld its traffic until it ")
     assert "The rollback policy of api is stop-first for all 2 replicas at once" in loss.text
     assert fixes.render(loss.fixes).startswith("# in the service api\nhealthcheck:\n")
     policies = {"update_config": {"parallelism": 1}, "rollback_config": {"parallelism": 1}}
@@ -127,15 +136,15 @@ def test_the_fixes_of_a_stack_are_compose_keys() -> None:
 
 
 def test_the_fixes_of_a_single_service_are_keywords() -> None:
-    loss = hidden_loss(Safeguards(4.0, {"update_config": 2}, 1), dataclasses.replace(WEB, form=Form.DEPLOY))
+    loss = hidden_loss(Safeguards(True, {"update_config": 2}, 1), dataclasses.replace(WEB, form=Form.DEPLOY))
 
     healthcheck = {"test": ["CMD", *CHECK], "start_period": "2m"}
     assert keywords_in(fixes.render(loss.fixes)) == {"healthcheck": healthcheck, "parallelism": 1, "replicas": 2}
 
 
-@pytest.mark.parametrize("change", [{"has_healthcheck": True}, {"has_host_ports": True}])
-def test_a_slow_start_needs_nothing_if_the_release_adds_a_healthcheck_or_nothing_is_routed(change) -> None:
-    assert hidden_loss(Safeguards(withheld_seconds=4.0), dataclasses.replace(WEB, **change)) is None
+@pytest.mark.parametrize("change", [{"has_healthcheck": True}, {"has_host_ports": True}, {"awaits_listening": False}])
+def test_a_start_needs_nothing_if_the_release_adds_a_healthcheck_or_nothing_is_withheld(change) -> None:
+    assert hidden_loss(Safeguards(awaited_listening=True), dataclasses.replace(WEB, **change)) is None
 
 
 @pytest.mark.parametrize(

@@ -1,15 +1,13 @@
-"""A new task is recorded with the policy that created it, and with its wait for traffic."""
+"""A new task is recorded with the policy that created it."""
 
 from __future__ import annotations
 
 from typing import Any
 from unittest import mock
 
-import pytest
 from docker.errors import APIError
 
 from pytest_swarm.analysis.causes.hidden_losses import NewTask
-from pytest_swarm.cluster.services.conditions import parse_timestamp
 from pytest_swarm.measure.observers.new_tasks import NewTasks
 
 START_FIRST = {"Order": "start-first", "Parallelism": 1}
@@ -20,7 +18,7 @@ def at(second: float) -> str:
     return f"2030-01-01T00:00:{second:06.3f}Z"
 
 
-def task(name: str, state: str = "running", second: float = 0, slot: int = 1, **status: Any) -> dict[str, Any]:
+def task(name: str, state: str = "running", slot: int = 1) -> dict[str, Any]:
     """The first letter of its name is its version."""
     return {
         "ID": name,
@@ -28,7 +26,7 @@ def task(name: str, state: str = "running", second: float = 0, slot: int = 1, **
         "CreatedAt": at(10),
         "Spec": {"ContainerSpec": {"Image": name[0]}},
         "DesiredState": "running",
-        "Status": {"State": state, "Timestamp": at(second), **status},
+        "Status": {"State": state},
     }
 
 
@@ -39,22 +37,19 @@ def service(policy: dict[str, Any], state: str = "", **status: str) -> dict[str,
 OLD = [task("a1"), task("a2", slot=2)]
 
 
-def following(*states: dict[str, Any] | Exception, started_at: Any = lambda _: None) -> NewTasks:
-    new = NewTasks(mock.Mock(side_effect=states), service(START_FIRST), started_at)
+def following(*states: dict[str, Any] | Exception) -> NewTasks:
+    new = NewTasks(mock.Mock(side_effect=states), service(START_FIRST))
     new.on_tasks(OLD)
     return new
 
 
-@pytest.mark.parametrize(("error", "waited"), [("", 4.25), ("nothing listens on published port 443", 0)])
-def test_the_wait_lasts_from_the_start_of_the_container(error: str, waited: float) -> None:
-    started_at = mock.Mock(return_value=parse_timestamp(at(12)))
-    new = following(service(START_FIRST), started_at=started_at)
+def test_a_task_outside_an_update_has_no_policy() -> None:
+    new = following(service(START_FIRST))
 
-    for _ in range(2):  # no poll sees the state `starting`
-        new.on_tasks([*OLD, task("a3", "running", 16.25, slot=3, Err=error)])
+    for _ in range(2):
+        new.on_tasks([*OLD, task("a3", slot=3)])
 
-    assert started_at.call_count == (0 if error else 1)
-    assert new.tasks == [NewTask("a3", 3, waited_seconds=waited)]
+    assert new.tasks == [NewTask("a3", 3)]
     assert new.policy.order == "start-first"
 
 
@@ -89,7 +84,7 @@ def test_an_update_is_recognised_after_a_failed_lookup_and_its_own_end() -> None
 
 
 def test_a_change_may_begin_before_the_first_poll() -> None:
-    new = NewTasks(lambda: service(AT_ONCE, "updating"), service(START_FIRST), lambda _: None)
+    new = NewTasks(lambda: service(AT_ONCE, "updating"), service(START_FIRST))
 
     new.on_tasks([*OLD, task("a0", "failed"), task("b1", "preparing")])
 
