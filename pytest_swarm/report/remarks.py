@@ -111,13 +111,14 @@ class SharedRemarks:
         first, *others = group.names
         names = self._named(group.names)
         if groups.varies(group):
-            names = f"{first}; similarly {self._named(others)}" if others else f"{first}; -v shows similar ones"
+            names = f"{first}; similarly {self._named(others, first)}" if others else f"{first}; -v shows similar ones"
         return with_config(f"{sentence} ({names})", config)
 
-    def _named(self, names: Sequence[str]) -> str:
-        others = [run.name for run in self._runs if run.name not in names]
+    def _named(self, names: Sequence[str], already_named: str = "") -> str:
+        others = [run.name for run in self._runs if run.name not in (*names, already_named)]
+        whole = "all other loads" if already_named else self._all
         if len(names) > 2 and len(others) < len(names) / 2:
-            return f"{self._all} except {_listed(others)}" if others else self._all
+            return f"{whole} except {_listed(others)}" if others else whole
         return _listed(names)
 
 

@@ -118,3 +118,10 @@ def test_warnings_that_differ_only_in_a_duration_are_one():
         "warning: returns 500 (test_c)",
         "warning: returns 404 (test_d)",
     ]
+
+
+def test_the_run_that_a_warning_quotes_is_no_exception_to_it():
+    runs = [passed(f"test_{number}", warnings=(f"took {number} s",)) for number in range(1, 6)]
+
+    assert printed(*runs)[-1] == "warning: took 5 s (test_5; similarly all other loads)"
+    assert printed(*runs, passed("test_6"))[-1] == "warning: took 5 s (test_5; similarly all other loads except test_6)"
