@@ -26,7 +26,7 @@ class ChangedSource(NamedTuple):
 
 
 class DiffLine(Struct, frozen=True, forbid_unknown_fields=True):
-    """One line of a unified diff, with secrets masked."""
+    """One line of a unified diff, with its literals and comments masked."""
 
     sign: Literal["+", "-", " "]
     number: Annotated[int, Meta(description="In the new version. A removed line has that of the next one.")]

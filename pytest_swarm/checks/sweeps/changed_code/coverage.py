@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import difflib
+import itertools
 import re
 import textwrap
 from collections import defaultdict
@@ -17,6 +18,7 @@ from pytest_swarm.analysis.audits.release.changed_code import (
     DiffLine,
     TracedFile,
 )
+from pytest_swarm.checks.sweeps.changed_code.literals import without_literals
 
 _NO_CODE = {
     "python": re.compile(r"[\s)\]},:]*(?:(?:else|try|finally)\s*:\s*)?(?:#.*)?"),
@@ -26,6 +28,7 @@ _NO_CODE = {
 """Comments, and lines that only open or close a block."""
 _OTHER_LANGUAGE = "only Python, Ruby and plain JavaScript are traced"
 _NOT_LOADED = "no copy loaded the file as it is in the repository"
+_NAME = re.compile(r"\w+")
 _CONTEXT_LINES = 2
 _MAX_DIFF_LINES = 400
 _MAX_WIDTH = 200
@@ -38,47 +41,48 @@ class FileChange:
     def __init__(self, source: ChangedSource) -> None:
         self.source = source
         self.runtime = RUNTIMES.get(PurePosixPath(source.path).suffix, "")
-        old, self._text = (
-            [line.rstrip() for line in content.decode(errors="replace").split("\n")] for content in source[1:]
+        self._old, self._new = (
+            [line.rstrip() for line in content.decode("utf-8-sig", "replace").split("\n")] for content in source[1:]
         )
-        self._diff = list(_diff(old, self._text))
-        added = (line for line in self._diff if line.sign == "+")
+        self._hunks = list(difflib.SequenceMatcher(None, self._old, self._new).get_grouped_opcodes(_CONTEXT_LINES))
+        added = (line for line in self._diff(self._old, self._new) if line.sign == "+")
         self.lines = [line.number for line in added if not _NO_CODE[self.runtime].fullmatch(line.text[:_MAX_WIDTH])]
 
     def traced(self, number: int, reports: HookReports, doubt: str, redact: Callable[[str], str]) -> TracedFile:
         """`doubt` says why a line may have run without a report."""
         if number not in reports.loaded:
             doubt = (doubt or _NOT_LOADED) if self.runtime else _OTHER_LANGUAGE
+        old, new = (without_literals(lines, self.runtime) for lines in (self._old, self._new))
+        names = set(_NAME.findall("\n".join(new)))
         owners = {line: reports.owners[number, line] for line in self.lines if (number, line) in reports.owners}
         ran = {line: (number, line) in reports.ran or (None if doubt else False) for line in owners}
         by_function = defaultdict(list)
         for line, (start, name) in owners.items():
-            if 0 < start <= len(self._text):
-                by_function[start, name].append(line)
+            if 0 < start <= len(new):
+                # A runtime may name a function after a string.
+                by_function[start, name if names.issuperset(_NAME.findall(name)) else ""].append(line)
         functions = []
         for (start, name), lines in by_function.items():
-            shown = textwrap.shorten(redact(name or self._text[start - 1]), _NAME_WIDTH, placeholder=" ...")
+            shown = textwrap.shorten(redact(name or new[start - 1]), _NAME_WIDTH, placeholder=" ...")
             has_run = any(ran[line] for line in lines) or ran[lines[0]]
             functions.append(ChangedFunction(name or shown.replace("`", "'"), lines[0], has_run))
         diff = []
-        for each in self._diff[:_MAX_DIFF_LINES]:
+        for each in itertools.islice(self._diff(old, new), _MAX_DIFF_LINES):
             has_run = ran.get(each.number) if each.sign == "+" else None
             diff.append(DiffLine(each.sign, each.number, redact(each.text)[:_MAX_WIDTH], has_run))
         is_known = number in reports.loaded and None not in ran.values()
         return TracedFile(redact(self.source.path), "" if is_known else doubt, tuple(functions), tuple(diff))
 
+    def _diff(self, old: list[str], new: list[str]) -> Iterator[DiffLine]:
+        for kind, old_start, old_end, start, end in itertools.chain.from_iterable(self._hunks):
+            if kind != "equal":
+                yield from (DiffLine("-", start + 1, text) for text in old[old_start:old_end])
+            yield from (DiffLine(" " if kind == "equal" else "+", at + 1, new[at]) for at in range(start, end))
+
 
 def changes_of(sources: Iterable[ChangedSource]) -> list[FileChange]:
     """Leave out the files that have only lost lines, or gained comments."""
     return [change for change in map(FileChange, sources) if change.lines or not change.runtime]
-
-
-def _diff(old: list[str], new: list[str]) -> Iterator[DiffLine]:
-    for hunk in difflib.SequenceMatcher(None, old, new).get_grouped_opcodes(_CONTEXT_LINES):
-        for kind, old_start, old_end, start, end in hunk:
-            if kind != "equal":
-                yield from (DiffLine("-", start + 1, text) for text in old[old_start:old_end])
-            yield from (DiffLine(" " if kind == "equal" else "+", at + 1, new[at]) for at in range(start, end))
 
 
 class HookReports:

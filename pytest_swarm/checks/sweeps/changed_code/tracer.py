@@ -196,7 +196,7 @@ class Tracer:
 
     def _audit(self) -> ChangedCodeAudit:
         doubts = {name: f"{name} did not report what it ran" for name in self._silent()} | self._doubts
-        redact = Mask.of(self._cluster.confidential).redact
+        redact = Mask.of(self._cluster.confidential).clean
         files = []
         for number, change in enumerate(self._changes):
             own = (doubts[name] for name in doubts if change.runtime in self._runtimes.get(name, ()))

@@ -50,7 +50,8 @@ class Program:
 
     def assert_as_commented(self, functions: dict[str, bool]) -> None:
         traced = self.change.traced(0, self.reports, "", str)
-        said = {line.text: {True: "ran", False: "missed", None: ""}[line.ran] for line in traced.diff}
+        source = self.change.source.new.decode().split("\n")
+        said = {source[line.number - 1]: {True: "ran", False: "missed", None: ""}[line.ran] for line in traced.diff}
         assert said == {text: "".join(re.findall(r"(?:#|//) (ran|missed)$", text)) for text in said}
         assert {each.name: each.ran for each in traced.functions} == functions
         assert self.is_complete
@@ -186,7 +187,7 @@ def test_ruby_reports_threads_and_forks_despite_a_kill(tmp_path, arguments):
     program = Program(tmp_path, "shop.rb", RUBY, ("RUBYOPT=-Eutf-8",))
 
     assert program.run("ruby", *arguments) == ""
-    blocks = {"define_method(:ship) do # ran": True, "LATER = -> { 2 } # missed": False}
+    blocks = {"define_method(*) do *": True, "LATER = -> { * } *": False}
     program.assert_as_commented({"price": True, "refund": False, "short": False, **blocks})
 
 
@@ -233,10 +234,8 @@ def test_node_reports_when_that_is_due_and_at_its_exit(tmp_path, name):
         assert (0, 6) not in program.reports.ran
         process.send_signal(12)
 
-    handler = 'process.on("SIGUSR2", () => { // ran'
-    program.assert_as_commented(
-        {"price": True, "refund": False, "ship": False, "class Cart { // missed": False, handler: True}
-    )
+    handler = "process.on(*, () => { *"
+    program.assert_as_commented({"price": True, "refund": False, "ship": False, "class Cart { *": False, handler: True})
 
 
 def test_a_source_that_node_transpiles_as_it_loads_is_not_reported(tmp_path):
