@@ -106,8 +106,12 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
     if own.is_unused and own.baseline is None and session.exitstatus == pytest.ExitCode.OK:
         return
     from pytest_swarm.plugin.ending import end_session
+    from pytest_swarm.plugin.terminal_guard import TerminalGuard
 
     session.config.stash[_SECTION_KEY] = end_session(own, session)
+    has_spoken = session.config.stash[_SECTION_KEY] or not own.is_unused
+    if has_spoken and session.config.pluginmanager.has_plugin("terminalreporter"):
+        session.config.pluginmanager.register(TerminalGuard(session.config))
 
 
 @pytest.hookimpl(optionalhook=True)
@@ -287,16 +291,18 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: p
         # pytest lists these among its own durations, and does not count reports under "" as test outcomes.
         terminalreporter.stats.setdefault("", []).extend(_step_reports(session_of(config)))
     if lines := config.stash.get(_SECTION_KEY, []):
+        from pytest_swarm.plugin.terminal_guard import harmless
         from pytest_swarm.report.terminal import REGRESSION
 
         terminalreporter.section("swarm")
         for line in lines:
-            terminalreporter.write_line(line, red=line.startswith(REGRESSION))
+            terminalreporter.write_line(harmless(line), red=line.startswith(REGRESSION))
     categories = ("failed", "passed", "xfailed", "skipped")
     reports = [report for category in categories for report in terminalreporter.stats.get(category, ())]
     if histories := [report for report in reports if hasattr(report, "swarm_history")]:
         from pytest_swarm.plugin.search.summary import outcomes_of, summary_lines
+        from pytest_swarm.plugin.terminal_guard import harmless
 
         terminalreporter.section("swarm search")
         for line in summary_lines(outcomes_of(histories)):
-            terminalreporter.write_line(line)
+            terminalreporter.write_line(harmless(line))

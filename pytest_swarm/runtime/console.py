@@ -10,7 +10,7 @@ from typing import TextIO
 
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.signals import discard_output
-from pytest_swarm.runtime.styles import Styled, wants_colour
+from pytest_swarm.runtime.styles import RunnerCommand, Styled, wants_colour
 from swarm_loadgen.masking import printable
 
 
@@ -56,7 +56,8 @@ class Console:
     def _write(self, stream: TextIO, line: str | Styled) -> None:
         self.progress.clear()
         styled = Styled(line) if isinstance(line, str) else line
-        styled = styled._replace(text=printable(styled.text))
+        if not isinstance(line, RunnerCommand):
+            styled = styled._replace(text=printable(styled.text))
         encoding = stream.encoding or "utf-8"
         try:
             text = styled.coloured() if wants_colour(os.environ, is_terminal=stream.isatty()) else styled.text

@@ -200,11 +200,13 @@ class Progress:
         self.history.append(f"{time.monotonic() - self._began:7.1f} s  {self._named(message)}")
 
     def _print(self, message: str) -> None:
+        from swarm_loadgen.masking import printable  # a pytest run without the plugin does not need it
+
         key = (self.durations.test, message)
         if self.is_brief and (isinstance(message, Detail) or key in self._printed):
             return
         self._printed.add(key)
-        line = f"swarm: {self._named(message)}"
+        line = printable(f"swarm: {self._named(message)}")
         # A closed terminal or a full disk must not abort the step.
         with self._lock, contextlib.suppress(OSError):
             if self._live is not None:

@@ -31,6 +31,10 @@ class Styled(NamedTuple):
         return f"\x1b[{self.style}m{head}\x1b[0m{rest}" if head and self.style else self.text
 
 
+class RunnerCommand(str):
+    """A line that a CI runner is meant to execute. Any other output may quote a log, and is kept from that."""
+
+
 def wants_colour(environment: Mapping[str, str], *, is_terminal: bool) -> bool:
     """Follow NO_COLOR and FORCE_COLOR, as Python and pytest do."""
     if environment.get("NO_COLOR"):

@@ -32,6 +32,7 @@ from pytest_swarm.report.terminal import (
     version_change,
 )
 from pytest_swarm.runtime.host.error_format import format_error
+from pytest_swarm.runtime.styles import RunnerCommand
 from pytest_swarm.session import baseline_store
 from pytest_swarm.session.outcome import joined, outcome_of
 from pytest_swarm.session.session import Session
@@ -69,8 +70,8 @@ def write_reports(
         yield from filter(None, [note])
         yield from regression_lines(comparison)
     if os.environ.get("GITHUB_ACTIONS") == "true":
-        yield from error_commands(failure_annotations(summary, outcome.annotations, comparison))
-        yield from code_annotations(summary)
+        failures = error_commands(failure_annotations(summary, outcome.annotations, comparison))
+        yield from map(RunnerCommand, [*failures, *code_annotations(summary)])
     if session.options.save is not None:
         with _collecting(errors):
             yield _save(session, session.options.save, docker_version, has_failed=session.has_failed or bool(errors))

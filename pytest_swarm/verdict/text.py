@@ -12,6 +12,7 @@ from msgspec import structs
 from pytest_swarm.runtime.messages import counted
 from pytest_swarm.runtime.styles import Style, Styled
 from pytest_swarm.verdict.model import Conclusion, Evidence, Problem, Word
+from swarm_loadgen.masking import without_runner_commands
 
 WIDTH = 100
 PASS_LINES = 5
@@ -274,6 +275,7 @@ def _wrap(text: str, width: int = WIDTH, most: int | None = None, hanging: str =
     lines = textwrap.wrap(
         " ".join(text.split()), width, subsequent_indent=hanging, break_on_hyphens=False, break_long_words=splits
     )
+    lines = list(map(without_runner_commands, lines))  # a test may print the verdict itself
     if most is None or len(lines) <= most:
         return lines
     last = f"{lines[most - 1]} {lines[most].lstrip()}"

@@ -108,3 +108,33 @@ def test_only_a_session_that_uses_the_plugin_reports(project: pytest.Pytester, t
     result = project.runpytest_inprocess("-k", test)
 
     assert (project.path / "step.md").exists() == bool(annotations(result)) == is_reported
+
+
+QUOTING = r"""
+    import warnings
+    import pytest
+
+    LOG = "it logged\n  ::notice::a\r::notice::b ##[notice]c"
+
+    def test_it(load):
+        with load("web"):
+            print(LOG)
+            warnings.warn(LOG)
+        pytest.fail(LOG, pytrace=False)
+"""
+OTHER_PLUGIN = """
+    def pytest_terminal_summary(terminalreporter):
+        terminalreporter.write_line("::group::its own")
+"""
+
+
+def test_a_quoted_log_is_no_command_of_the_runner(project: pytest.Pytester, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("CI", "true")  # the short summary then has the whole message
+    project.makepyfile(test_shop=QUOTING, other_plugin=OTHER_PLUGIN)
+    project.syspathinsert()
+
+    result = project.runpytest("-p", "other_plugin", "-W", "default")
+
+    commands = [line.split("::")[1].split()[0] for line in result.outlines if line.lstrip().startswith("::")]
+    assert sorted(commands) == ["error", "group"]
+    assert "##[" not in result.stdout.str()

@@ -14,6 +14,7 @@ from pytest_swarm.runtime.host.error_format import format_error
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.signals import sigterm_as_interrupt
+from swarm_loadgen.masking import printable
 
 if TYPE_CHECKING:
     import docker
@@ -49,7 +50,7 @@ def run_command(run: Callable[[], int], progress: Progress, prefix: str = "", *,
 
     def report(error: BaseException, message: str) -> None:
         progress.clear()
-        sys.stderr.writelines(f"{line}\n" for line in (message, *getattr(error, "__notes__", ())))
+        sys.stderr.writelines(f"{printable(line)}\n" for line in (message, *getattr(error, "__notes__", ())))
 
     try:
         with sigterm_as_interrupt():

@@ -81,7 +81,9 @@ _FORM = re.compile(r"[^\s=&<>]+=[^\r\n]*")
 _PART_HEADER = re.compile(r'^content-(?:disposition|type):(?:.*filename=(".*"))?.*', re.IGNORECASE | re.MULTILINE)
 _VALUE_SEPARATOR = re.compile(r"""[\r\n<>"']+""")
 _ESCAPE_SEQUENCE = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]{0,200}(?:\x07|\x1b\\))")
-_RUNNER_COMMAND = re.compile(r"##(?=\w*\[)")
+_LINE_BREAKS = r"\n-\r\x1c-\x1e\x85\u2028\u2029"
+_RUNNER_COMMAND = re.compile(rf"##(?=\w*\[)|(?<![^{_LINE_BREAKS}])[^\S{_LINE_BREAKS}]*:(?=:[A-Za-z])")
+"""The start of `##[...]` and `##vso[...]` anywhere in a line, and of `::NAME` after a line's indentation."""
 _UNPRINTABLE = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff\ufffe\uffff]")
 """Control characters, line separators, bidirectional overrides, and code points that XML or UTF-8 cannot encode."""
 
@@ -89,8 +91,12 @@ _UNPRINTABLE = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u20
 def printable(text: str) -> str:
     """Remove terminal escape sequences, and replace control characters except tab and newline with U+FFFD."""
     plain = _UNPRINTABLE.sub("\ufffd", _ESCAPE_SEQUENCE.sub("", text.replace("\r\n", "\n")))
-    # CI runners execute `##[...]` and `##vso[...]` anywhere in a log line.
-    return _RUNNER_COMMAND.sub("## ", plain)
+    return without_runner_commands(plain)
+
+
+def without_runner_commands(text: str) -> str:
+    """Put a space into whatever a CI runner would execute. Wrapping the result may create a new command."""
+    return _RUNNER_COMMAND.sub(r"\g<0> ", text)
 
 
 @functools.lru_cache(maxsize=4096)

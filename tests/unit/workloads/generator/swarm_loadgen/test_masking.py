@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 import pytest
 
 from pytest_swarm.checks.skew.replay.site_values import site_values
-from swarm_loadgen.masking import Mask, is_secret_name, printable, redact_text, request_values
+from swarm_loadgen.masking import Mask, is_secret_name, printable, redact_text, request_values, without_runner_commands
 from swarm_loadgen.server_text import safe_location, safe_text
 
 BASIC = "Basic " + base64.b64encode(b"annabel:open sesame").decode()
@@ -51,6 +51,18 @@ def test_text_stays_text():
     assert printable("\x1b[31mred\x1b[0m\x1b]0;title\x07 é\r\n\tnext") == "red é\n\tnext"
     assert printable("500 ##[add-mask]lost") == "500 ## [add-mask]lost"
     assert printable("a\x00\x07\r\x9b\u202e\ud83d\uffff") == "a" + "\ufffd" * 7
+
+
+@pytest.mark.parametrize("before", ["", "  ", "\t\u00a0", "a\n", "a\r", "a\r\n ", "a\x85", "a\u2028", "a\x0c "])
+def test_no_line_begins_with_a_command_of_the_runner(before):
+    assert without_runner_commands(f"{before}::add-mask::x") == f"{before}: :add-mask::x"
+
+
+def test_other_colons_stay():
+    text = "::1 refused\ntest_a.py::test_b std::string"
+
+    assert printable(text) == text
+    assert printable("\x1b[0m::error::x") == ": :error::x"
 
 
 SECRET_NAMES = """salt HASH_SALT dsn SENTRY_DSN apiKey APIKEY X-Api-Key key PGPASSWORD MYSQL_PWD DBPASS --requirepass
