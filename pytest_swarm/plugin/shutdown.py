@@ -14,6 +14,7 @@ from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.budget import ABANDONED_KEY, Budget, Verdict, breach_report
+from pytest_swarm.analysis.sample import is_sample
 from pytest_swarm.checks.shutdown.after_loads import ShutdownAfterLoads, StopTarget
 from pytest_swarm.checks.shutdown.check import add_audit, has_confirmed_fault, is_judged
 from pytest_swarm.cluster.services.service import Service
@@ -111,6 +112,9 @@ class ShutdownAfterTest:
         earlier = self._item.config.stash.setdefault(_WARNINGS_KEY, {})
         remedy = audit.fault.config if audit.fault else ""
         fault = f"{audit.service} {audit.request} {audit.headline} {remedy}"
+        samples = [service.name for service in self._swarm.services if is_sample(service.deployment.image)]
+        if audit.fault and audit.service in samples:
+            fault = audit.fault.code  # it is one program, under any name and tag
         warn(*earlier.setdefault(fault, (message, location)))
 
     def _obstacle_after_teardown(self) -> str:

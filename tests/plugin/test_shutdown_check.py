@@ -110,6 +110,14 @@ def test_some_faults_fail_only_if_the_key_is_named(run, service: str) -> None:
     run(UPDATE.format(marker=LIMITED, abandoned=service)).assert_outcomes(failed=1)
 
 
+@pytest.mark.parametrize(("image", "warnings"), [("docker-swarm-test", 1), ("app", 2)])
+def test_only_the_sample_has_one_warning_for_all_its_versions(run, image: str, warnings: int) -> None:
+    marker = f"{ACCEPTED}\n    @pytest.mark.parametrize('tag', '12')"
+    source = UPDATE.format(marker=marker, abandoned=f"3, image='{image}:' + tag").replace("load):", "load, tag):")
+
+    assert run(source).stdout.str().count("PytestWarning: the shutdown") == warnings
+
+
 def test_a_fault_fails_without_a_marker(run, pytester: pytest.Pytester) -> None:
     result = run(UPDATE.format(marker="", abandoned=3))
 
