@@ -18,8 +18,8 @@ TIMES ?= 10
 # Runs a command on a guest kernel that has IPVS.
 GUEST := .venv/bin/python -m tests.benchmarks.mesh.guest
 
-# An update, DNS and a leader failover: three of the tests of `pytest --swarm-nodes=4`.
-DEMO := $(addprefix tests/cluster/,test_rolling_update.py::test_the_article_loses_nothing \
+# An update under a Locust file, DNS and a leader failover: three of the tests of `pytest --swarm-nodes=4`.
+DEMO := $(addprefix tests/cluster/,test_rolling_update.py::test_a_locust_file_loses_nothing \
   test_dns.py::test_dns_during_an_update test_failover.py::test_leader_failover)
 
 include .ci/make/gate.mk .ci/make/suites.mk .ci/make/benchmarks.mk .ci/make/example.mk .ci/make/packages.mk
@@ -30,7 +30,7 @@ help help-all:
 	@awk '/^## / { text = substr($$0, 4) } /^[a-z-]+:/ && text { printf "%-22s %s\n", substr($$1, 1, length($$1) - 1), text; text = "" }' $(LISTED)
 	@[ $@ = help-all ] || printf '\n%s\n' "make help-all adds the long tests, the benchmarks and the packages."
 
-## Test an update, DNS and a leader failover under load, on four nodes.
+## Test an update under a Locust file, DNS and a leader failover, on four nodes.
 demo: images
 	@$(CLUSTER) $(DEMO)
 

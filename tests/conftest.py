@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.gate.parts import WITHOUT_DOCKER
 from tests.support.platforms import LinuxModule, why_linux
 
 pytest_plugins = ["pytester", "tests.gate.quick"]
@@ -29,20 +30,18 @@ UNCLOSED_SOCKET_FILTERS = ("ignore:unclosed <socket:ResourceWarning", "ignore::p
 OF_BENCHMARKS = ("tests/unit/benchmarks/", "tests/unit/cluster/proxies/")
 """The tests of the benchmarks' own code, which no user runs."""
 
-ARTICLE = ("rolling_update", "scale_and_drain", "dns", "failover", "loss_budget")
+ARTICLE = ("rolling_update", "scale_and_drain", "dns", "failover", "node_failure", "loss_budget")
 """The scenarios that `pytest --swarm-nodes=4` runs, in this order: files in tests/cluster."""
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """With a number of nodes but no selection of tests, run the article's scenarios instead of the unit tests."""
-    if config.args_source != pytest.Config.ArgsSource.TESTPATHS:
+    """Without a selection, run the built-in scenarios if there is a number of nodes, or else the unit tests."""
+    if config.args_source != pytest.Config.ArgsSource.TESTPATHS or config.option.markexpr or config.option.keyword:
         return
-    if config.option.markexpr or config.option.keyword:
-        config.args = [str(config.rootpath / "tests")]
-    elif config.getoption("swarm_nodes", None):
-        config.args = [str(config.rootpath / f"tests/cluster/test_{name}.py") for name in ARTICLE]
-        # Otherwise pytest's header lists the unit tests' folders.
-        config.args_source = pytest.Config.ArgsSource.ARGS
+    scenarios = [f"tests/cluster/test_{name}.py" for name in ARTICLE]
+    paths = scenarios if config.getoption("swarm_nodes", None) else WITHOUT_DOCKER
+    config.args = [str(config.rootpath / path) for path in paths]
+    config.args_source = pytest.Config.ArgsSource.ARGS  # or pytest's header would name all tests
 
 
 def pytest_pycollect_makemodule(module_path: Path, parent: pytest.Collector) -> pytest.Module | None:

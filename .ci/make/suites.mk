@@ -37,7 +37,7 @@ clusters-registry: WITHIN_REPORT := /registry
 clusters-registry: images
 	$(CLUSTER) -m weekly tests/cluster/test_registry_images.py
 
-## Run `pytest --swarm-nodes=4`: updates, scaling, DNS, leader failover and loss budgets.
+## Run `pytest --swarm-nodes=4`: updates, rollbacks, scaling, DNS, failures of nodes and loss budgets.
 article: images
 	$(CLUSTER)
 

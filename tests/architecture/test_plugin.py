@@ -3,6 +3,7 @@
 import ast
 import collections
 import functools
+import os
 import re
 import subprocess
 import sys
@@ -120,5 +121,17 @@ def test_the_scenarios_can_be_copied_into_another_project() -> None:
                 imports.add(node.module)
             elif isinstance(node, ast.FunctionDef):
                 fixtures |= {argument.arg for argument in node.args.args}
-    assert imports == {"__future__", "pytest_swarm"}
+    assert imports == {"__future__", "pathlib", "pytest_swarm"}
     assert fixtures - {"order"} == {"swarm", "load", "request"}  # `order` is a parameter
+
+
+@pytest.mark.integration
+def test_the_scenarios_need_no_package_for_development(tmp_path: Path) -> None:
+    for name in ("hypothesis", "pysyncobj", "aiohttp", "yaml"):
+        (tmp_path / f"{name}.py").write_text("raise ModuleNotFoundError(__name__)")
+    command = [sys.executable, "-m", "pytest", "--disable-plugin-autoload", "-p", "swarm_rollout", "--swarm-nodes=4"]
+    environment = {**os.environ, "PYTHONPATH": str(tmp_path)}
+
+    done = subprocess.run([*command, "--collect-only"], cwd=ROOT, env=environment, capture_output=True, timeout=120)
+
+    assert done.returncode == 0, done

@@ -6,7 +6,6 @@ import dataclasses
 import functools
 import re
 import sys
-import tomllib
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
@@ -14,6 +13,8 @@ from tests.support.prefixes import group_of
 
 ROOT = Path(__file__).parents[2]
 _PLUGIN = "tests/unit/pytest_swarm"
+WITHOUT_DOCKER = ("tests/unit", "tests/architecture", "tests/plugin", "tests/simulation", "tests/fuzz")
+"""The folders that a plain `pytest` runs."""
 
 QUICK = "quick"
 INTEGRATION = "integration"
@@ -76,8 +77,7 @@ IMAGES = Part(
 
 def check_parts(tier: str | None = None) -> list[Part]:
     """Return the parts without Docker: those of one tier, or of both."""
-    settings = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))
-    files = _test_files(settings["tool"]["pytest"]["ini_options"]["testpaths"])
+    files = _test_files(WITHOUT_DOCKER)
     parts = []
     for name, own in divide([file for file in files if _has_tests_of(tier, file)], CHECKS).items():
         plugins = ["-p", "hypothesispytest", "-p", "syrupy"]

@@ -13,7 +13,7 @@ from collections.abc import Generator
 
 import pytest
 
-from tests.gate.parts import INTEGRATION, QUICK_ON_CLUSTERS, has_marker
+from tests.gate.parts import INTEGRATION, QUICK_ON_CLUSTERS, WITHOUT_DOCKER, has_marker
 
 MAX_CPU_SECONDS = 15.0
 MAX_SECONDS = 120.0
@@ -72,7 +72,7 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 
 def _must_be_quick(item: pytest.Item) -> bool:
-    folders = tuple(f"{folder}/" for folder in item.config.getini("testpaths"))
+    folders = tuple(f"{folder}/" for folder in WITHOUT_DOCKER)
     return item.nodeid.startswith(folders) and not any(map(item.get_closest_marker, _EXEMPT))
 
 

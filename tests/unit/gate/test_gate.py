@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.gate.parts import INTEGRATION, QUICK, ROOT, Part, check_parts
+from tests.gate.parts import INTEGRATION, QUICK, ROOT, WITHOUT_DOCKER, Part, check_parts
 from tests.gate.results import closing_line
 from tests.gate.runner import Runner
 from tests.support.platforms import why_linux
@@ -30,8 +30,8 @@ def files_of(tier):
     return files_in(word for part in check_parts(tier) for word in part.command if word.startswith("tests/"))
 
 
-def test_each_test_file_is_in_exactly_one_part(pytestconfig):
-    assert files_of(None) == files_in(pytestconfig.getini("testpaths"))
+def test_each_test_file_is_in_exactly_one_part():
+    assert files_of(None) == files_in(WITHOUT_DOCKER)
 
 
 def test_the_two_tiers_leave_out_no_file():

@@ -24,9 +24,11 @@ TESTS = """
 
 
 def run(pytester, body, fixture="", marker="", selection=""):
-    pytester.makeini("[pytest]\ntestpaths = unit\nmarkers = integration")
-    pytester.makepyfile(**{"unit/test_it": TESTS.format(body=body, fixture=fixture, marker=marker)})
-    return pytester.runpytest_inprocess("--disable-plugin-autoload", "-m", selection, plugins=[quick])
+    pytester.makeini("[pytest]\nmarkers = integration")
+    pytester.makepyfile(**{"tests/unit/test_it": TESTS.format(body=body, fixture=fixture, marker=marker)})
+    return pytester.runpytest_inprocess(
+        "--disable-plugin-autoload", "--import-mode=importlib", "-m", selection, plugins=[quick]
+    )
 
 
 @pytest.mark.parametrize(
@@ -61,4 +63,4 @@ def test_an_event_loop_is_quick(pytester):
 def test_a_marker_that_the_gate_would_not_find_is_refused(pytester):
     result = run(pytester, "pass", marker="@getattr(pytest.mark, 'integration')")
 
-    result.stderr.fnmatch_lines(["ERROR: unit/test_it.py::test_it: write pytest.mark.integration in *"])
+    result.stderr.fnmatch_lines(["ERROR: tests/unit/test_it.py::test_it: write pytest.mark.integration in *"])
