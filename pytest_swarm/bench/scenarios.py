@@ -71,6 +71,7 @@ class TrafficKind(StrEnum):
 
     FRESH = "connection per request"
     KEEP_ALIVE = "keep-alive"
+    LOCUSTFILE = "a Locust file with keep-alive connections and pauses"
     POST = "POST"
     STREAMING = "streaming"
 
@@ -121,6 +122,7 @@ class Scenario:
         needs = {
             "a streaming route": self.traffic is TrafficKind.STREAMING,
             "a route for POST": self.traffic is TrafficKind.POST,
+            "the route of the Locust file": self.traffic is TrafficKind.LOCUSTFILE,
             "a healthcheck command": self.healthcheck,
             "a slow start": self.listens_after != 0,
             "a set response time": self.responds_after != 1,
@@ -257,6 +259,7 @@ DISTURBED: Mapping[str, Scenario] = {
 
 DEFAULT: Mapping[str, Scenario] = {
     "article": Scenario(uses_one_node=True),
+    "locust": Scenario(traffic=TrafficKind.LOCUSTFILE),
     "graceful": Scenario(healthcheck=True, graceful=True, listens_after=1.0),
     "scaling": Scenario(event=Event.SCALE, listens_after=1.0, replicas=2),
     "dns": Scenario(watches_dns=True, replicas=2),

@@ -14,6 +14,7 @@ from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.bench.disturbed import DisturbedUpdate
 from pytest_swarm.bench.images import NEW_NAME, OLD_NAME
 from pytest_swarm.bench.scenarios import Event, Scenario, TrafficKind
+from pytest_swarm.cluster.images.locust import GENERATOR
 from pytest_swarm.cluster.images.sample_service import COMMAND, NAME
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.services.conditions import is_running
@@ -31,6 +32,7 @@ _HEALTHCHECK = Healthcheck(test=["CMD", COMMAND, "--check"], interval=0.5, retri
 _SPARE_CHECKS = 30
 _OWN_LOAD: LoadOptions = {"rate": 20.0, "expect": "200-399"}
 """As in `check`. Users that wait only for their responses would saturate the machine with a fast service."""
+_LOCUSTFILE = GENERATOR / "locustfiles" / "visitors.py"
 _NETWORK = "bench"
 _WAIT_SECONDS = 90.0
 _FAULT_SECONDS = 300.0
@@ -56,7 +58,10 @@ class PreparedScenario:
     def load_options(self) -> LoadOptions:
         scenario = self.scenario
         survivors = tuple(node.name for node in self.cluster.nodes if node.name != self.victim)
-        route: LoadOptions = {"targets": "one-node" if scenario.uses_one_node else survivors, "connect_timeout": 2.0}
+        route: LoadOptions = {"targets": "one-node" if scenario.uses_one_node else survivors}
+        if scenario.traffic is TrafficKind.LOCUSTFILE:
+            return {**route, "users": scenario.users, "locustfile": _LOCUSTFILE}
+        route["connect_timeout"] = 2.0
         if scenario.images is not None:
             return {**route, **_OWN_LOAD, **_TRAFFIC[scenario.traffic], "path": scenario.images.path}
         return {**route, "users": scenario.users, "requests": None, **_TRAFFIC[scenario.traffic]}

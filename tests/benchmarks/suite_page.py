@@ -23,6 +23,7 @@ README = Path(__file__).parents[2] / "README.md"
 TITLE = "The benchmark suite"
 _HEADLINES = {
     "lost in the article's update": ("article", "lost"),
+    "lost under a Locust file, whose users keep their connections": ("locust", "lost"),
     "lost with a healthcheck and a graceful shutdown": ("graceful", "lost"),
     "lost when an update is scaled": ("scaled-up.stop.good", "lost"),
     "lost when an update's leader is killed": ("leader-killed.stop.good", "lost"),

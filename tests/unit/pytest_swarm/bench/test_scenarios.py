@@ -2,9 +2,15 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+from typing import Any
+from unittest import mock
+
 import pytest
 
+from pytest_swarm.analysis.load_settings.settings import parse_settings
 from pytest_swarm.bench.scenarios import DEFAULT, DISTURBED, MATRIX, SCENARIOS, Event, Scenario, obstacle
+from pytest_swarm.bench.stage import PreparedScenario
 from tests.benchmarks.pairs import DIMENSIONS
 
 
@@ -47,3 +53,12 @@ def test_a_fault_needs_a_node_that_the_cluster_can_lose() -> None:
     assert "3 managers" in obstacle(DEFAULT["failover"], 4, 2, has_mesh=True)
     assert "no worker" in obstacle(MATRIX["worker-killed"], 3, 3, has_mesh=True)
     assert obstacle(MATRIX["drain"], 1, 1, has_mesh=True) == "it needs 2 nodes"
+
+
+def test_the_locust_scenario_runs_its_file_against_every_node_of_a_service_with_the_defaults() -> None:
+    cluster: Any = SimpleNamespace(nodes=[SimpleNamespace(name=name) for name in ("n1", "n2")])
+
+    settings = parse_settings(PreparedScenario(cluster, DEFAULT["locust"], mock.Mock(), "").load_options)
+
+    assert settings.locustfile.is_file()
+    assert (settings.targets, DEFAULT["locust"].drain_timeout) == (("n1", "n2"), None)
