@@ -7,7 +7,7 @@ import pytest
 from tests.unit.orchestrator.executor.local_engine import imported_image, is_engine_reachable
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def local_image() -> Iterator[str]:
     """The name of an image with a shell. Skips the test if no engine responds."""
     if not is_engine_reachable():
