@@ -85,7 +85,7 @@ mutation: environment
 
 ## Run ten times the gate's simulation and fuzz cases, the search, the mutation tests, and all tests marked `weekly`.
 weekly: images
-	SIMULATION_TIMES=10 FUZZ_TIMES=10 $(PYTEST) -p schemathesis tests/simulation tests/fuzz
+	SIMULATION_TIMES=10 FUZZ_TIMES=10 $(PYTEST) tests/simulation tests/fuzz
 	$(PYTEST) -m weekly tests/unit tests/architecture tests/plugin
 	$(CLUSTER) -m weekly $(call MARKED,weekly,tests/cluster tests/article)
 	@$(MAKE) --no-print-directory --keep-going clusters-limited search mutation OPTIONS="$(WEEKLY_MUTATED)"

@@ -81,8 +81,6 @@ def check_parts(tier: str | None = None) -> list[Part]:
     parts = []
     for name, own in divide([file for file in files if _has_tests_of(tier, file)], CHECKS).items():
         plugins = ["-p", "hypothesispytest", "-p", "syrupy"]
-        if name == "api":
-            plugins += ["-p", "schemathesis"]
         command = _pytest(*plugins, "-m", f"not weekly{_SELECTIONS[tier]}", *_as_folders(own, files))
         parts.append(Part(name, command, after=BYTECODE.name))
     if tier == QUICK:
