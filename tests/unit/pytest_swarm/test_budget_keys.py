@@ -67,7 +67,7 @@ from tests.unit.pytest_swarm.checks.shutdown.test_after_loads import STOP
 from tests.unit.pytest_swarm.checks.sweeps import test_queues_of_a_release as queues
 from tests.unit.pytest_swarm.checks.sweeps.changed_code.traced_stack import TracedStack
 from tests.unit.pytest_swarm.checks.sweeps.scripted_stack import Site
-from tests.unit.pytest_swarm.measure.scripted_load import BEGAN, ScriptedLoad
+from tests.unit.pytest_swarm.measure.scripted_load import BEGAN, HEALTHCHECK, ScriptedLoad
 from tests.unit.pytest_swarm.rollouts import books
 from tests.unit.workloads.generator.swarm_loadgen.deploys import page, record_of
 
@@ -156,7 +156,7 @@ def node_without_dns_after_a_fault(load):
 
 @fails(abandoned=3)
 def stop_that_abandons_requests(load):
-    load.measure(lambda: load.update(stops=(5, 10), starts=(7, 12)))
+    load.measure(lambda: load.update(stops=(5, 10), starts=(7, 12), healthcheck=HEALTHCHECK))
     fault = ShutdownFault(code="exits-at-once", title="it exits", seen="", cost="", fix="Wait.")
     audit = ShutdownAudit(service="shop", abandoned=3, stops=(STOP,), fault=fault)
     load.service.is_declared_one_shot = False
@@ -247,10 +247,10 @@ def config_that_changes_under_its_name(load):
 
 
 @fails(hidden_losses=1)
-def slow_start_without_a_healthcheck(load):
-    facts = ServiceFacts(replicas=2, order="stop-first", has_healthcheck=False)
+def start_without_a_healthcheck(load):
+    facts = ServiceFacts(replicas=2, order="stop-first", has_healthcheck=False, awaits_listening=True)
     load.patch.setattr(safeguards, "LossInspection", lambda *_: Fake(facts_on_path=lambda _: facts))
-    return load.measure(lambda: load.update(stops=(5, 10), starts=(7, 12), start_seconds=0.1))
+    return load.measure(lambda: load.update(stops=(5, 10), starts=(7, 12)))
 
 
 def in_a_stack(load, before=None, after=None):
@@ -266,7 +266,7 @@ def in_a_stack(load, before=None, after=None):
 @fails(services_failed=1)
 def crash_after_an_update(load):
     def change():
-        load.update(stops=(5, 10), starts=(7, 12))
+        load.update(stops=(5, 10), starts=(7, 12), healthcheck=HEALTHCHECK)
         load.end_tasks(22, "failed", "new1")
 
     in_a_stack(load)

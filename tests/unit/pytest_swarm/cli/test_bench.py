@@ -203,7 +203,7 @@ def test_ctrl_c_keeps_the_runs_so_far(machine: Machine, run) -> None:
     run(status=130)
 
     assert not saved()["complete"]
-    assert [row["scenario"] for row in saved()["rows"]] == ["article", "graceful"]
+    assert [row["scenario"] for row in saved()["rows"]] == ["article", "locust", "graceful"]
 
 
 def test_repeats_give_totals_and_medians(machine: Machine, run) -> None:
@@ -319,8 +319,8 @@ def test_own_images_run_what_needs_no_sample_service(machine: Machine, run, test
 
     assert "shop:1 to shop:2, 4 nodes" in out
     assert "Not run without the sample service, which provides a slow start: scaling." in out
-    assert [*saved()["not_run"]] == ["graceful", "scaling"]
-    assert len(saved()["rows"]) == len(DEFAULT) - 2
+    assert [*saved()["not_run"]] == ["locust", "graceful", "scaling"]
+    assert len(saved()["rows"]) == len(DEFAULT) - 3
     assert moment in saved()["rows"][-1]["description"]
 
 

@@ -21,6 +21,8 @@ from tests.unit.pytest_swarm.books import record
 from tests.unit.pytest_swarm.measure.stage import Stage
 
 BEGAN = 1.8e9
+HEALTHCHECK = ("CMD", "true")
+"""Without one, an update on swarmd has a hidden loss."""
 
 
 class ScriptedLoad:
@@ -44,7 +46,6 @@ class ScriptedLoad:
         """The node of each slot. A task's name ends with its slot."""
         self._of_update = {}
         self._tasks = {}
-        self._start_seconds = 0.0
 
     def _prepare(self, settings):
         self.stage = Stage(self.folder, self.patch, self.budget, settings)
@@ -103,11 +104,11 @@ class ScriptedLoad:
     def operate(self, kind, started, finished, **fields):
         self.cluster.operations.append(Operation.of(kind, BEGAN + started, BEGAN + finished, **fields))
 
-    def update(self, stops, starts, start_seconds=0.0):
+    def update(self, stops, starts, healthcheck=()):
         """Replace both tasks, stop-first. `stops` and `starts` have the time of each slot's."""
-        self._start_seconds = start_seconds
         previous = self.spec
-        self.spec = previous | {"TaskTemplate": {"ContainerSpec": {"Image": "shop:2"}}}
+        container = {"Image": "shop:2"} | ({"Healthcheck": {"Test": list(healthcheck)}} if healthcheck else {})
+        self.spec = previous | {"TaskTemplate": {"ContainerSpec": container}}
         status = {"State": "updating", "StartedAt": _timestamp(1)}
         self._of_update = {"UpdateStatus": status, "PreviousSpec": previous}
         for second in range(1, 20):
@@ -144,8 +145,7 @@ class ScriptedLoad:
         self.service.transitions = self.service.observer.transitions
 
     def _node_of(self, _task):
-        container = {"State": {"StartedAt": _timestamp(self.now - self._start_seconds)}}
-        api = SimpleNamespace(inspect_container=lambda _: container)
+        api = SimpleNamespace(inspect_container=lambda _: {"State": {}})
         return SimpleNamespace(is_down=False, client=SimpleNamespace(api=api))
 
     def _list_tasks(self):

@@ -113,10 +113,10 @@ def test_both_say_which_code_ran_and_the_page_marks_its_lines(reports, monkeypat
         assert "Ran 1 of 2 changed functions; not run: refund (shop.py:4)." in text(report).replace("`", "")
         assert "We do not know" not in text(report)
     assert [list(map(text, row)) for row in page.xpath("//table[@class='diff']/tr")][1:6] == [
-        ["", "", "- return 0"],
-        ["ran", "2", "+ return '<b>'"],
+        ["", "", "- return *"],
+        ["ran", "2", "+ return a<b>c"],
         ["", "3", "def refund():"],
-        ["not run", "4", "+ return '*'"],
+        ["not run", "4", "+ return *"],
         ["", "5", ""],
     ]
 

@@ -4,7 +4,7 @@ from locust import HttpUser, between, task
 
 
 class Visitor(HttpUser):
-    wait_time = between(1, 2)  # type: ignore[no-untyped-call]
+    wait_time = between(1, 2)
 
     @task
     def home(self) -> None:

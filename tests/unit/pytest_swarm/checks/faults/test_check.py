@@ -14,7 +14,7 @@ from pytest_swarm.measure.result import Observation
 from pytest_swarm.verdict.problems import problems_of
 from tests.unit.pytest_swarm import proofs
 from tests.unit.pytest_swarm.checks.budgets import SEARCH_FOR_HARM
-from tests.unit.pytest_swarm.measure.scripted_load import BEGAN, ScriptedLoad
+from tests.unit.pytest_swarm.measure.scripted_load import BEGAN, HEALTHCHECK, ScriptedLoad
 from tests.unit.pytest_swarm.rollouts import books, load_run
 
 
@@ -195,7 +195,7 @@ def test_only_a_front_end_that_checks_the_recovery_defers_its_key(defers, deferr
 
 def test_errors_after_the_fault_of_a_node_are_not_blamed_on_a_version(load):
     def change():
-        load.update(stops=(2, 22), starts=(4, 23))
+        load.update(stops=(2, 22), starts=(4, 23), healthcheck=HEALTHCHECK)
         isolate(load, "n2")
 
     load.lose(*range(18, 22), fate="http-error")

@@ -96,7 +96,8 @@ FOLLOWING = """
 from locust import FastHttpUser, HttpUser, constant, task
 
 def visit(user):
-    user.client.get("/", name=type(user).__name__)
+    for _ in range(2):
+        user.client.get("/", name=type(user).__name__)
 
 class Plain(HttpUser):
     tasks, wait_time = [visit], constant(0.2)
@@ -222,7 +223,8 @@ def test_the_users_connect_to_the_targets_in_turn(tmp_path: Path, workers: dict[
             threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01}).start()
             running.callback(server.shutdown)
             targets.append(f"127.0.0.{number}:{server.server_port}")
-        _, output, records = run(tmp_path, "visitors.py", FOLLOWING, users=4, targets=",".join(targets), **workers)
+        keywords = {"users": 4, "read_timeout": 10, **workers}
+        _, output, records = run(tmp_path, "visitors.py", FOLLOWING, targets=",".join(targets), **keywords)
 
     assert {(each.path, each.request_class) for each in records} == {("Plain", "answered"), ("Fast", "answered")}, (
         output

@@ -20,7 +20,7 @@ from pytest_swarm.stack.client.versions import CopyFailed
 SHOP = ChangedSource(
     "shop.py",
     b"def price():\n    return 0\ndef refund():\n",
-    b"def price():\n    return '<b>'\ndef refund():\n    return 'correct-horse'\n",
+    b"def price():\n    return a<b>c\ndef refund():\n    return 'correct-horse'\n",
 )
 FUNCTIONS = {2: "1\tprice", 4: "3\trefund"}
 
