@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import dataclasses
 import itertools
-import math
 from collections.abc import Iterator, Mapping
 from enum import StrEnum
 from typing import Literal
@@ -151,7 +150,6 @@ class Scenario:
         yield f"listens after {self.listens_after:g} s", self.listens_after != 0
         yield f"responds after {self.responds_after:g} s", self.responds_after != 1
         yield str(self.traffic), self.traffic is not TrafficKind.FRESH
-        yield f"drain timeout {self.drain_timeout or 0:g} s", self.drain_timeout is not None
         yield "1 replica" if self.replicas == 1 else f"{self.replicas} replicas", self.replicas != 3
         yield "all requests to one node", self.uses_one_node
         yield "DNS queries on every node", self.watches_dns
@@ -204,15 +202,6 @@ class Scenario:
     def users(self) -> int:
         """More users for slow requests, because each user waits for a response before its next request."""
         return 10 if self.responds_after <= 1 else 30
-
-    @property
-    def drain_timeout(self) -> float | None:
-        """How long open connections may delay a task's stop on `swarmd`; None is the default of 60.
-
-        Keep-alive clients never close a busy connection, so every drain ends at this timeout. Services with such
-        clients set it slightly above their longest request.
-        """
-        return 3.0 + math.ceil(self.responds_after) if self.traffic is TrafficKind.KEEP_ALIVE else None
 
     @property
     def peak_replicas(self) -> int:

@@ -151,14 +151,13 @@ def prepare_stage(cluster: Cluster, scenario: Scenario, labels: Mapping[str, str
     if scenario.watches_dns or scenario.event is Event.NETWORK:
         _ensure_network(cluster)
     leader = cluster.leader.name
-    drain_timeout = {"swarm.drain-timeout": f"{scenario.drain_timeout:g}s"} if scenario.drain_timeout else {}
     images = scenario.images
     settings: ServiceOptions = {
         "order": scenario.order,
         "parallelism": scenario.parallelism,
         "delay": scenario.delay,
         "stop_grace_period": scenario.grace,
-        "labels": {**drain_timeout, **(labels or {})},
+        "labels": labels or {},
         "constraints": [f"node.hostname!={name}" for name in _nodes_without_tasks(cluster, scenario, leader)],
         "networks": [_NETWORK] if scenario.watches_dns else [],
     }

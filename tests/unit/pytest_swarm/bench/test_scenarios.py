@@ -26,7 +26,7 @@ def test_names_and_descriptions_are_unique() -> None:
 
 def test_a_description_names_what_differs_from_the_article() -> None:
     assert Scenario(order="start-first", replicas=1).description == "update, start-first, 1 replica"
-    assert MATRIX["keep-alive"].description.endswith("responds after 0.1 s, keep-alive, drain timeout 4 s")
+    assert MATRIX["keep-alive"].description.endswith("responds after 0.1 s, keep-alive")
 
 
 @pytest.mark.parametrize("has_mesh", [False, True])
@@ -61,4 +61,4 @@ def test_the_locust_scenario_runs_its_file_against_every_node_of_a_service_with_
     settings = parse_settings(PreparedScenario(cluster, DEFAULT["locust"], mock.Mock(), "").load_options)
 
     assert settings.locustfile.is_file()
-    assert (settings.targets, DEFAULT["locust"].drain_timeout) == (("n1", "n2"), None)
+    assert settings.targets == ("n1", "n2")

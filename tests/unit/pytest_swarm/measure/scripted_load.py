@@ -44,6 +44,8 @@ class ScriptedLoad:
         self.nodes = ("n1", "n2")
         self.placement = {1: "n1", 2: "n2"}
         """The node of each slot. A task's name ends with its slot."""
+        self.task_error = ""
+        """The error of each task that has been shut down."""
         self._of_update = {}
         self._tasks = {}
 
@@ -137,6 +139,7 @@ class ScriptedLoad:
         new = {"ID": name, "ServiceID": "service", "Slot": slot, "NodeID": f"id-{self.placement[slot]}"}
         new |= {"CreatedAt": _timestamp(second), "Spec": self.spec["TaskTemplate"]}
         status = {"State": state, "Timestamp": _timestamp(second), "ContainerStatus": {"ContainerID": name}}
+        status |= {"Err": self.task_error} if state == "shutdown" else {}
         self._tasks[name] = self._tasks.get(name, new) | {"Status": status, "DesiredState": desired}
 
     def _poll(self, second):
