@@ -267,11 +267,8 @@ class TaskStateMachine:
         # An idle connection may have received a request in the meantime. A drain timeout skips this wait.
         settings = zero_loss_settings(self.task.labels)
         if self.status.process_id and not self.task.dropped_connections and settings.drain:
-            # If clients retry, the managers have not waited for the most recent requests (`network_reconciler`).
-            timeout_s = (
-                max(IN_FLIGHT_TIMEOUT_S, settings.drain_timeout) if settings.clients_retry else IN_FLIGHT_TIMEOUT_S
-            )
-            yield Operation(OperationKind.AWAIT_RESPONSES, timeout_s)
+            # The managers do not wait for the most recent requests of busy clients (`network_reconciler`).
+            yield Operation(OperationKind.AWAIT_RESPONSES, max(IN_FLIGHT_TIMEOUT_S, settings.drain_timeout))
         yield Operation(OperationKind.STOP)
 
     def _idle(self) -> Operations:

@@ -18,12 +18,13 @@ _COPY_WHOLE_PACKETS = netlink.attribute(2, struct.pack(">IB", 0xFFFF, 2))
 _FLAGS = struct.pack(">I", 1 | 4)
 """A full queue accepts packets instead of dropping them, and large ones are not segmented for it."""
 _SET_FLAGS = netlink.attribute(4, _FLAGS) + netlink.attribute(5, _FLAGS)
+_HOLD_NOTHING = netlink.attribute(3, bytes(4))
 _PACKET_HEADER, _VERDICT_HEADER, _TIMESTAMP, _PAYLOAD = 1, 2, 4, 10
 _INPUT_HOOK, _ACCEPT = 1, 1
 _SO_TIMESTAMP, _SO_RCVBUFFORCE, _SOL_NETLINK, _NETLINK_NO_ENOBUFS = 29, 33, 270, 5
 _QUEUE_BYTES, _MESSAGE_BYTES = 8 << 20, 1 << 17
-_BATCH = 64
-"""The most packets that one call handles, so that a busy task cannot starve the event loop."""
+_BATCH_S = 0.005
+"""How long one call handles packets, so that a busy task cannot starve the event loop."""
 
 
 def open_queue() -> socket.socket:
@@ -43,17 +44,23 @@ def open_queue() -> socket.socket:
     return queue
 
 
-def pass_segments(queue: socket.socket, inspect: Callable[[Segment], None]) -> bool:
-    """Inspect waiting segments, and then let each pass unchanged. Returns whether more may be waiting."""
-    for _ in range(_BATCH):
+def flush(queue: socket.socket) -> None:
+    """Let all segments pass from now on. The kernel would drop those that are queued when the socket is closed."""
+    queue.send(netlink.message(_CONFIGURE, netlink.REQUEST, _HEADER + _HOLD_NOTHING))
+    pass_segments(queue, lambda _: None, seconds=1.0)
+
+
+def pass_segments(queue: socket.socket, inspect: Callable[[Segment], None], seconds: float = _BATCH_S) -> None:
+    """Inspect waiting segments, and then let each pass unchanged."""
+    deadline = clock.monotonic() + seconds
+    while clock.monotonic() < deadline:
         try:
             received = queue.recv(_MESSAGE_BYTES)
         except BlockingIOError:
-            return False
+            return
         for kind, body in netlink.split_messages(received):
             if kind != netlink.ERROR:  # the kernel drops queued packets when their interface disappears
                 _pass(queue, netlink.attributes(body[len(_HEADER) :]), inspect)
-    return True
 
 
 def _pass(queue: socket.socket, packet: dict[int, bytes], inspect: Callable[[Segment], None]) -> None:

@@ -41,6 +41,8 @@ class HttpExchange:
         """Return whether this data completes the last response, so that the connection may be closed behind it."""
         is_last = False
         while data:
+            if self._responses.our_state is h11.IDLE:  # no request has asked for this
+                raise NotHttp
             if not self._completes_response(data):
                 return False
             (requests, _), (data, _) = self._requests.trailing_data, self._responses.trailing_data

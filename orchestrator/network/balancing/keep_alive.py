@@ -10,14 +10,11 @@ from orchestrator import clock
 from orchestrator.network.balancing.connections_rules import ConnectionKey, SocketState, TcpSocket
 from orchestrator.network.balancing.keep_alive_rules import QUEUE_SCRIPT, KeepAliveTracker, Segment, mark_script
 from orchestrator.network.commands import run
-from orchestrator.network.packet_queue import open_queue, pass_segments
+from orchestrator.network.packet_queue import flush, open_queue, pass_segments
 from orchestrator.network.sock_diag import in_namespace
 from orchestrator.network.task_sockets import Descriptor, find_descriptors, shut_down
 
 logger = logging.getLogger(__name__)
-
-_FLUSH_BATCHES = 16
-"""Enough for the kernel's whole queue."""
 
 
 class KeepAliveDrain:
@@ -26,7 +23,7 @@ class KeepAliveDrain:
     def __init__(self, proc: Path, process_id: int) -> None:
         self._proc = proc
         self._namespace = proc / str(process_id) / "ns" / "net"
-        self._tracker = KeepAliveTracker(clock.now())
+        self._tracker = KeepAliveTracker()
         self._queue: socket.socket | None = None
         self._is_closed = False
         self._inspected = frozenset[ConnectionKey]()
@@ -63,10 +60,7 @@ class KeepAliveDrain:
         queue, self._queue = self._queue, None
         asyncio.get_running_loop().remove_reader(queue)
         with queue:
-            # The kernel drops what is still queued.
-            for _ in range(_FLUSH_BATCHES):
-                if not pass_segments(queue, lambda _: None):
-                    break
+            flush(queue)
 
     async def _select(self, wanted: Mapping[ConnectionKey, TcpSocket]) -> None:
         enter = ("nsenter", f"--net={self._namespace}")

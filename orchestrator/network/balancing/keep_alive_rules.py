@@ -16,6 +16,7 @@ import re
 import struct
 from collections.abc import Iterable
 from ipaddress import IPv4Address
+from math import inf
 
 from msgspec import Struct
 
@@ -28,15 +29,17 @@ PAUSE_S = 0.005
 MAX_PAUSE_S, ASSUMED_WITHOUT_PAUSE = 0.25, 8
 """No single pause decides that mean: each counts this much at most, and the mean begins with some that are zero."""
 OBSERVATION_S = 1.5
-"""How long clients get to pause, or to finish, before a connection counts as never idle."""
+"""How long a connection must repeat requests to count as never idle. Meanwhile, a slow one or a stream shows itself."""
 TOLERANCE, JITTER_S = 2, 0.1
 """A request is like earlier ones if it takes at most this many times as long, plus the jitter."""
+_ATTEMPTS = 10
+"""A connection that could not be closed after this many requests is left to the server."""
 _OTHER_PROTOCOL_AFTER = 3
 """After this many messages in a row that begin no request, a connection is no longer inspected."""
 _REQUEST_LINE = re.compile(rb"[A-Z-]{3,16} (/|\*|https?://)")
 _TLS_DATA = b"\x17\x03"
-_TLS_CONTROL_BYTES = 48
-"""A TLS record up to this size is no request, but a ping or a window update of HTTP/2 during a download."""
+_TLS_CONTROL_BYTES = 50
+"""A TLS record of up to this length may be no request, but a ping or HTTP/2's window updates during a download."""
 _SEQUENCE_SPACE = 1 << 32
 
 QUEUE = 0x5344
@@ -68,9 +71,10 @@ def mark_script(keys: Iterable[ConnectionKey]) -> str:
     """The nftables script that selects the data of these connections for `QUEUE_RULE`, in the task's namespace."""
     elements = (f"{IPv4Address(address)} . {client} . {server}" for address, client, server in sorted(keys))
     additions = "".join(f"add element ip swarmd_drain inspected {{ {element} }}\n" for element in elements)
+    # The chains stay, because the kernel drops the queued packets when one is deleted.
     return f"""\
 table ip swarmd_drain
-delete table ip swarmd_drain
+flush table ip swarmd_drain
 table ip swarmd_drain {{
   set inspected {{ type ipv4_addr . inet_service . inet_service; }}
   chain requests {{
@@ -84,6 +88,7 @@ table ip swarmd_drain {{
     ip daddr . tcp dport . tcp sport @inspected meta mark set meta mark | {_MARK}
   }}
 }}
+flush set ip swarmd_drain inspected
 {additions}"""
 
 
@@ -92,8 +97,12 @@ class _Connection(Struct):
     """When the latest request began; 0 = unknown."""
     responded_at: float = 0.0
     """When the server last sent data; 0 if it has sent none since the latest request."""
+    attempts: int = 0
+    """How many requests began while the connection was to be closed."""
+    repeating_since: float = inf
+    """The start of the first request that was seen, or of the first after an unusual one."""
     longest_interval: float = 0.0
-    """The longest time from a request to the next; 0 until a further request is seen."""
+    """The longest time from a request to the next."""
     longest_response: float = 0.0
     is_tls: bool = False
     other_messages: int = 0
@@ -113,17 +122,21 @@ class _Connection(Struct):
         return data
 
     def begin_request(self, at: float) -> None:
+        self.repeating_since = min(self.repeating_since, at) if self._is_like_earlier(at) else at
         if self.requested_at:
             self.longest_interval = max(self.longest_interval, at - self.requested_at)
             self.longest_response = max(self.longest_response, self.responded_at - self.requested_at)
         self.requested_at, self.responded_at, self.other_messages = at, 0.0, 0
 
     def repeats_requests(self, now: float) -> bool:
-        """Whether the latest request, and the silence after it, are like the earlier ones."""
+        is_quick = self.longest_response < DEFAULT_DRAIN_IDLE_TIMEOUT_S
+        return is_quick and now >= self.repeating_since + OBSERVATION_S and self._is_like_earlier(now)
+
+    def _is_like_earlier(self, now: float) -> bool:
+        """Compare the latest request, and the silence after it."""
         age, duration = now - self.requested_at, (self.responded_at or now) - self.requested_at
         return (
-            bool(self.longest_interval)
-            and not self.other_messages
+            not self.other_messages
             and age < min(TOLERANCE * self.longest_interval + JITTER_S, DEFAULT_DRAIN_IDLE_TIMEOUT_S)
             and duration < TOLERANCE * self.longest_response + JITTER_S
         )
@@ -132,9 +145,8 @@ class _Connection(Struct):
 class KeepAliveTracker:
     """The inspected connections of one draining task."""
 
-    def __init__(self, began_at: float) -> None:
+    def __init__(self) -> None:
         self.can_close = True
-        self._began_at = began_at
         self._connections: dict[ConnectionKey, _Connection] = {}
         self._pauses, self._paused_s = ASSUMED_WITHOUT_PAUSE, 0.0
 
@@ -150,8 +162,6 @@ class KeepAliveTracker:
 
     def never_idle(self, now: float) -> frozenset[ConnectionKey]:
         """The connections for which waiting cannot help."""
-        if now < self._began_at + OBSERVATION_S:
-            return frozenset()
         return frozenset(
             key
             for key, connection in self._connections.items()
@@ -181,19 +191,23 @@ class KeepAliveTracker:
     def _record_message(self, connection: _Connection, data: bytes, at: float) -> None:
         """Record the first data of a client after some of the server."""
         is_tls = data.startswith(_TLS_DATA)
-        if is_tls and len(data) <= _TLS_CONTROL_BYTES:
+        if is_tls and int.from_bytes(data[3:5]) <= _TLS_CONTROL_BYTES:
             return
         if not is_tls and not _REQUEST_LINE.match(data):
             connection.responded_at = 0.0
             connection.other_messages += 1
             return
+        pause = max(at - connection.responded_at, 0.0)
         if not is_tls:
             self._pauses += 1
-            self._paused_s += min(max(at - connection.responded_at, 0.0), MAX_PAUSE_S)
+            self._paused_s += min(pause, MAX_PAUSE_S)
         connection.is_tls = is_tls
         connection.begin_request(at)
-        if connection.exchange is None and self._will_close(connection):
+        connection.attempts += self._will_close(connection)
+        # Without a pause, the request may be pipelined behind unseen ones, whose responses would pass for its own.
+        if connection.exchange is None and pause >= PAUSE_S and self._will_close(connection):
             connection.exchange = HttpExchange()
 
     def _will_close(self, connection: _Connection) -> bool:
-        return self.can_close and not connection.is_tls and self._paused_s >= PAUSE_S * self._pauses
+        do_clients_pause = self._paused_s >= PAUSE_S * self._pauses
+        return self.can_close and do_clients_pause and not connection.is_tls and connection.attempts <= _ATTEMPTS

@@ -235,6 +235,8 @@ def test_later_requests_are_blocked_if_clients_retry(label: str, waits: bool) ->
             await n1.worker.assign([released(labelled)])
             await asyncio.sleep(1)
             assert (n1.status["t1"].state is S.RUNNING) is waits
+            await asyncio.sleep(58)
+            assert (n1.status["t1"].state is S.RUNNING) is waits
             await n1.until_state(S.SHUTDOWN)
 
     virtual_time.run(scenario())

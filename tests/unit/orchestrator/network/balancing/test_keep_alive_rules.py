@@ -13,8 +13,8 @@ OK = b"HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nabcd"
 CHUNKED = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\n0\r\n\r\n\r\n0\r\nA: b\r\n\r\n"
 UPLOAD = b"POST / HTTP/1.1\r\nHost: web\r\nExpect: 100-continue\r\nContent-Length: 30\r\n\r\n"
 UPGRADE = b"GET / HTTP/1.1\r\nHost: web\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n"
-TLS = b"\x17\x03\x03" + bytes(200)
-WINDOW_UPDATE = TLS[:35]
+TLS = b"\x17\x03\x03\x00\xc8" + bytes(200)
+WINDOW_UPDATE = 2 * (b"\x17\x03\x03\x00\x1e" + bytes(30))
 FRAME = b"\x81\x82abcdxy"
 
 
@@ -23,7 +23,7 @@ class Wire:
 
     def __init__(self):
         self.now = 100.0
-        self.tracker = KeepAliveTracker(self.now)
+        self.tracker = KeepAliveTracker()
         self.tracker.add(KEY, Activity(last_data_sent=0.0, last_data_recv=0.01, last_ack_recv=0.0), self.now)
         self.sequence = {True: 2**32 - 10, False: 2**32 - 20}
 
@@ -116,6 +116,43 @@ def test_a_connection_that_is_still_in_use_stays_open(wire, sent, response):
     wire.request(sent)
 
     assert not wire.respond(response)
+
+
+def test_a_response_before_the_end_of_the_requests_head_closes_nothing(wire):
+    wire.request(GET[:-2])
+    assert not wire.respond(OK[:20])
+    wire.request(GET[-2:], after=0.0)
+
+    assert not wire.respond(OK[20:])
+
+
+def test_a_pipeline_that_began_unseen_is_not_cut_beside_pausing_clients(wire):
+    wire.request()
+    wire.respond(b"unseen", offset=100)
+
+    assert not wire.repeat(GET, OK, 0.001, seconds=0.1)
+
+
+def test_a_connection_that_no_response_lets_close_is_left_to_the_server(wire):
+    assert not wire.repeat(GET, OK.replace(b"200 OK", b"401 Unauthorized"), 1.0, seconds=12.0)
+    assert wire.is_never_idle()
+
+
+@pytest.mark.parametrize("events", [0, 1], ids=["slow request", "stream"])
+def test_the_first_further_request_on_an_encrypted_connection_gets_time_to_show_that_it_is_long(wire, events):
+    wire.request(TLS, after=2.0)
+
+    for _ in range(20):
+        assert not any(wire.is_never_idle(after=tenth / 10) for tenth in range(10))
+        wire.respond(TLS * events, after=1.0)
+
+
+def test_a_series_of_long_requests_is_waited_for(wire):
+    wire.request(TLS)
+    wire.respond(TLS, after=20.0)
+    wire.request(TLS)
+
+    assert not wire.is_never_idle(after=2.0)
 
 
 def test_a_response_to_an_unseen_request_closes_nothing(wire):
