@@ -49,6 +49,8 @@ MAX_BACKOFF_S = 1.0
 PING_PERIOD_S = 4.0
 """WebSocket ping interval. The pong timeout is half of it, so the agent disconnects from a stalled leader within 6 s
 instead of after three heartbeat periods. The failure detector detects a dead leader sooner (`exclude`)."""
+CLOSE_TIMEOUT_S = 0.1
+"""A dead manager never confirms the end of a session, and the next session has to wait for that."""
 HEARTBEAT_PERIOD_S = 5.0
 """The default, until the first assignments bring the cluster's heartbeat period."""
 OUTBOX_SIZE = 10_000
@@ -195,6 +197,7 @@ class Session:
             f"https://{address}/session",
             ssl=self._tls(),
             heartbeat=PING_PERIOD_S,
+            timeout=aiohttp.ClientWSTimeout(ws_close=CLOSE_TIMEOUT_S),
             max_msg_size=MAX_MANAGER_MESSAGE_BYTES,
         )
 

@@ -20,6 +20,8 @@ from orchestrator.model.session import HostProbe
 PROBE_INTERVAL_S = 1.0
 MISSED_HEARTBEATS = 1.5
 """Missed heartbeat periods after which a node is probed: well before it is marked down."""
+MISSED_HEARTBEATS_OF_NEW_LEADER = 1.0
+"""The same for a node that has not reconnected. An update waits for the old leader's, so its probe must end in time."""
 PROBE_WINDOW_S = 30.0
 """How long probing lasts. A daemon that is down longer is unlikely to return soon, and must not block updates."""
 PROBE_TIMEOUT_S = 1.0
@@ -34,11 +36,13 @@ def should_probe(context: ReconcileContext, node: Node) -> bool:
     if node.is_leaving or node.is_shutting_down:
         return False  # the node has removed its load balancers, or loses them when its host shuts down
     heartbeat_at = last_heartbeat_at(context, node)
-    if heartbeat_at is None and node.state is NodeState.DOWN:
+    period = heartbeat_period_of(context, node)
+    if heartbeat_at is not None:
+        unresponsive_since = heartbeat_at + MISSED_HEARTBEATS * period
+    elif node.state is NodeState.DOWN:
         unresponsive_since = node.updated_at  # marked DOWN by the previous leader, which has probed it since
     else:
-        period = heartbeat_period_of(context, node)
-        unresponsive_since = (heartbeat_at or context.leader_since) + MISSED_HEARTBEATS * period
+        unresponsive_since = context.leader_since + MISSED_HEARTBEATS_OF_NEW_LEADER * period
     return unresponsive_since <= context.now < unresponsive_since + PROBE_WINDOW_S
 
 

@@ -5,7 +5,10 @@ import ssl
 from collections.abc import AsyncIterator, Mapping
 from typing import Self
 
+import aiohttp
 import pytest
+from aiohttp import web
+from aiohttp.test_utils import RawTestServer
 
 from orchestrator.agent import session as session_module
 from orchestrator.agent.session import Session
@@ -103,6 +106,43 @@ def test_connection_attempt_is_aborted_when_the_manager_is_considered_dead(monke
         for writer in writers:
             writer.close()
         server.close()
+
+    asyncio.run(asyncio.wait_for(scenario(), DEADLINE_S))
+
+
+@pytest.mark.integration
+def test_a_session_with_a_silent_manager_ends_without_its_confirmation(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(session_module, "PING_PERIOD_S", 60.0)
+    connect = aiohttp.ClientSession.ws_connect
+    monkeypatch.setattr(
+        aiohttp.ClientSession,
+        "ws_connect",
+        lambda http, url, **rest: connect(http, url.replace("https", "http"), **rest),
+    )
+
+    async def scenario() -> None:
+        sessions: asyncio.Queue[None] = asyncio.Queue()
+        has_ended = asyncio.Event()
+
+        async def fall_silent(request: web.BaseRequest) -> web.WebSocketResponse:
+            socket = web.WebSocketResponse()
+            await socket.prepare(request)
+            await socket.receive()
+            sessions.put_nowait(None)
+            await has_ended.wait()
+            return socket
+
+        async with RawTestServer(fall_silent) as server:
+            session = Session(Parts(), lambda: (f"127.0.0.1:{server.port}",), ssl.create_default_context)
+            running = asyncio.create_task(session.run())
+            try:
+                await sessions.get()
+                session.exclude(frozenset({"127.0.0.1"}))
+                await asyncio.wait_for(sessions.get(), 5.0)  # aiohttp's default is to wait for 10 s
+            finally:
+                has_ended.set()
+                running.cancel()
+                await asyncio.gather(running, return_exceptions=True)
 
     asyncio.run(asyncio.wait_for(scenario(), DEADLINE_S))
 

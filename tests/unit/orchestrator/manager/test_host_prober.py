@@ -6,9 +6,18 @@ from collections.abc import Sequence
 
 import pytest
 
+from orchestrator.control.node_liveness import GRACE_PERIODS_HOST_DOWN
 from orchestrator.control.plan import ReconcileContext
 from orchestrator.manager.dispatch_rules import Observations
-from orchestrator.manager.host_prober import PROBE_WINDOW_S, HostProber, probe_host, should_probe
+from orchestrator.manager.host_prober import (
+    ATTEMPTS,
+    PROBE_INTERVAL_S,
+    PROBE_TIMEOUT_S,
+    PROBE_WINDOW_S,
+    HostProber,
+    probe_host,
+    should_probe,
+)
 from orchestrator.model.node import Node, NodeState
 from orchestrator.model.replacing import replace
 from orchestrator.model.session import Heartbeat, HostProbe, NodeObservation
@@ -36,6 +45,14 @@ def test_a_node_is_probed_for_a_limited_time_after_a_missed_heartbeat(now: float
     observations.record_heartbeat("n1", Heartbeat(3), 100.0, PERIOD)
 
     assert should_probe(situation_at(now, observations, [node]), node) is probed
+
+
+def test_a_new_leader_ends_its_first_probe_within_the_grace_of_a_dead_host() -> None:
+    node = make_node("n1")
+    latest_start = 100.0 + GRACE_PERIODS_HOST_DOWN * PERIOD - ATTEMPTS * PROBE_TIMEOUT_S - PROBE_INTERVAL_S
+
+    assert should_probe(situation_at(latest_start, Observations(), [node], leader_since=100.0), node)
+    assert not should_probe(situation_at(101.0, Observations(), [node], leader_since=100.0), node)
 
 
 def test_a_new_leader_does_not_probe_a_node_that_has_long_been_down() -> None:
