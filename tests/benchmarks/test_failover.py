@@ -14,14 +14,15 @@ from tabulate import tabulate
 
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.runtime.waiting import wait_until
 
 pytestmark = pytest.mark.benchmark
 
 KILLS = {"orchestrator": 20, "docker": 10}
 """Docker's swarm mode takes half a minute for each."""
-MEDIAN_SECONDS_MAX = 0.6
-WORST_SECONDS_MAX = 1.2
+MEDIAN_SECONDS_MAX = 1.6
+"""The longest election timeout."""
+WORST_SECONDS_MAX = 3.5
+"""A split vote takes a second one."""
 TIMEOUT_SECONDS = 60.0
 RESPONSE_SECONDS_MAX = 5.0
 """A manager without a leader returns an error within this time."""
@@ -62,11 +63,9 @@ def kill_the_leader(swarm: Cluster, name: str) -> Failover:
         writers = [_Writer(node, name, leader.name) for node in survivors]
         written = threading.Event()
         ended = [pool.submit(writer.run, time.monotonic(), written) for writer in writers]
-        leader.container.kill()
+        fault = swarm.kill(leader, limit=2 * TIMEOUT_SECONDS)
         writes = [end.result() for end in ended]
-    leader.container.start()
-    wait_until(leader.answers, what=f"API of {leader.name}", timeout=TIMEOUT_SECONDS)
-    swarm.wait_ready()
+    fault.heal()
     return Failover(min(write for write in writes if write is not None), max(writer.slowest for writer in writers))
 
 

@@ -30,7 +30,7 @@ class FaultMethods:
     faults: Faults
 
     def kill(self, node: NodeLike, *, limit: Duration = LIMIT_SECONDS) -> Fault:
-        """Kill all processes of a node at once, as a power failure does.
+        """Kill all processes of a node at once, as a power failure does. Its peers and clients see only timeouts.
 
         Healing restarts the node with the same disk, address and identity.
 

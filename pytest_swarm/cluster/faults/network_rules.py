@@ -9,6 +9,8 @@ from pytest_swarm.runtime.values import BadArgument
 
 # A separate table leaves the orchestrator's rules, and therefore the data path, unchanged.
 TABLE = "inet swarm_faults"
+SILENCE = f"table {TABLE} {{\nchain leaving {{\ntype filter hook postrouting priority raw; policy drop;\n}}\n}}"
+"""The nft script after which a node sends no packet, not even those of its tasks."""
 _MAX_RANDOM = 2**32 - 1
 _MIN_PERCENT = 0.0001
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable
 
+from pytest_swarm.cluster.faults.network_rules import SILENCE
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
@@ -28,8 +29,10 @@ class NodeControl:
         self._is_stopped = False
 
     def kill(self) -> None:
+        """Silence the node first, or its kernel would close its connections. That rule ends with the container."""
         with self.lock:
             self._is_stopped = True
+            self._node.run_command(["nft", SILENCE])
             self._node.container.kill()
             self._node.container.wait(timeout=_KILL_SECONDS)
 

@@ -171,8 +171,9 @@ def test_a_node_is_not_killed_while_its_rules_change(monkeypatch: pytest.MonkeyP
     killer = threading.Thread(target=cluster.kill, args=["n2"])
 
     def run_slowly(command: list[str]) -> tuple[int, bytes]:
-        killer.start()
-        killer.join(0.05)
+        if threading.current_thread() is not killer:
+            killer.start()
+            killer.join(0.05)
         return Machine.exec_run(machine, command)
 
     with monkeypatch.context() as patch:

@@ -19,6 +19,7 @@ from pytest_swarm.cluster.faults import faults as faults_module
 from pytest_swarm.cluster.faults.faults import Faults
 from pytest_swarm.cluster.faults.killed_nodes import KilledNodes
 from pytest_swarm.cluster.faults.methods import FaultMethods
+from pytest_swarm.cluster.faults.network_rules import SILENCE
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
@@ -57,6 +58,8 @@ class Container:
                 self.process += 1
             case ["grep", *_]:
                 return (0 if self.has_clock else 1), b""
+            case ["nft", rules] if rules == SILENCE:
+                self._do("silenced")
             case ["nft", rules]:
                 self._do("cut" if "drop" in rules else "rejoined")
             case ["bash", "-c", _, "bash", "/var/lib/swarm-clock", offset]:
@@ -137,11 +140,11 @@ def faults(cluster: FakeCluster) -> Faults:
 
 def test_a_fault_lasts_as_long_as_its_block(cluster: FakeCluster) -> None:
     with cluster.kill("n2") as fault:
-        assert cluster.actions == ["n2 killed"]
+        assert cluster.actions == ["n2 silenced", "n2 killed"]
         assert cluster.operations == [Operation("n2 killed", fault.started, math.inf, is_fault=True, killed=("n2",))]
         assert cluster.nodes[1].is_down
 
-    assert cluster.actions[1] == "n2 started"
+    assert cluster.actions[2] == "n2 started"
     assert cluster.operations == [Operation("n2 killed", fault.started, fault.finished, is_fault=True, killed=("n2",))]
     assert not cluster.nodes[1].is_down
     assert cluster.waits == 1
@@ -180,7 +183,7 @@ def test_the_node_of_a_service_stays_dead_until_its_tasks_have_moved(cluster: Fa
     fault = cluster.lose_node_of(SimpleNamespace(name="web", nodes=lambda: ["n3", "n4"]))
 
     assert (fault.node.name, fault.is_active) == ("n3", False)
-    assert cluster.actions[:4] == ["n3 killed", "polled", "polled", "n3 started"]
+    assert cluster.actions[1:5] == ["n3 killed", "polled", "polled", "n3 started"]
     assert cluster.actions[-1] == "converged"
     with pytest.raises(ValueError, match="web has no running task"):
         cluster.lose_node_of(SimpleNamespace(name="web", nodes=list))
@@ -289,7 +292,7 @@ def test_a_fault_that_ends_at_its_limit_logs_no_warning(cluster: FakeCluster, ca
 def test_a_node_gets_the_rules_it_missed_while_it_was_down(cluster: FakeCluster) -> None:
     killed = cluster.kill("n2")
     cluster.partition("n1", "n2")
-    assert cluster.actions == ["n2 killed", "n1 cut"]
+    assert cluster.actions == ["n2 silenced", "n2 killed", "n1 cut"]
 
     killed.heal()
 
@@ -313,7 +316,8 @@ def test_a_restart_ends_an_active_kill(cluster: FakeCluster) -> None:
     cluster.restart("n1")
 
     assert [action for action in cluster.actions if action.startswith("n1")] == [
-        "n1 killed", "n1 started", "n1 rejoined", "n1 killed", "n1 started", "n1 rejoined",
+        "n1 silenced", "n1 killed", "n1 started", "n1 rejoined",
+        "n1 silenced", "n1 killed", "n1 started", "n1 rejoined",
     ]  # fmt: skip
 
 
@@ -441,7 +445,7 @@ def test_invalid_faults_are_refused(
     with pytest.raises(ValueError, match=reason):
         inflict(cluster)
 
-    assert cluster.actions == ["n2 killed"]
+    assert cluster.actions == ["n2 silenced", "n2 killed"]
     assert len(faults.active) == 1
 
 
