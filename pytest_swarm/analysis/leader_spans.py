@@ -34,6 +34,12 @@ class LeaderSpan:
     finished: float
 
 
+def end_of(term: Term, elected: float, fault_starts: Sequence[float]) -> float:
+    """Return when an interrupted term ended: with the fault that began then, or else with its last poll."""
+    earliest = max(term.last_seen - _INJECTION_SECONDS, term.first_seen)
+    return min((start for start in fault_starts if earliest <= start <= elected), default=term.last_seen)
+
+
 def leader_spans(terms: Sequence[Term], fault_starts: Sequence[float]) -> Iterator[LeaderSpan]:
     """Yield the leaders, and the times between them. A term that was interrupted lasted until the next fault."""
     if terms and fault_starts and min(fault_starts) < terms[0].first_seen:
@@ -43,7 +49,6 @@ def leader_spans(terms: Sequence[Term], fault_starts: Sequence[float]) -> Iterat
             yield LeaderSpan(term.node, term.first_seen, math.inf)
             return
         elected = following.first_seen if following else math.inf
-        earliest = max(term.last_seen - _INJECTION_SECONDS, term.first_seen)
-        ended = min((start for start in fault_starts if earliest <= start <= elected), default=term.last_seen)
+        ended = end_of(term, elected, fault_starts)
         yield LeaderSpan(term.node, term.first_seen, ended)
         yield LeaderSpan("", ended, elected)

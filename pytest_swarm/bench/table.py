@@ -18,7 +18,7 @@ from pytest_swarm.options import ENGINE_TITLES
 from pytest_swarm.runtime.messages import Dialect
 
 UNFINISHED = "unfinished"
-RARE_COLUMNS = ("wrong DNS", "stale DNS", "failover")
+RARE_COLUMNS = ("wrong DNS", "stale DNS", "failover", "stall")
 """The columns that few scenarios have."""
 
 
@@ -33,6 +33,7 @@ class RunFigures(Struct, frozen=True, kw_only=True, omit_defaults=True):
     dns_wrong: int | None = None
     dns_stale: int | None = None
     failover_seconds: float | None = None
+    stall_seconds: float | None = None
     policy: str | None = None
     """`kept`, `untested` or `broken`."""
     broken_rules: tuple[str, ...] = ()
@@ -100,6 +101,7 @@ def figures_of(result: Result) -> RunFigures:
         dns_wrong=_total(watch.wrong for watch in watches),
         dns_stale=_total(watch.stale for watch in watches),
         failover_seconds=metrics.get("failover"),
+        stall_seconds=max(orchestration.stall_seconds, default=None) if orchestration else None,
         unexpected_losses=result.audits.expected_losses.unexpected if result.audits.expected_losses else None,
         policy=policy.result if policy and policy.result else None,
         broken_rules=_broken_rules(policy) if policy else (),
@@ -127,6 +129,7 @@ def cells(row: ScenarioRow) -> dict[str, str]:
         "wrong DNS": f"{_total(run.dns_wrong for run in runs)} of {queries}" if queries else "-",
         "stale DNS": str(_total(run.dns_stale for run in runs)) if queries else "-",
         "failover": _median(run.failover_seconds for run in runs),
+        "stall": _median(run.stall_seconds for run in runs),
     }
 
 

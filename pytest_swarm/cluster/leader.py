@@ -1,30 +1,71 @@
-"""Asks the managers of a local cluster for their leader."""
+"""Asks the managers of a local cluster for their leader, and observes it during faults."""
 
 from __future__ import annotations
+
+import contextlib
+import functools
+import threading
+from collections.abc import Iterator
 
 from pytest_swarm.cluster.faults.faults import Faults
 from pytest_swarm.cluster.faults.known_roles import IS_WORKER
 from pytest_swarm.cluster.orchestration_log import OrchestrationLog
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.runtime import clock
+from pytest_swarm.runtime.background import in_background, raise_if_failed
+
+_POLL_SECONDS = 0.1
+RESPONSE_SECONDS = 1.0
+"""A manager may wait for a silent leader until long after the next one is elected, so an observer asks again."""
 
 
-def poll_leader(faults: Faults, log: OrchestrationLog) -> str:
+@contextlib.contextmanager
+def watching_leader(faults: Faults, log: OrchestrationLog) -> Iterator[None]:
+    """Poll from just before each fault until the cluster has recovered. At other times, the managers get no request."""
+    has_ended = threading.Event()
+
+    def poll() -> None:
+        was_settled = True
+        while not has_ended.wait(_POLL_SECONDS):
+            is_settled = faults.is_settled
+            if not (was_settled and is_settled):
+                poll_leader(faults, log, RESPONSE_SECONDS)
+            was_settled = is_settled
+
+    faults.before_fault = functools.partial(poll_leader, faults, log)
+    polling = in_background(poll, "leader")
+    try:
+        yield
+    finally:
+        has_ended.set()
+    raise_if_failed(polling)
+
+
+def poll_leader(faults: Faults, log: OrchestrationLog, timeout: float | None = None) -> str:
     """Return the leader's name, or "" if no manager reports one. The log records every poll."""
     sent = clock.now()
-    leader = _reported_leader(faults)
-    log.add_poll(leader, sent, clock.now())
+    leader = _reported_leader(faults, timeout)
+    log.add_poll(leader, sent, clock.now(), faults.injected)
     return leader
 
 
-def _reported_leader(faults: Faults) -> str:
+def _reported_leader(faults: Faults, timeout: float | None) -> str:
+    from requests import Timeout
+
     for manager in faults.usable_managers():
         try:
-            nodes = manager.client.api.nodes()
-        except api_errors() as error:
-            if IS_WORKER in str(error):
+            api = manager.client.api
+            # docker-py's `nodes` takes no timeout.
+            response = api.get(f"{api.base_url}/v{api.api_version}/nodes", timeout=timeout or api.timeout)
+        except Timeout:
+            return ""  # the last manager may be an isolated leader, which still names itself
+        except api_errors():
+            continue
+        if not response.ok:
+            if IS_WORKER in response.text:
                 faults.roles.note_worker(manager.name)
             continue
+        nodes = response.json()
         for node in nodes:
             if (node.get("ManagerStatus") or {}).get("Leader"):
                 faults.roles.note_nodes(nodes)

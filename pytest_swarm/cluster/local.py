@@ -19,6 +19,7 @@ from pytest_swarm.cluster.faults.faults import RECOVER_SECONDS, Faults
 from pytest_swarm.cluster.faults.methods import FaultMethods
 from pytest_swarm.cluster.faults.roles import Role, restore_roles, roles_in
 from pytest_swarm.cluster.image_methods import ImageMethods
+from pytest_swarm.cluster.leader import watching_leader
 from pytest_swarm.cluster.lifecycle.boot import Booted, BootPlan
 from pytest_swarm.cluster.lifecycle.created import CreatedResources
 from pytest_swarm.cluster.lifecycle.unreachable import guard_addresses
@@ -103,6 +104,7 @@ class Cluster(ImageMethods, ManagerMethods, FaultMethods):
         self._until_closed.callback(self._stack_images.close)
         self._until_closed.callback(booted.close)
         self._until_closed.enter_context(guard_addresses(booted.network, booted.nodes))
+        self._until_closed.enter_context(watching_leader(self.faults, self.orchestration))
 
     def node(self, name: str | SwarmNode) -> Node:
         """Return the node with this name.
@@ -371,7 +373,8 @@ class Cluster(ImageMethods, ManagerMethods, FaultMethods):
         Args:
             service: The service whose containers the responses should name.
             name: The name to query (default: the service's). `"tasks.NAME"` resolves to the service's ready tasks,
-                or on `swarmd` to its started ones while none is ready.
+                or on `swarmd` to its started ones while none is ready. Watch that one to see a change: the service's
+                own name resolves to its virtual IP, if it has one.
             network: The network to query on, if the service has several. In a stack, give its key in the Compose file.
             image: The image of the querying tasks, as for `deploy`. It must contain Python (default: the service's).
 

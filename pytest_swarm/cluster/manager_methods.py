@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 from typing import TYPE_CHECKING, Any
 
@@ -10,17 +11,15 @@ from pytest_swarm.cluster.faults.faults import Faults
 from pytest_swarm.cluster.inspection_errors import NoSuchNode
 from pytest_swarm.cluster.leader import poll_leader
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.cluster.orchestration_log import OrchestrationRecord
 from pytest_swarm.cluster.services.conditions import ApiObject, nodes_ready
 from pytest_swarm.cluster.services.service import CONVERGE_SECONDS
 from pytest_swarm.cluster.services.submission import api_errors, submit
 from pytest_swarm.cluster.swarm import Swarm, node_named
-from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.values import Duration
-from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 
 if TYPE_CHECKING:
     import docker
@@ -94,17 +93,17 @@ class ManagerMethods(Swarm):
         return wait_until(self._find_leader, what="a leader", timeout=timeout, interval=0.02, obstacle=self._no_quorum)
 
     def failover_seconds(self, fault: Fault, timeout: Duration = 30.0) -> float:
-        """Wait for a leader, and return the seconds since a fault began. Call it right after injecting the fault.
+        """Wait until another manager has replaced the leader, and return the seconds from the fault until then.
 
-        Only polling detects a failover, so a later call returns too long a time. The remaining managers never report a
-        leader that they cannot reach. Inside a load's `with` block, the budget key `failover` limits the result.
+        The plugin observes the leader during every fault, so a later call returns the same time, and the budget key
+        `failover` needs no call.
 
         Args:
             fault: The fault that took the leader away.
             timeout: How long to wait (default: 30 s).
 
         Raises:
-            DeadlineExceeded: There is still no leader.
+            DeadlineExceeded: There is no new leader, as after the death of a worker.
 
         Examples:
             ```python
@@ -113,10 +112,27 @@ class ManagerMethods(Swarm):
                     assert swarm.failover_seconds(fault) < 30
             ```
         """
-        self.wait_for_leader(timeout)
-        failover = OrchestrationRecord(fault.started, clock.now())
-        self.orchestration.records.append(failover)
-        return failover.finished - failover.started
+        log = self.orchestration
+
+        def elected() -> Done[float] | NotYet:
+            failover = log.failover_after(fault)
+            return Done(failover.finished) if failover else NotYet(f"the last leader is {log.last_leader or 'unknown'}")
+
+        def obstacle(seconds: float) -> str:
+            leader = log.last_leader  # before the failover is looked up, which another thread may add
+            if log.failover_after(fault):
+                return ""
+            if not fault.affects(leader) or self.faults.is_settled:
+                return self._no_quorum(seconds) or f"{fault.name} has not replaced the leader {leader}: use kill_leader"
+            return self._no_quorum(seconds)
+
+        return wait_until(elected, what="a new leader", timeout=timeout, obstacle=obstacle) - fault.started
+
+    def _wait_for_election(self) -> None:
+        """Let a failover that is in progress end, so that a budget can judge it."""
+        if not self.faults.is_settled:
+            with contextlib.suppress(DeadlineExceeded):
+                self.wait_for_leader()
 
     def wait_ready(self, timeout: Duration = 60.0) -> None:
         """Wait until all nodes are Ready and all managers are reachable. Raises DeadlineExceeded."""

@@ -7,6 +7,7 @@ import functools
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.budget import FAILOVER_KEY
 from pytest_swarm.analysis.causes.causes import Cause
 from pytest_swarm.analysis.causes.stalls import migration_stalls
 from pytest_swarm.analysis.entry import ServerEvent
@@ -22,6 +23,7 @@ from pytest_swarm.cluster.logs.swarm_logs import daemon_crashes
 from pytest_swarm.cluster.orchestration_log import audit_of
 from pytest_swarm.cluster.services.conditions import parse_timestamp
 from pytest_swarm.load.first_responses import diagnose
+from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.check import Check, EndedLoad
 from pytest_swarm.measure.loss_causes import LossInspection
 from pytest_swarm.measure.observers.held_connections import add_disconnects
@@ -96,8 +98,11 @@ def observe(
     judged = ended.outside_downtime or ledger
     audits = ended.audits.merged(observers.stack.audits(judged, collected.warmed_up, operations, observers.logs))
     findings += migration_stalls(ledger, audits.metrics(), cpu_samples=observers.cpu.samples)
-    records = load.swarm.orchestration.take(observers.earlier_orchestration)
     fault_starts = [operation.started for operation in operations if operation.is_fault]
+    if FAILOVER_KEY in load.config.budget.limits and has_local_network(load.swarm):
+        load.swarm._wait_for_election()
+    records = load.swarm.orchestration.take(observers.earlier_orchestration, fault_starts)
+    orchestration = audit_of(records, load.swarm) if records else None
     # The load's first and last request bound the decisions that can have affected it.
     stand_in = audit_stand_in(load.swarm, ledger.phases[0].started, ledger.phases[-1].finished, operations)
     findings += unplanned_failures(observers.nodes.failures, load.swarm.operations)
@@ -111,7 +116,7 @@ def observe(
         findings,
         causes=ended.causes,
         service=service,
-        audits=audits.merged(Audits(orchestration=audit_of(records) if records else None, stand_in=stand_in)),
+        audits=audits.merged(Audits(orchestration=orchestration, stand_in=stand_in)),
         task_spans=task_spans(load.swarm, observers.watched, operations),
         lanes=load.swarm.orchestration.lanes(records, fault_starts),
         outside_downtime=ended.outside_downtime,

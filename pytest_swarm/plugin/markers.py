@@ -10,7 +10,15 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from pytest_swarm.analysis.budget import ANY, HIDDEN_KEY, UNEXPECTED_KEY, VIOLATIONS_KEY, BadBudget, Budget
+from pytest_swarm.analysis.budget import (
+    ANY,
+    HIDDEN_KEY,
+    ORCHESTRATION_KEYS,
+    UNEXPECTED_KEY,
+    VIOLATIONS_KEY,
+    BadBudget,
+    Budget,
+)
 from pytest_swarm.plugin.stash import session_of
 from pytest_swarm.runtime.messages import nearest_name
 
@@ -197,9 +205,9 @@ def require_completed_load(item: pytest.Item) -> None:
     if marked is None or completed_runs(item):
         return
     applied = {key for check in item.stash.get(AFTER_TEST_KEY, ()) for key in check.applied_keys}
-    if any(limit < ANY and key not in applied for key, limit in marked.limits.items()):
-        message = f"the marker {LOSS_BUDGET} of {item.name} was not applied: no run of `load` or `watch` completed"
-        pytest.fail(message, pytrace=False)
+    if unapplied := [key for key, limit in marked.limits.items() if limit < ANY and key not in applied]:
+        reason = ORCHESTRATION_KEYS.get(unapplied[0], "no run of `load` or `watch` completed")
+        pytest.fail(f"the marker {LOSS_BUDGET} of {item.name} was not applied: {reason}", pytrace=False)
 
 
 def require_disturbed_update(item: pytest.Item) -> None:

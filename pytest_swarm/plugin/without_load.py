@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from pytest_swarm.analysis.budget import ANY, REFUSED_KEY, Budget, breach_report
+from pytest_swarm.analysis.budget import ANY, FAILOVER_KEY, REFUSED_KEY, Budget, breach_report
 from pytest_swarm.cluster.orchestration_log import audit_of
 
 if TYPE_CHECKING:
@@ -26,11 +26,14 @@ class HarmWithoutLoad:
 
     def after_pass(self) -> None:
         __tracebackhide__ = True
-        audit = audit_of(self._cluster.orchestration.not_taken(self._earlier_records))
+        budget = self._budget()
+        if FAILOVER_KEY in budget.limits:
+            self._cluster._wait_for_election()
+        audit = audit_of(self._cluster.orchestration.not_taken(self._earlier_records), self._cluster)
         refusals = list(dict.fromkeys(self._cluster.refusals[self._earlier_refusals :]))
         metrics = {**audit.metrics(), REFUSED_KEY: len(refusals)}
         self.applied_keys = set(metrics)
-        if broken := self._budget().broken_by(metrics):
+        if broken := budget.broken_by(metrics, audit.covered()):
             accepting = Budget({verdict.key: ANY for verdict in broken})
             lines = [*audit.facts(), *refusals, f"To accept it: @pytest.mark.loss_budget({accepting.as_keywords()})"]
             pytest.fail(breach_report(broken, "\n".join(lines)), pytrace=False)

@@ -45,7 +45,7 @@ def headline(summary: Summary) -> Headline:
     checks = summary.shutdowns or []
     bad = sum(not is_good(run) for run in runs) + sum(not has_passed(check) for check in checks)
     bad += sum(observed.test_failed for observed in summary.without_load or ())
-    sentences = [f"{counted(len(summary.failed_tests), 'test')} failed"] if summary.failed_tests else []
+    sentences = [_failed_tests(summary)] if summary.failed_tests else []
     if summary.session_failure:
         sentences.append(summary.session_failure)
     if runs or checks or summary.without_load:
@@ -55,6 +55,15 @@ def headline(summary: Summary) -> Headline:
     if summary.failed_tests or summary.session_failure or any(map(is_failure, runs)):
         return Headline(Word.FAILED, ". ".join(sentences), False)
     return Headline("" if bad else Word.PASSED, ". ".join(sentences), not bad)
+
+
+def _failed_tests(summary: Summary) -> str:
+    """A test may fail before it has measured anything, so the count of the problems may be lower."""
+    failed = {failure.test for failure in summary.failed_tests or ()}
+    measured = {each.test for each in (*summary.runs, *(summary.shutdowns or ()), *(summary.without_load or ()))}
+    text = f"{counted(len(failed), 'test')} failed"
+    unmeasured = len(failed - measured)
+    return f"{text}, {unmeasured} of them without a measurement" if 0 < unmeasured < len(failed) else text
 
 
 def _has_one_verdict(summary: Summary) -> bool:

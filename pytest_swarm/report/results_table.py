@@ -17,7 +17,7 @@ from swarm_loadgen.record import DUPLICATE, LOST_CLASSES
 _NONE = "-"
 _CLASSES = (*LOST_CLASSES, DUPLICATE)
 _OF_REQUESTS = ("lost", *_CLASSES, "downtime", "p50", "p99")
-_COLUMNS = ("engine", "test", "result", *_OF_REQUESTS, "update", "DNS", "failover", "policy")
+_COLUMNS = ("engine", "test", "result", *_OF_REQUESTS, "update", "DNS", "failover", "stall", "policy")
 _OPTIONAL = ("downtime", *_CLASSES, "p50")
 """The columns that give way to the names, the least important last."""
 
@@ -89,7 +89,10 @@ def _without_load(observed: OrchestrationSummary) -> dict[str, str]:
 def _of_orchestration(audit: OrchestrationAudit | None) -> dict[str, str]:
     cells = {}
     if audit is not None and audit.dns:
-        cells["DNS"] = ", ".join(audit.dns_faults()) or "correct"
+        has_evidence = all(watch.changes for watch in audit.dns)
+        cells["DNS"] = ", ".join(audit.dns_faults()) or ("correct" if has_evidence else "no change")
     if audit is not None and audit.failover_seconds:
         cells["failover"] = duration(max(audit.failover_seconds))
+    if audit is not None and audit.stall_seconds:
+        cells["stall"] = duration(max(audit.stall_seconds))
     return cells

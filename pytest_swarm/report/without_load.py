@@ -25,12 +25,11 @@ def observed_without_load(test: str, cluster: Cluster, start: int) -> list[tuple
     began = min(record.started for record in records)
     ended = max(record.finished for record in records)
     operations = [each for each in cluster.operations if each.started <= ended and each.finished >= began]
-    # Without a load, only a timed failover has polled the leader.
     lanes = cluster.orchestration.lanes(records, [record.started for record in records if not record.dns])
     summary = OrchestrationSummary(
         test=test,
         engine=cluster.engine.name,
-        result=audit_of(records),
+        result=audit_of(records, cluster),
         operations=list(map(summarize_operation, operations)),
     )
     return [(summary, draw_without_load(began - _MARGIN_SECONDS, ended + _MARGIN_SECONDS, operations, lanes))]

@@ -7,7 +7,15 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.release.schema import SchemaChange, changes_named_in
-from pytest_swarm.analysis.budget import HIDDEN_KEY, LOCK_KEY, OF_LOSSES, UNEXPECTED_KEY, is_latency_key, unit_of
+from pytest_swarm.analysis.budget import (
+    DNS_KEYS,
+    HIDDEN_KEY,
+    LOCK_KEY,
+    OF_LOSSES,
+    UNEXPECTED_KEY,
+    is_latency_key,
+    unit_of,
+)
 from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.causes.exceptions import error_ending
 from pytest_swarm.analysis.causes.fixes import render
@@ -160,6 +168,8 @@ def _limits(run: Measured, drafts: Sequence[Draft], dialect: Dialect) -> Iterato
     draft.add("seen", *cuts)
     if "changed" in keys:
         draft.add("seen", *run.ledger.change_lines())
+    if run.audits.orchestration and not keys.isdisjoint(DNS_KEYS):
+        draft.add("seen", *(example for watch in run.audits.orchestration.dns for example in watch.examples))
     if any(unit_of(key) == "seconds" for key in keys):
         stalls = (finding for finding in run.findings if finding.kind is Code.STALLED_DURING_MIGRATION)
         draft.add("seen", *(stall.message.render(dialect) for stall in stalls))

@@ -74,6 +74,7 @@ def test_dns_while_scaling_down(swarm: Cluster) -> None:
     assert ledger.shortest_warning is not None, "the watch must have seen the containers end"
 
 
+@pytest.mark.loss_budget(dns_stale="any")
 def test_dns_is_stale_without_withdrawal(swarm: Cluster) -> None:
     """Negative control for the other tests: with withdrawal disabled, the same watch finds stale responses."""
     labels = {"swarm.withdraw": "off", "swarm.drain": "off"}

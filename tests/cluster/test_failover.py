@@ -28,7 +28,7 @@ def test_leader_failover(swarm: Cluster, load: Load, request: pytest.FixtureRequ
         web.scale(3)
 
 
-@pytest.mark.loss_budget(lost=0, policy_violations=0, min_replicas=1)
+@pytest.mark.loss_budget(lost=0, policy_violations=0, min_replicas=1, failover="60s")
 def test_an_update_outlives_its_leader(swarm: Cluster, load: Load, request: pytest.FixtureRequest) -> None:
     if swarm.engine.name == "docker":
         request.applymarker(pytest.mark.xfail(reason="Docker's new leader may stop the last old replica too early"))

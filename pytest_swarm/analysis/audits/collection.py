@@ -92,7 +92,7 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
 
     def covered(self) -> set[str]:
         """Return the budget keys without an implied limit, mostly because another key counts their failures."""
-        return {key for audit in (self.skew, self.sweeps) if audit for key in audit.covered()}
+        return {key for audit in (self.skew, self.sweeps, self.orchestration) if audit for key in audit.covered()}
 
     def schema_changes(self) -> Sequence[SchemaChange]:
         return self.schema.changes if self.schema else ()

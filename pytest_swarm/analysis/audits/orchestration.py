@@ -8,6 +8,7 @@ from typing import Annotated
 from msgspec import Meta, Struct
 
 from pytest_swarm.analysis.audits.base import Audit
+from pytest_swarm.analysis.budget import FAILOVER_KEY, STALE_KEY
 
 
 class DnsCounts(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -21,22 +22,34 @@ class DnsCounts(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     stale: Annotated[int, Meta(description="Responses with a container that stopped before their TTL expired.")]
     incomplete: Annotated[int, Meta(description="Responses that omitted a running container.")]
     gaps: Annotated[int, Meta(description="Periods in which a node received no address.")]
+    unexpected_stale: Annotated[int, Meta(description="The stale responses of swarmd that no fault explains.")] = 0
+    examples: Annotated[tuple[str, ...], Meta(description="The first bad response of each kind.")] = ()
 
     def __str__(self) -> str:
         counts = f"{self.wrong} wrong, {self.stale} stale, {self.incomplete} incomplete, {self.gaps} gaps"
-        return f"DNS for {self.name}: {self.queries} queries saw {self.changes} changes; {counts}"
+        seen = f"{self.changes} changes" if self.changes else "no change, which proves nothing"
+        return f"DNS for {self.name}: {self.queries} queries saw {seen}; {counts}"
 
 
 class OrchestrationAudit(Audit, frozen=True, kw_only=True):
-    """The DNS watches that ended during the load, and the leader failovers that were timed during it."""
+    """The DNS watches that ended during the load, and the leader failovers during it."""
 
     dns: tuple[DnsCounts, ...] = ()
     failover_seconds: tuple[float, ...] = ()
+    stall_seconds: tuple[float, ...] = ()
+    """For each failover during an update, how long that update stood still."""
 
     def metrics(self) -> Mapping[str, float]:
-        fields = ("wrong", "stale", "incomplete", "gaps") if self.dns else ()
+        """Without a change, a watch can show a fault, but not that there is none."""
+        has_change = any(watch.changes for watch in self.dns)
+        fields = ("wrong", "stale", "incomplete", "gaps")
         counts = {f"dns_{name}": sum(getattr(watch, name) for watch in self.dns) for name in fields}
-        return {**counts, "failover": max(self.failover_seconds)} if self.failover_seconds else counts
+        counts = {key: count for key, count in counts.items() if count or has_change}
+        return {**counts, FAILOVER_KEY: max(self.failover_seconds)} if self.failover_seconds else counts
+
+    def covered(self) -> set[str]:
+        """Return the budget keys without a default in this run."""
+        return set() if any(watch.unexpected_stale for watch in self.dns) else {STALE_KEY}
 
     def dns_faults(self) -> list[str]:
         """Return each kind of fault that the watches found, with its count, such as `3 stale`."""
@@ -44,4 +57,8 @@ class OrchestrationAudit(Audit, frozen=True, kw_only=True):
         return [f"{count} {name.removesuffix('s') if count == 1 else name}" for name, count in counts.items() if count]
 
     def facts(self) -> list[str]:
-        return [*map(str, self.dns), *(f"leader failover: {seconds:.2f} s" for seconds in self.failover_seconds)]
+        return [
+            *(line for watch in self.dns for line in (str(watch), *watch.examples)),
+            *(f"leader failover: {seconds:.2f} s" for seconds in self.failover_seconds),
+            *(f"the update stood still for {seconds:.1f} s after it lost its leader" for seconds in self.stall_seconds),
+        ]

@@ -35,7 +35,6 @@ class LifetimeRecorder:
         self._nodes = nodes
         self._label = f"{SERVICE_LABEL}={service_id}"
         self._lifetimes: dict[str, tuple[Life, ...]] = {}  # by container ID, one for each address
-        self._node_names: dict[str, str] = {}  # by container ID
         self._lock = threading.Lock()
         self._stopped = threading.Event()
         self._threads: list[threading.Thread] = []
@@ -61,11 +60,7 @@ class LifetimeRecorder:
             self._read_events(node)
             self._record_existing(node)
         with self._lock:
-            return tuple(
-                _ended_with_node(life, self._node_names[container], operations)
-                for container, lifetimes in self._lifetimes.items()
-                for life in lifetimes
-            )
+            return tuple(_ended_with_node(life, operations) for lives in self._lifetimes.values() for life in lives)
 
     def stop(self) -> None:
         self._stopped.set()
@@ -113,8 +108,7 @@ class LifetimeRecorder:
 
     def _record(self, node: Node, container: str, lifetimes: Iterator[Life]) -> None:
         with self._lock:
-            self._lifetimes[container] = tuple(lifetimes)
-            self._node_names[container] = node.name
+            self._lifetimes[container] = tuple(dataclasses.replace(life, node=node.name) for life in lifetimes)
 
 
 def live_nodes(nodes: Sequence[Node], operations: Sequence[Operation]) -> list[Node]:
@@ -123,8 +117,8 @@ def live_nodes(nodes: Sequence[Node], operations: Sequence[Operation]) -> list[N
     return [node for node in nodes if node.name not in dead]
 
 
-def _ended_with_node(life: Life, node: str, operations: Sequence[Operation]) -> Life:
-    stopped = task_end(node, life.started, math.inf if life.stopped is None else life.stopped, operations)
+def _ended_with_node(life: Life, operations: Sequence[Operation]) -> Life:
+    stopped = task_end(life.node, life.started, math.inf if life.stopped is None else life.stopped, operations)
     return life if stopped == math.inf else dataclasses.replace(life, stopped=stopped)
 
 

@@ -18,6 +18,7 @@ import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from pytest_swarm.analysis.dns_spans import DnsFault
+from pytest_swarm.analysis.phases import Operation
 
 MAX_PAUSE_SECONDS = 2.0
 """A longer pause between queries is a gap. A watcher sends 20 queries per second, fewer on a busy machine."""
@@ -51,6 +52,7 @@ class Life:
     owner: str
     started: float
     stopped: float | None = None
+    node: str = dataclasses.field(default="", compare=False)
 
     @property
     def task(self) -> str:
@@ -95,9 +97,20 @@ class BadAnswer:
     address: str
     story: str
     kind: DnsFault = DnsFault.WRONG
+    life: Life | None = dataclasses.field(default=None, compare=False)
+    """The stopped container of a stale response."""
 
     def __str__(self) -> str:
-        return f"{self.sample.watcher} at {self.sample.asked:.3f}: {self.address} {self.story}"
+        sample = self.sample
+        return f"{sample.watcher} at {sample.asked:.3f}, TTL {sample.ttl} s: {self.address} {self.story}"
+
+    def is_explained_by(self, fault: Operation) -> bool:
+        """Whether the fault killed the container of a stale response, or disrupted its node or the watcher's."""
+        if self.life is None:
+            return False
+        is_disrupted = self.life.node in fault.disrupted or self.sample.watcher in fault.disrupted
+        is_at_that_time = fault.may_affect(self.sample.asked, self.sample.answered + self.sample.ttl)
+        return fault.killed_task == self.life.task or (is_disrupted and is_at_that_time)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -259,8 +272,8 @@ def _stale(sample: Sample, lives: Mapping[str, Sequence[Life]]) -> Iterator[tupl
             start = max(life.stopped, sample.asked)
             ended = until if following is None else min(following.started, until)
             if start < ended:
-                story = f"cacheable until {until:.3f}, but {life.owner} stopped at {life.stopped:.3f}"
-                yield (start, ended), BadAnswer(sample, address, story, DnsFault.STALE)
+                story = f"belongs to {life.owner}, which stopped {until - life.stopped:.3f} s before the TTL expired"
+                yield (start, ended), BadAnswer(sample, address, story, DnsFault.STALE, life)
 
 
 def _wrong(

@@ -18,10 +18,12 @@ from pathlib import Path
 from typing import Any
 
 from pytest_swarm.analysis.audits.orchestration import DnsCounts
+from pytest_swarm.analysis.dns_spans import DnsFault
 from pytest_swarm.cluster.access import ClusterAccess
 from pytest_swarm.cluster.dns.container_lifetimes import LifetimeRecorder, live_nodes
 from pytest_swarm.cluster.dns.lanes import dns_lanes
 from pytest_swarm.cluster.dns.ledger import (
+    BadAnswer,
     DnsLedger,
     Life,
     Sample,
@@ -32,7 +34,7 @@ from pytest_swarm.cluster.dns.ledger import (
     read_samples,
 )
 from pytest_swarm.cluster.dns.networks import choose_network
-from pytest_swarm.cluster.dns.obstacles import watcher_obstacle
+from pytest_swarm.cluster.dns.obstacles import is_unknown_name, watcher_obstacle
 from pytest_swarm.cluster.dns.readiness import unready_periods
 from pytest_swarm.cluster.faults.fault import NodeIsDown
 from pytest_swarm.cluster.orchestration_log import OrchestrationRecord
@@ -125,6 +127,9 @@ class DnsWatch:
 
     def _counts(self) -> DnsCounts:
         ledger = self.ledger
+        unexpected = self._unexpected_stale()
+        # Reversed, so that the first of each kind remains.
+        examples = {fault.kind: fault for fault in reversed([*unexpected, *ledger.faults])}
         return DnsCounts(
             name=self.name,
             queries=ledger.samples,
@@ -134,7 +139,15 @@ class DnsWatch:
             stale=ledger.stale_answers,
             incomplete=ledger.incomplete_answers,
             gaps=ledger.outages,
+            unexpected_stale=len({fault.sample for fault in unexpected}),
+            examples=tuple(f"{kind} response on {fault}" for kind, fault in sorted(examples.items())),
         )
+
+    def _unexpected_stale(self) -> list[BadAnswer]:
+        if self.cluster.engine.name == "docker":  # its TTL outlasts every container that stops
+            return []
+        stale = (fault for fault in self.ledger.faults if fault.kind is DnsFault.STALE)
+        return [fault for fault in stale if not any(map(fault.is_explained_by, self.cluster.operations))]
 
     def _create_probe(self) -> str:
         source = Path(__file__).with_name("probe.py").read_text("utf-8")
@@ -178,9 +191,13 @@ class DnsWatch:
         return NotYet(f"no response yet on {', '.join(missing)}") if missing else Done(None)
 
     def _obstacle(self, seconds: float) -> str:
-        """Return why some node will have no watcher, or ""."""
+        """Return why some node will have no watcher or no address, or ""."""
         api = self.cluster.api
         try:
+            # The service's own name resolves as soon as a task has started.
+            if not self._is_service_name() and is_unknown_name(list(self._read_samples())):
+                own = self.service.name
+                return f"{self.name} does not exist on the network {self.network}: watch {own} or tasks.{own}"
             tasks = api.tasks(filters={"service": self._probe_id})
             return watcher_obstacle(api.inspect_service(self._probe_id), tasks, api.nodes())
         except api_errors():  # the managers may be electing a leader

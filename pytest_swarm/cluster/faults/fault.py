@@ -88,6 +88,10 @@ class Fault:
         """The affected node, or the first one if there are several."""
         return self.nodes[0]
 
+    def affects(self, name: str) -> bool:
+        """Whether the fault breaks this node, or one of its links."""
+        return any(node.name == name for node in self.nodes)
+
     @property
     def takes_down(self) -> bool:
         """Whether the fault makes the Docker API of its nodes unavailable."""

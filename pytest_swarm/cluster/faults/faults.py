@@ -42,6 +42,10 @@ class Faults:
         self.roles = KnownRoles([node.name for node in cluster.nodes], cluster.managers)
         self.on_node_return: Callable[[], None] = lambda: None
         """Called after the end of each fault that has kept a node down."""
+        self.before_fault: Callable[[], object] = lambda: None
+        """Called before a fault is injected, unless another one is active."""
+        self.injected: list[Fault] = []
+        """All faults so far, including the healed ones."""
         self._active: list[Fault] = []
         self._timeline_index: dict[Fault, int] = {}
         self._is_settled = True
@@ -55,6 +59,11 @@ class Faults:
         """The active faults, oldest first."""
         with self._lock:
             return tuple(self._active)
+
+    @property
+    def is_settled(self) -> bool:
+        """Whether the cluster has recovered from its last fault."""
+        return self._is_settled
 
     def heal(self, *, wait: bool = True) -> None:
         """Heal all faults. With `wait`, also wait until every node is Ready and every manager is reachable.
@@ -158,6 +167,8 @@ class Faults:
         """Inject a fault for at most `limit` seconds, and add it to the timeline. If injecting fails, undo it."""
         if not 0.0 < limit < math.inf:
             raise ValueError(f"a fault needs a limit in seconds, not {limit}")
+        if not self.active:
+            self.before_fault()
         fault = Fault(self, kind, name, nodes, undo, cuts, stranded)
         # Another thread may heal the fault as soon as it is active, and must not undo it before it is injected.
         with fault.lock:
@@ -165,6 +176,7 @@ class Faults:
                 for node in nodes if fault.takes_down else ():
                     self.require_up(node)
                 self._active.append(fault)
+                self.injected.append(fault)
                 self._is_settled = False
                 self._is_verified = False
                 self._timeline_index[fault] = len(self.cluster.operations)

@@ -16,7 +16,7 @@ from unittest import mock
 
 import pytest
 
-from pytest_swarm import Cluster, DnsWatch, Fault
+from pytest_swarm import DnsWatch, Fault
 from pytest_swarm.analysis import budget
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
@@ -187,18 +187,17 @@ def bad_dns_responses(load):
     ledger = dataclasses.replace(
         check_responses([], []), wrong_answers=1, stale_answers=2, incomplete_answers=3, outages=4
     )
-    record = OrchestrationRecord(BEGAN, BEGAN + 20, DnsWatch._counts(Fake(name="shop", samples=(), ledger=ledger)))
+    watch = Fake(name="shop", samples=(), ledger=ledger, _unexpected_stale=lambda: [mock.Mock()])
+    record = OrchestrationRecord(BEGAN, BEGAN + 20, DnsWatch._counts(watch))
     return load.measure(lambda: load.cluster.orchestration.records.append(record))
 
 
 @fails(failover=7)
 def slow_election(load):
-    def wait_for_leader(_):
-        load.now = 8
-
     def kill_leader():
-        load.cluster.wait_for_leader = wait_for_leader
-        Cluster.failover_seconds(load.cluster, mock.Mock(Fault, started=BEGAN + 1))
+        fault = mock.Mock(Fault, started=BEGAN + 1, finished=BEGAN + 20)
+        load.cluster.orchestration.add_poll("n1", BEGAN, BEGAN)
+        load.cluster.orchestration.add_poll("n2", BEGAN + 8, BEGAN + 8, [fault])
 
     return load.measure(kill_leader)
 

@@ -17,7 +17,7 @@ from tests.unit.pytest_swarm.rollouts import books, load_run
 def audited(audits: Audits, budget: str = "lost=0") -> Result:
     """An update that loses no request, with these audits."""
     ledger, update = books(60)
-    verdicts = Budget.parse(budget).judge(ledger, audits.metrics(), audits.skew.covered() if audits.skew else ())
+    verdicts = Budget.parse(budget).judge(ledger, audits.metrics(), audits.covered())
     findings = [each for audit in audits.present().values() for each in audit.findings()]
     run = load_run(ledger, [dataclasses.replace(update, images=())], findings=findings)
     return dataclasses.replace(run, audits=audits, verdicts=tuple(verdicts))

@@ -234,7 +234,7 @@ OF_AUDITS = {
     **dict.fromkeys(("errors_logged", "task_errors", "services_failed", "rollback_unsafe", "deploy_refused"), 0),
     **dict.fromkeys(("writes_lost", "writes_late", "writes_duplicated", "duplicates", "rows_lost.orders"), 0),
     **dict.fromkeys(("queues_stalled.mail", "jobs_failed", "jobs_lost"), 0),
-    **dict.fromkeys(("abandoned", "hidden_losses", "dns_wrong", "unrecovered"), 0),
+    **dict.fromkeys(("abandoned", "hidden_losses", "dns_wrong", "dns_stale", "unrecovered"), 0),
     "migration_lock": 10,
 }
 BEYOND = {key: limit + 1 for key, limit in OF_AUDITS.items()}

@@ -121,7 +121,7 @@ def test_losses_are_reported_and_fail_nothing_without_a_budget(machine: Machine,
     out = run()
 
     assert "article swarmd 0 of 30 0.95s 1.00s - - article Docker 3 of 30 0.95s" in out
-    assert "dns Docker 2 of 800 5 - failover swarmd - - 0.50s" in out
+    assert "dns Docker 2 of 800 5 - - failover swarmd - - 0.50s" in out
     assert [(row["scenario"], row["engine"]) for row in saved()["rows"]] == [
         (name, engine) for name in DEFAULT for engine in ("orchestrator", "docker")
     ]

@@ -135,6 +135,7 @@ def test_services_of_wider_fixtures_stay() -> None:
 def test_a_fault_does_not_heal_itself_once_its_cluster_is_closed() -> None:
     cluster = Bench()
     cluster.nodes[0].close = lambda: None
+    cluster.faults.before_fault = list
     fault = cluster.faults.begin(Kind.KILLED, "n1 killed", [], list, lambda: cluster.actions.append("started n1"), 60.0)
 
     cluster.close()

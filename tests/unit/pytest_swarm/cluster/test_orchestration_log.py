@@ -1,11 +1,72 @@
 """From polls of the leader and DNS queries to the lanes of a chart."""
 
 import math
+from types import SimpleNamespace
+
+import pytest
 
 from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit
+from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.dns.lanes import dns_lanes
 from pytest_swarm.cluster.dns.ledger import Life, Sample, Span, check_responses
+from pytest_swarm.cluster.faults.fault import Fault, Kind
+from pytest_swarm.cluster.manager_methods import ManagerMethods
 from pytest_swarm.cluster.orchestration_log import OrchestrationLog, OrchestrationRecord, audit_of
+from pytest_swarm.runtime.waiting import CannotSucceed
+
+IDLE = SimpleNamespace(operations=[], services=[])
+
+
+def kill(node, started, finished=math.inf):
+    fault = Fault(None, Kind.KILLED, f"{node} killed", [SimpleNamespace(name=node)], list)
+    fault.started, fault.finished = started, finished
+    return fault
+
+
+def log_of(polls, faults):
+    """`polls` has the leader by the time of each poll."""
+    log = OrchestrationLog()
+    for time, leader in polls.items():
+        log.add_poll(leader, time, time, [fault for fault in faults if fault.started <= time])
+    return log
+
+
+@pytest.mark.parametrize(
+    ("polls", "faults", "seconds"),
+    [
+        pytest.param({4: "n1", 6: "", 7: "n2", 8: "n2"}, [kill("n1", 5)], (2,), id="leader"),
+        pytest.param({4: "n1", 6: "n1"}, [kill("n4", 5)], (), id="worker"),
+        pytest.param({4: "n1", 7: "n2"}, [kill("n4", 4.5), kill("n1", 5)], (2,), id="worker, then leader"),
+        pytest.param({4: "n1", 6: "", 7: "n1"}, [kill("n1", 5, 6)], (), id="re-elected"),
+        pytest.param({4: "n1", 7: "n1", 9: "n2"}, [kill("n1", 5, 6)], (), id="healed before"),
+        pytest.param({4: "n1", 7: "n2", 9: "n2", 13: "n1"}, [kill("n1", 5, 8), kill("n2", 10)], (2, 3), id="twice"),
+    ],
+)
+def test_a_failover_is_a_new_leader_after_a_fault_of_the_old_one(polls, faults, seconds):
+    assert audit_of(log_of(polls, faults).records, IDLE).failover_seconds == seconds
+
+
+def test_a_load_takes_the_failover_of_a_fault_that_began_before_it():
+    log = log_of({4: "n1", 7: "n2"}, [kill("n1", 5)])
+
+    assert (log.take(1, [9]), log.take(1, [5])) == ([], log.records)
+
+
+def test_a_test_gets_the_time_of_a_failover_only_for_the_fault_of_the_leader():
+    worker, leader = kill("n4", 3), kill("n1", 5)
+    log = log_of({4: "n1", 7: "n2", 60: "n2"}, [worker, leader])
+    swarm = SimpleNamespace(orchestration=log, faults=SimpleNamespace(is_settled=False), _no_quorum=lambda _: "")
+
+    assert ManagerMethods.failover_seconds(swarm, leader) == 2
+    with pytest.raises(CannotSucceed, match="n4 killed has not replaced the leader"):
+        ManagerMethods.failover_seconds(swarm, worker)
+
+
+@pytest.mark.parametrize(("name", "began", "stalls"), [("update", 1, (2,)), ("update", 8, ()), ("drain n2", 1, ())])
+def test_only_an_update_that_was_running_has_a_stall(name, began, stalls):
+    swarm = SimpleNamespace(operations=[Operation(name, began, 20)], services=[])
+
+    assert audit_of(log_of({4: "n1", 7: "n2"}, [kill("n1", 5)]).records, swarm).stall_seconds == stalls
 
 
 def leaders(polls, faults):
@@ -19,8 +80,8 @@ def test_a_load_takes_the_records_since_it_began_and_the_test_gets_the_rest():
     log = OrchestrationLog()
     log.records += [OrchestrationRecord(0.0, 9.0), OrchestrationRecord(10.0, 10.5)]
 
-    assert audit_of(log.take(1)) == OrchestrationAudit(failover_seconds=(0.5,))
-    assert audit_of(log.not_taken(0)) == OrchestrationAudit(failover_seconds=(9.0,))
+    assert audit_of(log.take(1), IDLE) == OrchestrationAudit(failover_seconds=(0.5,))
+    assert audit_of(log.not_taken(0), IDLE) == OrchestrationAudit(failover_seconds=(9.0,))
 
 
 def test_the_swarm_has_no_leader_from_the_fault_until_the_next_one_is_reported():

@@ -152,7 +152,7 @@ def test_the_heading_counts_every_failed_test(tmp_path: Path) -> None:
     page = Elements(path.read_text(encoding="utf-8"))
     assert page.text[1:4] == [
         "FAILED",
-        "3 tests failed. 2 loads: 1 with problems",
+        "3 tests failed, 1 of them without a measurement. 2 loads: 1 with problems",
         "1 of 120 requests lost, not counting 1 failed test without a finished load",
     ]
     assert page.text.count("the test failed") == 2

@@ -27,7 +27,7 @@ def test_a_response_is_stale_while_it_may_be_used_after_the_stop() -> None:
     ledger = check_responses([sample(99.5, OLD, NEW)], LIVES)
     assert ledger.stale_answers == 1
     assert ledger.stale_seconds == pytest.approx(0.51)
-    assert "web.1.old stopped at 100.000" in ledger.explain()
+    assert "web.1.old, which stopped 0.510 s before the TTL expired" in ledger.explain()
 
 
 def test_overlapping_stale_responses_count_once_per_watcher() -> None:
@@ -101,7 +101,7 @@ def test_a_response_without_a_task_that_was_named_before_and_after_is_incomplete
     ledger = check_responses(samples, LIVES)
     # OLD may be absent before its first and after its last appearance.
     assert [str(fault) for fault in ledger.faults] == [
-        "n1 at 96.000: 10.0.1.6 is missing, but web.1.new was returned before and after"
+        "n1 at 96.000, TTL 1 s: 10.0.1.6 is missing, but web.1.new was returned before and after"
     ]
     assert ledger.incomplete_answers == 1
 
@@ -111,7 +111,7 @@ def test_the_last_response_of_each_watcher_names_all_serving_tasks() -> None:
     samples = [sample(200, NEW), sample(200, OLD, watcher="n2")]
     ledger = check_responses(samples, (*LIVES, Life(OLD, "web.3.x", 101.0)), serving)
     assert [str(fault) for fault in ledger.faults] == [
-        "n2 at 200.000: 10.0.1.6 is missing at the end, but web.1.new is running"
+        "n2 at 200.000, TTL 1 s: 10.0.1.6 is missing at the end, but web.1.new is running"
     ]
 
 
