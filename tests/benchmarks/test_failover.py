@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from tabulate import tabulate
 
+from pytest_swarm import Load
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.node import Node
 
@@ -53,6 +54,20 @@ def test_a_new_leader_accepts_writes_quickly(
         assert statistics.median(writes) <= MEDIAN_SECONDS_MAX
         assert writes[-1] <= WORST_SECONDS_MAX
         assert slowest_response <= RESPONSE_SECONDS_MAX
+
+
+@pytest.mark.loss_budget(failover="60s", lost="any")
+def test_an_update_stands_still(swarm: Cluster, load: Load) -> None:
+    """The tasks start and respond quickly, so no step of the update hides the stall. The session's table shows it."""
+    web = swarm.deploy(
+        "docker-swarm-test:1",
+        command="/docker-swarm-test",
+        replicas=2,
+        env={"GRACEFUL": "1", "BLOCK_SECONDS": "0.1"},
+        constraints=f"node.hostname != {swarm.leader.name}",
+    )
+    with load(web, rate=20, targets="task-nodes"):
+        web.update(image="docker-swarm-test:2", monitor="1s", during=swarm.kill_leader)
 
 
 def kill_the_leader(swarm: Cluster, name: str) -> Failover:

@@ -28,7 +28,7 @@ from tests.cluster.conftest import IMAGE, overlay_network
 pytestmark = [
     pytest.mark.benchmark,
     pytest.mark.timeout(300),
-    pytest.mark.loss_budget(dns_wrong="any", unrecovered="any"),
+    pytest.mark.loss_budget(dns_wrong="any", dns_stale="any", unrecovered="any"),
 ]
 
 FIGURES = (

@@ -136,7 +136,7 @@ def test_a_restart_of_the_leader_loses_nothing(swarm: Cluster, deploy: Callable[
     ):
         begin_update(swarm.leader, web.name, "--image", NEXT_IMAGE)
         fault = swarm.kill_swarmd(swarm.leader)
-        swarm.failover_seconds(fault)
+        swarm.wait_for_leader()
         fault.heal()
         web.wait_converged(NEXT_IMAGE)
 

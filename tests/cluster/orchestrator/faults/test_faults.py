@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import socket
 import time
 
 import pytest
 from docker import DockerClient
 
+from pytest_swarm.cluster.lifecycle.boot import MANAGEMENT_PORT
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services.conditions import parse_timestamp
@@ -127,9 +129,12 @@ def test_partition_survives_a_node_restart(swarm: Cluster) -> None:
 
 
 def test_killed_leader_is_replaced(swarm: Cluster) -> None:
-    with swarm.kill_leader() as fault:
+    peer = socket.create_connection(swarm.leader.forward(MANAGEMENT_PORT), timeout=0.1)
+    with peer, swarm.kill_leader() as fault:
         print(f"failover: {swarm.failover_seconds(fault):.2f} s")  # noqa: T201
         assert swarm.leader is not fault.node
+        with pytest.raises(TimeoutError):  # a dead node closes no connection
+            peer.recv(1)
 
     assert all((node.get("ManagerStatus") or {}).get("Reachability") != "unreachable" for node in swarm.api.nodes())
 

@@ -205,11 +205,11 @@ def test_the_daemon_of_the_leader_dies_during_an_update(
 
     with load(web, users=5, requests=None, targets="all-nodes") as run, updating(swarm, web) as update:
         fault = swarm.kill_swarmd(swarm.leader)
-        failover = swarm.failover_seconds(fault)
+        leader = swarm.wait_for_leader()
         seconds = update.result().seconds
         fault.heal()
 
-    report(f"the next leader after {failover:.2f} s, and the update took {seconds:.1f} s", run)
+    report(f"the next leader is {leader.name}, and the update took {seconds:.1f} s", run)
     assert run.lost == 0, run.explain()
     assert run.duplicates == 0, run.explain()
 
