@@ -6,6 +6,7 @@ import contextlib
 import functools
 import threading
 from collections.abc import Iterator
+from concurrent import futures
 
 from pytest_swarm.cluster.faults.faults import Faults
 from pytest_swarm.cluster.faults.known_roles import IS_WORKER
@@ -15,8 +16,7 @@ from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.background import in_background, raise_if_failed
 
 _POLL_SECONDS = 0.1
-RESPONSE_SECONDS = 1.0
-"""A manager may wait for a silent leader until long after the next one is elected, so an observer asks again."""
+_RESPONSE_SECONDS = 1.0
 
 
 @contextlib.contextmanager
@@ -29,7 +29,7 @@ def watching_leader(faults: Faults, log: OrchestrationLog) -> Iterator[None]:
         while not has_ended.wait(_POLL_SECONDS):
             is_settled = faults.is_settled
             if not (was_settled and is_settled):
-                poll_leader(faults, log, RESPONSE_SECONDS)
+                poll_briefly(faults, log)
             was_settled = is_settled
 
     faults.before_fault = functools.partial(poll_leader, faults, log)
@@ -41,31 +41,32 @@ def watching_leader(faults: Faults, log: OrchestrationLog) -> Iterator[None]:
     raise_if_failed(polling)
 
 
-def poll_leader(faults: Faults, log: OrchestrationLog, timeout: float | None = None) -> str:
+def poll_briefly(faults: Faults, log: OrchestrationLog) -> None:
+    """Poll, but leave a slow response to the background.
+
+    A manager may wait for a silent leader until long after the next one is elected, which only another poll shows.
+    """
+    polling = in_background(functools.partial(poll_leader, faults, log), "leader poll")
+    with contextlib.suppress(futures.TimeoutError):
+        polling.result(_RESPONSE_SECONDS)
+
+
+def poll_leader(faults: Faults, log: OrchestrationLog) -> str:
     """Return the leader's name, or "" if no manager reports one. The log records every poll."""
     sent = clock.now()
-    leader = _reported_leader(faults, timeout)
+    leader = _reported_leader(faults)
     log.add_poll(leader, sent, clock.now(), faults.injected)
     return leader
 
 
-def _reported_leader(faults: Faults, timeout: float | None) -> str:
-    from requests import Timeout
-
+def _reported_leader(faults: Faults) -> str:
     for manager in faults.usable_managers():
         try:
-            api = manager.client.api
-            # docker-py's `nodes` takes no timeout.
-            response = api.get(f"{api.base_url}/v{api.api_version}/nodes", timeout=timeout or api.timeout)
-        except Timeout:
-            return ""  # the last manager may be an isolated leader, which still names itself
-        except api_errors():
-            continue
-        if not response.ok:
-            if IS_WORKER in response.text:
+            nodes = manager.client.api.nodes()
+        except api_errors() as error:
+            if IS_WORKER in str(error):
                 faults.roles.note_worker(manager.name)
             continue
-        nodes = response.json()
         for node in nodes:
             if (node.get("ManagerStatus") or {}).get("Leader"):
                 faults.roles.note_nodes(nodes)

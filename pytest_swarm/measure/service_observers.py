@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from pytest_swarm.analysis.entry import ServerEvent
 from pytest_swarm.analysis.guards import LoadOutput
-from pytest_swarm.cluster.leader import RESPONSE_SECONDS, poll_leader
+from pytest_swarm.cluster.leader import poll_briefly
 from pytest_swarm.cluster.services.service_spec import update_policy
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.observers.connections import ConnectionFollower
@@ -61,7 +61,7 @@ class ServiceObservers:
         # On an existing swarm, a test may inject faults that the plugin does not know of.
         if has_local_network(self._swarm):
             self._running.enter_context(self.nodes.watching())
-            poll_leader(self._swarm.faults, self._swarm.orchestration, RESPONSE_SECONDS)  # begins the report's lane
+            poll_briefly(self._swarm.faults, self._swarm.orchestration)  # begins the report's lane
             self._running.enter_context(self.cpu.watching(self._swarm._link))
         with ThreadPoolExecutor(2, "observers") as threads:
             starts = [threads.submit(self.logs.start)]

@@ -1,18 +1,21 @@
 """From polls of the leader and DNS queries to the lanes of a chart."""
 
 import math
+import threading
 from types import SimpleNamespace
 
 import pytest
 
 from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit
 from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.cluster import leader as leader_module
 from pytest_swarm.cluster.dns.lanes import dns_lanes
 from pytest_swarm.cluster.dns.ledger import Life, Sample, Span, check_responses
 from pytest_swarm.cluster.faults.fault import Fault, Kind
 from pytest_swarm.cluster.manager_methods import ManagerMethods
 from pytest_swarm.cluster.orchestration_log import OrchestrationLog, OrchestrationRecord, audit_of
-from pytest_swarm.runtime.waiting import CannotSucceed
+from pytest_swarm.runtime import clock
+from pytest_swarm.runtime.waiting import CannotSucceed, Done, NotYet, wait_until
 
 IDLE = SimpleNamespace(operations=[], services=[])
 
@@ -44,6 +47,24 @@ def log_of(polls, faults):
 )
 def test_a_failover_is_a_new_leader_after_a_fault_of_the_old_one(polls, faults, seconds):
     assert audit_of(log_of(polls, faults).records, IDLE).failover_seconds == seconds
+
+
+def test_the_observer_sees_the_next_leader_while_a_poll_still_waits_for_the_dead_one(monkeypatch):
+    has_ended = threading.Event()
+    responses = iter([lambda: "n1", lambda: has_ended.wait(20) and ""])
+    monkeypatch.setattr(leader_module, "_reported_leader", lambda _: next(responses, lambda: "n2")())
+    monkeypatch.setattr(leader_module, "_RESPONSE_SECONDS", 0.01)
+    monkeypatch.setattr(leader_module, "_POLL_SECONDS", 0.01)
+    faults, log = SimpleNamespace(is_settled=True, injected=[]), OrchestrationLog()
+
+    with leader_module.watching_leader(faults, log):
+        faults.before_fault()
+        faults.injected.append(kill("n1", clock.now()))
+        faults.is_settled = False
+        wait_until(lambda: Done(None) if log.records else NotYet("none"), what="a failover", timeout=10, interval=0.01)
+    has_ended.set()
+
+    assert log.failover_after(faults.injected[0])
 
 
 def test_a_load_takes_the_failover_of_a_fault_that_began_before_it():
