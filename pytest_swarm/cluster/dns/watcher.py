@@ -147,7 +147,8 @@ class DnsWatch:
         if self.cluster.engine.name == "docker":  # its TTL outlasts every container that stops
             return []
         stale = (fault for fault in self.ledger.faults if fault.kind is DnsFault.STALE)
-        return [fault for fault in stale if not any(map(fault.is_explained_by, self.cluster.operations))]
+        operations = [each for each in self.cluster.operations if each.finished >= self._began]
+        return [fault for fault in stale if not any(map(fault.is_explained_by, operations))]
 
     def _create_probe(self) -> str:
         source = Path(__file__).with_name("probe.py").read_text("utf-8")

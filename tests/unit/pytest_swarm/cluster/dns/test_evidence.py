@@ -17,6 +17,7 @@ from pytest_swarm.cluster.dns.watcher import DnsWatch
 def stale_on_n1(engine: str, *faults: Operation) -> DnsCounts:
     watch = DnsWatch.__new__(DnsWatch)
     watch.name = "tasks.web"
+    watch._began = 80
     watch.cluster = SimpleNamespace(engine=SimpleNamespace(name=engine), operations=faults)
     watch.samples = (Sample("n1", 100, 100, 0, 1, ("10.0.0.2",)),)
     watch._ledger = check_responses(watch.samples, [Life("10.0.0.2", "old", 0, 100.5, node="n2")])
@@ -31,7 +32,7 @@ def stale_on_n1(engine: str, *faults: Operation) -> DnsCounts:
         (Operation("task killed", 100.5, 105, killed_task="old"), 0),
         (Operation("n3 killed", 90, 110, disrupted=("n3",)), 1),
         (Operation("n2 killed", 102, 110, disrupted=("n2",)), 1),
-        (Operation("n2 killed", 1, 9, disrupted=("n2",)), 1),
+        (Operation("n2 killed", 60, 70, disrupted=("n2",)), 1),
         (Operation("update", 90, 110), 1),
     ],
 )
