@@ -13,12 +13,12 @@ from pytest_swarm.analysis.cluster_lanes import ClusterLanes
 from pytest_swarm.analysis.dns_spans import DnsLane
 from pytest_swarm.analysis.leader_spans import Term, end_of, leader_spans
 from pytest_swarm.analysis.operation_kinds import OperationKind
-from pytest_swarm.analysis.phases import of_kind
+from pytest_swarm.analysis.phases import Operation, of_kind
 from pytest_swarm.analysis.update_stall import stall_seconds
 
 if TYPE_CHECKING:
     from pytest_swarm.cluster.faults.fault import Fault
-    from pytest_swarm.cluster.swarm import Swarm
+    from pytest_swarm.cluster.services.service import Service
 
 _BLOCKED_SECONDS = 2.0
 """A manager that takes longer to name the leader has waited for an election."""
@@ -36,20 +36,24 @@ class OrchestrationRecord:
     """Those that affected the old leader of a failover."""
 
 
-def audit_of(records: Sequence[OrchestrationRecord], swarm: Swarm) -> OrchestrationAudit:
+def audit_of(
+    records: Sequence[OrchestrationRecord], operations: Sequence[Operation] = (), services: Sequence[Service] = ()
+) -> OrchestrationAudit:
     failovers = [record for record in records if not record.dns]
     return OrchestrationAudit(
         dns=tuple(record.dns for record in records if record.dns),
         failover_seconds=tuple(record.finished - record.started for record in failovers),
-        stall_seconds=tuple(seconds for record in failovers for seconds in _stall(record, swarm)),
+        stall_seconds=tuple(seconds for record in failovers for seconds in _stall(record, operations, services)),
     )
 
 
-def _stall(failover: OrchestrationRecord, swarm: Swarm) -> Iterator[float]:
+def _stall(
+    failover: OrchestrationRecord, operations: Sequence[Operation], services: Sequence[Service]
+) -> Iterator[float]:
     """Yield how long the update that was running stood still, if there was one."""
-    updates = of_kind(swarm.operations, OperationKind.UPDATE, OperationKind.ROLLBACK)
+    updates = of_kind(operations, OperationKind.UPDATE, OperationKind.ROLLBACK)
     if ends := [each.finished for each in updates if each.started <= failover.started < each.finished]:
-        transitions = [each for service in swarm.services for each in service.transitions]
+        transitions = [each for service in services for each in service.transitions]
         yield stall_seconds(failover.started, failover.finished, transitions, max(ends))
 
 

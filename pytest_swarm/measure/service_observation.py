@@ -102,7 +102,7 @@ def observe(
     if FAILOVER_KEY in load.config.budget.limits and has_local_network(load.swarm):
         load.swarm._wait_for_election()
     records = load.swarm.orchestration.take(observers.earlier_orchestration, fault_starts)
-    orchestration = audit_of(records, load.swarm) if records else None
+    orchestration = audit_of(records, operations, load.swarm.services) if records else None
     # The load's first and last request bound the decisions that can have affected it.
     stand_in = audit_stand_in(load.swarm, ledger.phases[0].started, ledger.phases[-1].finished, operations)
     findings += unplanned_failures(observers.nodes.failures, load.swarm.operations)

@@ -29,7 +29,7 @@ class HarmWithoutLoad:
         budget = self._budget()
         if FAILOVER_KEY in budget.limits:
             self._cluster._wait_for_election()
-        audit = audit_of(self._cluster.orchestration.not_taken(self._earlier_records), self._cluster)
+        audit = audit_of(self._cluster.orchestration.not_taken(self._earlier_records))
         refusals = list(dict.fromkeys(self._cluster.refusals[self._earlier_refusals :]))
         metrics = {**audit.metrics(), REFUSED_KEY: len(refusals)}
         self.applied_keys = set(metrics)

@@ -29,7 +29,7 @@ def observed_without_load(test: str, cluster: Cluster, start: int) -> list[tuple
     summary = OrchestrationSummary(
         test=test,
         engine=cluster.engine.name,
-        result=audit_of(records, cluster),
+        result=audit_of(records, operations, cluster.services),
         operations=list(map(summarize_operation, operations)),
     )
     return [(summary, draw_without_load(began - _MARGIN_SECONDS, ended + _MARGIN_SECONDS, operations, lanes))]

@@ -17,8 +17,6 @@ from pytest_swarm.cluster.orchestration_log import OrchestrationLog, Orchestrati
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.waiting import CannotSucceed, Done, NotYet, wait_until
 
-IDLE = SimpleNamespace(operations=[], services=[])
-
 
 def kill(node, started, finished=math.inf):
     fault = Fault(None, Kind.KILLED, f"{node} killed", [SimpleNamespace(name=node)], list)
@@ -46,7 +44,7 @@ def log_of(polls, faults):
     ],
 )
 def test_a_failover_is_a_new_leader_after_a_fault_of_the_old_one(polls, faults, seconds):
-    assert audit_of(log_of(polls, faults).records, IDLE).failover_seconds == seconds
+    assert audit_of(log_of(polls, faults).records).failover_seconds == seconds
 
 
 def test_the_observer_sees_the_next_leader_while_a_poll_still_waits_for_the_dead_one(monkeypatch):
@@ -85,9 +83,9 @@ def test_a_test_gets_the_time_of_a_failover_only_for_the_fault_of_the_leader():
 
 @pytest.mark.parametrize(("name", "began", "stalls"), [("update", 1, (2,)), ("update", 8, ()), ("drain n2", 1, ())])
 def test_only_an_update_that_was_running_has_a_stall(name, began, stalls):
-    swarm = SimpleNamespace(operations=[Operation(name, began, 20)], services=[])
+    operations = [Operation(name, began, 20)]
 
-    assert audit_of(log_of({4: "n1", 7: "n2"}, [kill("n1", 5)]).records, swarm).stall_seconds == stalls
+    assert audit_of(log_of({4: "n1", 7: "n2"}, [kill("n1", 5)]).records, operations).stall_seconds == stalls
 
 
 def leaders(polls, faults):
@@ -101,8 +99,8 @@ def test_a_load_takes_the_records_since_it_began_and_the_test_gets_the_rest():
     log = OrchestrationLog()
     log.records += [OrchestrationRecord(0.0, 9.0), OrchestrationRecord(10.0, 10.5)]
 
-    assert audit_of(log.take(1), IDLE) == OrchestrationAudit(failover_seconds=(0.5,))
-    assert audit_of(log.not_taken(0), IDLE) == OrchestrationAudit(failover_seconds=(9.0,))
+    assert audit_of(log.take(1)) == OrchestrationAudit(failover_seconds=(0.5,))
+    assert audit_of(log.not_taken(0)) == OrchestrationAudit(failover_seconds=(9.0,))
 
 
 def test_the_swarm_has_no_leader_from_the_fault_until_the_next_one_is_reported():
