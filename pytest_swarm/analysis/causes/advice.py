@@ -78,12 +78,12 @@ def _for_drain_timeout(context: AdviceContext) -> Advice:
     if context.max_latency > drained / 2 or drained < DEFAULT_DRAIN_SECONDS / 2:
         seconds = max(math.ceil(2 * context.max_latency), DEFAULT_DRAIN_SECONDS)
         advice = "The requests need more time. Raise the timeout above the longest, or end streams gracefully:"
-        return advice, [fixes.label("swarm.drain-timeout", f"{seconds}s")]
+        return advice, [fixes.labels("swarm.drain-timeout", f"{seconds}s")]
     busy = "The clients kept their connections busy, and `swarmd` could not close them."
     if context.facts.is_proxied or context.facts.has_host_ports:
         advice = f"{busy} Shut down gracefully, or make them retry and set this label:"
-        return advice, [fixes.label("swarm.drain-idle", "0s")]
-    return f"{busy} Shut down gracefully, or for plain HTTP set this label:", [fixes.label("swarm.ingress", "http")]
+        return advice, [fixes.labels("swarm.drain-idle", "0s")]
+    return f"{busy} Shut down gracefully, or for plain HTTP set this label:", [fixes.labels("swarm.ingress", "http")]
 
 
 def _for_errors_while_stopping(context: AdviceContext) -> Advice:

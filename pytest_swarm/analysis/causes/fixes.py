@@ -81,7 +81,7 @@ def stop_grace_period(seconds: int) -> Fix:
     return Fix(GRACE_PERIOD, f"{seconds}s")
 
 
-def label(name: str, value: str) -> Fix:
+def labels(name: str, value: str) -> Fix:
     return Fix("deploy.labels", {name: value})
 
 

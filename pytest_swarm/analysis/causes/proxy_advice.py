@@ -102,7 +102,7 @@ def _change_of_traefik(facts: ServiceFacts) -> Advice:
     label = traefik_label(facts.proxy_version, facts.labels)
     if routing.has_usual_fix:
         return "The label that routes to the virtual IP is already set.", []
-    setting = fixes.label(label, "true")
+    setting = fixes.labels(label, "true")
     # With this label, Traefik drops a service that has no virtual IP.
     return TRAEFIK.advice, [_VIRTUAL_IP, setting] if facts.is_dnsrr else [setting]
 

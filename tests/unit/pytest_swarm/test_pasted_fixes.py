@@ -38,6 +38,7 @@ KINDS = [
     (fixes.entrypoint(SCRIPT), f"{CONTAINER}.Command", "entrypoint", SCRIPT),
     (NEW_ARGUMENTS, f"{CONTAINER}.Args", "command", SCRIPT),
     (TRAEFIK, "Labels", "deploy.labels", {"traefik.docker.lbswarm": "true"}),
+    (fixes.labels("swarm.drain-idle", "0s"), "Labels", "deploy.labels", {"swarm.drain-idle": "0s"}),
     (VIRTUAL_IP, "EndpointSpec.Mode", "deploy.endpoint_mode", "vip"),
     *(
         (fixes.healthcheck(check), f"{CONTAINER}.Healthcheck.Test", "healthcheck.test", ["CMD", *check])
