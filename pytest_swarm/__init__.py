@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from pytest_swarm.analysis.load_settings.keywords import RequestOptions as RequestOptions
     from pytest_swarm.analysis.load_settings.settings import BadLoad as BadLoad
     from pytest_swarm.analysis.phases import Operation as Operation
-    from pytest_swarm.checks.skew.replay.recording import NothingRecorded as NothingRecorded
+    from pytest_swarm.checks.release.probes.replay.recording import NothingRecorded as NothingRecorded
     from pytest_swarm.cluster.access import SwarmNode as SwarmNode
     from pytest_swarm.cluster.compose.compose_files import BadStack as BadStack
     from pytest_swarm.cluster.dns.ledger import DnsLedger as DnsLedger
@@ -136,7 +136,7 @@ _EXPORTS = {
     "plugin.run": ("BudgetBroken", "Run"),
     "plugin.version_skew": ("Record", "Recording", "VersionSwitch"),
     "plugin.watch": ("Watch", "WatchKeywords"),
-    "checks.skew.replay.recording": ("NothingRecorded",),
+    "checks.release.probes.replay.recording": ("NothingRecorded",),
     "stack.release": ("MigrationFailed", "Release"),
     "stack.stack": ("Stack",),
     "runtime.errors": ("SwarmError",),

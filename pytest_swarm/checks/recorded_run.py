@@ -19,8 +19,8 @@ from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.phases import operations_in
 from pytest_swarm.checks.downtime.acceptance import remaining_causes
 from pytest_swarm.checks.registry import all_explainers
-from pytest_swarm.checks.sweeps.judge import judge
-from pytest_swarm.checks.sweeps.views import audit_from
+from pytest_swarm.checks.release.judging.judge import judge
+from pytest_swarm.checks.release.judging.views import audit_from
 from pytest_swarm.measure.recorded_result import RecordedAdvice, RecordedResult
 from pytest_swarm.measure.recording_file import SavedRun
 from pytest_swarm.measure.result import MeasureConfig, Result

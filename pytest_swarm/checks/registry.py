@@ -9,10 +9,10 @@ from pytest_swarm.checks.downtime.check import DowntimeCheck
 from pytest_swarm.checks.faults.check import FaultsCheck
 from pytest_swarm.checks.locustfile.check import LocustfileCheck
 from pytest_swarm.checks.policy.check import PolicyCheck
+from pytest_swarm.checks.release.schedules.side_by_side.check import SkewCheck
 from pytest_swarm.checks.safety import ReleaseExplainer
 from pytest_swarm.checks.schema.check import SchemaCheck
 from pytest_swarm.checks.shutdown.check import ShutdownCheck
-from pytest_swarm.checks.skew.check import SkewCheck
 from pytest_swarm.checks.writes.check import WritesCheck
 from pytest_swarm.measure.check import Check
 from pytest_swarm.stack.changed_files import ChangedFilesExplainer
@@ -46,7 +46,7 @@ def checks_for(
     if shutdown is not None:
         checks.append(shutdown)
     if workload.locustfile is not None or workload.sweeps_own_page:
-        from pytest_swarm.checks.sweeps.check import SweepsCheck  # it imports 90 further modules
+        from pytest_swarm.checks.release.schedules.under_load.check import SweepsCheck  # it imports 90 further modules
 
         checks.append(SweepsCheck(schema, shutdown))
     if workload.locustfile is not None:

@@ -10,13 +10,13 @@ from collections.abc import Callable
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.load_settings.settings import BadLoad, LoadSettings
-from pytest_swarm.checks.skew.core.backend import UrlBackend
-from pytest_swarm.checks.skew.core.entry import prepare_check
-from pytest_swarm.checks.skew.core.plan import Choices
-from pytest_swarm.checks.skew.core.stages import Stages
-from pytest_swarm.checks.skew.core.steps import SkewRun
-from pytest_swarm.checks.skew.replay.comparison import record_of
-from pytest_swarm.checks.skew.replay.recording import NothingRecorded
+from pytest_swarm.checks.release.plan import Choices
+from pytest_swarm.checks.release.probes.replay.comparison import record_of
+from pytest_swarm.checks.release.probes.replay.recording import NothingRecorded
+from pytest_swarm.checks.release.schedules.side_by_side.entry import prepare_check
+from pytest_swarm.checks.release.schedules.side_by_side.steps import SkewRun
+from pytest_swarm.checks.release.stages.backend import UrlBackend
+from pytest_swarm.checks.release.stages.stages import Stages
 from pytest_swarm.cli.arguments import options_from
 from pytest_swarm.cli.release.replay_options import sources_from
 from pytest_swarm.cli.reporting import UNPROVEN, Reporter, exit_status

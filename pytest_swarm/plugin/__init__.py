@@ -53,7 +53,7 @@ def pytest_load_initial_conftests(early_config: pytest.Config) -> Generator[None
 def pytest_configure(config: pytest.Config) -> None:
     if "SWARM_ROLLOUT_HOOKS" in os.environ:
         # This pytest is the command of --run. If it replaces PYTHONPATH, it hides the entry point of these hooks.
-        from pytest_swarm.checks.skew.replay import pytest_hook
+        from pytest_swarm.checks.release.stages.runner import pytest_hook
 
         pytest_hook.pytest_cmdline_main(config)
         pytest_hook.pytest_configure(config)

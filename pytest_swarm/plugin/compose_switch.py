@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm.analysis.load_settings.settings import parse_settings
-from pytest_swarm.checks.skew.compose.chosen_stack import chosen_stack
-from pytest_swarm.checks.skew.compose.deployment import ComposeConfig, deployed
-from pytest_swarm.checks.skew.compose.engine import connected
-from pytest_swarm.checks.skew.core.switch import Switch
+from pytest_swarm.checks.release.schedules.side_by_side.switch import Switch
+from pytest_swarm.checks.release.stages.compose.chosen_stack import chosen_stack
+from pytest_swarm.checks.release.stages.compose.deployment import ComposeConfig, deployed
+from pytest_swarm.checks.release.stages.compose.engine import connected
 from pytest_swarm.cluster.compose.selection import Selection
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.load.keyword_files import with_files_read

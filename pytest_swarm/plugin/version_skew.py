@@ -13,14 +13,14 @@ import pytest
 from pytest_swarm.analysis.audits.release.combinations import Combination
 from pytest_swarm.analysis.load_settings.keywords import LoadOptions
 from pytest_swarm.analysis.load_settings.settings import parse_settings
-from pytest_swarm.checks.skew.core.control import Visit, recording
-from pytest_swarm.checks.skew.core.entry import prepare_check
-from pytest_swarm.checks.skew.core.plan import Choices
-from pytest_swarm.checks.skew.core.stages import Stages
-from pytest_swarm.checks.skew.core.switch import Switch
-from pytest_swarm.checks.skew.replay.explorer import Scope
-from pytest_swarm.checks.skew.replay.recording import Recorder
-from pytest_swarm.checks.skew.swarm.backend import SwarmBackend
+from pytest_swarm.checks.release.plan import Choices
+from pytest_swarm.checks.release.probes.replay.explorer import Scope
+from pytest_swarm.checks.release.probes.replay.recording import Recorder
+from pytest_swarm.checks.release.schedules.side_by_side.control import Visit, recording
+from pytest_swarm.checks.release.schedules.side_by_side.entry import prepare_check
+from pytest_swarm.checks.release.schedules.side_by_side.switch import Switch
+from pytest_swarm.checks.release.stages.stages import Stages
+from pytest_swarm.checks.release.stages.swarm.backend import SwarmBackend
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.load.keyword_files import with_files_read

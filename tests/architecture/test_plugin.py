@@ -14,10 +14,10 @@ import pytest
 from tests.architecture.imports import ROOT, module_name, sources, statements, violations, within
 from tests.conftest import ARTICLE
 
-LOADED_ON_DEMAND = ("stack", "watch", "checks.schema", "checks.skew", "checks.sweeps")
+LOADED_ON_DEMAND = ("stack", "watch", "checks.schema", "checks.release", "checks.statements")
 """The parts that only a stack or a watched URL needs. The other checks also run on a single service."""
 EXPLAINERS = (
-    *("checks.schema.migration_problems", "checks.skew.explainers", "stack.changed_files"),
+    *("checks.schema.migration_problems", "checks.release.schedules", "stack.changed_files"),
     *("watch.verdict", "watch.outage", "watch.refusals", "watch.url_findings", "watch.version_evidence"),
 )
 """The explainers of those parts, besides each one's `problems.py`."""

@@ -47,7 +47,9 @@ def test_no_catch_all_modules() -> None:
     assert [str(path) for path in sources() if path.stem in catch_all_names] == []
 
 
-@pytest.mark.parametrize("package", ["orchestrator", "pytest_swarm", "pytest_swarm/stack", "pytest_swarm/checks/skew"])
+@pytest.mark.parametrize(
+    "package", ["orchestrator", "pytest_swarm", "pytest_swarm/stack", "pytest_swarm/checks/release"]
+)
 def test_files_named_in_architecture_pages_exist(package: str) -> None:
     folder = ROOT / package
     for page in (folder / "ARCHITECTURE.md", *sorted((folder / "design").glob("*.md"))):

@@ -21,11 +21,11 @@ from pytest_swarm.analysis.causes.causes import Cause, LossCause, ObservedServic
 from pytest_swarm.analysis.ledger import Ledger, balance
 from pytest_swarm.analysis.phases import Operation, operations_in, split_into_phases
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
-from pytest_swarm.checks.sweeps.control import observe_load
-from pytest_swarm.checks.sweeps.judge import judge
-from pytest_swarm.checks.sweeps.responses import Responses
-from pytest_swarm.checks.sweeps.timeline import state_at
-from pytest_swarm.checks.sweeps.views import audit_from
+from pytest_swarm.checks.release.judging.judge import judge
+from pytest_swarm.checks.release.judging.views import audit_from
+from pytest_swarm.checks.release.probes.locust.control import observe_load
+from pytest_swarm.checks.release.probes.locust.responses import Responses
+from pytest_swarm.checks.release.schedules.under_load.timeline import state_at
 from swarm_loadgen.record import ANSWERED, HTTP_ERROR, ClientRecord
 from tests.benchmarks.result_log import print_uncaptured
 from tests.unit.pytest_swarm.books import record

@@ -15,9 +15,9 @@ from pathlib import Path
 
 import pytest
 
-from pytest_swarm.checks.skew.sql.log_formats import END, mysql_entries, postgres_entries
-from pytest_swarm.checks.skew.sql.recording import SqlRecording
-from pytest_swarm.checks.skew.sql.scripts import Script
+from pytest_swarm.checks.statements.log_formats import END, mysql_entries, postgres_entries
+from pytest_swarm.checks.statements.recording import SqlRecording
+from pytest_swarm.checks.statements.scripts import Script
 from pytest_swarm.stack.database.snapshot import Table
 
 STATEMENTS, TABLES = 500_000, 200

@@ -35,7 +35,7 @@ CHECKS = {
     "watch": (f"{_PLUGIN}/cli/test_watch",),
     "plugin": (_PLUGIN,),
     "analysis": (f"{_PLUGIN}/analysis", f"{_PLUGIN}/snapshots"),
-    "skew": (f"{_PLUGIN}/checks/skew",),
+    "release": (f"{_PLUGIN}/checks/release", f"{_PLUGIN}/checks/statements"),
     "measure": (f"{_PLUGIN}/load", f"{_PLUGIN}/measure", f"{_PLUGIN}/checks/shutdown", f"{_PLUGIN}/test_ruler"),
     "whole": ("tests",),
     "lint": ("tests/plugin/test_example_types",),

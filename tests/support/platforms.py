@@ -14,7 +14,7 @@ _REASONS = {
     "they run a node's programs": (
         f"{_PLUGIN}checks/shutdown/probe/",
         f"{_PLUGIN}checks/shutdown/test_task_stop",
-        f"{_PLUGIN}checks/sweeps/jobs/test_stop_probe",
+        f"{_PLUGIN}checks/release/observers/jobs/test_stop_probe",
         "tests/unit/workloads/blocking/",
     ),
     "they use /proc or /dev/full": (

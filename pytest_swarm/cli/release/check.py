@@ -7,12 +7,12 @@ import dataclasses
 import functools
 from collections.abc import Iterator
 
+from pytest_swarm.checks.release.probes.replay.recording import NothingRecorded
+from pytest_swarm.checks.release.schedules.side_by_side.entry import prepare_check
+from pytest_swarm.checks.release.stages.stages import Stages
+from pytest_swarm.checks.release.stages.swarm.backend import SwarmBackend
 from pytest_swarm.checks.shutdown.after_loads import ShutdownAfterLoads, StopTarget
 from pytest_swarm.checks.shutdown.check import add_audit
-from pytest_swarm.checks.skew.core.entry import prepare_check
-from pytest_swarm.checks.skew.core.stages import Stages
-from pytest_swarm.checks.skew.replay.recording import NothingRecorded
-from pytest_swarm.checks.skew.swarm.backend import SwarmBackend
 from pytest_swarm.cli.release.check_config import CheckConfig
 from pytest_swarm.cli.release.deployment import DeployedStack, Deploying
 from pytest_swarm.cli.reporting import FAILED, PASSED, Reporter, exit_status

@@ -9,9 +9,9 @@ from typing import Literal
 
 from pytest_swarm.analysis.load_settings.settings import BadLoad, LoadSettings, parse_settings
 from pytest_swarm.analysis.load_settings.workers import NOT_ON_LOCAL_CLUSTER
-from pytest_swarm.checks.skew.compose.deployment import ComposeConfig
-from pytest_swarm.checks.skew.core.plan import Choices
-from pytest_swarm.checks.skew.replay.recording import Sources
+from pytest_swarm.checks.release.plan import Choices
+from pytest_swarm.checks.release.probes.replay.recording import Sources
+from pytest_swarm.checks.release.stages.compose.deployment import ComposeConfig
 from pytest_swarm.cli.arguments import options_from
 from pytest_swarm.cli.release.replay_options import choices_from, sources_from
 from pytest_swarm.cli.request_options import request_keywords

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
-from pytest_swarm.checks.skew.replay.recording import Sources
+from pytest_swarm.checks.release.probes.replay.recording import Sources
 from pytest_swarm.cli.release.check_config import DeploymentConfig
 from pytest_swarm.cli.release.old_tests import with_old_tests
 from pytest_swarm.cli.reporting import Reporter

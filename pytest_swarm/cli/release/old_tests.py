@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 from pathlib import Path
 
-from pytest_swarm.checks.skew.replay.recording import Sources
+from pytest_swarm.checks.release.probes.replay.recording import Sources
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.stack.git_ref import Checkout
 

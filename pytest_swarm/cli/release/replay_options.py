@@ -11,9 +11,9 @@ from pytest_swarm.runtime.host.entry_point import UsageError
 
 if TYPE_CHECKING:
     from pytest_swarm.analysis.load_settings.settings import LoadSettings
-    from pytest_swarm.checks.skew.core.plan import Choices
-    from pytest_swarm.checks.skew.replay.explorer import Login
-    from pytest_swarm.checks.skew.replay.recording import Sources
+    from pytest_swarm.checks.release.plan import Choices
+    from pytest_swarm.checks.release.probes.replay.explorer import Login
+    from pytest_swarm.checks.release.probes.replay.recording import Sources
 
 LOGIN_VARIABLE = "SWARM_ROLLOUT_LOGIN"
 _EXPLORE_SECONDS = 90.0
@@ -60,7 +60,7 @@ def choices_from(args: argparse.Namespace, *, is_disposable: bool) -> Choices:
     """Raises UsageError."""
     from pytest_swarm.analysis.audits.release.combinations import OF_A_RELEASE, Combination
     from pytest_swarm.analysis.audits.release.skew import Method
-    from pytest_swarm.checks.skew.core.plan import RERUN_SECONDS, Choices
+    from pytest_swarm.checks.release.plan import RERUN_SECONDS, Choices
 
     if not args.tests and (args.skew_method or args.rerun_time):
         raise UsageError(f"{'--skew-method' if args.skew_method else '--rerun-time'} applies to your tests: add --run")
@@ -87,8 +87,8 @@ def choices_from(args: argparse.Namespace, *, is_disposable: bool) -> Choices:
 
 def sources_from(args: argparse.Namespace, workload: LoadSettings, *, is_disposable: bool) -> Sources | None:
     """Return None if nothing is to be recorded. Raises UsageError, also if the browser is missing."""
-    from pytest_swarm.checks.skew.replay.explorer import Scope, require_browser
-    from pytest_swarm.checks.skew.replay.recording import Sources
+    from pytest_swarm.checks.release.probes.replay.explorer import Scope, require_browser
+    from pytest_swarm.checks.release.probes.replay.recording import Sources
     from pytest_swarm.runtime.errors import ExpectedError
 
     for_explore = {"--login": args.login, "--explore-time": args.explore_time, "--include": args.include or None}
@@ -136,7 +136,7 @@ def _pattern(text: str) -> str:
 
 
 def _login(given: str | None) -> Login | None:
-    from pytest_swarm.checks.skew.replay.explorer import Login
+    from pytest_swarm.checks.release.probes.replay.explorer import Login
 
     text = os.environ.get(LOGIN_VARIABLE) or None if given is None else given
     if text is None:

@@ -13,19 +13,19 @@ from pytest_swarm.analysis.audits.release.statements import SqlFinding
 from pytest_swarm.analysis.causes.stalls import migration_stalls
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
-from pytest_swarm.checks.skew.compose.backend import ComposeBackend
-from pytest_swarm.checks.skew.compose.chosen_stack import chosen_stack
-from pytest_swarm.checks.skew.compose.deployment import ComposeConfig, another_stack, deployed
-from pytest_swarm.checks.skew.compose.engine import ComposeEngine, connected
-from pytest_swarm.checks.skew.compose.first_run import SuiteSql, first_run
-from pytest_swarm.checks.skew.compose.migration_load import MigrationLoad, causes_of
-from pytest_swarm.checks.skew.compose.sql_check import SqlCheck, is_intact
-from pytest_swarm.checks.skew.core.control import Resources, Visit
-from pytest_swarm.checks.skew.core.entry import prepare_check
-from pytest_swarm.checks.skew.core.stages import Stages
-from pytest_swarm.checks.skew.core.steps import StartOver
-from pytest_swarm.checks.skew.explainers.known_problems import accept
-from pytest_swarm.checks.skew.replay.recording import NothingRecorded
+from pytest_swarm.checks.release.probes.replay.recording import NothingRecorded
+from pytest_swarm.checks.release.schedules.side_by_side.control import Resources, Visit
+from pytest_swarm.checks.release.schedules.side_by_side.entry import prepare_check
+from pytest_swarm.checks.release.schedules.side_by_side.explainers.known_problems import accept
+from pytest_swarm.checks.release.schedules.side_by_side.migration_load import MigrationLoad, causes_of
+from pytest_swarm.checks.release.schedules.side_by_side.steps import StartOver
+from pytest_swarm.checks.release.stages.compose.backend import ComposeBackend
+from pytest_swarm.checks.release.stages.compose.chosen_stack import chosen_stack
+from pytest_swarm.checks.release.stages.compose.deployment import ComposeConfig, another_stack, deployed
+from pytest_swarm.checks.release.stages.compose.engine import ComposeEngine, connected
+from pytest_swarm.checks.release.stages.stages import Stages
+from pytest_swarm.checks.statements.first_run import SuiteSql, first_run
+from pytest_swarm.checks.statements.sql_check import SqlCheck, is_intact
 from pytest_swarm.cli.release.check_config import SkewConfig
 from pytest_swarm.cli.release.first_problem import FirstProblem
 from pytest_swarm.cli.release.old_tests import with_old_tests

@@ -14,10 +14,10 @@ import docker
 import pytest
 
 from pytest_swarm.analysis.load_settings.settings import parse_settings
-from pytest_swarm.checks.skew.compose.backend import ComposeBackend
-from pytest_swarm.checks.skew.compose.deployment import ComposeConfig, deployed
-from pytest_swarm.checks.skew.compose.engine import connected
-from pytest_swarm.checks.skew.compose.relay_image import relay_image
+from pytest_swarm.checks.release.stages.compose.backend import ComposeBackend
+from pytest_swarm.checks.release.stages.compose.deployment import ComposeConfig, deployed
+from pytest_swarm.checks.release.stages.compose.engine import connected
+from pytest_swarm.checks.release.stages.compose.relay_image import relay_image
 from pytest_swarm.cluster.compose.compose_program import compose_command
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.cluster.services.conditions import OperationFailed

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm.checks.schema.comparison import breaking_changes
-from pytest_swarm.checks.skew.sql import capture, replay
-from pytest_swarm.checks.skew.sql.recording import SqlRecording
+from pytest_swarm.checks.statements import capture, replay
+from pytest_swarm.checks.statements.recording import SqlRecording
 from pytest_swarm.stack.database.logins import POSTGRES
 from pytest_swarm.stack.database.servers import DatabaseServer, log_in, server_processes
 from tests.cluster.release.database_images import MARIADB

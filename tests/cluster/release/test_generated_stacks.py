@@ -15,7 +15,7 @@ from typing import NamedTuple
 import docker
 import pytest
 
-from pytest_swarm.checks.skew.compose.files import File, archive_of
+from pytest_swarm.checks.release.stages.compose.files import File, archive_of
 from pytest_swarm.cli.reporting import FAILED, PASSED, UNPROVEN
 from pytest_swarm.runtime.host.ownership import Owner
 from tests.cluster.release.test_stacks import CHECK_SECONDS, STACKS

@@ -16,7 +16,7 @@ import docker
 import pytest
 import yaml
 
-from pytest_swarm.checks.skew.compose.engine import PROJECT_LABEL
+from pytest_swarm.checks.release.stages.compose.engine import PROJECT_LABEL
 from pytest_swarm.cluster.compose.compose_program import compose_command
 from pytest_swarm.runtime.host.ownership import LABEL, Owner
 from tests.cluster.release.test_replay import TESTS, broken_combinations

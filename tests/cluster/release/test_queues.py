@@ -9,9 +9,15 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from pytest_swarm.checks.sweeps.jobs.brokers.rabbitmq_consumers import EarlierConsumers
-from pytest_swarm.checks.sweeps.jobs.brokers.states import QueueName, Queues, QueueState, abandoned, unconsumed
-from pytest_swarm.checks.sweeps.jobs.brokers.watch import Brokers
+from pytest_swarm.checks.release.observers.jobs.brokers.rabbitmq_consumers import EarlierConsumers
+from pytest_swarm.checks.release.observers.jobs.brokers.states import (
+    QueueName,
+    Queues,
+    QueueState,
+    abandoned,
+    unconsumed,
+)
+from pytest_swarm.checks.release.observers.jobs.brokers.watch import Brokers
 from pytest_swarm.cluster.images.debian_base import stream_root_file_system
 from pytest_swarm.cluster.images.services import has_image, import_error
 from pytest_swarm.cluster.local import Cluster

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm.analysis.audits.release.release import SameCode
-from pytest_swarm.checks.skew.compose.engine import ComposeEngine, connected, owning
-from pytest_swarm.checks.skew.compose.files import File, archive_of
-from pytest_swarm.checks.skew.compose.project import ComposeProject, create_project
-from pytest_swarm.checks.skew.compose.volumes import kept_volumes
+from pytest_swarm.checks.release.stages.compose.engine import ComposeEngine, connected, owning
+from pytest_swarm.checks.release.stages.compose.files import File, archive_of
+from pytest_swarm.checks.release.stages.compose.project import ComposeProject, create_project
+from pytest_swarm.checks.release.stages.compose.volumes import kept_volumes
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.stack.release_plan import ReleaseRequest

@@ -8,9 +8,9 @@ from typing import NamedTuple
 import pytest
 
 from pytest_swarm.checks.schema.comparison import breaking_changes
-from pytest_swarm.checks.skew.sql import replay
-from pytest_swarm.checks.skew.sql.log_formats import LoggedQuery
-from pytest_swarm.checks.skew.sql.recording import SqlRecording
+from pytest_swarm.checks.statements import replay
+from pytest_swarm.checks.statements.log_formats import LoggedQuery
+from pytest_swarm.checks.statements.recording import SqlRecording
 from pytest_swarm.stack.database.logins import MYSQL, POSTGRES
 from pytest_swarm.stack.database.servers import DatabaseServer
 from tests.cluster.release.test_plain_databases import start as start

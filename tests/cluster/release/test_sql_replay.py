@@ -9,9 +9,9 @@ import pytest
 
 from pytest_swarm.analysis.audits.release.statements import FailedStatement
 from pytest_swarm.checks.schema.comparison import breaking_changes
-from pytest_swarm.checks.skew.sql import capture, replay
-from pytest_swarm.checks.skew.sql.log_formats import LoggedQuery
-from pytest_swarm.checks.skew.sql.recording import SqlRecording
+from pytest_swarm.checks.statements import capture, replay
+from pytest_swarm.checks.statements.log_formats import LoggedQuery
+from pytest_swarm.checks.statements.recording import SqlRecording
 from pytest_swarm.cluster.logs.task_logs import read_lines
 from pytest_swarm.stack.database.servers import DatabaseServer, log_in, server_processes
 from tests.cluster.release.database_images import MARIADB, POSTGRES

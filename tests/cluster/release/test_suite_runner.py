@@ -7,9 +7,9 @@ import sys
 
 import pytest
 
-from pytest_swarm.checks.skew.compose.backend import ComposeBackend
-from pytest_swarm.checks.skew.replay.proxy import serving
-from pytest_swarm.checks.skew.replay.suite import Suite
+from pytest_swarm.checks.release.stages.compose.backend import ComposeBackend
+from pytest_swarm.checks.release.stages.proxy import serving
+from pytest_swarm.checks.release.stages.runner.suite import Suite
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.release.test_compose_backend import Deploy, deploy, service, web
 

@@ -4,14 +4,14 @@ import contextlib
 
 import pytest
 
-from pytest_swarm.checks.sweeps.jobs.brokers.probe import table_sources
-from pytest_swarm.checks.sweeps.jobs.brokers.probe.table_rows import LastRows
-from pytest_swarm.checks.sweeps.jobs.brokers.probe.table_sources import ServerSource
-from pytest_swarm.checks.sweeps.jobs.brokers.table_watch import lasting_client
+from pytest_swarm.checks.release.observers.jobs.brokers.probe import table_sources
+from pytest_swarm.checks.release.observers.jobs.brokers.probe.table_rows import LastRows
+from pytest_swarm.checks.release.observers.jobs.brokers.probe.table_sources import ServerSource
+from pytest_swarm.checks.release.observers.jobs.brokers.table_watch import lasting_client
 from pytest_swarm.stack.database.logins import POSTGRES
 from tests.cluster.release.local_mariadb import SERVER, local_mariadb
 from tests.cluster.release.local_postgres import PROGRAMS, local_postgres
-from tests.unit.pytest_swarm.checks.sweeps.jobs.brokers.queue_tables import JOBS, failed_jobs
+from tests.unit.pytest_swarm.checks.release.observers.jobs.brokers.queue_tables import JOBS, failed_jobs
 
 pytestmark = [pytest.mark.cluster, pytest.mark.soak]
 

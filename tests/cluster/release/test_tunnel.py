@@ -10,8 +10,8 @@ import socket
 import docker
 import pytest
 
-from pytest_swarm.checks.skew.compose.relay_image import relay_image
-from pytest_swarm.checks.skew.compose.tunnel import Tunnel
+from pytest_swarm.checks.release.stages.compose.relay_image import relay_image
+from pytest_swarm.checks.release.stages.compose.tunnel import Tunnel
 from pytest_swarm.runtime.host.short_lived import short_lived_container
 
 pytestmark = pytest.mark.cluster

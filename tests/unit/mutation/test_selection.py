@@ -41,7 +41,12 @@ def test_a_new_module_is_found_if_it_makes_a_claim_or_counts_a_harm(tmp_path, na
 
 def test_the_rules_still_match_the_plugin():
     names = ["verdict/judge", "verdict/claims", "analysis/budget", "analysis/guards", "checks/safety"]
-    names += ["checks/sweeps/reasons", "checks/sweeps/jobs/stop_outcome", "plugin/ending", "plugin/search/causes"]
+    names += [
+        "checks/release/judging/reasons",
+        "checks/release/observers/jobs/stop_outcome",
+        "plugin/ending",
+        "plugin/search/causes",
+    ]
 
     assert {Path(f"pytest_swarm/{name}.py") for name in names} <= set(deciding_modules())
 

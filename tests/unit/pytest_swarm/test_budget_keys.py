@@ -34,10 +34,10 @@ from pytest_swarm.checks.schema import migration_watch, watch
 from pytest_swarm.checks.schema.locks import BlockedQuery
 from pytest_swarm.checks.schema.row_counts import Count
 from pytest_swarm.checks.shutdown import after_loads
-from pytest_swarm.checks.skew.compose import sql_check
-from pytest_swarm.checks.skew.sql.judge import SqlBaseline
-from pytest_swarm.checks.skew.sql.recording import SqlRecording
-from pytest_swarm.checks.skew.sql.shapes import Shape
+from pytest_swarm.checks.statements import sql_check
+from pytest_swarm.checks.statements.judge import SqlBaseline
+from pytest_swarm.checks.statements.recording import SqlRecording
+from pytest_swarm.checks.statements.shapes import Shape
 from pytest_swarm.cli.dialects import FlagDialect
 from pytest_swarm.cluster.dns.ledger import check_responses
 from pytest_swarm.cluster.orchestration_log import OrchestrationRecord
@@ -63,10 +63,10 @@ from swarm_loadgen.user_file.reports import TaskError
 from swarm_loadgen.write_record import WRITES_FILE, Trial, WriteRecord
 from tests.unit.pytest_swarm.books import finished
 from tests.unit.pytest_swarm.checks.faults.healed_cluster import FAULT, HealedCluster
+from tests.unit.pytest_swarm.checks.release.schedules.under_load import test_queues_of_a_release as queues
+from tests.unit.pytest_swarm.checks.release.scripted_stack import Site
+from tests.unit.pytest_swarm.checks.release.steps.changed_code.traced_stack import TracedStack
 from tests.unit.pytest_swarm.checks.shutdown.test_after_loads import STOP
-from tests.unit.pytest_swarm.checks.sweeps import test_queues_of_a_release as queues
-from tests.unit.pytest_swarm.checks.sweeps.changed_code.traced_stack import TracedStack
-from tests.unit.pytest_swarm.checks.sweeps.scripted_stack import Site
 from tests.unit.pytest_swarm.measure.scripted_load import BEGAN, HEALTHCHECK, ScriptedLoad
 from tests.unit.pytest_swarm.rollouts import books
 from tests.unit.workloads.generator.swarm_loadgen.deploys import page, record_of

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import enum
+from collections.abc import Sequence
 from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
@@ -68,6 +69,8 @@ class Weight(enum.StrEnum):
     """A change that may be intended, or that cannot be repeated."""
     GAP = "gap"
     """A planned observation that was not made. The example says why."""
+    WITHDRAWAL = "withdrawal"
+    """The statement that some rows just before this one do not count. `attempts` is their number."""
 
 
 class Subject(Struct, frozen=True, omit_defaults=True):
@@ -118,6 +121,16 @@ def failure(state: State, subject: Subject, symptom: str, example: Example, weig
 def gap(state: State, subject: Subject, reason: str) -> Row:
     """Return the row for a planned observation that is missing."""
     return Row(state, subject, symptom=reason, example=Example(reason), weight=Weight.GAP)
+
+
+def standing(rows: Sequence[Row]) -> list[Row]:
+    """Return the rows that have not been withdrawn. A step cannot be observed again, so its rows always stand."""
+    withdrawn: set[int] = set()
+    for index, row in enumerate(rows):
+        if row.weight is Weight.WITHDRAWAL:
+            earlier = range(max(0, index - row.attempts), index)
+            withdrawn.update([index], (each for each in earlier if not rows[each].state.is_step))
+    return [row for index, row in enumerate(rows) if index not in withdrawn]
 
 
 class Judgment(enum.StrEnum):

@@ -6,7 +6,7 @@ import time
 import pytest
 
 from pytest_swarm.analysis.log_errors import failures_in
-from pytest_swarm.checks.sweeps.log_templates import Templates, words_in
+from pytest_swarm.analysis.log_templates import Templates, words_in
 
 GO = "json: cannot unmarshal string into Go struct field Order.total of type int"
 FAILED = {

@@ -13,7 +13,7 @@ from pytest_swarm.analysis.audits.shutdown import Exemption, ShutdownAudit
 from pytest_swarm.analysis.load_settings.settings import parse_settings, until_stopped
 from pytest_swarm.runtime.messages import KEYWORDS
 from pytest_swarm.verdict.conclusion import verdict_of, without_routine
-from tests.unit.pytest_swarm.checks.sweeps.changed_code.traced_stack import TracedStack
+from tests.unit.pytest_swarm.checks.release.steps.changed_code.traced_stack import TracedStack
 from tests.unit.pytest_swarm.verdict.releases import RELEASE, of_one_service, release
 from tests.unit.pytest_swarm.verdicts import audited, conclusion_of
 

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm.analysis.load_settings.settings import parse_settings
-from pytest_swarm.checks.skew.core.steps import SkewRun
-from pytest_swarm.checks.skew.replay import as_load
+from pytest_swarm.checks.release.probes.replay import as_load
+from pytest_swarm.checks.release.schedules.side_by_side.steps import SkewRun
 from pytest_swarm.cli.main import main
 from pytest_swarm.load.generator_config import build_config, builtin_workload
 from swarm_loadgen.config import Config

@@ -21,7 +21,7 @@ from pytest_swarm.analysis.findings import Code
 from pytest_swarm.session.reports import write_reports
 from pytest_swarm.verdict.conclusion import verdict_of
 from tests.unit.pytest_swarm import proofs
-from tests.unit.pytest_swarm.checks.sweeps.changed_code.traced_stack import TracedStack
+from tests.unit.pytest_swarm.checks.release.steps.changed_code.traced_stack import TracedStack
 from tests.unit.pytest_swarm.rollouts import books, failed_test, load_run, session_of
 from tests.unit.pytest_swarm.verdict.releases import RELEASE, release, three_problems
 

@@ -22,7 +22,7 @@ from pytest_swarm.verdict.conclusion import verdict_of, without_routine
 from pytest_swarm.verdict.explainer import Remark
 from pytest_swarm.verdict.problems import failing_problems
 from tests.unit.pytest_swarm import proofs
-from tests.unit.pytest_swarm.checks.sweeps.scripted_stack import Site
+from tests.unit.pytest_swarm.checks.release.scripted_stack import Site
 from tests.unit.pytest_swarm.snapshots.runs import RECORDINGS, RELEASES, diagnosed, with_faulty_shutdown
 from tests.unit.pytest_swarm.verdict import releases
 

@@ -21,7 +21,7 @@ from swarm_loadgen.user_file.reports import TASK_ERRORS_FILE, TaskError
 from swarm_loadgen.write_record import TRIAL_FILE, WRITES_FILE, Trial, WriteRecord
 from tests.unit.pytest_swarm.books import record
 from tests.unit.pytest_swarm.checks.downtime import test_acceptance as downtime
-from tests.unit.pytest_swarm.checks.sweeps.scripted_stack import Site
+from tests.unit.pytest_swarm.checks.release.scripted_stack import Site
 from tests.unit.pytest_swarm.measure.stage import Stage
 from tests.unit.pytest_swarm.snapshots.runs import RECORDINGS, RELEASES, diagnosed, with_faulty_shutdown
 from tests.unit.pytest_swarm.verdict import releases

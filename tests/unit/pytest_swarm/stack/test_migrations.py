@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_swarm.checks.skew.dormant import with_dormant_migration
+from pytest_swarm.checks.release.stages.compose.dormant import with_dormant_migration
 from pytest_swarm.cluster.compose.compose_files import resolve
 from pytest_swarm.stack.migrations import appears_to_migrate, plan_dormant
 from pytest_swarm.stack.release_plan import Member, ReleaseRequest, needed_early

@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from pytest_swarm.checks.skew.replay.site_values import site_values
+from pytest_swarm.checks.release.probes.replay.site_values import site_values
 from swarm_loadgen.masking import Mask, is_secret_name, printable, redact_text, request_values, without_runner_commands
 from swarm_loadgen.server_text import safe_location, safe_text
 

@@ -10,9 +10,9 @@ import pytest
 
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
-from pytest_swarm.checks.sweeps.generated import GeneratedRequests
-from pytest_swarm.checks.sweeps.judge import judge
-from pytest_swarm.checks.sweeps.responses import Responses
+from pytest_swarm.checks.release.judging.judge import judge
+from pytest_swarm.checks.release.probes.crawl.generated import GeneratedRequests
+from pytest_swarm.checks.release.probes.locust.responses import Responses
 from tests.unit.pytest_swarm.locust_runs import records_in
 from tests.unit.workloads.generator.swarm_loadgen.sweep.swept_site import HEAD, Handler, running, serving
 

@@ -1,0 +1,1 @@
+"""Decides which observations are failures, and what causes them, for both schedules."""

@@ -1,0 +1,1 @@
+"""Reads the logs, tables, files and jobs of a stack, and appends a row for each observation."""

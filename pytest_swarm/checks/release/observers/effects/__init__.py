@@ -1,0 +1,1 @@
+"""Counts background jobs by their effects: the rows that their workers write."""

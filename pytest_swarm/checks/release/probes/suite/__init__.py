@@ -1,0 +1,1 @@
+"""Reruns the team's tests against each combination of versions."""

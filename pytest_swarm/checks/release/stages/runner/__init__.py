@@ -1,0 +1,1 @@
+"""Runs the team's test command, and reads the result of each test."""

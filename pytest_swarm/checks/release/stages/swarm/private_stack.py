@@ -1,0 +1,208 @@
+"""Runs one version beside the stack, with fresh stores and volumes in the place of some of the stack's own.
+
+The copies find a fresh store through `/etc/hosts`, which applies from their first instruction on.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import secrets
+import time
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from pytest_swarm.analysis.audits.release.experiments import Part, PartKind
+from pytest_swarm.analysis.single_instances import STORE_PORTS
+from pytest_swarm.checks.release.stages.swarm.mixes import await_copy
+from pytest_swarm.checks.release.stages.swarm.parts import StackParts
+from pytest_swarm.cluster.lifecycle.leftovers import STACK_LABELS
+from pytest_swarm.cluster.local import Cluster
+from pytest_swarm.cluster.services.conditions import ApiObject, is_live, is_running, parse_timestamp, service_addresses
+from pytest_swarm.cluster.services.listening_ports import listening_ports
+from pytest_swarm.cluster.services.one_shot import run_once, with_command
+from pytest_swarm.cluster.services.service_copy import copy_spec
+from pytest_swarm.cluster.services.service_spec import Spec, mounts_of, pinned_image_of, with_container, with_image
+from pytest_swarm.cluster.services.submission import api_errors
+from pytest_swarm.cluster.services.task_ports import connection_tables, socket_tables
+from pytest_swarm.measure.service_load import ServiceLoad
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
+from pytest_swarm.stack.client.versions import CopyFailed
+from pytest_swarm.stack.copies import RequestPath, SwarmCopy, exit_error, node_of
+from pytest_swarm.stack.copy_specs import host_entries
+from pytest_swarm.stack.release import Release
+
+_POLL_SECONDS = 0.2
+_ADOPT = '[ ! -d "$1" ] || { chown "$(stat -Lc %u:%g "$1")" "$2" && chmod "$(stat -Lc %a "$1")" "$2"; }'
+
+
+class PrivateStack:
+    """The caller closes it. The methods raise what `sweep_errors` lists; `deadline` is on the monotonic clock."""
+
+    def __init__(
+        self,
+        cluster: Cluster,
+        release: Release,
+        load: ServiceLoad,
+        stack: StackParts,
+        fresh: Sequence[Part],
+        deadline: float,
+        *,
+        is_old: bool = False,
+    ) -> None:
+        if is_old:
+            specs = {**stack.specs, **{name: change.old_spec for name, change in release.changes.items()}}
+            helpers = [name for name in stack.helpers if name not in release.added]
+            stack = dataclasses.replace(stack, specs=specs, helpers=helpers)
+        self._is_old = is_old
+        self._cluster = cluster
+        self._release = release
+        self._load = load
+        self._stack = stack
+        self._fresh = fresh
+        self._deadline = deadline
+        self._suffix = f"fresh{secrets.token_hex(3)}"
+        self._stores = [part.name for part in fresh if part.kind is PartKind.STORE]
+        sources = [source for part in fresh for source in stack.sources[part]]
+        self._volumes = {source: f"{self._suffix}-{number}" for number, source in enumerate(sources)}
+        self._ids: dict[str, str] = {}
+        """The copies of the stores and the helpers."""
+        self._tasks: dict[str, ApiObject] = {}
+        """The copies that stand for a service of the stack."""
+        self._servers: SwarmCopy | None = None
+
+    def start(self) -> str:
+        """Start the copies in the order of a first deploy, and return the address of their entrance."""
+        stack = self._stack
+        self._adopt_owners()
+        self._start_stores([name for name in self._stores if name in stack.inner_stores])
+        self._start_stores([name for name in self._stores if name not in stack.inner_stores])
+        # Only then can these commands not reach the stack's own data.
+        is_all_fresh = len(self._fresh) == len(stack.sources) > 1
+        before, after = self._installation() if is_all_fresh else ([], [])
+        self._run(before)
+        services = [self._release.services[name] for name in stack.servers]
+        specs = {
+            service.name: self._private(stack.specs[name])
+            for name, service in zip(stack.servers, services, strict=True)
+        }
+        path = RequestPath(self._cluster, services, specs, {}, self._load.workload)
+        self._servers = servers = SwarmCopy(
+            path, f"the copy of the {'old' if self._is_old else 'new'} version", is_new=True
+        )
+        servers.start()
+        for name in stack.helpers if len(self._fresh) > 1 else ():
+            self._create(name)
+        # No request may precede the seeds, because the application may cache what it finds.
+        servers.connect(self._time_left)
+        self._tasks |= {
+            name: servers.containers[service.name].task for name, service in zip(stack.servers, services, strict=True)
+        }
+        self._adopt_owners()  # again, because Docker fills an empty volume from the image, with the image's owner
+        self._run(after)
+        await_copy(servers, self._load.entrance, self._load.workload)
+        return servers.address
+
+    def check(self) -> None:
+        """Raise CopyFailed if a server has ended, or a copy has used the stack's own store instead of a fresh one."""
+        assert self._servers is not None
+        self._servers.check()
+        tables = "".join(connection_tables(self._cluster, task) for task in self._tasks.values() if self._stores)
+        for name in self._stores:
+            store = self._release.services[name]
+            addresses = service_addresses(store.inspect(), list(filter(is_running, store.tasks())))
+            if any(f" dst={address} " in tables for address in addresses):
+                raise CopyFailed(f"a copy connected to the stack's own {name} instead of the fresh one")
+
+    def close(self) -> None:
+        """Remove the services. The volumes have the stack's label, and are removed with the stack."""
+        if self._servers is not None:
+            self._servers.close()
+        while self._ids:
+            with contextlib.suppress(*api_errors()):
+                self._cluster.api.remove_service(self._ids.popitem()[1])
+
+    @property
+    def _time_left(self) -> float:
+        return max(round(self._deadline - time.monotonic()), 1)
+
+    def _adopt_owners(self) -> None:
+        """Give each volume that replaces a bind mount the owner and the mode of that folder."""
+        for source, name in self._volumes.items():
+            for node in self._cluster.nodes:
+                if source.startswith("/") and not node.is_down:
+                    volume = node.client.api.create_volume(name, labels=dict(STACK_LABELS))
+                    node.run_command(["sh", "-c", _ADOPT, "sh", source, volume["Mountpoint"]])
+
+    def _start_stores(self, names: Sequence[str]) -> None:
+        for name in names:
+            self._create(name)
+        for name in names:
+            self._tasks[name] = self._await_store(name)
+
+    def _create(self, name: str) -> None:
+        node = node_of(self._release.services[name])
+        spec = copy_spec(self._private(self._stack.specs[name]), self._suffix, node, STACK_LABELS, {})
+        self._ids[name] = self._cluster.create_service(spec)
+
+    def _await_store(self, name: str) -> ApiObject:
+        ports = set(self._stack.store_ports[name])
+        wanted = ports & STORE_PORTS or ports
+
+        def listens() -> Done[ApiObject] | NotYet:
+            for task in self._cluster.api.tasks(filters={"service": self._ids[name]}):
+                if not is_live(task):
+                    raise exit_error(self._cluster, self._ids[name], self._stack.specs[name], task)
+                if is_running(task) and (not wanted or wanted & listening_ports(socket_tables(self._cluster, task))):
+                    return Done(task)
+            return NotYet("it accepts no connections")
+
+        return wait_until(listens, what=f"a fresh {name}", timeout=self._time_left, interval=_POLL_SECONDS)
+
+    def _installation(self) -> tuple[list[Spec], list[Spec]]:
+        """Return what a first deploy of the version runs once: before its servers start, and after that."""
+        release = self._release
+        stack = self._stack
+
+        def created(name: str) -> float:
+            return parse_timestamp(release.services[name].inspect()["CreatedAt"])
+
+        migrations = [each for each in release.migrations if each.is_command or not self._is_old]
+        changed = {migration.name for migration in migrations if not migration.is_command}
+        unchanged = [name for name in stack.one_shots if name not in changed]
+        early = [name for name in unchanged if created(name) < created(release.main)]
+        before = [stack.specs[name] for name in early]
+        for each in migrations:
+            before.append(with_image(each.spec, pinned_image_of(stack.specs[each.name])) if self._is_old else each.spec)
+        after = [stack.specs[name] for name in unchanged if name not in early]
+        seeds = self._cluster.stack_facts[self._load.service.deployment.stack].seeds
+        for command in seeds.commands:
+            node = node_of(release.services[seeds.service])
+            spec = stack.specs[seeds.service]
+            after.append(with_command(spec, command, node, replaces_entrypoint=seeds.replaces_entrypoint))
+        return before, after
+
+    def _run(self, specs: Iterable[Spec]) -> None:
+        for spec in specs:
+            ended = run_once(self._cluster, self._private(spec), self._time_left, stops_server=True)
+            if ended.failure:
+                reason = "; ".join([ended.failure, *ended.log[-1:]])
+                raise CopyFailed(f"a migration or a seed failed on the fresh stores: {reason}")
+
+    def _private(self, spec: Spec) -> Spec:
+        """Return the specification with the fresh volumes, and with the names of the copies that run so far."""
+        hosts = [
+            entry for name, task in self._tasks.items() for entry in host_entries(self._stack.specs[name], task, spec)
+        ]
+        own_hosts = spec["TaskTemplate"]["ContainerSpec"].get("Hosts") or ()
+        return with_container(spec, Hosts=[*hosts, *own_hosts], Mounts=list(_fresh_mounts(spec, self._volumes)))
+
+
+def _fresh_mounts(spec: Spec, volumes: Mapping[str, str]) -> Iterator[Spec]:
+    for mount in mounts_of(spec):
+        if mount.get("Source") not in volumes:
+            yield mount
+            continue
+        # A driver's options may name the stack's own folder.
+        options = {"Labels": STACK_LABELS, "NoCopy": bool((mount.get("VolumeOptions") or {}).get("NoCopy"))}
+        kept = {"Target": mount["Target"], "ReadOnly": bool(mount.get("ReadOnly"))}
+        yield {"Type": "volume", "Source": volumes[mount["Source"]], "VolumeOptions": options, **kept}

@@ -1,0 +1,137 @@
+"""Gives the jobs of some workers to private copies of them, while the stack's own tasks are paused."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator, Mapping, Sequence
+
+from pytest_swarm.checks.release.observers.jobs.brokers.rabbitmq_consumers import EarlierConsumers
+from pytest_swarm.checks.release.observers.jobs.job_watch import JobWatch
+from pytest_swarm.checks.release.stages.swarm.containers import (
+    WorkerContainer,
+    containers_of,
+    is_any_busy,
+    pause,
+    resume,
+)
+from pytest_swarm.cluster.lifecycle.leftovers import STACK_LABELS
+from pytest_swarm.cluster.local import Cluster
+from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_log
+from pytest_swarm.cluster.services.conditions import is_live, is_running
+from pytest_swarm.cluster.services.service_copy import copy_spec
+from pytest_swarm.cluster.services.service_spec import Spec
+from pytest_swarm.cluster.services.submission import api_errors
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
+from pytest_swarm.stack.client.versions import START_SECONDS
+from pytest_swarm.stack.copies import exit_error, node_of
+from pytest_swarm.stack.release import Release
+
+_BUSY_SECONDS = 10.0
+_BOOT_SECONDS = 30.0
+_POLL_SECONDS = 0.2
+
+
+class WorkerCopies:
+    """One copy of each service in `specs`. The methods raise CopyFailed, and the engine's errors."""
+
+    def __init__(
+        self, cluster: Cluster, release: Release, jobs: JobWatch, specs: Mapping[str, Spec], suffix: str = "copy"
+    ) -> None:
+        self._cluster = cluster
+        self._release = release
+        self._jobs = jobs
+        self._specs = specs
+        self._suffix = suffix
+        self._services: dict[str, str] = {}
+        self._paused: list[WorkerContainer] = []
+        self.containers: dict[str, WorkerContainer] = {}
+        self.consumers = [EarlierConsumers(broker) for broker in jobs.brokers.pushing.values() if specs]
+
+    @contextlib.contextmanager
+    def running(self) -> Iterator[None]:
+        with contextlib.ExitStack() as cleanup:
+            if self._specs:
+                self._start(cleanup)
+            yield
+
+    def check(self) -> Done[None] | NotYet:
+        """Return whether all copies have started. Raises CopyFailed if one has ended."""
+        for name, key in self._services.items():
+            tasks = self._cluster.api.tasks(filters={"service": key})
+            if ended := [task for task in tasks if not is_live(task)]:
+                raise exit_error(self._cluster, key, self._specs[name], ended[0])
+            if not any(map(is_running, tasks)):
+                return NotYet(f"the copy of {name} has not started")
+        return Done(None)
+
+    def release_locks(self) -> None:
+        """Let the paused workers run for a moment. One may have been paused in a transaction that blocks requests."""
+        if self._paused:
+            self._jobs.end_pause()
+            resume(self._paused)
+            _wait_while_busy(self._paused)
+            self._pause()
+
+    def resume(self) -> None:
+        self._jobs.end_pause()
+        resume(self._paused)
+        self._paused = []
+
+    def _start(self, cleanup: contextlib.ExitStack) -> None:
+        services = self._release.services
+        for earlier in self.consumers:
+            earlier.remember()
+        cleanup.callback(self._remove)
+        for name, spec in self._specs.items():
+            private = copy_spec(spec, self._suffix, node_of(services[name]), STACK_LABELS, {})
+            self._services[name] = self._cluster.create_service(private)
+            self._jobs.add_copy(self._services[name], name)
+        own = containers_of(self._cluster, [services[name].id for name in self._specs])
+        _wait_while_busy(own)
+        wait_until(self.check, what="the copies of the workers", timeout=START_SECONDS * self._cluster.limit_factor)
+        for name, key in self._services.items():
+            for container in containers_of(self._cluster, [key]):
+                self.containers[name] = container
+        with contextlib.suppress(DeadlineExceeded):  # the ledger shows a copy that takes no job
+            wait_until(self._have_booted, what="the copies to boot", timeout=_BOOT_SECONDS, interval=_POLL_SECONDS)
+        for earlier in self.consumers:
+            cleanup.enter_context(earlier.suspended())
+        # As late as possible, because a paused task fails its healthcheck.
+        self._paused = own
+        cleanup.callback(self.resume)
+        self._pause()
+
+    def _have_booted(self) -> Done[None] | NotYet:
+        self.check()
+        self._jobs.refresh()
+        consuming = {task.id for task in self._jobs.consumers.values()}
+        booting = {name: copy for name, copy in self.containers.items() if copy.task not in consuming}
+        if not self._jobs.broker_workers.isdisjoint(booting) or is_any_busy(list(booting.values())):
+            return NotYet("they take no jobs yet")
+        return Done(None)
+
+    def _pause(self) -> None:
+        pause(self._paused)
+        self._jobs.withhold_from(self._specs)
+
+    def _remove(self) -> None:
+        """Kill the copies, keep their logs, and remove their services."""
+        for copy in self.containers.values():
+            # A graceful stop would take jobs of the next state.
+            with contextlib.suppress(*api_errors(RuntimeError)):  # it has ended
+                copy.signal_all("KILL")
+        self._jobs.refresh()
+        while self._services:
+            name, key = self._services.popitem()
+            keep_log(self._cluster, LoggedService(key, self._specs[name], "copy"))
+            # A service that remains has the stack's label, and is removed with the stack.
+            with contextlib.suppress(*api_errors()):
+                self._cluster.api.remove_service(key)
+
+
+def _wait_while_busy(containers: Sequence[WorkerContainer]) -> None:
+    def is_idle() -> Done[None] | NotYet:
+        return NotYet("they use the CPU") if is_any_busy(containers) else Done(None)
+
+    with contextlib.suppress(DeadlineExceeded):  # some workers are never idle
+        wait_until(is_idle, what="the workers to finish their jobs", timeout=_BUSY_SECONDS, interval=0)

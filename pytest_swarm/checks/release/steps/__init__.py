@@ -1,0 +1,1 @@
+"""The checks that follow the load, each with private copies of the services."""

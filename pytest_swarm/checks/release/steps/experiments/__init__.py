@@ -1,0 +1,5 @@
+"""The experiments: change one thing, and run a failing Locust task again.
+
+`judging/experiment_decisions.py` chooses each experiment, and draws the conclusion from their results.
+`investigator.py` runs them on private stacks, in which some of the parts that keep state are fresh.
+"""

@@ -1,0 +1,14 @@
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.checks.release.observers.tables import TableGrowth
+
+
+def test_a_table_that_stops_gaining_rows_is_named_unless_it_is_a_queue():
+    history = {"mails": (1, 3, 9, 9), "orders": (1, 3, 9, 11), "jobs": (0, 2, 0, 0), "users": (5, 5, 5, 5)}
+    counts = ({table: rows[turn] for table, rows in history.items()} for turn in range(4))
+    growth = TableGrowth(lambda: next(counts))
+
+    for state in (State.OLD, State.NEW):
+        growth.begin()
+        rows = growth.end(state)
+
+    assert [row.subject.name for row in rows if row.failures] == ["mails"]

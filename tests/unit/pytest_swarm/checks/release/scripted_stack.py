@@ -1,0 +1,429 @@
+"""Runs the real sweeps, log archive, judge, budget and verdict on a scripted web service and worker.
+
+The cluster, the broker, the copies, Locust and the clock are fakes.
+"""
+
+import contextlib
+import dataclasses
+import datetime
+import functools
+import itertools
+import time
+from pathlib import Path
+from types import SimpleNamespace as Fake
+
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.release.experiments import Part, PartKind
+from pytest_swarm.analysis.audits.release.jobs import WorkerStop
+from pytest_swarm.analysis.audits.release.release import ReleaseAudit, ReleasedService
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.analysis.guards import Control, LoadOutput
+from pytest_swarm.analysis.ledger import balance
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.analysis.phases import Operation, split_into_phases
+from pytest_swarm.checks.registry import checks_for
+from pytest_swarm.checks.release.observers import container_files, service_roles, stack_logs
+from pytest_swarm.checks.release.observers.container_files import ContainerFiles
+from pytest_swarm.checks.release.observers.emptied_stores import StoreReading
+from pytest_swarm.checks.release.observers.jobs import background, job_watch
+from pytest_swarm.checks.release.observers.jobs.brokers.probe.job import Fate, Job
+from pytest_swarm.checks.release.observers.jobs.ledger import StackTask
+from pytest_swarm.checks.release.schedules.under_load import after_load, check, sweeps
+from pytest_swarm.checks.release.stages.swarm import mixes, worker_copies
+from pytest_swarm.checks.release.stages.swarm.call_graph import CallGraph
+from pytest_swarm.cluster.logs.log_archive import LogArchive, bounded_log
+from pytest_swarm.cluster.logs.log_files import LogSource
+from pytest_swarm.measure.check import EndedLoad
+from pytest_swarm.measure.measurement import result_of
+from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation
+from pytest_swarm.runtime import clock
+from pytest_swarm.runtime.messages import KEYWORDS
+from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.stack import copies
+from pytest_swarm.stack.client.versions import CopyFailed
+from pytest_swarm.verdict.conclusion import verdict_of
+from pytest_swarm.verdict.model import Step as ReleaseStep
+from swarm_loadgen.json_shape import json_shape
+from swarm_loadgen.masking import Mask
+from swarm_loadgen.record import ClientRecord, Shape
+from swarm_loadgen.sweep.messages import Generated, Result, Revisit, Step
+from tests.unit.pytest_swarm.books import busy_samples
+
+TASKS = ("list", "export")
+
+
+def nothing(*_, **__):
+    pass
+
+
+def record(path, response=200, at=0.0, seconds=0.01):
+    """`response` is a status, or the JSON body of a success."""
+    status = response if isinstance(response, int) else 200
+    shape, values = (Shape(), "") if isinstance(response, int) else json_shape(response, Mask())
+    fields = {
+        "status": status,
+        "shape": shape,
+        "values": values,
+        "finished": at + seconds,
+        "finished_monotonic": seconds,
+    }
+    return ClientRecord(
+        str(at), "", at, 0.0, path=path, request_class="answered" if status < 400 else "http-error", **fields
+    )
+
+
+class Locust:
+    def __init__(self, site, tasks):
+        self.site = site
+        self.tasks = [f"Agent.{task}" for task in tasks]
+        self.started = {}
+
+    def send(self, order):
+        self.order = order
+
+    def receive(self):
+        site = self.site
+        state = State.OLD_WEB if self.order.target else State.OLD_WORKERS if site.has_worker_copy else site.live
+        if self.order.target == "new copy:80" or (site.worker_copy == "new worker" and site.has_worker_copy):
+            state = State.NEW_COPIES
+        elif self.order.target and site.has_worker_copy:
+            state = State.OLD_COPIES
+        if self.order.crawls:
+            return self._crawl(state)
+        if self.order.target.startswith("old"):
+            return Result(1, self.tasks, steps=self._steps(self._respond_in_control, "copy"))
+        if self.order.target.startswith("fresh"):
+            return Result(1, self.tasks, steps=self._steps(self._respond_in_experiment, "copy"))
+        steps = self._steps(functools.partial(site.respond, state), state)
+        paths = ["/tickets/7", "/app.js", *(["/new.js"] if site.has_new_script and site.live is State.NEW else [])]
+        revisits = []
+        for number, path in enumerate(paths if self.order.revisits else []):
+            response = record(path, site.respond(state, path, None))
+            revisits.append(Revisit(number, "Agent.list", path if number else "", response, path, path == "/new.js"))
+        sent = [each for step in steps for each in step.records] + [revisit.record for revisit in revisits]
+        has_failure = any(each.status >= 500 for each in sent)
+        if state is State.NEW and site.hangs_on_new and has_failure:
+            site.records += [record("/list", 500, at=site.advance()) for _ in range(site.hangs_on_new)]
+            site.advance(60)
+        if steps:
+            site.write_logs(state)
+            site.enqueue(state, site.jobs(state))
+        return Result(1, self.tasks, steps=steps, revisits=revisits)
+
+    def _crawl(self, state):
+        links = self.site.links(state)
+        if any(status >= 500 for status in links.values()):
+            self.site.write_line("web", "old" if state.has_old_server else "new", "KeyError: 'total'")
+        generated = [Generated(record(path, links[path]), path in self.site.links(State.OLD)) for path in links]
+        return Result(1, (), generated=generated, reached_limit=self.site.crawl_limit)
+
+    def _steps(self, respond, place):
+        steps = []
+        for cohort, task in itertools.product(self.order.cohorts, self.tasks):
+            if task not in self.order.skipped:
+                path = self.site.path(task.partition(".")[2])
+                records = [record(path, respond(path, self.started.setdefault(cohort, place)))]
+                steps.append(Step(cohort, task, [*records, *self._posts(task, path)]))
+        return steps
+
+    def _posts(self, task, path):
+        if self.site.form:
+            targets = self.order.target, self.order.second_target if task in self.order.switches else self.order.target
+            is_old = [target == "copy:80" or self.site.live is not State.NEW for target in targets]
+            status = self.site.form(*("old" if old else "new" for old in is_old))
+            yield dataclasses.replace(record(path, status), method="POST")
+
+    def _respond_in_experiment(self, path, started):
+        if self.site.in_experiment is None:
+            return self.site.respond(State.NEW, path, State.NEW)
+        return self.site.in_experiment(set(self.order.target.split()[1:]), path, started)
+
+    def _respond_in_control(self, path, _):
+        return self.site.in_control(set(self.order.target.split()[1:]), path)
+
+
+@dataclasses.dataclass
+class Site:
+    patch: object
+    respond: object = lambda *_: 200
+    """Gets the state, the path, and the state in which the user has started."""
+    log: object = lambda _: ()
+    """Returns the services and the lines that they log in one sweep of a state, or during the update."""
+    path: object = lambda task: f"/{task}"
+    tasks: tuple = TASKS
+    old_tasks: tuple = ()
+    mode: dict = dataclasses.field(default_factory=lambda: {"Replicated": {"Replicas": 2}})
+    table: object = lambda _: 50
+    keeps_new_files: bool = True
+    written: str = ""
+    """A file that the old web service writes in its container."""
+    new_files: tuple = ()
+    """The files that the new one writes in its container."""
+    flushes: object = lambda _: 0
+    """Returns how often the store `cache` has been emptied by a state."""
+    parts: tuple = (Part(PartKind.TASKS), Part(PartKind.STORE, "cache"), Part(PartKind.STORE, "db", needs_setup=True))
+    in_experiment: object = None
+    """As `respond`, with the names of the fresh parts in place of the state. By default, they change nothing."""
+    in_control: object = lambda *_: 200
+    """The old version in an experiment. Gets the names of the fresh parts, and the path."""
+    form: object = None
+    """If it is set, each task also posts a form. Gets the versions of the page and the post, and returns a status."""
+    links: object = None
+    """If it is set, the sweeps crawl. Gets the state, and returns the status of each link."""
+    crawl_limit: str = ""
+    has_migration: bool = True
+    unstartable: tuple = ()
+    """The services and versions whose copies exit at their start after the release, such as "old web"."""
+    allows_one_copy: bool = False
+    """Whether a copy of the web service holds a resource until it has exited, so that no other one starts."""
+    has_new_script: bool = False
+    """Whether the pages of the new version load /new.js."""
+    worker_copy_state: str = "running"
+    slowest_in_update: float = 0.01
+    jobs: object = lambda _: ["finished"]
+    """Returns the fates of the jobs of one sweep of a state."""
+    queues: object = lambda _: {}
+    unread: dict = dataclasses.field(default_factory=dict)
+    listening: tuple = ("web",)
+    calls: tuple = ()
+    hangs_on_new: int = 0
+    """The requests that the load loses during each failing sweep of the new version, which then takes a minute."""
+    paused_worker_takes: int = 0
+    cut_by_update: int = 0
+    busy_seconds: range = range(0)
+    """When the machine is short of CPU, counted from the start of the update."""
+    schema: object = None
+    stop: dict = dataclasses.field(default_factory=dict)
+
+    def __post_init__(self):
+        self.enqueued = []
+        self.private_stacks = []
+        self.closed = []
+        self.workers = {version: StackTask(version, "worker", version) for version in ("old", "new")}
+        self.time = 1.8e9
+        self.live = State.OLD
+        self.has_worker_copy = False
+        self.worker_copy = ""
+        self.worker_copies = 0
+        self.copies = []
+        """The copies of the web service that have not exited."""
+        self.lines = {}
+        self.services = {name: self._service(name) for name in ("web", "worker")}
+        self.cluster = Fake(
+            progress=Progress(None),
+            operations=[],
+            operations_in_progress=[],
+            confidential=set(),
+            limit_factor=1,
+            log_archive=LogArchive(),
+            create_service=self._copy_worker,
+            api=Fake(
+                tasks=lambda filters: [
+                    _task("failed" if self.worker_copy in self.unstartable else self.worker_copy_state)
+                ],
+                remove_service=lambda _: setattr(self, "has_worker_copy", False),
+            ),
+        )
+
+    def release(self, budget="lost=0", after_users=nothing, in_update=nothing):
+        self._replace_the_cluster()
+        limits = Budget.parse(budget) if budget else Budget()
+        config = MeasureConfig("test_release", Path(), limits)
+        settings = LoadSettings(locustfile=Path("locustfile.py"), crawl=bool(self.links))
+        records = self.records = [record("/", at=self.advance(0.1)) for _ in range(5)]
+        generator = Fake(
+            sweeps=Locust(self, self.tasks), outside_duration=contextlib.nullcontext, reader=Fake(records=records.copy)
+        )
+        web = self.services["web"]
+        load = Fake(
+            swarm=self.cluster, service=web, entrance=web, workload=settings, config=config, generator=generator
+        )
+        changes = {
+            name: Fake(service=service, old_spec=self._spec(name, "old"), new_spec=self._spec(name, "new"))
+            for name, service in self.services.items()
+        }
+        release = Fake(
+            swarm=self.cluster,
+            services=self.services,
+            main="web",
+            changes=changes,
+            added={},
+            is_held=False,
+            names=None,
+            migrations=self.has_migration,
+        )
+        tables = Fake(row_counts=lambda: {"tickets": self.table(self.live)}, may_break_old_version=lambda: False)
+        tables.schemas = None
+        tables.expire_rows = nothing
+        self.sweeps = check.SweepsCheck(tables, None)
+        self.sweeps._load = load
+        if self.old_tasks:
+            self.sweeps._old_file = Fake(channel=Locust(self, self.old_tasks), stop=nothing)
+        operations = self.cluster.operations
+
+        self.sweeps.on_state(release, State.OLD)
+        if self.has_migration:
+            operations.append(Operation("migration", self.advance(1), self.advance(1)))
+            self.live = State.MIGRATED
+            self.needs_no_pause = self.sweeps.on_state(release, self.live)
+        began = self.advance(1)
+        self.sweeps._observers = Fake(cpu=Fake(samples=busy_samples(began + second for second in self.busy_seconds)))
+        records.append(record("/", at=self.advance(), seconds=self.slowest_in_update))
+        self.write_logs(State.UPDATE)
+        self.enqueue(State.UPDATE, ["running"] * self.cut_by_update)
+        self.workers["old"].ended = self.advance()
+        in_update()
+        operations.append(Operation("update", began, self.advance(5)))
+        self.live = State.NEW
+        self.sweeps.on_state(release, self.live)
+        after_users()
+        self.sweeps.after_users()
+
+        ledger = balance(records, [], split_into_phases(1.8e9, self.time + 60, operations), len(records))
+        ended = self.sweeps.before_diagnosis(
+            EndedLoad(
+                output=LoadOutput(records, len(records), 0, Control(1, 0, 0.0)),
+                ledger=ledger,
+                ledger_of=lambda _: ledger,
+                operations=operations,
+                audits=Audits(schema=self.schema),
+            )
+        )
+        self.audit = ended.audits.sweeps
+        self.rows = ended.rows
+        released = ReleaseAudit(services=tuple(ReleasedService(name, "shop:old", "shop:new") for name in changes))
+        audits = Audits(release=released, sweeps=self.audit, schema=self.schema)
+        observed = Observation(settings, ledger, operations, None, audits=audits)
+        result = result_of(observed, config, ChangeOutcome(), checks_for(settings))
+        self.result = dataclasses.replace(result, measures_update=True)
+        self.conclusion, self.problems = verdict_of(self.result, KEYWORDS)
+        self.rollout, self.rollback = (self.conclusion.safety[step] for step in ReleaseStep)
+        self.messages = [problem.message for problem in self.audit.problems]
+        return self
+
+    def grid(self):
+        return {row.name: (" ".join(row.cells.values()), row.not_judged) for row in self.audit.tasks}
+
+    def advance(self, seconds=0.001):
+        self.time += seconds
+        return self.time
+
+    def enqueue(self, state, fates):
+        for fate in fates:
+            is_diverted = state is State.OLD_WORKERS and self.paused_worker_takes > 0
+            self.paused_worker_takes -= is_diverted
+            worker = "new" if state.versions.are_workers_new or is_diverted else "old"
+            number, now = len(self.enqueued) + 1, self.advance()
+            self.enqueued.append(("redis", Job(number, number, "mail", Fate(fate), now, now, now, consumer=worker)))
+
+    def _stop_workers(self, *arguments):
+        seen = {"signal": "SIGTERM", "grace_seconds": 10, "exit_seconds": 2, "handles_signal": True}
+        seen |= {"program": "celery", "was_killed": False, "outcome": "finished"}
+        arguments[-1].stops["worker"] = WorkerStop(service="worker", **(seen | self.stop))
+
+    def write_logs(self, state):
+        for service, line in self.log(state):
+            is_new = state.versions.is_web_new if service == "web" else state.versions.are_workers_new
+            self.write_line(service, "new" if is_new else "old", line, "copy" if state.is_mix and not is_new else "")
+
+    def write_line(self, service, version, line, role=""):
+        stamp = datetime.datetime.fromtimestamp(self.advance(), datetime.UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+        number = self.worker_copies if role and service == "worker" else ""
+        self.lines.setdefault((service, version, role, number), []).append(f"{stamp} {line}")
+
+    def _replace_the_cluster(self):
+        replace = self.patch.setattr
+        brokers = Fake(problems=self.unread, pushing={}, begin_period=nothing, withhold_jobs=nothing, close=nothing)
+        brokers.queues = lambda **_: self.queues(self.live)
+        brokers.flushes = dict
+        brokers.services = {"redis"}
+        brokers.jobs = self.enqueued.copy
+        brokers.tables = Fake(is_searching=False, names=[])
+        brokers.reached_limits = []
+        brokers.consumers = lambda: {"old": 0.0}
+        tasks = Fake(
+            tasks=self.workers, clients=self.workers, mentions={}, copies={}, refresh=nothing, identify=nothing
+        )
+        written = iter([{}, {self.written: "web"} if self.written else {}, {}, dict.fromkeys(self.new_files, "web")])
+        lasting = dict.fromkeys(self.new_files if self.keeps_new_files else (), "web")
+        replace(time, "sleep", self.advance)
+        replace(background, "wait_until", functools.partial(background.wait_until, sleep=self.advance))
+        replace(clock, "now", self.advance)
+        for module in (service_roles, mixes):
+            replace(module, "listens", lambda _, service: service.name in self.listening)
+        for module in (after_load, mixes):
+            replace(module, "observe_calls", lambda _: CallGraph(self.calls))
+        for module in (service_roles, sweeps, worker_copies):
+            replace(module, "containers_of", lambda *_: [])
+        replace(service_roles, "gets_requests", lambda _, service: service.name == "web")
+        replace(job_watch, "ReleaseTasks", lambda _: tasks)
+        replace(after_load, "await_removed_copies", self._await_removed_copies)
+        replace(after_load, "stop_workers", self._stop_workers)
+        replace(check, "has_local_network", lambda _: True)
+        replace(sweeps, "Brokers", lambda *_: brokers)
+        replace(mixes, "SwarmCopy", self._copy)
+        replace(mixes, "request_path", lambda *_: mixes.RequestPath(self.cluster, [self.services["web"]], {}, {}, None))
+        replace(mixes, "published_port", lambda *_: 80)
+        replace(worker_copies, "keep_log", self._read_logs)
+        replace(stack_logs, "read_logs", self._read_logs)
+        replace(copies, "read_lines", lambda *_: [])
+        replace(ContainerFiles, "_added", lambda _: next(written, lasting))
+        replace(container_files, "_TEMPORARY_SECONDS", 0)
+        readings = Fake(read=lambda: {"cache": StoreReading("task", self.flushes(self.live), is_durable=False)})
+        replace(sweeps, "StoreReader", lambda *_: readings)
+        replace(after_load, "name_in_stack", lambda service: service.name)
+        replace(after_load, "find_parts", lambda *_: Fake(sources=self.parts))
+        replace(after_load, "PrivateStack", self._private_stack)
+
+    def _private_stack(self, *arguments, is_old=False):
+        names = [part.name or "tasks" for part in arguments[-2]]
+        if is_old:
+            return Fake(start=lambda: " ".join(["old", *names]), check=nothing, close=nothing)
+        self.private_stacks.append(names)
+        return Fake(start=lambda: " ".join(["fresh", *names]), check=nothing, close=lambda: self.closed.append(names))
+
+    def _copy(self, path, *_, **__):
+        name = "old web" if path.new_specs else "new web"
+
+        def ready(*_):
+            if self.live is not State.OLD and name in self.unstartable:
+                raise CopyFailed("Can't locate revision", has_exited=True, crashed="web")
+            if self.allows_one_copy and self.copies[0] is not copy:
+                raise CopyFailed("the lock is held", has_exited=True, crashed="web")
+
+        copy = Fake(ready=ready, check=nothing, was_reached=lambda: True, address="copy:80", is_removed=False)
+        copy.address = "copy:80" if path.new_specs or self.live is not State.NEW else "new copy:80"
+        copy.start = lambda: self.copies.append(copy)
+        copy.close = lambda: setattr(copy, "is_removed", True)
+        return copy
+
+    def _await_removed_copies(self, _):
+        self.copies = [copy for copy in self.copies if not copy.is_removed]
+
+    def _copy_worker(self, spec):
+        self.has_worker_copy = True
+        self.worker_copies += 1
+        self.worker_copy_state = "running"
+        self.worker_copy = f"{spec['TaskTemplate']['ContainerSpec']['Image'].partition(':')[2]} worker"
+
+    def _spec(self, name, version):
+        return {"Name": name, "Mode": self.mode, "TaskTemplate": {"ContainerSpec": {"Image": f"shop:{version}"}}}
+
+    def _service(self, name):
+        def inspect():
+            return {"Spec": self._spec(name, "new" if self.live is State.NEW else "old")}
+
+        service = Fake(name=name, id=name, transitions=[], deployment=Fake(stack=""), inspect=inspect)
+        service.tasks = lambda: [_task()]
+        service.wait_converged = nothing
+        return service
+
+    def _read_logs(self, *_):
+        for (name, version, role, number), lines in self.lines.items():
+            source = LogSource(name, name, f"tasks/{name}{version}{role}{number}", self._spec(name, version), role)
+            self.cluster.log_archive.add([bounded_log(source, lines)])
+
+
+def _task(state="running"):
+    return {"NodeID": "n1", "DesiredState": "running" if state == "running" else "shutdown", "Status": {"State": state}}
