@@ -205,6 +205,6 @@ class Draft(Harm):
     """The lines that follow those of its fix. They replace the line for its budget keys."""
 
     def amend_fix(self, fix: str, settings: Sequence[Fix]) -> None:
-        """Reconcile its fix with that of another problem."""
+        """Adapt its fix to that of another problem. Only the check whose claim has won may do so."""
         if self.claim.proof:
             self.claim = self.claim.proven_by(self.claim.proof.with_fix(fix, settings))

@@ -83,9 +83,8 @@ class Explainer:
         """Return what this check knows about the harms of all checks. It must not change them."""
         return ()
 
-    def complete(self, run: ExplainedRun, drafts: list[Draft], dialect: Dialect) -> list[Draft]:
-        """Return the judged drafts that the budget counts, with further evidence and the ways to accept them."""
-        return drafts
+    def complete(self, run: ExplainedRun, drafts: Sequence[Draft], dialect: Dialect) -> None:
+        """Add evidence, and the ways to accept them, to the judged problems. It may adapt only its own check's fix."""
 
     def summary(self, run: ExplainedRun, titles: Sequence[str], dialect: Dialect) -> str:
         """Return the verdict in one line, if the number of lost requests is not the run's result."""

@@ -73,7 +73,7 @@ class OrchestrationExplainer(Explainer):
             proof = Source.TASKS("seen", loss.seen).with_fix(loss.advice, () if loss.downtime else loss.fixes)
             yield OrchestrationProblem.HIDDEN_LOSS(loss.service, proof, steps={Step.ROLLOUT}, keys={HIDDEN_KEY})
 
-    def complete(self, run: ExplainedRun, drafts: list[Draft], dialect: Dialect) -> list[Draft]:
+    def complete(self, run: ExplainedRun, drafts: Sequence[Draft], dialect: Dialect) -> None:
         for loss, draft in itertools.product(_failing_hidden_losses(run), drafts):
             if draft.claim.cause != (OrchestrationProblem.HIDDEN_LOSS, loss.service):
                 continue
@@ -81,7 +81,6 @@ class OrchestrationExplainer(Explainer):
                 draft.acceptance = [Fix(instruction=line_that_accepts(dict([loss.downtime]), run, dialect))]
             if HIDDEN_KEY not in run.budget.limits:
                 draft.accepted_by = f"{dialect.option_prefix}engine=swarmd, if you deploy with swarmd"
-        return drafts
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         if run.audits.orchestration:

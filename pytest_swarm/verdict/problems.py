@@ -111,12 +111,15 @@ def causes_of(run: ExplainedRun) -> tuple[LossCause, ...]:
 
 
 def _drafts(run: ExplainedRun, dialect: Dialect) -> list[Draft]:
-    drafts = list(_without_expected(judged(run), run))
-    for draft in drafts:
+    # A run whose engine has crashed says nothing about its services, so there is nothing to judge.
+    if any(finding.kind is Code.ENGINE_CRASHED for finding in run.findings):
+        return list(_doubts(run))
+    counted = list(_without_expected(judged(run), run))
+    for draft in counted:
         describe_losses(draft, run)
-    drafts = [*drafts, *_doubts(run), *_limits(run, drafts, dialect)]
+    drafts = (*counted, *_doubts(run), *_limits(run, counted, dialect))
     for explainer in run.explainers:
-        drafts = explainer.complete(run, drafts, dialect)
+        explainer.complete(run, drafts, dialect)
     return sorted(drafts, key=lambda draft: (draft.rank, -len(draft.losses) if draft.rank is Rank.LOSSES else 0))
 
 

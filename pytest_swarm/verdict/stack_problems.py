@@ -12,7 +12,6 @@ from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.known_errors import rejects_rows
 from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
-from pytest_swarm.analysis.findings import Code
 from pytest_swarm.analysis.log_errors import relevant_line
 from pytest_swarm.analysis.operation_kinds import OperationKind, operation_name
 from pytest_swarm.analysis.phases import Operation, describe_period, of_kind
@@ -111,13 +110,10 @@ class ServicesExplainer(Explainer):
             step.has_failed_step = True
             yield step
 
-    def complete(self, run: ExplainedRun, drafts: list[Draft], dialect: Dialect) -> list[Draft]:
-        if any(finding.kind is Code.ENGINE_CRASHED for finding in run.findings):
-            return [draft for draft in drafts if draft.kind is Code.ENGINE_CRASHED]
+    def complete(self, run: ExplainedRun, drafts: Sequence[Draft], dialect: Dialect) -> None:
         for draft in drafts:
             if draft.has_failed_step and draft.keys:
                 draft.add("step", f"the {_last_step(run)} failed")
-        return drafts
 
     def claims(self, run: ExplainedRun, harms: Sequence[Harm]) -> Iterator[Consequence]:
         """A version that cannot run is the cause of a failed step, and the downtime since then is its effect."""

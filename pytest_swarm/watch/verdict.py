@@ -11,7 +11,7 @@ from pytest_swarm.analysis.findings import Code, FindingKind
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.resolution import resolution_line
 from pytest_swarm.runtime.messages import Dialect
-from pytest_swarm.verdict.claims import Claim, Draft, Harm, ProblemKind, Rank
+from pytest_swarm.verdict.claims import Claim, Consequence, Draft, Harm, ProblemKind, Rank
 from pytest_swarm.verdict.clients import asset_count, broken_asset_lines, format_duration, keep_alive_lines
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.loss_problems import LossProblem
@@ -70,14 +70,20 @@ class DeployExplainer(Explainer):
             yield DeployProblem.INTERRUPTED(proof=None if change.undo else Source.EXITS("command", change.command))
         elif change.exit_status and not change.was_interrupted:
             yield DeployProblem.COMMAND_FAILED(change.exit_status)
+        # A limit that broke while the deploy ran may hold for the whole run, as a percentile does.
+        if change.undo and not run.broken:
+            yield Harm(DeployProblem.UNDONE.claim().citing("limit", *map(str, change.undo.broken)))
 
-    def claims(self, run: ExplainedRun, harms: Sequence[Harm]) -> Iterator[Claim]:
+    def claims(self, run: ExplainedRun, harms: Sequence[Harm]) -> Iterator[Claim | Consequence]:
+        undone = [harm for harm in harms if harm.kind is DeployProblem.UNDONE]
+        if reason := next((harm for harm in harms if harm not in undone), None):
+            yield Consequence(reason, None, undone)
         for harm in harms:
             if harm.kind is LossProblem.UNAVAILABLE and are_partial_refusals(harm.losses, run.ledger.entries):
                 assert harm.claim.proof is not None
                 yield DeployProblem.PARTLY_REFUSED.claim(proof=harm.claim.proof.with_fix("")).about(harm)
 
-    def complete(self, run: ExplainedRun, drafts: list[Draft], dialect: Dialect) -> list[Draft]:
+    def complete(self, run: ExplainedRun, drafts: Sequence[Draft], dialect: Dialect) -> None:
         """Add the downtime, and what makes an unproven run count."""
         losing = sorted((draft for draft in drafts if draft.losses), key=lambda draft: -len(draft.losses))
         if losing:
@@ -87,11 +93,6 @@ class DeployExplainer(Explainer):
                 draft.add("assets", *broken_asset_lines(_assets(run)))
             if isinstance(draft.kind, FindingKind) and draft.kind in _FIXES:
                 draft.when_to_accept.append(_fix(draft.kind, run.ledger))
-        if run.change.undo and not drafts:
-            # A limit that broke while the deploy ran may hold for the whole run, as a percentile does.
-            drafts = [Draft(DeployProblem.UNDONE.claim())]
-            drafts[0].add("limit", *map(str, run.change.undo.broken))
-        return drafts
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         yield Section.SUBJECT(_subject(run))

@@ -46,7 +46,7 @@ class DowntimeExplainer(Explainer):
                     harm
                 )
 
-    def complete(self, run: ExplainedRun, drafts: list[Draft], dialect: Dialect) -> list[Draft]:
+    def complete(self, run: ExplainedRun, drafts: Sequence[Draft], dialect: Dialect) -> None:
         needed = _needing_a_limit(run)
         explained = [(draft, own) for draft in drafts if (own := _restarts_behind(draft, run))]
         if not explained and (draft := _other_effect(drafts, needed, run)):
@@ -58,7 +58,6 @@ class DowntimeExplainer(Explainer):
                 line = line_that_accepts({each.service: each.seconds for each in needed}, run, dialect)
                 draft.when_to_accept += [] if draft.fix else ["Shorten the downtime, or accept it:"]
                 draft.acceptance = [Fix(instruction=line, is_alternative=bool(draft.settings))]
-        return drafts
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         audit = _audit_of(run)

@@ -97,14 +97,13 @@ class FaultsExplainer(Explainer):
             if own.kind in _OF_THE_APPLICATION:
                 yield Consequence(own, Source.OUTAGES, _lasting_losses(own, run, harms))
 
-    def complete(self, run: ExplainedRun, drafts: list[Draft], dialect: Dialect) -> list[Draft]:
+    def complete(self, run: ExplainedRun, drafts: Sequence[Draft], dialect: Dialect) -> None:
         """Name the preceding fault, and the setting with which this history of a search would only warn."""
         for draft in drafts:
             _add_preceding_fault(draft, run)
         is_strict_search = run.budget.defaults.get(VIOLATIONS_KEY) == 0
         if is_strict_search and drafts and all(_is_harmless(draft, run) for draft in drafts):
             drafts[0].when_to_accept.append(_ONLY_A_WARNING)
-        return drafts
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         losses = run.audits.expected_losses

@@ -54,7 +54,7 @@ class LocustfileExplainer(Explainer):
                     route.route, proof, steps={Step.ROLLOUT}, keys={ROUTES_REJECTED_KEY}
                 )
 
-    def complete(self, run: ExplainedRun, drafts: list[Draft], dialect: Dialect) -> list[Draft]:
+    def complete(self, run: ExplainedRun, drafts: Sequence[Draft], dialect: Dialect) -> None:
         for draft in drafts:
             losses = list(filter(_may_be_normal, draft.losses))
             if draft.code == Cause.FAILS_ANYWAY.code and losses:
@@ -65,7 +65,6 @@ class LocustfileExplainer(Explainer):
                 draft.acceptance = [Fix(instruction=line)]
             elif draft.code == Cause.REJECTED.code:
                 draft.when_to_accept.append(_IF_RARE)
-        return drafts
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         audit = run.audits.locustfile

@@ -82,7 +82,7 @@ class SchemaExplainer(Explainer):
                 yield _claim_of(named[0], actor).about(harm)
         yield from claims_of_migration(run, harms)
 
-    def complete(self, run: ExplainedRun, drafts: list[Draft], dialect: Dialect) -> list[Draft]:
+    def complete(self, run: ExplainedRun, drafts: Sequence[Draft], dialect: Dialect) -> None:
         for draft in drafts:
             named = draft.schema_changes(_changes_of(run))
             if not named:
@@ -91,7 +91,6 @@ class SchemaExplainer(Explainer):
                 draft.add("schema", *map(str, named))
             elif others := [change for change in named if _subject(change) != draft.claim.cause.subject]:
                 draft.add("schema", f"{counted(len(others), 'more change')}: {'; '.join(map(str, others))}")
-        return drafts
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         changes = unexplained_changes(run)

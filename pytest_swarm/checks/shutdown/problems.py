@@ -15,10 +15,11 @@ from pytest_swarm.checks.shutdown.same_stop import (
     ShutdownProblem,
     despite_graceful_stop,
     fails_at_stops,
-    keep_one_pause,
     losses_at_stops,
+    make_room_for_pause,
     rehearsed_failures,
     with_the_checks_fault,
+    without_other_pauses,
 )
 from pytest_swarm.runtime.messages import Detail, Dialect
 from pytest_swarm.verdict.claims import Claim, Draft, Harm
@@ -50,6 +51,7 @@ class ShutdownExplainer(Explainer):
         for audit in _audits(run):
             if audit.fault is not None:
                 yield from with_the_checks_fault(harms, audit, audit.fault)
+                yield from without_other_pauses(harms, audit, audit.fault)
             for harm in losses_at_stops(harms, audit.service):
                 if audit.fault_of_old:
                     proof = Source.STOPS("seen", f"only in the old version, {audit.fault_of_old.title}")
@@ -61,11 +63,10 @@ class ShutdownExplainer(Explainer):
                         run, harm, seen, stop.waited_seconds if audit.is_own_request else 0.0
                     )
 
-    def complete(self, run: ExplainedRun, drafts: list[Draft], dialect: Dialect) -> list[Draft]:
+    def complete(self, run: ExplainedRun, drafts: Sequence[Draft], dialect: Dialect) -> None:
         for audit in _audits(run):
             if audit.fault is not None:
-                keep_one_pause(drafts, audit, audit.fault)
-        return drafts
+                make_room_for_pause(drafts, audit, audit.fault)
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         for number, audit in enumerate(_audits(run)):

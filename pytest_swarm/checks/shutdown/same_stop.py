@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from typing import TypeVar
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.rehearsal import RehearsalOutcome
@@ -22,6 +23,7 @@ from pytest_swarm.verdict.cause_claims import claim_of_cause
 from pytest_swarm.verdict.claims import Claim, Draft, Harm, ProblemKind, Rank
 from pytest_swarm.verdict.outcome import Measured
 
+_Harm = TypeVar("_Harm", bound=Harm)
 _ENTRYPOINT = "entrypoint"
 _FIXED_BY_A_SHUTDOWN = (Cause.STOPPED_BUSY.code, Cause.ERRORS_WHILE_STOPPING.code)
 _ALREADY_GRACEFUL = (
@@ -42,7 +44,7 @@ def losses_at_stops(harms: Sequence[Harm], full_name: str) -> list[Harm]:
 
 def with_the_checks_fault(harms: Sequence[Harm], audit: ShutdownAudit, fault: ShutdownFault) -> Iterator[Claim]:
     """The load's diagnosis is inferred from the exit, whereas the check has watched the processes."""
-    checked = [harm for harm in harms if harm.claim.cause == (ShutdownProblem.FAULT, (audit.service, fault.code))]
+    checked = _of_fault(harms, audit, fault)
     for harm in losses_at_stops(harms, audit.service):
         advice = _with_grace(fault.fix, fault.fixes, harm)
         if checked:
@@ -53,12 +55,16 @@ def with_the_checks_fault(harms: Sequence[Harm], audit: ShutdownAudit, fault: Sh
             yield harm.claim.proven_by(proof).about(harm)
 
 
-def keep_one_pause(drafts: Sequence[Draft], audit: ShutdownAudit, fault: ShutdownFault) -> None:
-    """Reconcile the check's fix with the proxy's pause: a service has only one entrypoint and one grace period."""
-    own = [draft for draft in drafts if draft.claim.cause == (ShutdownProblem.FAULT, (audit.service, fault.code))]
-    proxied = [draft for draft in drafts if draft.service == audit.service and draft.kind is Cause.PROXY]
-    for checked, stale in zip(own, proxied, strict=False) if _sets(fault.fixes, _ENTRYPOINT, GRACE_PERIOD) else ():
-        stale.amend_fix(stale.fix, preferred(stale.settings))
+def without_other_pauses(harms: Sequence[Harm], audit: ShutdownAudit, fault: ShutdownFault) -> Iterator[Claim]:
+    """A service has only one entrypoint and one grace period, so the check's fix leaves room for one fix of a proxy."""
+    for _, stale in _competing(harms, audit, fault):
+        if proof := stale.claim.proof:
+            yield stale.claim.proven_by(proof.with_fix(proof.fix, preferred(proof.settings))).about(stale)
+
+
+def make_room_for_pause(drafts: Sequence[Draft], audit: ShutdownAudit, fault: ShutdownFault) -> None:
+    """Say how the check's fix combines with the proxy's pause, if the verdict advises both."""
+    for checked, stale in _competing(drafts, audit, fault):
         if not _sets(stale.settings, GRACE_PERIOD):
             continue
         if fault.in_code:  # the check's settings are then only a pause
@@ -70,6 +76,17 @@ def keep_one_pause(drafts: Sequence[Draft], audit: ShutdownAudit, fault: Shutdow
             limit = f" ({STOP_FIRST_LIMIT})" if is_long else ""
             text = f"Add the pause for the proxy to this grace period{limit}. {checked.fix}"
             checked.amend_fix(text, checked.settings)
+
+
+def _competing(harms: Sequence[_Harm], audit: ShutdownAudit, fault: ShutdownFault) -> list[tuple[_Harm, _Harm]]:
+    """Pair the check's fault with the losses of the service's proxy, if their fixes may need the same settings."""
+    proxied = [harm for harm in harms if harm.service == audit.service and harm.kind is Cause.PROXY]
+    pairs = zip(_of_fault(harms, audit, fault), proxied, strict=False)
+    return list(pairs) if _sets(fault.fixes, _ENTRYPOINT, GRACE_PERIOD) else []
+
+
+def _of_fault(harms: Sequence[_Harm], audit: ShutdownAudit, fault: ShutdownFault) -> list[_Harm]:
+    return [harm for harm in harms if harm.claim.cause == (ShutdownProblem.FAULT, (audit.service, fault.code))]
 
 
 def fails_at_stops(run: Measured, full_name: str) -> bool:

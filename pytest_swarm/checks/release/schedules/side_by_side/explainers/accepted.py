@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.checks.release.schedules.side_by_side.explainers.problems import step_of
@@ -19,13 +19,12 @@ _ACCEPTABLE = {"routes_failed", "tests_failed", "errors_logged", "assets_missing
 class AcceptanceExplainer(Explainer):
     topic = Topic.CHANGE
 
-    def complete(self, run: ExplainedRun, drafts: list[Draft], dialect: Dialect) -> list[Draft]:
+    def complete(self, run: ExplainedRun, drafts: Sequence[Draft], dialect: Dialect) -> None:
         for draft in drafts:
             if dialect.is_command and _can_be_accepted(draft, run):
                 draft.accept_lines = tuple(f'{key} = ""' for key in dict.fromkeys(draft.accept))
             if "assets_missing" in draft.keys:
                 draft.when_to_accept.append("If a CDN keeps them, accept this.")
-        return drafts
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         if (audit := run.audits.acceptance) is None:
