@@ -9,20 +9,21 @@ from pytest_swarm.checks.downtime.check import DowntimeCheck
 from pytest_swarm.checks.faults.check import FaultsCheck
 from pytest_swarm.checks.locustfile.check import LocustfileCheck
 from pytest_swarm.checks.policy.check import PolicyCheck
+from pytest_swarm.checks.release.problems import ReleaseExplainer
 from pytest_swarm.checks.release.schedules.side_by_side.check import SkewCheck
-from pytest_swarm.checks.safety import ReleaseExplainer
+from pytest_swarm.checks.release.steps.changed_code.problems import ChangedCodeExplainer
 from pytest_swarm.checks.schema.check import SchemaCheck
 from pytest_swarm.checks.shutdown.check import ShutdownCheck
+from pytest_swarm.checks.statements.problems import StatementsExplainer
 from pytest_swarm.checks.writes.check import WritesCheck
 from pytest_swarm.measure.check import Check
-from pytest_swarm.stack.changed_files import ChangedFilesExplainer
 from pytest_swarm.verdict.explainer import Explainer
 
 
-class SafetyCheck(Check):
-    """States whether a release can be rolled out and rolled back, from the results of the other checks."""
+class ReleaseCheck(Check):
+    """Explains the audits of a release that no check of the measurement has to collect."""
 
-    explainers = (ReleaseExplainer(), ChangedFilesExplainer())
+    explainers = (ReleaseExplainer(), ChangedCodeExplainer(), StatementsExplainer())
 
 
 def all_explainers() -> list[Explainer]:
@@ -42,7 +43,7 @@ def checks_for(
     """
     schema = SchemaCheck()
     faults = FaultsCheck(defers_recovery=defers_recovery)
-    checks = [DowntimeCheck(), PolicyCheck(), faults, SafetyCheck(), SkewCheck(), schema]
+    checks = [DowntimeCheck(), PolicyCheck(), faults, ReleaseCheck(), SkewCheck(), schema]
     if shutdown is not None:
         checks.append(shutdown)
     if workload.locustfile is not None or workload.sweeps_own_page:

@@ -1,4 +1,4 @@
-"""Reports to GitHub Actions: a step summary in Markdown, and annotations for failures and for code that did not run."""
+"""Reports to GitHub Actions: a step summary in Markdown, and annotations for failures and for marked lines."""
 
 from __future__ import annotations
 
@@ -28,6 +28,7 @@ from pytest_swarm.report.model import RunSummary, Summary
 from pytest_swarm.report.terminal import stand_in_footnote
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.verdict.model import Conclusion, Problem, Word
+from pytest_swarm.verdict.sections import Position, ReportSection
 from pytest_swarm.verdict.text import unabridged
 from swarm_loadgen.masking import printable
 
@@ -37,13 +38,14 @@ if TYPE_CHECKING:
 # GitHub rejects a step summary of 1 MiB or more, and shows at most 10 errors per step.
 SUMMARY_BYTES_MAX = 1024 * 1024 - 1
 ANNOTATIONS_MAX = 10
-_NOT_RUN = "The release test did not run this changed code: add a Locust task that reaches it."
 _TRUNCATED = "\n\n... truncated at GitHub's size limit.\n"
 _MARKUP = re.compile(r"[\\`*~|]|(?<=\])\(|:(?=//)|(?<=www)\.|(?<!\w)_|_(?!\w)")
 """Characters that Markdown would turn into a link, an image, a column or emphasis."""
 
 
-def step_summary(summary: Summary, comparison: Comparison | None, note: str = "") -> str:
+def step_summary(
+    summary: Summary, comparison: Comparison | None, note: str = "", sections: Sequence[Sequence[ReportSection]] = ()
+) -> str:
     """Return the result, the failures, a table and the baseline comparison. The other runs' verdicts come last."""
     from tabulate import tabulate
 
@@ -59,10 +61,11 @@ def step_summary(summary: Summary, comparison: Comparison | None, note: str = ""
         title = f"❌ {failure.test}: {failure.heading}"
         lines += _details(title, _preformatted([*failure.commits, *failure.error.splitlines()]), is_open=True)
     folded: list[str] = []
-    for run in runs:
+    for run, own in itertools.zip_longest(runs, sections):
         is_open = len(runs) == 1 or is_failure(run)
         target = lines if is_open else folded
-        target += _details(run_title(f"{run.scenario} {run.load}"), _verdict(run), is_open=is_open)
+        changes = [line for section in own or () if section.position is Position.CHANGES for line in _section(section)]
+        target += _details(run_title(f"{run.scenario} {run.load}"), [*_verdict(run), *changes], is_open=is_open)
     for check in summary.shutdowns or ():
         explanation = _preformatted(check.result.explain().splitlines())
         lines += _details(f"{check.test} check_shutdown", explanation, is_open=not has_passed(check))
@@ -102,10 +105,16 @@ def _verdict(run: RunSummary) -> list[str]:
     if conclusion.override_text:
         lines += [_cell(run_text.HOW_TO_TRY.format(name=conclusion.override_name)), ""]
         lines += _preformatted(conclusion.override_text.splitlines())
-    if listings := run_text.changes_and_routes(run):
-        titles = "".join(f"<th>{listing.title}</th>" for listing in listings)
-        cells = "".join(f'<td valign="top">{"<br>".join(map(_code, listing.items))}</td>' for listing in listings)
-        lines += [run_text.changes_caveat(run), "", f"<table><tr>{titles}</tr><tr>{cells}</tr></table>", ""]
+    return lines
+
+
+def _section(section: ReportSection) -> list[str]:
+    """Return its title, sentences and listings. An excerpt becomes annotations, and the rest is only on the page."""
+    lines = [line for text in (section.title, *section.sentences) if text for line in (_cell(text), "")]
+    if section.listings:
+        titles = "".join(f"<th>{_escaped(one_line(listing.title))}</th>" for listing in section.listings)
+        cells = "".join(f'<td valign="top">{"<br>".join(map(_code, each.items))}</td>' for each in section.listings)
+        lines += [f"<table><tr>{titles}</tr><tr>{cells}</tr></table>", ""]
     return lines
 
 
@@ -162,19 +171,20 @@ def error_commands(annotations: Sequence[str]) -> list[str]:
     return lines
 
 
-def code_annotations(summary: Summary) -> list[str]:
-    """Return a notice for each of the first few stretches of changed lines that no run has reached."""
-    audits = [run.audits.changed_code for run in summary.runs if run.audits and run.audits.changed_code]
-    files = [file for audit in audits for file in audit.files]
-    reached = {(file.path, line.number) for file in files for line in file.diff if line.ran}
+def line_annotations(sections: Sequence[Sequence[ReportSection]]) -> list[str]:
+    """Return a notice for each of the first few stretches of bad lines that no run has found good."""
+    excerpts = [section.excerpt for of_run in sections for section in of_run if section.excerpt]
+    good = {(each.bad_label, each.path, line.number) for each in excerpts for line in each.lines if line.is_good}
     notices = []
-    for file in files:
-        lines = (line for line in file.diff if line.sign == " " or line.ran is not None)
-        missed = {line.number for line in file.diff if line.ran is False and (file.path, line.number) not in reached}
-        for is_missed, stretch in itertools.groupby((line.number for line in lines), missed.__contains__):
-            numbers = list(stretch)
-            where = f"file={_property(file.path)},line={numbers[0]},endLine={numbers[-1]}"
-            notices += [f"::notice {where},title=not run::{_NOT_RUN}"] if is_missed else []
+    for excerpt in excerpts:
+        numbers = [line.number for line in excerpt.lines if line.sign == " " or line.is_good is not None]
+        bad = {line.number for line in excerpt.lines if line.is_good is False}
+        bad = {number for number in bad if (excerpt.bad_label, excerpt.path, number) not in good}
+        for is_bad, group in itertools.groupby(numbers, bad.__contains__):
+            stretch = list(group)
+            where = f"file={_property(excerpt.path)},line={stretch[0]},endLine={stretch[-1]}"
+            if is_bad:
+                notices.append(f"::notice {where},title={_property(excerpt.bad_label)}::{_data(excerpt.advice)}")
     return list(dict.fromkeys(notices))[:ANNOTATIONS_MAX]
 
 

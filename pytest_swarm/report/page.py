@@ -33,6 +33,7 @@ from pytest_swarm.report.timeline import MOST_SUCCESS_BARS
 from pytest_swarm.runtime.host.writable import write_atomically
 from pytest_swarm.runtime.messages import counted
 from pytest_swarm.verdict.model import Conclusion, Problem
+from pytest_swarm.verdict.sections import ReportSection
 from pytest_swarm.verdict.text import split_config
 from swarm_loadgen.record import CLASSES
 
@@ -54,6 +55,7 @@ class Chapter:
     """Locust's own report, relative to the page; empty for a run without a load."""
     keys: Sequence[KeyRow] = ()
     """The keys of its budget and its baseline."""
+    sections: Sequence[ReportSection] = ()
     number: int = 0
     """Its position among the runs."""
 
@@ -112,8 +114,9 @@ def write_page(
     overview: Overview | None = None,
     comparison: Comparison | None = None,
     drawings_without_load: Sequence[Drawing] = (),
+    sections: Sequence[Sequence[ReportSection]] = (),
 ) -> Path:
-    """Write the page and return its path. `drawings` must be in the order of the summary's runs."""
+    """Write the page and return its path. `drawings` and `sections` must be in the order of the summary's runs."""
     compared = defaultdict(list)
     for row in comparison.rows if comparison else ():
         compared[row.run].append(row)
@@ -124,6 +127,7 @@ def write_page(
             logs=_find(directory, run, f"{LOGS_FOLDER}/*.log"),
             locust_report="".join(_find(directory, run, REPORT_FILE)),
             keys=key_rows(run.budget, compared[f"{run.test} {run.load}"]),
+            sections=sections[number] if sections else (),
             number=number,
         )
         for number, (run, drawing) in enumerate(zip(summary.runs, drawings, strict=True))

@@ -6,6 +6,7 @@ from msgspec import Struct
 
 from pytest_swarm.report.model import Summary
 from pytest_swarm.verdict.model import Conclusion
+from pytest_swarm.verdict.sections import ReportSection
 
 
 class Drawing(Struct):
@@ -32,6 +33,8 @@ class ProcessOutcome(Struct):
     """One for each run of the summary; empty if no page is written."""
     drawings_without_load: list[Drawing]
     """One for each entry of the summary's `without_load`."""
+    sections: list[list[ReportSection]]
+    """Those of each run of the summary."""
     verdicts: list[TerminalVerdict]
     """One for each run of the summary."""
     progress: list[str]

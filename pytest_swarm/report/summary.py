@@ -45,7 +45,7 @@ from pytest_swarm.report.model import (
 from pytest_swarm.runtime.host.writable import write_atomically
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.verdict.conclusion import verdict_of
-from pytest_swarm.verdict.scope import tested_routes
+from pytest_swarm.verdict.scope import ROUTES_LISTED, tested_routes
 from swarm_loadgen.record import CLASSES
 
 if TYPE_CHECKING:
@@ -56,7 +56,6 @@ if TYPE_CHECKING:
 SCHEMA_FILE = Path(__file__).with_name("summary.schema.json")
 _LOSSES_LISTED = 100
 _GROUPS_LISTED = 50
-_ROUTES_LISTED = 50
 
 
 def write_summary(directory: Path, summary: Summary) -> Path:
@@ -139,7 +138,7 @@ def summarize_run(
 
 def _routes(run: Result) -> RoutesSummary:
     routes = tested_routes(run)
-    return RoutesSummary(count=len(routes), names=routes[:_ROUTES_LISTED])
+    return RoutesSummary(count=len(routes), names=routes[:ROUTES_LISTED])
 
 
 def _target_fields(run: Result) -> dict[str, Any]:

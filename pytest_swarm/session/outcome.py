@@ -19,7 +19,7 @@ from pytest_swarm.report.process_outcome import ProcessOutcome, TerminalVerdict
 from pytest_swarm.report.summary import summarize_cluster, summarize_failure, summarize_run
 from pytest_swarm.report.terminal import entry_hints
 from pytest_swarm.session.session import Session
-from pytest_swarm.verdict.conclusion import without_routine
+from pytest_swarm.verdict.conclusion import sections_of, without_routine
 
 
 def summarize(session: Session) -> Summary:
@@ -47,6 +47,7 @@ def outcome_of(session: Session) -> ProcessOutcome:
         summary=summary,
         drawings=[draw(run) for run in session.runs] if has_page else [],
         drawings_without_load=[drawing for _, drawing in session.without_load],
+        sections=[sections_of(run) for run in session.runs],
         verdicts=[_verdict(session, *run) for run in zip(session.runs, summary.runs, strict=True)],
         progress=[] if session.dialect.is_command else list(session.progress.history),
         annotations=[run_annotation(run) for run in session.runs],

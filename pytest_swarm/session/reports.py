@@ -12,10 +12,10 @@ from msgspec import UNSET, structs
 from pytest_swarm.analysis.baseline import Comparison
 from pytest_swarm.report.github import (
     append_summary,
-    code_annotations,
     early_summary,
     error_commands,
     failure_annotations,
+    line_annotations,
     step_summary,
 )
 from pytest_swarm.report.headline import has_failed, headline
@@ -36,6 +36,7 @@ from pytest_swarm.runtime.styles import RunnerCommand
 from pytest_swarm.session import baseline_store
 from pytest_swarm.session.outcome import joined, outcome_of
 from pytest_swarm.session.session import Session
+from pytest_swarm.verdict.sections import ReportSection
 
 _PROGRESS_FILE = "progress.log"
 
@@ -71,13 +72,13 @@ def write_reports(
         yield from regression_lines(comparison)
     if os.environ.get("GITHUB_ACTIONS") == "true":
         failures = error_commands(failure_annotations(summary, outcome.annotations, comparison))
-        yield from map(RunnerCommand, [*failures, *code_annotations(summary)])
+        yield from map(RunnerCommand, [*failures, *line_annotations(outcome.sections)])
     if session.options.save is not None:
         with _collecting(errors):
             yield _save(session, session.options.save, docker_version, has_failed=session.has_failed or bool(errors))
     # The step summary comes last, because it cannot be corrected.
     with _collecting(errors):
-        _write_step_summary(session, _with_errors(summary, errors), note)
+        _write_step_summary(session, _with_errors(summary, errors), note, outcome.sections)
     yield from outcome.hints
     if errors:
         with contextlib.suppress(OSError):  # the folder itself may be at fault
@@ -132,12 +133,14 @@ def _session_failure(session: Session, runs: Sequence[RunSummary]) -> str:
     return "The session failed or was interrupted: see its output"
 
 
-def _write_step_summary(session: Session, summary: Summary, note: str) -> None:
+def _write_step_summary(
+    session: Session, summary: Summary, note: str, sections: Sequence[Sequence[ReportSection]]
+) -> None:
     file = os.environ.get("GITHUB_STEP_SUMMARY")
     if file and session.early_verdict and not (summary.runs or summary.session_failure):
         append_summary(Path(file), early_summary(*session.early_verdict))
     elif file and (_has_results(summary) or session.comparison is not None):
-        append_summary(Path(file), step_summary(summary, session.comparison, note))
+        append_summary(Path(file), step_summary(summary, session.comparison, note, sections))
 
 
 def _has_results(summary: Summary) -> bool:
@@ -187,7 +190,13 @@ def _write_files(
         from pytest_swarm.report.page import write_page
 
         yield write_page(
-            directory, outcome.summary, outcome.drawings, overview, comparison, outcome.drawings_without_load
+            directory,
+            outcome.summary,
+            outcome.drawings,
+            overview,
+            comparison,
+            outcome.drawings_without_load,
+            outcome.sections,
         )
 
 

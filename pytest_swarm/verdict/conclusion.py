@@ -12,10 +12,12 @@ from pytest_swarm.runtime.messages import Dialect, Message
 from pytest_swarm.verdict import scope
 from pytest_swarm.verdict.explainer import ExplainedRun, Remark, Section
 from pytest_swarm.verdict.explainers import COMMON_LIMITS
-from pytest_swarm.verdict.model import Conclusion, Evidence, Problem, Safety, Step, Word
+from pytest_swarm.verdict.model import Conclusion, Evidence, Problem, Word
 from pytest_swarm.verdict.outcome import Status, unmeasured_beside_harm
 from pytest_swarm.verdict.override import override_for
 from pytest_swarm.verdict.problems import problems_of
+from pytest_swarm.verdict.safety import safety_of
+from pytest_swarm.verdict.sections import ReportSection
 from pytest_swarm.verdict.wording import Versions, capitalized
 
 _WORDS = {Status.PASSED: Word.PASSED, Status.UNPROVEN: Word.UNPROVEN, Status.INVALID: Word.INVALID}
@@ -46,18 +48,15 @@ def conclude(run: ExplainedRun, problems: Sequence[Problem], dialect: Dialect) -
     def texts(*sections: Section) -> list[str]:
         return [remark.text for section in sections for remark in remarks[section]]
 
-    safety: dict[Step, Safety] = {}
-    for explainer in run.explainers:
-        safety.update(explainer.safety(run, problems))
     image = run.service.image if run.service else ""
     coverage = first_text(texts(Section.COVERAGE)) or scope.tested_by_load(run)
     override = override_for(run, problems)
     return Conclusion(
         result=Word.INTERRUPTED if run.change.was_interrupted else _WORDS.get(run.status, Word.FAILED),
         subject=first_text([*texts(Section.SUBJECT), str(versions), image]),
-        safety=safety,
+        safety=safety_of(run, problems),
         totals=" ".join(filter(None, [_lost(run), scope.injected_faults(run), coverage])),
-        changed_code=str(run.audits.changed_code or "") or UNSET,
+        changed_code=first_text(texts(Section.CODE)) or UNSET,
         override=override.how_to_try(run.results, dialect) if override else "",
         facts=_distinct(texts(Section.FACT), versions),
         acceptance=tuple(texts(Section.ACCEPTANCE)),
@@ -67,6 +66,10 @@ def conclude(run: ExplainedRun, problems: Sequence[Problem], dialect: Dialect) -
         override_name=override.name if override else "",
         override_text=override.text if override else "",
     )
+
+
+def sections_of(run: ExplainedRun) -> list[ReportSection]:
+    return [section for explainer in run.explainers for section in explainer.sections(run)]
 
 
 def without_routine(

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple, Protocol
 
 from pytest_swarm.analysis.findings import FindingKind
 from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.verdict.claims import Claim, Consequence, Draft, Harm
-from pytest_swarm.verdict.model import Problem, Safety, Step
+from pytest_swarm.verdict.model import Problem, Step
 from pytest_swarm.verdict.outcome import Measured
+from pytest_swarm.verdict.sections import ReportSection
 
 
 class Topic(enum.IntEnum):
@@ -34,11 +35,28 @@ class ExplainedRun(Measured, Protocol):
         """The explainers that apply to this run, by topic."""
 
 
+class Support(enum.Enum):
+    """What a check knows of a step of a release, apart from its harms. `verdict/safety.py` weighs these."""
+
+    TESTED = enum.auto()
+    UNTESTED = enum.auto()  # whatever the other checks have tested
+    INCOMPLETE = enum.auto()  # a part of the step was not tested
+    SUSPECT = enum.auto()  # a failure only warns
+    UNPROVEN = enum.auto()  # the evidence is too weak to call the step safe
+    ACCEPTED = enum.auto()  # the settings accept a failure
+    ACCEPTED_AS_FAILING = enum.auto()  # they accept that the whole step fails, so its gaps do not matter
+    DOWNTIME_ACCEPTED = enum.auto()
+
+
+StepSupport = tuple[Step, Support]
+
+
 class Section(enum.Enum):
     """The parts of a verdict's conclusion."""
 
     SUBJECT = enum.auto()  # what was changed; only the first is shown
     COVERAGE = enum.auto()  # a sentence on what was tested; only the first is shown
+    CODE = enum.auto()  # a sentence on which code ran; only the first is shown
     FACT = enum.auto()
     ACCEPTANCE = enum.auto()
     WARNING = enum.auto()  # what may harm users, but does not fail the run
@@ -69,6 +87,8 @@ class Explainer:
     """
 
     topic = Topic.SERVICES
+    is_of_release = False
+    """Whether it makes the run a release, whose verdict says how safe each step is."""
     warning_kinds: Collection[FindingKind] = ()
     """The check's notes that need the user's attention, and are shown as warnings."""
 
@@ -90,9 +110,14 @@ class Explainer:
         """Return the verdict in one line, if the number of lost requests is not the run's result."""
         return ""
 
-    def safety(self, run: ExplainedRun, problems: Sequence[Problem]) -> Mapping[Step, Safety]:
-        return {}
+    def gaps(self, run: ExplainedRun, problems: Sequence[Problem]) -> Iterable[StepSupport]:
+        """Return what this check has left untested, suspect or accepted in each step, and the steps it has tested."""
+        return ()
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterable[Remark]:
         """Return this check's lines of the conclusion. Each section keeps their order."""
+        return ()
+
+    def sections(self, run: ExplainedRun) -> Iterable[ReportSection]:
+        """Return what the reports show of this check, beyond the verdict."""
         return ()

@@ -71,6 +71,10 @@ class Problem(_VerdictPart, frozen=True, kw_only=True):
         origin = f"; already in {self.already_in}" if self.already_in else ""
         return f"{self.title}{lost}{origin}"
 
+    @property
+    def fails_a_step(self) -> bool:
+        return bool(self.affects) and not self.is_allowed
+
     def first_and_other_evidence(self) -> tuple[list[Evidence], list[Evidence]]:
         """Split off the first evidence of each label."""
         labels = [evidence.label for evidence in self.evidence]

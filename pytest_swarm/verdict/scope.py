@@ -10,6 +10,9 @@ from swarm_loadgen.ids import path_without_ids
 from swarm_loadgen.masking import is_secret_name
 from swarm_loadgen.record import ACCEPTED, ANONYMOUS, UNSENT, WITH_COOKIES, WITH_TOKEN
 
+ROUTES_LISTED = 50
+"""How many of the tested routes a report names."""
+
 
 def tested_by_load(run: Measured) -> str:
     """Return nothing for a load on one page of a service that was not released: its test has asked for just that."""

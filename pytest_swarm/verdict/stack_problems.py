@@ -21,6 +21,7 @@ from pytest_swarm.verdict.claims import Consequence, Draft, Harm, LoggedLine, Pr
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
+from pytest_swarm.verdict.sections import ReportSection
 from pytest_swarm.verdict.wording import Versions, listed, sentence
 
 MIGRATION_FIX = "Make the migration succeed on the data that the old version has written."
@@ -114,6 +115,11 @@ class ServicesExplainer(Explainer):
         for draft in drafts:
             if draft.has_failed_step and draft.keys:
                 draft.add("step", f"the {_last_step(run)} failed")
+
+    def sections(self, run: ExplainedRun) -> Iterator[ReportSection]:
+        services = run.audits.services
+        if services and services.watched and not services.failures:
+            yield ReportSection(sentences=[f"No service started to fail: {', '.join(services.watched)}."])
 
     def claims(self, run: ExplainedRun, harms: Sequence[Harm]) -> Iterator[Consequence]:
         """A version that cannot run is the cause of a failed step, and the downtime since then is its effect."""

@@ -17,10 +17,10 @@ from tests.conftest import ARTICLE
 LOADED_ON_DEMAND = ("stack", "watch", "checks.schema", "checks.release", "checks.statements")
 """The parts that only a stack or a watched URL needs. The other checks also run on a single service."""
 EXPLAINERS = (
-    *("checks.schema.migration_problems", "checks.release.schedules", "stack.changed_files"),
+    *("checks.schema.migration_problems", "checks.release.schedules"),
     *("watch.verdict", "watch.outage", "watch.refusals", "watch.url_findings", "watch.version_evidence"),
 )
-"""The explainers of those parts, besides each one's `problems.py`."""
+"""The explainers of those parts, besides each `problems.py`."""
 RESPONSE_MODULES = ("content", "server_text", "shapes", "strict_response")
 
 
@@ -42,7 +42,9 @@ def test_of_those_parts_a_plain_test_loads_only_the_explainers() -> None:
     assert {"pytest_swarm.measure.result", "pytest_swarm.checks.registry"} <= set(loaded)
     assert all((ROOT / "pytest_swarm" / part.replace(".", "/")).is_dir() for part in LOADED_ON_DEMAND)
     names = {module.removeprefix("pytest_swarm.") for module in loaded if within(module, "pytest_swarm")}
-    allowed = {f"{part}{module}" for part in LOADED_ON_DEMAND for module in ("", ".check", ".problems")}
+    allowed = {f"{part}{module}" for part in LOADED_ON_DEMAND for module in ("", ".check")}
+    explainers = [name for name in names if name.endswith(".problems")]
+    allowed |= {name for name in names if any(within(explainer, name) for explainer in explainers)}  # with packages
     found = [name for name in sorted(names - allowed) if within(name, *LOADED_ON_DEMAND)]
     assert [name for name in found if not within(name, *EXPLAINERS)] == []
 

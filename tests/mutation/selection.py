@@ -15,13 +15,14 @@ _RULES = (
     # It counts a harm.
     ("**/ledger.py", ""),
     ("**/budget.py", ""),
-    ("**/*.py", r"def metrics\("),
+    ("**/*.py", r"def metrics\(|\bBudgetCount\b"),
     # It makes a claim.
     ("verdict/claims.py", ""),
     ("**/*.py", r"\b(verdict(\.| import .*)claims|causes(\.| import .*)proof)\b|\b(Proof|Candidate|Reason)\("),
     # It decides what an audit contains, or whether a run is valid.
     ("checks/**/*.py", rf"{_PURE}|analysis\.audits"),
     ("analysis/*.py", _PURE),
+    ("verdict/safety.py", ""),
     # It decides the result of a test or of the session.
     ("plugin/**/*.py", r"analysis\.audits|\.exitstatus = |pytest\.xfail\("),
 )

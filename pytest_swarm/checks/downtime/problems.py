@@ -9,10 +9,13 @@ from pytest_swarm.analysis.budget import ANY, is_broken_by_downtime
 from pytest_swarm.analysis.causes.advice import DOWN_CAUSES, VAGUE_CAUSES, Cause
 from pytest_swarm.analysis.causes.fixes import Fix
 from pytest_swarm.analysis.causes.proof import Source
+from pytest_swarm.analysis.operation_kinds import OperationKind
+from pytest_swarm.analysis.phases import of_kind
 from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict.acceptance import line_that_accepts
 from pytest_swarm.verdict.claims import Claim, Draft, Harm, ProblemKind, Rank
-from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, StepSupport, Support, Topic
+from pytest_swarm.verdict.model import Problem, Step
 from pytest_swarm.verdict.outcome import Measured
 from pytest_swarm.verdict.problems import LimitProblem
 
@@ -58,6 +61,12 @@ class DowntimeExplainer(Explainer):
                 line = line_that_accepts({each.service: each.seconds for each in needed}, run, dialect)
                 draft.when_to_accept += [] if draft.fix else ["Shorten the downtime, or accept it:"]
                 draft.acceptance = [Fix(instruction=line, is_alternative=bool(draft.settings))]
+
+    def gaps(self, run: ExplainedRun, problems: Sequence[Problem]) -> Iterator[StepSupport]:
+        rollbacks = of_kind(run.operations, OperationKind.ROLLBACK)
+        for restart in _audit_of(run).accepted:
+            is_of_rollback = any(each.started <= restart.started <= each.finished for each in rollbacks)
+            yield Step.ROLLBACK if is_of_rollback else Step.ROLLOUT, Support.DOWNTIME_ACCEPTED
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         audit = _audit_of(run)

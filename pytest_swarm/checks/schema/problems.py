@@ -5,18 +5,24 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from pytest_swarm.analysis.audits.release.schema import UPSERT_ERROR, Kind, SchemaChange
+from pytest_swarm.analysis.audits.release.schema import UPSERT_ERROR, Kind, SchemaAudit, SchemaChange
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.checks.schema.migration_problems import MigrationProblem, claims_of_migration, harms_of_migration
 from pytest_swarm.runtime.messages import Dialect, Message, counted
 from pytest_swarm.verdict.claims import Claim, Consequence, Draft, Harm
-from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, StepSupport, Support, Topic
+from pytest_swarm.verdict.model import Problem, Step
 from pytest_swarm.verdict.outcome import Measured, Status
 from pytest_swarm.verdict.problems import judged
+from pytest_swarm.verdict.sections import ListItem, ReportSection, list_section
 from pytest_swarm.verdict.wording import listed
 
 _CHANGES_SHOWN = 5
+_NO_CHANGE = (
+    "The comparison of the schemas in {} found no incompatible change. It does not cover requests during a migration, "
+    "or a new start of the old version."
+)
 _OF_A_MIGRATION = ("migration", Cause.OLD_VERSION_MIGRATED.code)
 
 
@@ -91,6 +97,23 @@ class SchemaExplainer(Explainer):
                 draft.add("schema", *map(str, named))
             elif others := [change for change in named if _subject(change) != draft.claim.cause.subject]:
                 draft.add("schema", f"{counted(len(others), 'more change')}: {'; '.join(map(str, others))}")
+
+    def gaps(self, run: ExplainedRun, problems: Sequence[Problem]) -> Iterator[StepSupport]:
+        if run.audits.schema and run.audits.schema.has_untested_change:
+            yield Step.ROLLOUT, Support.INCOMPLETE
+
+    def sections(self, run: ExplainedRun) -> Iterator[ReportSection]:
+        schema = run.audits.schema or SchemaAudit()
+        changes = (f"{each.service}: {each.with_use()}" for each in schema.changes)
+        yield from list_section("Schema changes that can break old", changes)
+        vanished = (f"{each.service}, during the {each.step}: {each}" for each in schema.vanished_rows)
+        yield from list_section("Tables that lost rows", vanished)
+        rewritten = (f"{each.service}: {each.table}" for each in schema.rewritten_tables)
+        yield from list_section("Tables that the migration rewrote", rewritten)
+        blocked = (ListItem(str(each), each.lock.statement) for each in schema.blocked)
+        yield from list_section("Routes that the migration blocked", blocked)
+        if schema.compared and not schema.changes:
+            yield ReportSection(sentences=[_NO_CHANGE.format(", ".join(schema.compared))])
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         changes = unexplained_changes(run)

@@ -23,8 +23,8 @@ from pytest_swarm.checks.shutdown.same_stop import (
 )
 from pytest_swarm.runtime.messages import Detail, Dialect
 from pytest_swarm.verdict.claims import Claim, Draft, Harm
-from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
-from pytest_swarm.verdict.model import Step
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, StepSupport, Support, Topic
+from pytest_swarm.verdict.model import Problem, Step
 from pytest_swarm.verdict.outcome import Measured, is_limited, unmeasured_beside_harm
 from pytest_swarm.verdict.wording import Versions
 
@@ -67,6 +67,13 @@ class ShutdownExplainer(Explainer):
         for audit in _audits(run):
             if audit.fault is not None:
                 make_room_for_pause(drafts, audit, audit.fault)
+
+    def gaps(self, run: ExplainedRun, problems: Sequence[Problem]) -> Iterator[StepSupport]:
+        """A worker's stop is a cell of the sweeps. A worker may listen too, as for its metrics."""
+        for audit in _audits(run):
+            is_unreached = audit.not_tested == Exemption.UNUSED and not was_stopped_as_worker(run, audit)
+            if is_unreached or audit.not_tested not in ("", *Exemption):
+                yield Step.ROLLOUT, Support.INCOMPLETE
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         for number, audit in enumerate(_audits(run)):

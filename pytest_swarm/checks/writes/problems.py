@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.causes.fixes import STOP_FIRST_LIMIT, Fix
 from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.runtime.messages import Dialect, Message
 from pytest_swarm.verdict.claims import Harm, ProblemKind, Rank
-from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section
-from pytest_swarm.verdict.model import Step
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, StepSupport, Support
+from pytest_swarm.verdict.model import Problem, Step
 from pytest_swarm.verdict.outcome import Measured
 
 _JOB_FIX = (
@@ -69,6 +69,12 @@ class WritesExplainer(Explainer):
         harm = kind(proof=proof, steps={Step.ROLLOUT}, keys=keys, headline=headline)
         harm.add("when", when)
         yield harm
+
+    def gaps(self, run: ExplainedRun, problems: Sequence[Problem]) -> Iterator[StepSupport]:
+        """The writes count against the rollout, although a rollback in the same run may have harmed them."""
+        codes = {kind.code for kind in WritesProblem}
+        if any(problem.code in codes and problem.fails_a_step for problem in problems):
+            yield Step.ROLLBACK, Support.UNPROVEN
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         if writes := run.audits.writes:

@@ -40,7 +40,7 @@ def test_a_new_module_is_found_if_it_makes_a_claim_or_counts_a_harm(tmp_path, na
 
 
 def test_the_rules_still_match_the_plugin():
-    names = ["verdict/judge", "verdict/claims", "analysis/budget", "analysis/guards", "checks/safety"]
+    names = ["verdict/judge", "verdict/claims", "analysis/budget", "analysis/guards", "verdict/safety"]
     names += [
         "checks/release/judging/reasons",
         "checks/release/observers/jobs/stop_outcome",

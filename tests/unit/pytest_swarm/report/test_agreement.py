@@ -14,13 +14,27 @@ from pytest_swarm import Result
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.commits import ChangedFiles, Commit, Commits
 from pytest_swarm.analysis.audits.release.release import VersionNames
+from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.baseline import compare, parse_tolerances
 from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.findings import Code
+from pytest_swarm.session.outcome import from_message, outcome_of, to_message
 from pytest_swarm.session.reports import write_reports
 from pytest_swarm.verdict.conclusion import verdict_of
+from pytest_swarm.verdict.explainer import Explainer
+from pytest_swarm.verdict.sections import (
+    Excerpt,
+    ExcerptLine,
+    Grid,
+    GridRow,
+    Listing,
+    ListItem,
+    Position,
+    ReportSection,
+)
 from tests.unit.pytest_swarm import proofs
+from tests.unit.pytest_swarm.checks.release.scripted_stack import Site
 from tests.unit.pytest_swarm.checks.release.steps.changed_code.traced_stack import TracedStack
 from tests.unit.pytest_swarm.rollouts import books, failed_test, load_run, session_of
 from tests.unit.pytest_swarm.verdict.releases import RELEASE, release, three_problems
@@ -182,3 +196,48 @@ def test_a_change_without_code_is_not_said_to_have_run(reports, monkeypatch) -> 
     for report in reports(release(Audits(release=structs.replace(RELEASE, names=NAMES), changed_code=audit))):
         assert "We do not know whether the changed files ran" in text(report)
         assert "the changed code may not have run" in text(report)
+
+
+class HostileExplainer(Explainer):
+    def sections(self, run):
+        yield ReportSection(
+            f"title {HOSTILE}",
+            Grid({HOSTILE: HOSTILE}, [GridRow(f"row {HOSTILE}", {HOSTILE: "accepted"}, f"remark {HOSTILE}")]),
+            Excerpt(HOSTILE, [ExcerptLine("+", 1, f"line {HOSTILE}", False)], HOSTILE, f"label {HOSTILE}", HOSTILE),
+            table=[{f"column {HOSTILE}": f"cell {HOSTILE}"}],
+            listings=[Listing(f"listing {HOSTILE}", [f"name {HOSTILE}"])],
+            items=[ListItem(f"item {HOSTILE}", f"code {HOSTILE}", [f"log {HOSTILE}"])],
+            sentences=[f"sentence {HOSTILE}"],
+            position=Position.CHANGES,
+        )
+
+
+def test_each_part_of_a_new_section_is_shown_as_text_also_from_a_worker(reports) -> None:
+    run = from_a_ref()
+    run = dataclasses.replace(run, config=dataclasses.replace(run.config, explainers=[HostileExplainer()]))
+    worker = session_of(run)
+    worker.options = dataclasses.replace(worker.options, report_dir=Path())
+
+    summary, page = reports(outcomes_of_workers=[from_message(to_message(outcome_of(worker)))])
+
+    in_both = ["title", "listing", "name", "sentence"]
+    on_page = [*in_both, "row", "remark", "line", "label", "column", "cell", "item", "code", "log"]
+    for report, parts in ((summary, in_both), (page, on_page)):
+        assert [part for part in parts if f"{part} {' '.join(HOSTILE.split())}" not in text(report)] == []
+        assert report.xpath(".//img") == []
+    assert "! accepted" in text(page)
+
+
+def test_the_page_has_the_sections_of_the_sweeps_and_the_jobs(reports, monkeypatch) -> None:
+    site = Site(monkeypatch, jobs=lambda state: ["finished", "failed" if state is State.NEW else "finished"]).release()
+    sweeps = site.result.audits.sweeps
+
+    _, page = reports(release(site.result.audits))
+
+    (grid,) = page.find_class("matrix")
+    assert text(grid.find("summary")) == sweeps.coverage()
+    outcomes = {text(row[0]): [cell.get("class") for cell in row[1:]] for row in grid.iterfind(".//tbody/tr")}
+    assert outcomes["jobs"][sweeps.states.index(State.NEW)] == "failed"
+    assert {task.name for task in sweeps.tasks} < outcomes.keys()
+    titles = set(map(text, page.iter("summary")))
+    assert {sweeps.jobs.summary, f"Observations that did not pass ({len(sweeps.cells)})"} <= titles

@@ -27,6 +27,7 @@ from pytest_swarm.report.timeline import Lane
 from pytest_swarm.session import outcome
 from pytest_swarm.session.outcome import from_message, joined, outcome_of, summarize, to_message
 from pytest_swarm.session.reports import write_reports
+from pytest_swarm.verdict.conclusion import sections_of
 from pytest_swarm.verdict.problems import problems_of
 from tests.unit.pytest_swarm.drawings import a_loss, any_drawing
 from tests.unit.pytest_swarm.rollouts import books, failed_test, load_run, session_of
@@ -66,7 +67,10 @@ class Elements(HTMLParser):
 
 def page_of(directory: Path, *drawn: tuple[Result, Drawing]) -> Elements:
     runs, drawings = zip(*drawn, strict=True)
-    return Elements(write_page(directory, summarize(session_of(*runs)), drawings).read_text(encoding="utf-8"))
+    sections = list(map(sections_of, runs))
+    return Elements(
+        write_page(directory, summarize(session_of(*runs)), drawings, sections=sections).read_text(encoding="utf-8")
+    )
 
 
 def figure_in(item: str) -> Any:

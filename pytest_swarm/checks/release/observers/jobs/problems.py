@@ -7,20 +7,19 @@ import math
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
-from pytest_swarm.analysis.audits.release.jobs import EffectCount, JobsAudit, StopCause, WorkerStop
+from pytest_swarm.analysis.audits.release.jobs import JobCounts, JobsAudit, StopCause, WorkerStop
 from pytest_swarm.analysis.audits.release.observations import LOST, Aspect, Cell
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.budget import JOBS_LOST_KEY
 from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.analysis.causes.service_facts import SHELLS
-from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.runtime.messages import Dialect, counted
-from pytest_swarm.verdict.cause_claims import claim_of_skew
-from pytest_swarm.verdict.claims import Claim, Consequence, Harm, ProblemKind, Rank
+from pytest_swarm.verdict.claims import Claim, Harm, ProblemKind, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
+from pytest_swarm.verdict.sections import ReportSection
 
 _TITLES = {
     StopCause.SIGNAL_NOT_RECEIVED: "the signal never reaches the worker",
@@ -37,6 +36,7 @@ _OF_A_PASS = {
     "waited": "waited for a short job",
     "returned": "returned its job to the queue",
 }
+_FATES = ("enqueued", "finished", "returned", "retried", "failed", "lost", "unknown", "running", "waiting")
 _MIN_GRACE_SECONDS = 30
 _IF_FIXED = "If this release fixes the stop, accept them, once. Otherwise, give longer jobs more time."
 
@@ -44,18 +44,6 @@ _IF_FIXED = "If this release fixes the stop, accept them, once. Otherwise, give 
 class JobProblem(ProblemKind):
     JOBS_LOST = Rank.DATA, "The stop of {subject} loses jobs"
     FAULTY_STOP = Rank.DATA, "The stop of {subject[0]} loses jobs: {why}"
-    EFFECTS_MISSING = (
-        Rank.DATA,
-        "The release loses jobs of {subject}",
-        "Let the broker keep each job until a worker has finished it, and let each version run the jobs of the other.",
-        "jobs-lost",
-    )
-    WORKERS_IDLE = (
-        Rank.DATA,
-        "The new version's workers do no job",
-        "Let them consume the queue that gets the jobs. If they no longer write to a database, accept this, once.",
-        "jobs-lost",
-    )
 
 
 class JobExplainer(Explainer):
@@ -70,76 +58,41 @@ class JobExplainer(Explainer):
             if cell.subject.aspect is Aspect.STOP and cell.symptom == LOST:
                 losses[cell.subject.name].append(cell)
         for service, cells in losses.items():
-            yield _of_losses(service, cells, _jobs_of(run))
-        for count in _jobs_of(run).effects:
-            yield from _of_effect(count, _jobs_of(run))
+            yield _of_losses(service, cells, jobs_of(run))
 
-    def claims(self, run: ExplainedRun, harms: Sequence[Harm]) -> Iterator[Claim | Consequence]:
-        """A worker's error says why jobs lack their effects, and those say that the error is not harmless."""
-        of_workers = [harm for harm in harms if harm.is_of_workers and harm.logged]
-        errors = [harm for harm in of_workers if harm.kind is SkewCause.NEW_ERRORS]
-        causes = [harm for harm in of_workers if harm not in errors]
-        at_stops = [harm for harm in harms if harm.kind in (JobProblem.FAULTY_STOP, JobProblem.JOBS_LOST)]
-        # The last jobs, of one version alone, have had their effects.
-        is_of_mix = not any(State.AFTER_LOAD in count.lost for count in _jobs_of(run).effects)
-        for harm in harms:
-            if JOBS_LOST_KEY not in harm.keys or harm in at_stops:
-                continue
-            yield Consequence(harm, Source.STATES, errors)
-            if harm.kind is not JobProblem.EFFECTS_MISSING or harm.claim.proof is None:
-                continue
-            if errors and is_of_mix and not causes:
-                yield claim_of_skew(SkewCause.SERVICES, harm.claim.proof).about(harm)
-            elif known := causes or at_stops:
-                yield Consequence(known[0], Source.STATES, [harm])
+    def sections(self, run: ExplainedRun) -> Iterator[ReportSection]:
+        jobs = jobs_of(run)
+        stops = [f"The stop of {stop.service}: {stop}. Its job's outcome: {stop.outcome}." for stop in jobs.stops]
+        yield ReportSection(jobs.summary, table=list(map(_table_row, jobs.counts)), sentences=stops)
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
-        jobs = _jobs_of(run)
+        jobs = jobs_of(run)
         passed = [stop for stop in jobs.stops if stop.is_correct]
         stops = [f"the stop of {stop.service} {_OF_A_PASS[stop.outcome]}" for stop in passed]
         yield Section.FACT("; ".join([jobs.summary, *stops]))
 
 
-def _jobs_of(run: Measured) -> JobsAudit:
+def jobs_of(run: Measured) -> JobsAudit:
     assert run.audits.sweeps is not None
     assert run.audits.sweeps.jobs is not None
     return run.audits.sweeps.jobs
 
 
+def _table_row(counts: JobCounts) -> dict[str, str]:
+    names = {"queue": counts.queue, "state": str(counts.state), "taken by": f"{counts.version} {counts.worker}"}
+    return names | {fate: str(getattr(counts, fate) or "") for fate in _FATES}
+
+
 def _of_losses(service: str, cells: Sequence[Cell], jobs: JobsAudit) -> Harm:
     stop = next((stop for stop in jobs.stops if stop.service == service), None)
-    harm = Harm(_claim_of(service, stop), keys={JOBS_LOST_KEY})
+    harm = Harm(claim_of_stop(service, stop), keys={JOBS_LOST_KEY})
     harm.steps = {Step.ROLLBACK if cell.state is State.ROLLBACK else Step.ROLLOUT for cell in cells}
     harm.add("lost", ", and ".join(f"{counted(cell.failures, 'job')} {cell.state.description}" for cell in cells))
     harm.add("seen", cells[0].what)
     return harm
 
 
-def _of_effect(count: EffectCount, jobs: JobsAudit) -> Iterator[Harm]:
-    """Yield the rows that a stop by the test has lost, and the others."""
-    stop = next((stop for stop in jobs.stops if stop.outcome == "lost"), None)
-    lost = dict(count.lost)
-    if stop and (rows := lost.pop(State.WORKER_STOP, 0)):
-        harm = Harm(_claim_of(stop.service, stop), steps={Step.ROLLOUT}, keys={JOBS_LOST_KEY})
-        harm.add("lost", f"{count.describe_loss(rows)}, {State.WORKER_STOP.description}")
-        yield harm
-    if not lost:
-        return
-    proof = Source.STATES("lost", count.describe_loss(sum(lost.values())))
-    if count.is_idle:
-        claim = JobProblem.WORKERS_IDLE.claim(proof=proof)
-    elif State.OLD_WORKERS in lost or State.OLD_WEB in lost:
-        claim = claim_of_skew(SkewCause.SERVICES, proof)
-    else:
-        claim = JobProblem.EFFECTS_MISSING.claim(count.source, proof)
-    harm = Harm(claim, keys={JOBS_LOST_KEY})
-    harm.steps = {Step.ROLLBACK if state in (State.ROLLBACK, State.ROLLED_BACK) else Step.ROLLOUT for state in lost}
-    harm.add("lost", proof.text)
-    harm.add("added", ", ".join(f"{lost[state]} {state.description}" for state in State if state in lost))
-    yield harm
-
-
-def _claim_of(service: str, stop: WorkerStop | None) -> Claim:
+def claim_of_stop(service: str, stop: WorkerStop | None) -> Claim:
     if stop is not None and (stop.outcome == "lost" or stop.was_killed):
         held = f"; the test kept a job waiting for its database for {stop.held_seconds:.1f} s of that"
         is_held = round(stop.held_seconds, 1) and stop.handles_signal and not stop.later_jobs

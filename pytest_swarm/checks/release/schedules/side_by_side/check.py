@@ -6,12 +6,11 @@ import dataclasses
 
 from pytest_swarm.checks.release.schedules.side_by_side.explainers.accepted import AcceptanceExplainer
 from pytest_swarm.checks.release.schedules.side_by_side.explainers.scope import ChangedRoutesExplainer, SkewExplainer
-from pytest_swarm.checks.release.schedules.side_by_side.explainers.statements import StatementsExplainer
 from pytest_swarm.measure.check import Check, EndedLoad
 
 
 class SkewCheck(Check):
-    explainers = (StatementsExplainer(), SkewExplainer(), ChangedRoutesExplainer(), AcceptanceExplainer())
+    explainers = (SkewExplainer(), ChangedRoutesExplainer(), AcceptanceExplainer())
 
     def before_diagnosis(self, ended: EndedLoad) -> EndedLoad:
         replay = ended.audits.replay

@@ -20,9 +20,11 @@ from pytest_swarm.analysis.audits.release.sweeps import SweepAudit
 from pytest_swarm.analysis.causes.exceptions import exception_kind
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.checks.release.errors import LIMIT_ERRORS, sweep_errors
+from pytest_swarm.checks.release.observers.effects.problems import EffectsExplainer
 from pytest_swarm.checks.release.observers.jobs.brokers.table_watch import TableWatch
 from pytest_swarm.checks.release.observers.jobs.problems import JobExplainer
 from pytest_swarm.checks.release.observers.service_roles import has_worker
+from pytest_swarm.checks.release.probes.crawl.problems import CrawlExplainer
 from pytest_swarm.checks.release.probes.locust.early_failures import without_early_failures
 from pytest_swarm.checks.release.probes.locust.files import LocustFiles
 from pytest_swarm.checks.release.probes.locust.old_file import OldFile, old_project, start_page_project
@@ -47,7 +49,7 @@ from pytest_swarm.stack.release import Release
 class SweepsCheck(Check):
     """The sweeps of one load. They read the databases through the schema check."""
 
-    explainers = (SweepExplainer(), JobExplainer(), RehearsalExplainer())
+    explainers = (SweepExplainer(), CrawlExplainer(), JobExplainer(), EffectsExplainer(), RehearsalExplainer())
 
     _load: ServiceLoad  # set by `during_load`
     _observers: ServiceObservers  # likewise

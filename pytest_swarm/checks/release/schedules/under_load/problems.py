@@ -28,14 +28,16 @@ from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.causes.upstream_errors import failure_in
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.log_errors import shows_missing_schema, shows_wrong_schema
+from pytest_swarm.checks.release.probes.crawl.problems import how_found
 from pytest_swarm.runtime.messages import Dialect, Message, counted
 from pytest_swarm.verdict.cause_claims import claim_of_audited, claim_of_skew
 from pytest_swarm.verdict.claims import Claim, Consequence, Harm, LoggedLine, ProblemCause, ProblemKind, Rank
-from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, StepSupport, Support, Topic
 from pytest_swarm.verdict.loss_problems import route_of_loss
-from pytest_swarm.verdict.model import Step
+from pytest_swarm.verdict.model import Problem, Step
 from pytest_swarm.verdict.outcome import Measured, Status
 from pytest_swarm.verdict.scope import tested_by_load
+from pytest_swarm.verdict.sections import Grid, GridRow, Position, ReportSection, list_section
 from pytest_swarm.verdict.wording import listed, sentence
 from swarm_loadgen.record import DENIALS
 
@@ -84,7 +86,7 @@ class SweepExplainer(Explainer):
     topic = Topic.VERSIONS
 
     def applies_to(self, run: Measured) -> bool:
-        return run.audits.sweeps is not None and not run.audits.sweeps.not_swept
+        return run.audits.sweeps is not None
 
     def harms(self, run: ExplainedRun) -> Iterator[Harm]:
         audit = _audit_of(run)
@@ -104,6 +106,8 @@ class SweepExplainer(Explainer):
                 yield kind(proof=Source.STATES("seen", str(cell)), steps={Step.ROLLOUT}, keys={KEY_OF[aspect]})
 
     def claims(self, run: ExplainedRun, harms: Sequence[Harm]) -> Iterator[Claim | Consequence]:
+        if _audit_of(run).not_swept:
+            return
         of_load = [harm for harm in harms if harm.losses and harm.rank is not Rank.STEADY]
         for own in harms:
             if "routes_failed" in own.keys:
@@ -113,11 +117,28 @@ class SweepExplainer(Explainer):
         yield from _of_lost_data(run, harms)
         yield from _of_missing_schema(run, harms)
 
+    def gaps(self, run: ExplainedRun, problems: Sequence[Problem]) -> Iterator[StepSupport]:
+        for step in Step:
+            if _suspect_cells(run, step):
+                yield step, Support.SUSPECT
+            if _untested_cells(run, step) or _audit_of(run).not_swept:
+                yield step, Support.INCOMPLETE
+
+    def sections(self, run: ExplainedRun) -> Iterator[ReportSection]:
+        audit = _audit_of(run)
+        if audit.states:
+            yield ReportSection(audit.coverage(), _grid(audit), position=Position.RESULTS, is_open=True)
+        yield from list_section("Assets that new lacks", audit.missing_assets)
+        yield from list_section("Observations that did not pass", (f"{cell.judgment}: {cell}" for cell in audit.cells))
+        yield from list_section("Experiments", audit.investigation.experiments)
+
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         audit = _audit_of(run)
+        if audit.not_swept:
+            return
         sentences = [tested_by_load(run), f"Ran {audit.coverage()} of the release."]
         if run.status is Status.PASSED:
-            for label, find in (("Suspect", suspect_cells), ("Not tested", untested_cells)):
+            for label, find in (("Suspect", _suspect_cells), ("Not tested", _untested_cells)):
                 if names := dict.fromkeys(_name(cell) for step in Step for cell in find(run, step)):
                     sentences.append(f"{label}: {listed(names)}.")
         yield Section.COVERAGE(" ".join(sentences))
@@ -134,9 +155,17 @@ def _audit_of(run: Measured) -> SweepAudit:
     return run.audits.sweeps
 
 
-def suspect_cells(run: Measured, step: Step) -> list[Cell]:
+def _grid(audit: SweepAudit) -> Grid:
+    rows = [GridRow(task.name, task.cells, task.not_judged) for task in audit.tasks]
+    rows.append(GridRow("logs and queues", audit.background_cells()))
+    if jobs := audit.job_cells():
+        rows.append(GridRow("jobs", jobs))
+    return Grid({str(state): state.description for state in audit.states}, rows, changed_means="suspect")
+
+
+def _suspect_cells(run: Measured, step: Step) -> list[Cell]:
     """Return the cells that only warn about this step."""
-    audit = run.audits.sweeps or SweepAudit()
+    audit = _audit_of(run)
     cells = [cell for cell in audit.suspects if cell.subject.aspect not in (Aspect.QUEUE, Aspect.EXIT)]
     failed = [cell for cell in audit.cells if cell.judgment is Judgment.FAILED]
     if not _counts_assets(run):
@@ -144,9 +173,8 @@ def suspect_cells(run: Measured, step: Step) -> list[Cell]:
     return [cell for cell in cells if _step(cell) is step]
 
 
-def untested_cells(run: Measured, step: Step) -> list[Cell]:
-    cells = run.audits.sweeps.cells if run.audits.sweeps else ()
-    return [cell for cell in cells if cell.judgment is Judgment.UNTESTED and _step(cell) is step]
+def _untested_cells(run: Measured, step: Step) -> list[Cell]:
+    return [cell for cell in _audit_of(run).cells if cell.judgment is Judgment.UNTESTED and _step(cell) is step]
 
 
 def _step(cell: Cell) -> Step:
@@ -249,8 +277,7 @@ def _of_problem(problem: SweepProblem, audit: SweepAudit) -> Harm:
     harm.routes = set(_routes_of(failures))
     harm.logged = [LoggedLine(error.line, error.version, error.service) for error in problem.errors[:_ERRORS_SHOWN]]
     harm.add("when", when)
-    if any(failure.visitor is Visitor.GENERATED for failure in failures):
-        harm.add("found", "by following the application's own links, forms and OpenAPI document")
+    harm.add("found", how_found(failures))
     if failures := tuple(failure for failure in failures if failure.visitor is not Visitor.GENERATED):
         of_old_file = ", in the old Locust file" if all(failure.is_of_old_file for failure in failures) else ""
         harm.add(

@@ -11,8 +11,8 @@ from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.checks.shutdown.same_stop import despite_graceful_stop, fails_at_stops, losses_at_stops
 from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict.claims import Claim, Harm, LoggedLine, ProblemKind, Rank
-from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
-from pytest_swarm.verdict.model import Step
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, StepSupport, Support, Topic
+from pytest_swarm.verdict.model import Problem, Step
 from pytest_swarm.verdict.outcome import Measured, is_limited
 from pytest_swarm.verdict.wording import listed
 
@@ -53,6 +53,14 @@ class RehearsalExplainer(Explainer):
                     yield _of_same_stop(harm, own[0], each)
                 elif each.outcome is RehearsalOutcome.PASSED and each.is_stop_judged and not each.speaks_http:
                     yield from despite_graceful_stop(run, harm, _passed(each))
+
+    def gaps(self, run: ExplainedRun, problems: Sequence[Problem]) -> Iterator[StepSupport]:
+        has_problem = any(Step.ROLLOUT in problem.affects for problem in problems)
+        for each in run.audits.rehearsal.services if run.audits.rehearsal else ():
+            if each.outcome is RehearsalOutcome.UNTESTED:
+                yield Step.ROLLOUT, Support.INCOMPLETE
+            elif each.outcome is RehearsalOutcome.UNCONFIRMED or (each.has_failed and not has_problem):
+                yield Step.ROLLOUT, Support.SUSPECT
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         for each in _services(run):

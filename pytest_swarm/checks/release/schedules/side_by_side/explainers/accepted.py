@@ -8,8 +8,8 @@ from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.checks.release.schedules.side_by_side.explainers.problems import step_of
 from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.verdict.claims import Draft
-from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
-from pytest_swarm.verdict.model import Step
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, StepSupport, Support, Topic
+from pytest_swarm.verdict.model import Problem, Step
 from pytest_swarm.verdict.wording import listed
 
 _ACCEPTABLE = {"routes_failed", "tests_failed", "errors_logged", "assets_missing", "statements_failed"}
@@ -25,6 +25,11 @@ class AcceptanceExplainer(Explainer):
                 draft.accept_lines = tuple(f'{key} = ""' for key in dict.fromkeys(draft.accept))
             if "assets_missing" in draft.keys:
                 draft.when_to_accept.append("If a CDN keeps them, accept this.")
+
+    def gaps(self, run: ExplainedRun, problems: Sequence[Problem]) -> Iterator[StepSupport]:
+        yield from ((step, Support.ACCEPTED) for step in Step if has_accepted(step, run.audits))
+        if run.audits.acceptance and run.audits.acceptance.covers_restart:
+            yield Step.ROLLBACK, Support.ACCEPTED_AS_FAILING
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         if (audit := run.audits.acceptance) is None:

@@ -4,16 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
+from pytest_swarm.analysis.audits.release.combinations import Combination
 from pytest_swarm.analysis.audits.release.proof import untested_services
 from pytest_swarm.analysis.audits.release.replay import ReplayAudit, ReplayCode
 from pytest_swarm.analysis.audits.release.skew import Method, SkewAudit
 from pytest_swarm.analysis.findings import Severity
-from pytest_swarm.checks.release.schedules.side_by_side.explainers.problems import skew_harms
+from pytest_swarm.checks.release.schedules.side_by_side.explainers.problems import skew_harms, step_of
+from pytest_swarm.checks.release.schedules.side_by_side.explainers.sections import skew_sections
 from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict import scope
 from pytest_swarm.verdict.claims import Harm
-from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, StepSupport, Support, Topic
+from pytest_swarm.verdict.model import Problem, Step
 from pytest_swarm.verdict.outcome import Measured, Status
+from pytest_swarm.verdict.sections import ReportSection
 from pytest_swarm.verdict.wording import Versions, listed
 from swarm_loadgen.config import SAFE_METHODS
 
@@ -32,6 +36,20 @@ class SkewExplainer(Explainer):
 
     def summary(self, run: ExplainedRun, titles: Sequence[str], dialect: Dialect) -> str:
         return "" if run.measures_update else summary_without_update(run, titles, dialect, "no version skew found")
+
+    def gaps(self, run: ExplainedRun, problems: Sequence[Problem]) -> Iterator[StepSupport]:
+        if (skew := run.audits.skew) is None or run.audits.statements:
+            return
+        if Step.ROLLOUT in map(step_of, skew.combinations):
+            yield Step.ROLLOUT, Support.TESTED
+        # The load has only some routes, so it cannot replace the tests after a rollback.
+        yield Step.ROLLBACK, Support.TESTED if Combination.ROLLED_BACK in skew.combinations else Support.UNTESTED
+        yield from ((step_of(combination), Support.INCOMPLETE) for combination in skew.skipped())
+        if not skew.has_old_accepted_new():
+            yield Step.ROLLBACK, Support.INCOMPLETE
+
+    def sections(self, run: ExplainedRun) -> Iterator[ReportSection]:
+        return skew_sections(run.audits)
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         audits = run.audits

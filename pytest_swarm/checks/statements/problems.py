@@ -7,12 +7,14 @@ from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.release.statements import KEY, ON_ROWS, FailedStatement, StatementsAudit
 from pytest_swarm.analysis.causes.proof import Source
+from pytest_swarm.checks.release.schedules.side_by_side.explainers.accepted import has_accepted
 from pytest_swarm.checks.release.schedules.side_by_side.explainers.scope import summary_without_update
 from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict.claims import Harm, LoggedLine, ProblemKind, Rank
-from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
-from pytest_swarm.verdict.model import Step
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, StepSupport, Support, Topic
+from pytest_swarm.verdict.model import Problem, Step
 from pytest_swarm.verdict.outcome import Measured
+from pytest_swarm.verdict.sections import ListItem, ReportSection, list_section
 from pytest_swarm.verdict.stack_problems import MIGRATION_FIX
 
 ONLY_SQL = "this covers only the old code on the new schema: not the new code, its data, or requests"
@@ -36,9 +38,8 @@ class StatementsExplainer(Explainer):
         return run.audits.statements is not None
 
     def harms(self, run: ExplainedRun) -> Iterator[Harm]:
-        audit = run.audits.statements
         groups: dict[object, list[FailedStatement]] = {}
-        for failure in audit.failures if audit else ():
+        for failure in _audit_of(run).failures:
             groups.setdefault(failure.change or failure.error, []).append(failure)
         for failures in sorted(groups.values(), key=len, reverse=True):
             failures.sort(key=lambda failure: len(failure.statement))
@@ -65,14 +66,40 @@ class StatementsExplainer(Explainer):
 
     def summary(self, run: ExplainedRun, titles: Sequence[str], dialect: Dialect) -> str:
         if_passed = "the old tests' SQL works on the new schema"
-        if run.audits.statements and run.audits.statements.without_rows:
-            if_passed = f"no replayed statement fails; not tested: {_without_rows(run.audits.statements)}"
+        if _audit_of(run).without_rows:
+            if_passed = f"no replayed statement fails; not tested: {_without_rows(_audit_of(run))}"
         return summary_without_update(run, titles, dialect, if_passed)
 
+    def gaps(self, run: ExplainedRun, problems: Sequence[Problem]) -> Iterator[StepSupport]:
+        restart = run.audits.services.restart if run.audits.services else None
+        is_tested = {Step.ROLLOUT: _audit_of(run).is_replayed, Step.ROLLBACK: restart and not restart.untested}
+        for step in Step:
+            yield step, Support.TESTED if is_tested[step] else Support.UNTESTED
+            if not has_accepted(step, run.audits):  # an accepted failure says more than the limits of the method
+                yield step, Support.INCOMPLETE
+
+    def sections(self, run: ExplainedRun) -> Iterator[ReportSection]:
+        audit = _audit_of(run)
+        yield from list_section("Statements that fail only on the new schema", map(_item, audit.failures))
+        yield from list_section(
+            "Failing statements that do not count", map(_item, audit.inconclusive + audit.rejections)
+        )
+        setup = f"of which {audit.of_setup} only migrated or cleaned their database"
+        yield ReportSection(sentences=[f"The old tests sent {counted(audit.sent, 'statement')}, {setup}."])
+
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
-        if run.audits.statements:
-            yield Section.COVERAGE(replayed(run.audits.statements))
+        yield Section.COVERAGE(replayed(_audit_of(run)))
         yield Section.NOTE(ONLY_SQL)
+
+
+def _audit_of(run: Measured) -> StatementsAudit:
+    assert run.audits.statements is not None
+    return run.audits.statements
+
+
+def _item(failure: FailedStatement) -> ListItem:
+    doubt = f" ({failure.doubt})" if failure.doubt else ""
+    return ListItem(f"{failure.service}: {failure.error}{doubt}", failure.statement)
 
 
 def replayed(audit: StatementsAudit) -> str:

@@ -1,0 +1,86 @@
+"""Explains the rows whose jobs never had their effect. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from pytest_swarm.analysis.audits.release.jobs import EffectCount, JobsAudit
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.analysis.budget import JOBS_LOST_KEY
+from pytest_swarm.analysis.causes.proof import Source
+from pytest_swarm.analysis.causes.skew_causes import SkewCause
+from pytest_swarm.checks.release.observers.jobs.problems import JobProblem, claim_of_stop, jobs_of
+from pytest_swarm.verdict.cause_claims import claim_of_skew
+from pytest_swarm.verdict.claims import Claim, Consequence, Harm, ProblemKind, Rank
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Topic
+from pytest_swarm.verdict.model import Step
+from pytest_swarm.verdict.outcome import Measured
+
+
+class EffectProblem(ProblemKind):
+    EFFECTS_MISSING = (
+        Rank.DATA,
+        "The release loses jobs of {subject}",
+        "Let the broker keep each job until a worker has finished it, and let each version run the jobs of the other.",
+        "jobs-lost",
+    )
+    WORKERS_IDLE = (
+        Rank.DATA,
+        "The new version's workers do no job",
+        "Let them consume the queue that gets the jobs. If they no longer write to a database, accept this, once.",
+        "jobs-lost",
+    )
+
+
+class EffectsExplainer(Explainer):
+    topic = Topic.TASKS
+
+    def applies_to(self, run: Measured) -> bool:
+        return run.audits.sweeps is not None and run.audits.sweeps.jobs is not None
+
+    def harms(self, run: ExplainedRun) -> Iterator[Harm]:
+        for count in jobs_of(run).effects:
+            yield from _of_effect(count, jobs_of(run))
+
+    def claims(self, run: ExplainedRun, harms: Sequence[Harm]) -> Iterator[Claim | Consequence]:
+        """A worker's error says why jobs lack their effects, and those say that the error is not harmless."""
+        of_workers = [harm for harm in harms if harm.is_of_workers and harm.logged]
+        errors = [harm for harm in of_workers if harm.kind is SkewCause.NEW_ERRORS]
+        causes = [harm for harm in of_workers if harm not in errors]
+        at_stops = [harm for harm in harms if harm.kind in (JobProblem.FAULTY_STOP, JobProblem.JOBS_LOST)]
+        # The last jobs, of one version alone, have had their effects.
+        is_of_mix = not any(State.AFTER_LOAD in count.lost for count in jobs_of(run).effects)
+        for harm in harms:
+            if JOBS_LOST_KEY not in harm.keys or harm in at_stops:
+                continue
+            yield Consequence(harm, Source.STATES, errors)
+            if harm.kind is not EffectProblem.EFFECTS_MISSING or harm.claim.proof is None:
+                continue
+            if errors and is_of_mix and not causes:
+                yield claim_of_skew(SkewCause.SERVICES, harm.claim.proof).about(harm)
+            elif known := causes or at_stops:
+                yield Consequence(known[0], Source.STATES, [harm])
+
+
+def _of_effect(count: EffectCount, jobs: JobsAudit) -> Iterator[Harm]:
+    """Yield the rows that a stop by the test has lost, and the others."""
+    stop = next((stop for stop in jobs.stops if stop.outcome == "lost"), None)
+    lost = dict(count.lost)
+    if stop and (rows := lost.pop(State.WORKER_STOP, 0)):
+        harm = Harm(claim_of_stop(stop.service, stop), steps={Step.ROLLOUT}, keys={JOBS_LOST_KEY})
+        harm.add("lost", f"{count.describe_loss(rows)}, {State.WORKER_STOP.description}")
+        yield harm
+    if not lost:
+        return
+    proof = Source.STATES("lost", count.describe_loss(sum(lost.values())))
+    if count.is_idle:
+        claim = EffectProblem.WORKERS_IDLE.claim(proof=proof)
+    elif State.OLD_WORKERS in lost or State.OLD_WEB in lost:
+        claim = claim_of_skew(SkewCause.SERVICES, proof)
+    else:
+        claim = EffectProblem.EFFECTS_MISSING.claim(count.source, proof)
+    harm = Harm(claim, keys={JOBS_LOST_KEY})
+    harm.steps = {Step.ROLLBACK if state in (State.ROLLBACK, State.ROLLED_BACK) else Step.ROLLOUT for state in lost}
+    harm.add("lost", proof.text)
+    harm.add("added", ", ".join(f"{lost[state]} {state.description}" for state in State if state in lost))
+    yield harm
