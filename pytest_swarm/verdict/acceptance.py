@@ -6,14 +6,23 @@ import math
 import shlex
 from collections.abc import Mapping, Sequence
 
-from pytest_swarm.analysis.budget import ANY, OF_LOSSES, REFUSED_KEY, ROLLBACK_KEY, Budget, Verdict
+from pytest_swarm.analysis.budget import (
+    ANY,
+    OF_LOSSES,
+    REFUSED_KEY,
+    ROLLBACK_KEY,
+    ROUTES_KEY,
+    TESTS_KEY,
+    Budget,
+    Verdict,
+)
 from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.verdict.claims import Draft
 from pytest_swarm.verdict.outcome import Measured
 
 _MARGIN = 1.5
 _STEP_SECONDS = 5
-_SAME_IN_EVERY_RUN = (ROLLBACK_KEY, REFUSED_KEY, "routes_failed", "routes_rejected", "tests_failed")
+_SAME_IN_EVERY_RUN = (ROLLBACK_KEY, REFUSED_KEY, ROUTES_KEY, "routes_rejected", TESTS_KEY)
 """The other counts depend on timing, so a line with today's count would fail tomorrow."""
 
 
