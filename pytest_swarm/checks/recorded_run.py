@@ -11,7 +11,7 @@ from msgspec import structs
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.sweeps import SweepAudit
-from pytest_swarm.analysis.causes.causes import Cause, LossCause
+from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.findings import FindingKind, RunFinding
 from pytest_swarm.analysis.guards import Control
 from pytest_swarm.analysis.ledger import Ledger
@@ -44,6 +44,8 @@ def result_of(saved: SavedRun) -> Result:
         audits = _with_sweeps(Audits(), saved)
         return Result(config, LoadSettings(), ledger, operations, Control.of([]), (), inferred=causes, audits=audits)
     ledger = dataclasses.replace(ledger, changes=run.changes, websockets=run.websockets, streams=run.streams)
+    restarts = run.audits.downtime.accepted if run.audits.downtime else ()
+    counted = remaining_causes(causes, set(run.accepted_losses), {restart.full_name for restart in restarts})
     return Result(
         config=dataclasses.replace(config, budget=run.budget, marked_budget=run.marked_budget),
         settings=LoadSettings(accepted=run.accepted_statuses),
@@ -52,13 +54,14 @@ def result_of(saved: SavedRun) -> Result:
         control=Control.of([]),
         verdicts=run.verdicts,
         findings=tuple(_findings_of(run)),
-        inferred=tuple(_with_advice(found, run.advice) for found in _as_counted(causes, ledger, run)),
+        inferred=tuple(_with_advice(found, run.advice) for found in counted),
         change=run.change,
         service=run.service,
         audits=_with_sweeps(run.audits, saved),
         outside_downtime=ledger.without_downtime(set(run.accepted_losses), run.accepted_periods),
         lanes=run.lanes,
         expected_losses=frozenset(run.expected_losses),
+        losses_of_policies=run.losses_of_policies,
     )
 
 
@@ -68,18 +71,6 @@ def _with_sweeps(audits: Audits, saved: SavedRun) -> Audits:
     found = audit_from(judge(saved.rows), investigation=saved.investigation)
     problems = {"problems": found.problems, "without_overlap": found.without_overlap, "cells": found.cells}
     return audits.merged(Audits(sweeps=structs.replace(audits.sweeps or SweepAudit(), **problems)))
-
-
-def _as_counted(causes: Sequence[LossCause], ledger: Ledger, run: RecordedResult) -> Iterator[LossCause]:
-    """Repeat what the checks of the downtime and of the update policy have done to the causes."""
-    taken = set(run.accepted_losses)
-    for service, requests in run.losses_of_policies.items():
-        own = set(requests)
-        taken |= own
-        losses = [entry for entry in ledger.losses if entry.record.request_id in own]
-        yield LossCause(Cause.POLICY_BROKEN, 0, (), full_name=service).with_losses(losses)
-    restarts = run.audits.downtime.accepted if run.audits.downtime else ()
-    yield from remaining_causes(causes, taken, {restart.full_name for restart in restarts})
 
 
 def _with_advice(found: LossCause, advice: Sequence[RecordedAdvice]) -> LossCause:

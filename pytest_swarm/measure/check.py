@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.analysis.audits.collection import Audits
@@ -51,6 +51,8 @@ class EndedLoad:
     """The ledger without the accepted downtime, if there was any."""
     expected_losses: frozenset[str] = frozenset()
     """The ids of the requests whose loss a fault excuses."""
+    losses_of_policies: Mapping[str, Sequence[str]] = dataclasses.field(default_factory=dict)
+    """The ids of the requests that were lost in the outages of a broken update policy, by service."""
 
     def with_audits(self, audits: Audits) -> EndedLoad:
         return dataclasses.replace(self, audits=self.audits.merged(audits))

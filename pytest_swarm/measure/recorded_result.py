@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import dataclasses
+from collections.abc import Mapping, Sequence
 
 from msgspec import Struct
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.budget import Budget, Verdict
-from pytest_swarm.analysis.causes.causes import Cause, LossCause
+from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.causes.fixes import Fix
 from pytest_swarm.analysis.cluster_lanes import ClusterLanes
 from pytest_swarm.analysis.downtime import Period
@@ -50,13 +51,12 @@ class RecordedResult(Struct, kw_only=True):
     accepted_periods: tuple[Period, ...]
     accepted_losses: list[str]
     expected_losses: list[str]
-    losses_of_policies: dict[str, list[str]]
+    losses_of_policies: Mapping[str, Sequence[str]]
     """The requests that a broken update policy has lost, by service."""
 
 
 def recorded(result: Result) -> RecordedResult:
     counted = {entry.record.request_id for entry in result.judged.losses}
-    of_policies = [found for found in result.inferred if found.cause is Cause.POLICY_BROKEN]
     return RecordedResult(
         is_of_command=not result.config.location[0],
         budget=result.budget,
@@ -76,9 +76,7 @@ def recorded(result: Result) -> RecordedResult:
         accepted_periods=result.judged.accepted_periods,
         accepted_losses=sorted({entry.record.request_id for entry in result.ledger.losses} - counted),
         expected_losses=sorted(result.expected_losses),
-        losses_of_policies={
-            found.full_name: [each.record.request_id for each in found.losses] for found in of_policies
-        },
+        losses_of_policies=result.losses_of_policies,
     )
 
 

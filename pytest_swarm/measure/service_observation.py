@@ -121,6 +121,7 @@ def observe(
         lanes=load.swarm.orchestration.lanes(records, fault_starts),
         outside_downtime=ended.outside_downtime,
         expected_losses=ended.expected_losses,
+        losses_of_policies=ended.losses_of_policies,
     )
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import enum
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import PurePath
 from typing import Protocol
 
@@ -117,6 +117,8 @@ class Measured(Protocol):
     def inferred(self) -> Sequence[LossCause]: ...
     @property
     def expected_losses(self) -> frozenset[str]: ...
+    @property
+    def losses_of_policies(self) -> Mapping[str, Sequence[str]]: ...
     @property
     def change(self) -> ChangeOutcome: ...
     @property

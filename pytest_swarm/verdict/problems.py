@@ -16,7 +16,7 @@ from pytest_swarm.analysis.budget import (
     is_latency_key,
     unit_of,
 )
-from pytest_swarm.analysis.causes.causes import LossCause
+from pytest_swarm.analysis.causes.causes import Cause, LossCause
 from pytest_swarm.analysis.causes.exceptions import error_ending
 from pytest_swarm.analysis.causes.fixes import render
 from pytest_swarm.analysis.causes.proof import Proof, Source
@@ -100,14 +100,18 @@ def causes_of(run: ExplainedRun) -> tuple[LossCause, ...]:
         judged(run) if inferred else (), key=lambda each: (each.rank is Rank.STEADY, -len(each.losses))
     ):
         for index, _ in Counter(inferred[id(entry)] for entry in draft.losses if id(entry) in inferred).most_common(1):
-            finding = run.inferred[index]
-            title = draft.claim.title
-            is_same = draft.code == finding.code and str(title) == finding.statement
-            verdict = None if is_same else (draft.code, str(title))
-            causes.append(
-                dataclasses.replace(finding, proof=draft.claim.proof, verdict=verdict).with_losses(draft.losses)
-            )
+            causes.append(_as_judged(run.inferred[index], draft))
     return tuple(causes)
+
+
+def _as_judged(finding: LossCause, draft: Draft) -> LossCause:
+    """Return the diagnosis of most of a problem's losses, with the judge's result."""
+    is_same = draft.code == finding.code and draft.kind is (finding.cause.skew or finding.cause)
+    verdict = None if is_same else (draft.code, str(draft.claim.title))
+    # A claim on single requests owes nothing to their diagnosis.
+    if draft.claim.requests and isinstance(draft.kind, Cause):
+        finding = LossCause(draft.kind, 0, (), full_name=finding.full_name)
+    return dataclasses.replace(finding, proof=draft.claim.proof, verdict=verdict).with_losses(draft.losses)
 
 
 def _drafts(run: ExplainedRun, dialect: Dialect) -> list[Draft]:
@@ -127,7 +131,7 @@ def _without_expected(drafts: Sequence[Draft], run: Measured) -> Iterator[Draft]
     """Leave out the losses that a fault excuses, unless the budget counts them, and what lay only behind those."""
     counts_all = {verdict.key for verdict in run.verdicts} & {"lost", *OF_LOSSES} != {UNEXPECTED_KEY}
     expected = frozenset() if counts_all else run.expected_losses
-    of_outages = [draft for draft in drafts if draft.claim.source is Source.OUTAGES]
+    of_outages = [draft for draft in drafts if draft.claim.source in (Source.VIOLATIONS, Source.OUTAGES)]
     explained = expected | {entry.record.request_id for draft in of_outages for entry in draft.losses}
     for draft in drafts:
         has_more = draft.keys or draft.has_failed_step or not (draft.losses or draft.hidden_by)

@@ -31,6 +31,8 @@ class Source(enum.IntEnum):
     """Their schemas, rows and locks."""
     ERRORS = enum.auto()
     """An error that names its own cause."""
+    VIOLATIONS = enum.auto()
+    """What a broken update policy has left without a task."""
     OUTAGES = enum.auto()
     """What a fault has left without a task, and the check of the recovery."""
 

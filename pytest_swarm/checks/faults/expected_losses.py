@@ -14,6 +14,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from pytest_swarm.analysis.audits.faults import LossReason
 from pytest_swarm.analysis.causes.advice import START_CAUSES, STOP_CAUSES, Cause
+from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.phases import LONGEST_AFTERMATH_SECONDS, Operation
 from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS, TaskLifetime
@@ -81,11 +82,17 @@ def expected_losses(evidence: LossEvidence) -> dict[str, LossReason]:
     return reasons
 
 
-def is_own_fault(cause: Cause, loss: Entry) -> bool:
+def own_faults(causes: Sequence[LossCause], of_policies: Mapping[str, Sequence[str]]) -> set[str]:
+    """Return the ids of the requests that a start, a stop or a broken update policy has lost."""
+    own = {entry.record.request_id for found in causes for entry in found.losses if _is_own_fault(found.cause, entry)}
+    return own.union(*of_policies.values())
+
+
+def _is_own_fault(cause: Cause, loss: Entry) -> bool:
     """Whether no policy allows the loss. A request that reached no task may only have come before the first route."""
     if cause in START_CAUSES:
         return bool(loss.task_ids)
-    return cause in STOP_CAUSES or cause is Cause.POLICY_BROKEN
+    return cause in STOP_CAUSES
 
 
 def _reason(

@@ -95,7 +95,7 @@ class FaultsExplainer(Explainer):
             yield _claim_of(outage, run, harms)
         for own in harms:
             if own.kind in _OF_THE_APPLICATION:
-                yield Consequence(own, Source.OUTAGES, _lasting_losses(own, run, harms))
+                yield _lasting_losses(own, run, harms)
 
     def complete(self, run: ExplainedRun, drafts: Sequence[Draft], dialect: Dialect) -> None:
         """Name the preceding fault, and the setting with which this history of a search would only warn."""
@@ -163,12 +163,15 @@ def _of_application(application: ApplicationRecovery) -> Harm:
     return own
 
 
-def _lasting_losses(own: Harm, run: Measured, harms: Sequence[Harm]) -> list[Harm]:
-    """Return the losses of the faults, and those that went on until the end, if an experiment has cured that."""
+def _lasting_losses(own: Harm, run: Measured, harms: Sequence[Harm]) -> Consequence:
+    """Claim the losses of the faults, and those that went on until the end, if an experiment has cured that."""
     since = max(entry.record.scheduled for entry in run.ledger.entries) - TAIL_SECONDS
     is_cured = own.kind is not FaultProblem.STILL_FAILING
     lasting = [harm for harm in harms if is_cured and any(each.record.scheduled > since for each in harm.losses)]
-    return [harm for harm in harms if harm in lasting or harm.code in OF_FAULTS]
+    of_faults = [harm for harm in harms if harm.code in OF_FAULTS]
+    hidden = [harm for harm in of_faults if not harm.losses]
+    requests = {entry.record.request_id for harm in of_faults for entry in harm.losses}
+    return Consequence(own, Source.OUTAGES, [*lasting, *hidden], requests.difference(*run.losses_of_policies.values()))
 
 
 def _of_discrepancies(recovery: RecoveryAudit, run: Measured) -> Iterator[Harm]:

@@ -1,4 +1,4 @@
-"""Makes a violation the cause of the requests that were lost in the outage that it began. Pure.
+"""Finds the requests that were lost in the outage that a violation began. Pure.
 
 An outage ends a decline: tasks left the service, and none joined it. It goes to the first violation that stopped one of
 those tasks, however much later the last one left.
@@ -6,7 +6,7 @@ those tasks, however much later the last one left.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
 from msgspec import structs
@@ -15,14 +15,13 @@ from pytest_swarm.analysis.audits.policy import PolicyViolation, ServicePolicy, 
 from pytest_swarm.analysis.causes.advice import START_CAUSES, STOP_CAUSES, VERSION_SKEW_CAUSES, Cause
 from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.causes.traffic import Traffic, sent_at
-from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS
 from pytest_swarm.checks.policy.history import History
 from pytest_swarm.checks.policy.moments import BLIND_SECONDS
 from pytest_swarm.checks.policy.serving import outages_in
 
-_LOST_ANYWAY = VERSION_SKEW_CAUSES | STOP_CAUSES | START_CAUSES | {Cause.FAILS_ANYWAY, Cause.POLICY_BROKEN}
+_LOST_ANYWAY = VERSION_SKEW_CAUSES | STOP_CAUSES | START_CAUSES | {Cause.FAILS_ANYWAY}
 """The causes that would have lost their requests in a correct update too."""
 
 
@@ -33,27 +32,27 @@ class _Drop(NamedTuple):
     latest: float
 
 
-def blame_violations(
-    policy: ServicePolicy, causes: Sequence[LossCause], history: History, ledger: Ledger
-) -> tuple[ServicePolicy, tuple[LossCause, ...]]:
-    """Return the policy with the losses of each violation, and the causes with those losses in a cause of their own."""
+def losses_of_violations(
+    policy: ServicePolicy, causes: Sequence[LossCause], history: History, ledger: Ledger, taken: Collection[str] = ()
+) -> tuple[ServicePolicy, list[str]]:
+    """Return the policy with each violation's number of losses, and their ids. Other services have those `taken`."""
     violations = list(policy.violations)
     stopping = [number for number, violation in enumerate(violations) if violation.stops_task]
-    losses: list[Entry] = []
+    avoidable = [entry for cause in causes if cause.cause not in _LOST_ANYWAY for entry in cause.losses]
+    sent = {entry.record.request_id: sent_at(entry) for entry in avoidable if entry.record.request_id not in taken}
+    requests: list[str] = []
     for since, until in outages_in(policy.serving) if stopping else ():
         drops = _decline(policy.serving, since, history)
         culprit = next((number for number in stopping if _is_among(violations[number], drops)), None)
         if culprit is None:
             continue
-        lost = _lost_between(causes, _onset(drops[0], ledger), until)
+        onset = _onset(drops[0], ledger)
+        lost = [request for request, time in sent.items() if onset - NEAR_SECONDS <= time <= until + NEAR_SECONDS]
         violations[culprit] = structs.replace(violations[culprit], lost=violations[culprit].lost + len(lost))
-        causes = list(_without(causes, lost))
-        losses += lost
-    policy = structs.replace(policy, violations=tuple(violations))
-    if not losses:
-        return policy, tuple(causes)
-    broken = LossCause(Cause.POLICY_BROKEN, 0, (), full_name=policy.full_name)
-    return policy, (broken.with_losses(losses), *causes)
+        for request in lost:
+            del sent[request]
+        requests += lost
+    return structs.replace(policy, violations=tuple(violations)), requests
 
 
 def _decline(counts: Sequence[ServingCount], outage: float, history: History) -> list[_Drop]:
@@ -80,23 +79,3 @@ def _onset(last: _Drop, ledger: Ledger) -> float:
     """Return when an outage began. While no manager responded, a successful request shows that it had not yet."""
     successes = map(sent_at, Traffic(ledger).successes)
     return max((time for time in successes if last.earliest < time <= last.latest), default=last.earliest)
-
-
-def _lost_between(causes: Sequence[LossCause], since: float, until: float) -> list[Entry]:
-    return [
-        entry
-        for cause in causes
-        if cause.cause not in _LOST_ANYWAY
-        for entry in cause.losses
-        if since - NEAR_SECONDS <= sent_at(entry) <= until + NEAR_SECONDS
-    ]
-
-
-def _without(causes: Sequence[LossCause], lost: Sequence[Entry]) -> Iterator[LossCause]:
-    removed = {entry.record.request_id for entry in lost}
-    for cause in causes:
-        rest = [entry for entry in cause.losses if entry.record.request_id not in removed]
-        if len(rest) == len(cause.losses):
-            yield cause
-        elif rest:
-            yield cause.with_losses(rest)

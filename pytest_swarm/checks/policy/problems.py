@@ -69,11 +69,11 @@ class PolicyExplainer(Explainer):
                 yield Harm(_claim_of(service, run), steps={Step.ROLLOUT}, keys={VIOLATIONS_KEY})
 
     def claims(self, run: ExplainedRun, harms: Sequence[Harm]) -> Iterator[Claim]:
+        """A violation explains the losses in its outage, unless the run is too doubtful for a diagnosis."""
+        diagnosed = {entry.record.request_id for harm in harms if isinstance(harm.kind, Cause) for entry in harm.losses}
         for service in _audit_of(run).services:
-            names = service.service, service.full_name
-            own = [harm for harm in harms if harm.kind is Cause.POLICY_BROKEN and harm.service in names]
-            if own and service.violations:
-                yield _claim_of(service, run).about(*own)
+            if requests := diagnosed.intersection(run.losses_of_policies.get(service.full_name, ())):
+                yield _claim_of(service, run).about(requests=requests)
 
     def remarks(self, run: ExplainedRun, dialect: Dialect) -> Iterator[Remark]:
         yield Section.FACT(_line(_audit_of(run)))
@@ -125,7 +125,7 @@ def _claim_of(service: ServicePolicy, run: Measured) -> Claim:
     fix = _fix(first, run)
     if any(violation.rule is PolicyRule.HEALTH for violation in violations):
         fix += f" {_REPLACE_UNREADY}"
-    proof = Source.TASKS("events", _witness(first, run)).with_fix(fix)
+    proof = Source.VIOLATIONS("events", _witness(first, run)).with_fix(fix)
     cause = ProblemCause(Cause.POLICY_BROKEN, (service.service, first.rule))
     claim = Claim(cause, Rank.LOSSES, Cause.POLICY_BROKEN.code, _title(service, first, run), proof)
     return claim.citing("also", *_others(violations[1:], service.violation_count - 1, run))

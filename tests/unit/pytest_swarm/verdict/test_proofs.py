@@ -65,7 +65,7 @@ def without_tasks(saved):
         [([], dataclasses.replace(facts, **unknown)) for _, facts in saved.losses.services] if saved.losses else []
     )
     service = saved.result and dataclasses.replace(saved.result.service, hidden_losses=())
-    return with_audits(with_result(with_losses(saved, services=services), service=service), policy=None, downtime=None)
+    return with_audits(with_result(with_losses(saved, services=services), service=service), downtime=None)
 
 
 def without_faults(saved):
@@ -104,6 +104,7 @@ WITHOUT = {
     Source.EXPERIMENTS: lambda saved: saved._replace(investigation=NO_INVESTIGATION),
     Source.DATABASES: lambda saved: with_audits(without_rows(saved, Aspect.TABLE), schema=None),
     Source.ERRORS: without_errors,
+    Source.VIOLATIONS: lambda saved: with_audits(saved, policy=None),
     Source.OUTAGES: lambda saved: with_audits(saved, expected_losses=None, recovery=None),
 }
 

@@ -6,12 +6,13 @@ import math
 import pytest
 
 from pytest_swarm.analysis.causes.advice import Cause
+from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.connection_tracking import TaskPlace
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import Operation, Phase
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
-from pytest_swarm.checks.faults.expected_losses import LossEvidence, PlacedTask, expected_losses, is_own_fault
+from pytest_swarm.checks.faults.expected_losses import LossEvidence, PlacedTask, expected_losses, own_faults
 from pytest_swarm.cluster.faults.network_rules import partition_cuts, smaller_sides
 from tests.unit.pytest_swarm.books import record
 
@@ -221,10 +222,20 @@ def test_an_empty_slot_explains_losses_only_while_no_other_task_serves():
 
 @pytest.mark.parametrize(
     ("cause", "traced", "expected"),
-    [(Cause.HEALTHY_TOO_EARLY, "new", True), (Cause.HEALTHY_TOO_EARLY, None, False), (Cause.POLICY_BROKEN, None, True)],
+    [(Cause.HEALTHY_TOO_EARLY, "new", True), (Cause.HEALTHY_TOO_EARLY, None, False), (Cause.STOPPED_BUSY, None, True)],
 )
 def test_a_start_is_blamed_only_for_a_request_that_reached_the_task(cause, traced, expected):
-    assert is_own_fault(cause, request(8, task=traced)) is expected
+    found = LossCause(cause, 1, (), losses=[request(8, task=traced)])
+
+    assert bool(own_faults([found], {})) is expected
+
+
+def test_no_fault_excuses_what_a_broken_update_policy_has_lost():
+    loss = request(8)
+    found = LossCause(Cause.NODE_DIED, 1, (), losses=[loss])
+
+    assert own_faults([found], {}) == set()
+    assert own_faults([found], {"web": [loss.record.request_id]}) == {loss.record.request_id}
 
 
 def test_a_partition_disrupts_its_smaller_side():

@@ -114,13 +114,19 @@ def test_another_service_that_replaced_no_task_may_still_break_or_hide_a_rule():
     assert (broken.violation_count, untested.violation_count, bool(untested.untested)) == (1, 0, True)
 
 
-@pytest.mark.parametrize(("on_path", "cause"), [(["web"], Cause.POLICY_BROKEN), (["proxy"], Cause.ALL_REPLICAS)])
-def test_only_a_service_on_the_requests_path_is_blamed_for_their_loss(on_path, cause):
-    (blamed,) = checked(ScriptedService("web", BROKEN), on_path=on_path).causes
+@pytest.mark.parametrize(("on_path", "blamed"), [(["web"], {"web": 1}), (["proxy"], {})])
+def test_only_a_service_on_the_requests_path_is_blamed_for_their_loss(on_path, blamed):
+    ended = checked(ScriptedService("web", BROKEN), on_path=on_path)
 
-    assert blamed.cause is cause
-    if cause is Cause.POLICY_BROKEN:
-        assert blamed.full_name == "web"
+    assert {service: len(requests) for service, requests in ended.losses_of_policies.items()} == blamed
+    assert [found.cause for found in ended.causes] == [Cause.ALL_REPLICAS]
+
+
+def test_a_loss_in_the_outages_of_two_services_counts_for_the_first():
+    ended = checked(ScriptedService("web", BROKEN), ScriptedService("api", BROKEN), on_path=["web", "api"])
+
+    assert list(ended.losses_of_policies) == ["web"]
+    assert [service.violations[0].lost for service in ended.audits.policy.services] == [1, 0]
 
 
 def test_a_load_without_an_update_has_an_audit_only_if_the_budget_counts_the_replicas():

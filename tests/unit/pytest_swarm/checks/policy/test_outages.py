@@ -6,7 +6,7 @@ from pytest_swarm.analysis.audits.policy import PolicyRule, PolicyViolation, Ser
 from pytest_swarm.analysis.causes.causes import Cause
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
-from pytest_swarm.checks.policy.outages import blame_violations
+from pytest_swarm.checks.policy.outages import losses_of_violations
 from tests.unit.pytest_swarm import proofs
 from tests.unit.pytest_swarm.books import record
 from tests.unit.pytest_swarm.checks.policy.histories import history, old
@@ -25,8 +25,8 @@ def blamed(times, lost, succeeded=(), blind=(0.0, 0.0)):
         service="web", replacements=2, fewest_serving=0, replicas=1, violations=violations, serving=SERVING
     )
     cause = proofs.found(Cause.ALL_REPLICAS, len(lost), (), "", losses=ledger.losses)
-    _, causes = blame_violations(policy, [cause], history(old("a1", 11.0, blind=blind)), ledger)
-    return [entry.record.scheduled for each in causes if each.cause is Cause.POLICY_BROKEN for entry in each.losses]
+    _, requests = losses_of_violations(policy, [cause], history(old("a1", 11.0, blind=blind)), ledger)
+    return [entry.record.scheduled for entry in ledger.losses if entry.record.request_id in requests]
 
 
 def test_an_outage_has_the_losses_from_a_second_before_it_until_a_second_after_it():

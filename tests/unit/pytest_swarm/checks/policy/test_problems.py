@@ -58,7 +58,14 @@ def result(observed, *operations, budget="lost=0", lost=(), cause=Cause.ALL_REPL
     if "unexpected_losses" in {*limits.limits, *limits.defaults}:
         audits = audits.merged(Audits(expected_losses=ExpectedLossesAudit(expected={}, unexpected=ledger.lost)))
     observation = Observation(
-        LoadSettings(), ledger, operations, None, causes=judged.causes, service=service, audits=audits
+        LoadSettings(),
+        ledger,
+        operations,
+        None,
+        causes=judged.causes,
+        service=service,
+        audits=audits,
+        losses_of_policies=judged.losses_of_policies,
     )
     config = MeasureConfig("test", Path(), limits)
     ended = result_of(observation, config, ChangeOutcome(), checks_for(LoadSettings()))
