@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Mapping, Sequence
+from typing import TypeVar
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.release.skew import SkewAudit
+from pytest_swarm.analysis.audits.release.sweeps import SweepAudit
 from pytest_swarm.analysis.budget import Budget, Verdict
 from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.causes.fixes import Fix
+from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.cluster_lanes import ClusterLanes
 from pytest_swarm.analysis.downtime import Period
 from pytest_swarm.analysis.held_connections import WebSockets
@@ -18,6 +22,8 @@ from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.analysis.responses.changes import Change
 from pytest_swarm.measure.result import Result
 from pytest_swarm.verdict.outcome import ChangeOutcome, ServiceInfo
+
+_WithProblems = TypeVar("_WithProblems", SkewAudit, SweepAudit)
 
 
 class RecordedAdvice(Struct):
@@ -53,6 +59,19 @@ class RecordedResult(Struct, kw_only=True):
     expected_losses: list[str]
     losses_of_policies: Mapping[str, Sequence[str]]
     """The requests that a broken update policy has lost, by service."""
+
+    def __post_init__(self) -> None:
+        skew, sweeps = self.audits.skew, self.audits.sweeps
+        self.audits = structs.replace(self.audits, skew=_with_causes(skew), sweeps=_with_causes(sweeps))
+
+
+def _with_causes(audit: _WithProblems | None) -> _WithProblems | None:
+    """JSON has only the message of a problem's `SkewCause`. No other code finds a cause by its message."""
+    if audit is None:
+        return None
+    causes = {cause.value: cause for cause in SkewCause}
+    problems = (structs.replace(each, message=causes.get(each.message, each.message)) for each in audit.problems)
+    return structs.replace(audit, problems=tuple(problems))
 
 
 def recorded(result: Result) -> RecordedResult:

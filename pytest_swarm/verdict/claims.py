@@ -13,6 +13,7 @@ from pytest_swarm.analysis.audits.release.schema import SchemaChange, changes_na
 from pytest_swarm.analysis.audits.release.skew import CauseCode
 from pytest_swarm.analysis.causes.fixes import Fix
 from pytest_swarm.analysis.causes.proof import Proof, Source
+from pytest_swarm.analysis.causes.traits import Trait
 from pytest_swarm.analysis.causes.upstream_errors import Failure
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.runtime.messages import Message
@@ -103,6 +104,9 @@ class Claim:
     harms: Sequence[Harm] = ()
     requests: Collection[str] = frozenset()
     """The ids of the lost requests that it explains, whichever harms have them."""
+    traits: Trait = Trait.NONE
+    is_refutation: bool = False
+    """Whether its proof only rules out the cause that a harm's own claim names."""
 
     @property
     def source(self) -> Source | None:
@@ -110,6 +114,9 @@ class Claim:
 
     def about(self, *harms: Harm, requests: Collection[str] = frozenset()) -> Claim:
         return dataclasses.replace(self, harms=harms, requests=requests)
+
+    def refuting(self, harm: Harm) -> Claim:
+        return dataclasses.replace(self, harms=(harm,), is_refutation=True)
 
     def proven_by(self, proof: Proof) -> Claim:
         return dataclasses.replace(self, proof=proof)
@@ -170,6 +177,10 @@ class Harm:
     @property
     def rank(self) -> Rank:
         return self.claim.rank
+
+    @property
+    def traits(self) -> Trait:
+        return self.claim.traits
 
     @property
     def fix(self) -> str:

@@ -34,7 +34,7 @@ def judge(harms: Sequence[Harm], claims: Sequence[Explanation], changes: Sequenc
     options: dict[Harm, list[Explanation]] = {harm: [] for harm in harms}
     for claim in claims:
         for harm in claim.harms:
-            options[harm].append(claim)
+            options[harm].append(_weighed(claim, harm))
     for harm in harms:
         options[harm].append(harm.claim)
     for harm, consequence in list(_with_the_same_error(options, changes)):
@@ -48,6 +48,13 @@ def judge(harms: Sequence[Harm], claims: Sequence[Explanation], changes: Sequenc
         root, claim = _root_of(part, chosen, mains)
         groups[claim.cause].append((part, root, claim))
     return list(map(_draft_of, groups.values()))
+
+
+def _weighed(claim: Explanation, harm: Harm) -> Explanation:
+    """A refutation finds no cause. It takes the place of the harm's own claim, and outranks only what that would."""
+    if isinstance(claim, Claim) and claim.is_refutation and claim.proof:
+        return claim.proven_by(dataclasses.replace(claim.proof, source=harm.claim.source or Source.RESPONSES))
+    return claim
 
 
 def _strength(claim: Explanation) -> int:

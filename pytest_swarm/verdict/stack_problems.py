@@ -8,10 +8,10 @@ from collections.abc import Iterator, Sequence
 from pytest_swarm.analysis.audits.release.acceptance import FAILED_RESTART
 from pytest_swarm.analysis.audits.release.release import MigrationRun
 from pytest_swarm.analysis.audits.release.services import VERBS, Restart, ServiceFailure, ServicesAudit, ServicesFinding
-from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.known_errors import rejects_rows
 from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
+from pytest_swarm.analysis.causes.traits import Trait
 from pytest_swarm.analysis.log_errors import relevant_line
 from pytest_swarm.analysis.operation_kinds import OperationKind, operation_name
 from pytest_swarm.analysis.phases import Operation, describe_period, of_kind
@@ -31,19 +31,6 @@ _IN_A_ROLLBACK = {
     for is_over in (False, True)
 }
 """The values of `when` that a rollback gives a failure, which records no other time."""
-_AFTER_A_FAILED_STEP = {
-    cause.code
-    for cause in (
-        Cause.ONE_REPLICA,
-        Cause.ALL_REPLICAS,
-        Cause.NO_TASK_LEFT,
-        Cause.NOT_LISTENING,
-        Cause.NOT_READY,
-        Cause.PROXY,
-        Cause.PROXY_DOWN,
-    )
-}
-_OF_A_CRASH = {Cause.OWN_FAILURE.code, Cause.UNEXPLAINED.code, Cause.PROXY_DOWN.code}
 
 
 class StackProblem(ProblemKind):
@@ -123,19 +110,19 @@ class ServicesExplainer(Explainer):
 
     def claims(self, run: ExplainedRun, harms: Sequence[Harm]) -> Iterator[Consequence]:
         """A version that cannot run is the cause of a failed step, and the downtime since then is its effect."""
-        unable = [harm for harm in harms if harm.kind in _CANNOT_RUN or harm.code == "restart"]
+        unable = [harm for harm in harms if harm.kind in _CANNOT_RUN or Trait.CANNOT_START in harm.traits]
         culprit = next((harm for harm in unable if "services_failed" in harm.keys), None)
-        effects = _OF_A_CRASH
+        effects = Trait.FOLLOWS_A_CRASH
         began = 0.0
         if step := next((harm for harm in harms if harm.has_failed_step), None):
             is_of_a_version = step.steps and not _has_failed_migration(run)
             culprit = next((harm for harm in unable if is_of_a_version and step.steps <= harm.steps), step)
             if culprit is not step:
                 yield Consequence(culprit, Source.EXITS, [step])
-            effects = effects | _AFTER_A_FAILED_STEP
+            effects |= Trait.FOLLOWS_A_FAILED_STEP
             began = min((operation.started for operation in run.operations if operation.has_failed), default=0.0)
         if culprit:
-            caused = [harm for harm in harms if harm.code in effects]
+            caused = [harm for harm in harms if harm.traits & effects]
             later = [harm for harm in caused if all(entry.record.finished >= began for entry in harm.losses)]
             yield Consequence(culprit, Source.EXITS, later)
 

@@ -14,6 +14,7 @@ from pytest_swarm.analysis.causes.advice_context import AdviceContext
 from pytest_swarm.analysis.causes.fixes import Advice as Advice
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.causes.stops import Ending, Stop
+from pytest_swarm.analysis.causes.traits import Trait
 from pytest_swarm.analysis.task_lifetimes import DEFAULT_DRAIN_SECONDS
 
 
@@ -94,7 +95,7 @@ def _for_errors_while_stopping(context: AdviceContext) -> Advice:
 
 
 class Cause(Enum):
-    """Why a request was lost. Each member is (value, code, message, advice), or (value, code, skew cause).
+    """Why a request was lost. Each member is (value, code, message or skew cause, advice, traits).
 
     Programs match on the value and the code, so neither may change. Users read the message, after "N lost because".
     """
@@ -103,13 +104,20 @@ class Cause(Enum):
     message: str
     advice: str | Callable[[AdviceContext], Advice]
     skew: SkewCause | None
+    traits: Trait
 
     def __new__(
-        cls, value: str, code: str, what: str | SkewCause, advice: str | Callable[[AdviceContext], Advice] = ""
+        cls,
+        value: str,
+        code: str,
+        what: str | SkewCause,
+        advice: str | Callable[[AdviceContext], Advice] = "",
+        traits: Trait = Trait.NONE,
     ) -> Cause:
         cause = object.__new__(cls)
         cause._value_ = value
         cause.code = code
+        cause.traits = traits
         if isinstance(what, SkewCause):
             cause.skew = what
             cause.message = what.message
@@ -149,24 +157,28 @@ class Cause(Enum):
         "only-replica-stopped",
         "the only replica was stopped before its replacement was ready",
         node_advice.unless_drained(start_advice.for_one_replica),
+        Trait.FOLLOWS_A_FAILED_STEP,
     )
     ALL_REPLICAS = (
         "all replicas were stopped before the next ones served",
         "all-replicas-stopped",
         "all replicas were stopped before their replacements were ready",
         node_advice.unless_drained(start_advice.for_all_replicas),
+        Trait.FOLLOWS_A_FAILED_STEP,
     )
     NO_TASK_LEFT = (
         "the service had no task left",
         "no-tasks",
         "the service had no running tasks",
         _for_no_task_left,
+        Trait.FOLLOWS_A_FAILED_STEP,
     )
     PROXY = (
         "the proxy in front asked a task that was gone",
         "stale-upstream",
         "the proxy sent requests to a stopped task",
         proxy_advice.for_stale_upstream,
+        Trait.FOLLOWS_A_FAILED_STEP,
     )
     MARKED_DOWN = (
         "the proxy had marked its upstream as failed",
@@ -179,6 +191,7 @@ class Cause(Enum):
         "proxy-down",
         "the proxy itself refused connections",
         node_advice.unless_drained(start_advice.for_proxy_down),
+        Trait.FOLLOWS_A_FAILED_STEP | Trait.FOLLOWS_A_CRASH,
     )
     STALE_ADDRESS = (
         "a caller kept the address of a stopped task",
@@ -204,6 +217,7 @@ class Cause(Enum):
         "stopped-in-flight",
         "a task was stopped with in-flight requests",
         _for_shutdown,
+        Trait.CUT_BY_A_STOP,
     )
     DRAIN_TIMEOUT = (
         "a task was stopped at its drain timeout",
@@ -216,6 +230,7 @@ class Cause(Enum):
         "errors-while-stopping",
         "a task returned errors while it was stopping",
         _for_errors_while_stopping,
+        Trait.CUT_BY_A_STOP,
     )
     CLOSED_IDLE = (
         "a kept connection was closed just when a request was sent on it",
@@ -244,12 +259,14 @@ class Cause(Enum):
         "not-listening",
         "a new task received traffic before it was listening",
         start_advice.for_missing_healthcheck,
+        Trait.FOLLOWS_A_FAILED_STEP,
     )
     NOT_READY = (
         "a new task returned errors while it was starting",
         "not-ready",
         "a new task received traffic before it was ready",
         start_advice.for_errors_at_start,
+        Trait.FOLLOWS_A_FAILED_STEP,
     )
     BACKLOG_FULL = (
         "a running task did not accept connections in time",
@@ -264,16 +281,26 @@ class Cause(Enum):
         "a new task passed its healthcheck before it was ready",
         start_advice.for_weak_healthcheck,
     )
-    OLD_VERSION_BROKEN = ("the old version failed once the new one had begun", "old-version-failed", SkewCause.STARTUP)
+    OLD_VERSION_BROKEN = (
+        "the old version failed once the new one had begun",
+        "old-version-failed",
+        SkewCause.STARTUP,
+        "",
+        Trait.BLAMES_THE_SCHEMA,
+    )
     OLD_VERSION_MIGRATED = (
         "the old version failed after the migration",
         "old-version-failed-after-migration",
         SkewCause.MIGRATION,
+        "",
+        Trait.FOLLOWS_A_MIGRATION | Trait.BLAMES_THE_SCHEMA | Trait.MAY_LACK_ROWS,
     )
     DURING_MIGRATION = (
         "requests failed while the migration ran",
         "failed-during-migration",
         "requests failed while the migration ran",
+        "",
+        Trait.BLAMES_THE_SCHEMA,
     )
     NEW_VERSION_TOO_EARLY = (
         "the new version failed as long as the old one still ran",
@@ -290,6 +317,8 @@ class Cause(Enum):
         "both versions failed once the new one had begun",
         "both-versions-failed",
         SkewCause.MIGRATION_OF_BOTH,
+        "",
+        Trait.FOLLOWS_A_MIGRATION | Trait.BLAMES_THE_SCHEMA | Trait.MAY_LACK_ROWS,
     )
     NO_WAY_BACK = ("the old version failed on what the new version had left", "rollback-failed", SkewCause.ROLLBACK)
     SESSION_UNKNOWN = (
@@ -327,6 +356,8 @@ class Cause(Enum):
         "the application rejected requests",
         "rejected-by-application",
         "the application rejected requests with a 4xx status",
+        "",
+        Trait.MAY_LACK_ROWS,
     )
     HANGS = (
         "a route stopped responding",
@@ -337,16 +368,20 @@ class Cause(Enum):
         "the service failed by itself",
         "service-failure",
         "the service itself failed",
+        "",
+        Trait.VAGUE | Trait.FOLLOWS_A_CRASH,
     )
     UNEXPLAINED = (
         "the cause is not known",
         "unknown",
         "an unidentified failure occurred",
+        "",
+        Trait.VAGUE | Trait.FOLLOWS_A_CRASH | Trait.MAY_LACK_ROWS,
     )
 
 
 VERSION_SKEW_CAUSES = frozenset(cause for cause in Cause if cause.skew)
-VAGUE_CAUSES = frozenset({Cause.OWN_FAILURE, Cause.UNEXPLAINED})
+VAGUE_CAUSES = frozenset(cause for cause in Cause if Trait.VAGUE in cause.traits)
 QUOTING_CAUSES = VERSION_SKEW_CAUSES | VAGUE_CAUSES | {Cause.DURING_MIGRATION, Cause.OVERLOADED}
 """The first failed response of these explains the others, so the finding quotes it."""
 DOWN_CAUSES = frozenset({Cause.ONE_REPLICA, Cause.ALL_REPLICAS, Cause.PROXY_DOWN})

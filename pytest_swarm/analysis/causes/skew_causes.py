@@ -10,6 +10,8 @@ from __future__ import annotations
 import enum
 from typing import Literal
 
+from pytest_swarm.analysis.causes.traits import Trait
+
 _ACCEPT_OLD_REQUESTS = "accept the old form of the request too, until open pages and released clients no longer send it"
 _SHARE_SESSIONS = "sign sessions with a key that all tasks read from a secret, or keep them in a store or a volume"
 
@@ -22,12 +24,16 @@ class SkewCause(enum.StrEnum):
     fix: str
     version: Literal["old", "new", ""]
     """The version that fails, if it is only one."""
+    traits: Trait
 
-    def __new__(cls, message: str, fix: str, version: Literal["old", "new", ""] = "") -> SkewCause:
+    def __new__(
+        cls, message: str, fix: str, version: Literal["old", "new", ""] = "", traits: Trait = Trait.NONE
+    ) -> SkewCause:
         cause = str.__new__(cls, message)
         cause._value_ = cause.message = message
         cause.fix = fix
         cause.version = version
+        cause.traits = traits
         return cause
 
     SECOND_TASK = (
@@ -38,10 +44,13 @@ class SkewCause(enum.StrEnum):
         "the migration breaks the old version",
         "expand and contract: only add to the schema, with defaults, and let the old version accept it",
         "old",
+        Trait.FOLLOWS_A_MIGRATION | Trait.BLAMES_THE_SCHEMA,
     )
     MIGRATION_OF_BOTH = (
         "both versions fail once the migration or the new version has run",
         "correct the migration, or what the new version changes as it starts: neither version can use the result",
+        "",
+        Trait.FOLLOWS_A_MIGRATION | Trait.BLAMES_THE_SCHEMA,
     )
     DATA_LOST = (
         "the migration deletes or damages data that existed before the release",
@@ -68,21 +77,25 @@ class SkewCause(enum.StrEnum):
         "the migration breaks running tasks of the old version, which have cached the schema or prepared statements",
         "list the columns instead of SELECT *, or prepare a failed statement again; release that before the migration",
         "old",
+        Trait.FOLLOWS_A_MIGRATION,
     )
     SCHEMA_REFUSED = (
         "the old version refuses the migrated database: it redirects instead of serving its pages",
         "if it compares the schema's version with its own, let it accept a newer one, and release that first",
         "old",
+        Trait.FOLLOWS_A_MIGRATION,
     )
     STARTUP = (
         "the old version fails once the new one has started",
         "expand and contract: if the new version changes the schema or data as it starts, keep what the old one uses",
         "old",
+        Trait.FOLLOWS_A_MIGRATION | Trait.BLAMES_THE_SCHEMA,
     )
     RESTART = (
         "the old version cannot start again once the migration or the new version has run",
         "keep what the old version uses, and let it start on a newer schema; release that first",
         "old",
+        Trait.CANNOT_START | Trait.BLAMES_THE_SCHEMA,
     )
     NEW_DATA = (
         "the old version cannot read the format in which the new version stores data",

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Iterator, Sequence
 from http import HTTPStatus
 
 from pytest_swarm.analysis.audits.release.schema import BlockedRoute, SchemaAudit, StrandedRows, VanishedRows
-from pytest_swarm.analysis.audits.release.skew import CODES
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.budget import ANY, LOCK_KEY, LOCK_SECONDS, ROWS_KEY
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
+from pytest_swarm.analysis.causes.traits import Trait
+from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.log_errors import shows_wrong_schema
 from pytest_swarm.verdict.cause_claims import claim_of_skew
 from pytest_swarm.verdict.claims import Claim, Consequence, Harm, ProblemKind, Rank
@@ -21,17 +21,6 @@ from pytest_swarm.verdict.outcome import Measured
 from pytest_swarm.verdict.wording import listed
 
 _NOT_FOUND = (HTTPStatus.NOT_FOUND, HTTPStatus.GONE)
-_MAY_MISS_RECORDS = {
-    cause.code for cause in (Cause.OLD_VERSION_MIGRATED, Cause.BOTH_VERSIONS_BROKEN, Cause.REJECTED, Cause.UNEXPLAINED)
-}
-_ABOUT_THE_SCHEMA = {
-    *(SkewCause.STARTUP, SkewCause.MIGRATION, SkewCause.MIGRATION_OF_BOTH, SkewCause.RESTART),
-    Cause.DURING_MIGRATION,
-}
-_AFTER_A_MIGRATION = {
-    *(CODES[cause] for cause in (SkewCause.MIGRATION, SkewCause.MIGRATION_OF_BOTH)),
-    *(cause.code for cause in (Cause.OLD_VERSION_MIGRATED, Cause.BOTH_VERSIONS_BROKEN)),
-}
 _UNCHANGED = Source.DATABASES("schema", "it did not change, and no rows vanished")
 _QUEUE_FIX = (
     "Set a short lock_timeout (MySQL: lock_wait_timeout) in the migration and retry, so that requests do not queue "
@@ -86,27 +75,33 @@ def harms_of_migration(run: Measured) -> Iterator[Harm]:
 
 def claims_of_migration(run: Measured, harms: Sequence[Harm]) -> Iterator[Claim | Consequence]:
     schema = run.audits.schema or SchemaAudit()
+    yield from _of_locks(schema, harms)
+    yield from _of_vanished_rows(schema.vanished_rows, harms, run.ledger)
+    yield from _of_rewritten_values(schema, harms)
+    if schema.shows_no_change:
+        yield from (_without_its_fix(harm) for harm in harms if Trait.BLAMES_THE_SCHEMA in harm.traits)
+
+
+def _of_locks(schema: SchemaAudit, harms: Sequence[Harm]) -> Iterator[Claim | Consequence]:
+    """A lock explains what was lost during the migration, even if it was too short to be a harm itself."""
     delayed = [harm for harm in harms if harm.kind is Cause.DURING_MIGRATION]
     if lock := next((harm for harm in harms if harm.kind is MigrationProblem.MIGRATION_LOCK), None):
         yield Consequence(lock, Source.DATABASES, delayed)
     elif schema.blocked:
         yield from (_with_lock(harm.claim, schema.blocked).about(harm) for harm in delayed)
-    yield from _of_lost_rows(run, harms, schema.vanished_rows)
-    yield from _of_rewritten_values(schema, harms)
-    # The schema is no cause then, and so a fix for it is none.
-    for harm in harms if schema.shows_no_change else ():
-        # This only rules a cause out, so it must not outrank a check that has found one.
-        unchanged = dataclasses.replace(_UNCHANGED, source=harm.claim.source or Source.RESPONSES)
-        if harm.code == Cause.BOTH_VERSIONS_BROKEN.code:
-            yield MigrationProblem.BOTH_VERSIONS_FAILED.claim(proof=unchanged).about(harm)
-        elif harm.kind in _ABOUT_THE_SCHEMA:
-            yield harm.claim.proven_by(unchanged).about(harm)
+
+
+def _without_its_fix(harm: Harm) -> Claim:
+    """Rule the schema out. Of lost requests on both versions, only that they failed then remains known."""
+    if harm.losses and harm.kind is SkewCause.MIGRATION_OF_BOTH:
+        return MigrationProblem.BOTH_VERSIONS_FAILED.claim(proof=_UNCHANGED).refuting(harm)
+    return harm.claim.proven_by(_UNCHANGED).refuting(harm)
 
 
 def _of_rewritten_values(schema: SchemaAudit, harms: Sequence[Harm]) -> Iterator[Claim]:
     """Blame the values if the migration has changed nothing else that could break a version."""
     values = schema.rewritten_values
-    failing = [harm for harm in harms if harm.code in _AFTER_A_MIGRATION]
+    failing = [harm for harm in harms if Trait.FOLLOWS_A_MIGRATION in harm.traits]
     is_of_schema = any(shows_wrong_schema(logged.line) for harm in failing for logged in harm.logged)
     if values and failing and not (schema.changes or schema.vanished_rows or is_of_schema):
         first, *others = map(str, values)
@@ -123,28 +118,28 @@ def _with_lock(claim: Claim, routes: Sequence[BlockedRoute]) -> Claim:
     return claim.citing("behind", lock.behind)
 
 
-def _of_lost_rows(run: Measured, harms: Sequence[Harm], vanished: Sequence[VanishedRows]) -> Iterator[Claim]:
+def _of_vanished_rows(vanished: Sequence[VanishedRows], harms: Sequence[Harm], ledger: Ledger) -> Iterator[Claim]:
     """Blame the vanished rows for the records that requests miss."""
     steps = {rows.step for rows in vanished} - {State.ROLLBACK}
-    cause = SkewCause.DATA_LOST if State.MIGRATION in steps else SkewCause.ROWS_LOST
-    effects = [harm for harm in harms if harm.kind in (SkewCause.DATA_LOST, SkewCause.ROWS_LOST)]
-    for harm in harms:
-        is_possible = cause is SkewCause.DATA_LOST or harm.code != Cause.OLD_VERSION_MIGRATED.code
-        if is_possible and _misses_records(harm, run):
-            effects.append(harm)
-    if not (steps and effects):
+    if not steps:
         return
-    tables = [harm for harm in harms if harm.kind is MigrationProblem.ROWS_LOST]
-    first, *others = (f"{rows} {rows.step.description}" for rows in vanished)
-    yield claim_of_skew(cause, Source.DATABASES("rows", first)).citing("rows", *others).about(*effects, *tables)
+    is_of_migration = State.MIGRATION in steps
+    effects = [harm for harm in harms if harm.kind in (SkewCause.DATA_LOST, SkewCause.ROWS_LOST)]
+    # What the old version has missed since the migration cannot be the rows that a later step deleted.
+    effects += [harm for harm in harms if _misses_records(harm, ledger) and (is_of_migration or harm.age != "old")]
+    if effects:
+        tables = [harm for harm in harms if harm.kind is MigrationProblem.ROWS_LOST]
+        first, *others = (f"{rows} {rows.step.description}" for rows in vanished)
+        cause = SkewCause.DATA_LOST if is_of_migration else SkewCause.ROWS_LOST
+        yield claim_of_skew(cause, Source.DATABASES("rows", first)).citing("rows", *others).about(*effects, *tables)
 
 
-def _misses_records(harm: Harm, run: Measured) -> bool:
+def _misses_records(harm: Harm, ledger: Ledger) -> bool:
     """Whether only the load has failed, with "not found", on routes that still find other records."""
-    if harm.code not in _MAY_MISS_RECORDS or harm.keys or not harm.losses:
+    if Trait.MAY_LACK_ROWS not in harm.traits or harm.keys or not harm.losses:
         return False
     first = min(entry.record.scheduled for entry in harm.losses)
-    served = [entry.record for entry in run.ledger.entries if not entry.is_lost]
+    served = [entry.record for entry in ledger.entries if not entry.is_lost]
     before = {(record.method, record.path) for record in served if record.finished < first}
     since = {(record.method, record.path) for record in served if record.scheduled > first}
     lost = [entry.record for entry in harm.losses]

@@ -19,13 +19,13 @@ from pytest_swarm.analysis.causes.fixes import (
 )
 from pytest_swarm.analysis.causes.keep_alive_race import retry_advice, was_cut_on_reuse
 from pytest_swarm.analysis.causes.proof import Source
+from pytest_swarm.analysis.causes.traits import Trait
 from pytest_swarm.verdict.cause_claims import claim_of_cause
 from pytest_swarm.verdict.claims import Claim, Draft, Harm, ProblemKind, Rank
 from pytest_swarm.verdict.outcome import Measured
 
 _Harm = TypeVar("_Harm", bound=Harm)
 _ENTRYPOINT = "entrypoint"
-_FIXED_BY_A_SHUTDOWN = (Cause.STOPPED_BUSY.code, Cause.ERRORS_WHILE_STOPPING.code)
 _ALREADY_GRACEFUL = (
     "If this release fixes the stop, allow these losses for this release. Otherwise, find out how the lost requests "
     "differ from those that the new version finished."
@@ -39,7 +39,7 @@ class ShutdownProblem(ProblemKind):
 
 def losses_at_stops(harms: Sequence[Harm], full_name: str) -> list[Harm]:
     """Return the load's losses that a graceful shutdown of this service would have prevented."""
-    return [harm for harm in harms if harm.service in ("", full_name) and harm.code in _FIXED_BY_A_SHUTDOWN]
+    return [harm for harm in harms if harm.service in ("", full_name) and Trait.CUT_BY_A_STOP in harm.traits]
 
 
 def with_the_checks_fault(harms: Sequence[Harm], audit: ShutdownAudit, fault: ShutdownFault) -> Iterator[Claim]:
