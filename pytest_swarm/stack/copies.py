@@ -65,54 +65,32 @@ class TaskContainer:
         return ["nsenter", "--target", str(self.pid), "--net", *command]
 
 
-@dataclasses.dataclass(frozen=True)
-class RequestPath:
-    """The services that a request may pass, beginning with the one that publishes the port."""
-
-    cluster: Cluster
-    services: Sequence[Service]
-    old_specs: Mapping[str, Spec] = dataclasses.field(repr=False)
-    new_specs: Mapping[str, Spec] = dataclasses.field(repr=False)
-    """By service name; only the services that the release changes."""
-    workload: LoadSettings
-
-    def without(self, names: Collection[str]) -> RequestPath:
-        """Return the path whose copies call the stack's own tasks of these services."""
-        new_specs = {name: spec for name, spec in self.new_specs.items() if name not in names}
-        services = [service for service in self.services if service.name not in names]
-        return dataclasses.replace(self, services=services, new_specs=new_specs)
-
-
 def request_path(
     cluster: Cluster,
     stack: Sequence[Service],
     entrance: Service,
     measured: Service,
-    new_specs: Mapping[str, Spec],
-    workload: LoadSettings,
+    changed: Collection[str],
     called: Collection[Service] = (),
-) -> RequestPath:
-    """Return the HTTP servers, and the `called` services of any protocol. No worker or database is copied.
+) -> list[Service]:
+    """Return the entrance, the HTTP servers, and the `called` services of any protocol. Raises CopyFailed.
 
-    `new_specs` are the versions that the stack does not run. Raises CopyFailed.
+    `changed` are full names. No worker or database is among the result.
     """
+
+    def is_on_path(service: Service) -> bool:
+        # Behind an unchanged proxy, there may be further stateless ones.
+        is_between = entrance.name not in changed and not has_writable_volume(service.inspect()["Spec"])
+        task = next(filter(is_running, service.tasks()), None)
+        if task is None or not (service.name in changed or is_between):
+            return False
+        ports = sorted(TaskContainer.of(cluster, task).ports())[:_MAX_PROBED_PORTS]
+        return any(service is measured or speaks_http_on(cluster, task, port) for port in ports)
+
     try:
-        specs = {service.name: service.inspect()["Spec"] for service in stack}
-        services = [entrance]
-        for service in (service for service in stack if service is not entrance):
-            # Behind an unchanged proxy, there may be further stateless ones.
-            is_between = entrance.name not in new_specs and not has_writable_volume(specs[service.name])
-            task = next(filter(is_running, service.tasks()), None)
-            if service in called:
-                services.append(service)
-            elif task is not None and (service.name in new_specs or is_between):
-                ports = sorted(TaskContainer.of(cluster, task).ports())[:_MAX_PROBED_PORTS]
-                if any(service is measured or speaks_http_on(cluster, task, port) for port in ports):
-                    services.append(service)
+        return [entrance, *(each for each in stack if each is not entrance and (each in called or is_on_path(each)))]
     except api_errors(RuntimeError) as error:
         raise CopyFailed(one_line(error)) from None
-    changed = {service.name: new_specs[service.name] for service in services if service.name in new_specs}
-    return RequestPath(cluster, services, specs, changed, workload)
 
 
 class _StartTooSlow(CopyFailed, LimitReached):
@@ -158,14 +136,28 @@ def await_removed_copies(cluster: Cluster) -> None:
 
 
 class SwarmCopy:
-    """Starts a copy of the request path with the old or the new specifications. The caller closes it."""
+    """A copy of each of `services`, beginning with the one that publishes the port. The caller closes it.
 
-    def __init__(self, path: RequestPath, name: str, *, is_new: bool) -> None:
-        self._path = path
+    `specs` and `changed`, the services that the requests must reach, are by their full names.
+    """
+
+    def __init__(
+        self,
+        cluster: Cluster,
+        name: str,
+        services: Sequence[Service],
+        specs: Mapping[str, Spec],
+        changed: Collection[str],
+        workload: LoadSettings,
+    ) -> None:
+        self._cluster = cluster
         self._name = name
-        self._specs = {**path.old_specs, **(path.new_specs if is_new else {})}
+        self._entrance = services[0]
+        self._services = services
+        self._specs = specs
+        self._changed = changed
+        self._workload = workload
         self._port = _FIRST_PORT + secrets.randbelow(_PORTS)
-        self.is_new = is_new
         self.is_reached: bool | None = None
         """The last result of `was_reached`, which outlasts the copy."""
         self.ids: dict[str, str] = {}
@@ -178,17 +170,17 @@ class SwarmCopy:
     @property
     def address(self) -> str:
         """HOST:PORT of the entrance on the cluster's network, once it is ready."""
-        return f"{self.containers[self._path.services[0].name].node.address}:{self._port}"
+        return f"{self.containers[self._entrance.name].node.address}:{self._port}"
 
     def start(self) -> None:
         """Create the services, without waiting for them. Raises CopyFailed."""
-        entrance = self._path.services[0]
-        target = entrance.deployment.publish[self._path.workload.port or entrance.published_ports[0]]
+        entrance = self._entrance
+        target = entrance.deployment.publish[self._workload.port or entrance.published_ports[0]]
         try:
-            for service in self._path.services:
+            for service in self._services:
                 ports = {self._port: target} if service is entrance else {}
                 spec = copy_spec(self._specs[service.name], f"copy{self._port}", node_of(service), STACK_LABELS, ports)
-                self.ids[service.name] = self._path.cluster.create_service(spec)
+                self.ids[service.name] = self._cluster.create_service(spec)
         except api_errors(DeadlineExceeded) as error:
             raise CopyFailed(f"a copy of {self._name} cannot be created: {one_line(error)}") from None
 
@@ -199,9 +191,9 @@ class SwarmCopy:
 
     def ready(self, probe: Probe, timeout: float) -> Version:
         try:
-            self.connect(timeout * self._path.cluster.limit_factor)
-            host, port = self.containers[self._path.services[0].name].node.forward(self._port)
-            upstream = upstream_at(host, port, self._path.workload)
+            self.connect(timeout * self._cluster.limit_factor)
+            host, port = self.containers[self._entrance.name].node.forward(self._port)
+            upstream = upstream_at(host, port, self._workload)
             version = Version(self._name, upstream)
             wait_until_serving(version, probe, self._tasks)
         except DeadlineExceeded as error:
@@ -212,7 +204,7 @@ class SwarmCopy:
 
     def _steer(self) -> None:
         """Redirect the copies' connections from the real services to each other."""
-        for service in self._path.services[1:]:
+        for service in self._services[1:]:
             tasks = [task for task in service.tasks() if is_live(task)]
             copy_task = self.containers[service.name].task
             self._redirected[service.name] = copy_specs.redirections(service.inspect(), tasks, copy_task)
@@ -233,10 +225,9 @@ class SwarmCopy:
             yield container, container.in_network("nft", copy_specs.nft_script(self._redirections_of(name)))
 
     def was_reached(self) -> bool:
-        changed = self._path.new_specs
-        self.is_reached = (
-            self.is_reached or self._path.services[0].name in changed or not self.reached_services().isdisjoint(changed)
-        )
+        if not self.is_reached:
+            changed = self._changed
+            self.is_reached = self._entrance.name in changed or not self.reached_services().isdisjoint(changed)
         return self.is_reached
 
     def reached_services(self) -> set[str]:
@@ -262,9 +253,9 @@ class SwarmCopy:
         """Remove the services. One that remains has the stack's label, and is removed with the stack."""
         while self.ids:
             name, service_id = self.ids.popitem()
-            keep_log(self._path.cluster, LoggedService(service_id, self._specs[name], "copy"))
+            keep_log(self._cluster, LoggedService(service_id, self._specs[name], "copy"))
             with contextlib.suppress(*api_errors()):
-                self._path.cluster.api.remove_service(service_id)
+                self._cluster.api.remove_service(service_id)
 
     def check(self) -> None:
         """Raise CopyFailed if a copy has ended."""
@@ -275,7 +266,7 @@ class SwarmCopy:
             if task is None or not (task["Status"].get("ContainerStatus") or {}).get("ContainerID"):
                 return NotYet(f"{name} has no container")
             if not (name in self.containers and self.containers[name].pid):
-                self.containers[name] = TaskContainer.of(self._path.cluster, task)
+                self.containers[name] = TaskContainer.of(self._cluster, task)
             if not (self.containers[name].pid and self.containers[name].ports()):
                 return NotYet(f"{name} accepts no connections")
         return Done(None)
@@ -284,7 +275,7 @@ class SwarmCopy:
         """Return the task of each copy. Raises CopyFailed if one has ended."""
         found: dict[str, Mapping[str, Any] | None] = {}
         for name, service_id in self.ids.items():
-            task = found[name] = next(iter(self._path.cluster.api.tasks(filters={"service": service_id})), None)
+            task = found[name] = next(iter(self._cluster.api.tasks(filters={"service": service_id})), None)
             if task is not None and not is_live(task):
-                raise exit_error(self._path.cluster, service_id, self._specs[name], task)
+                raise exit_error(self._cluster, service_id, self._specs[name], task)
         return found

@@ -61,6 +61,25 @@ def test_no_two_public_classes_share_a_name() -> None:
     assert shared == {}
 
 
+@pytest.mark.parametrize(
+    ("makers", "place"),
+    [
+        ({"SwarmCopy", "WorkerCopies", "PrivateStack", "sharing_jobs"}, "stages.swarm.stage"),
+        ({"copy_spec", "create_service"}, "stages"),
+    ],
+)
+def test_only_the_stages_make_copies(makers: set[str], place: str) -> None:
+    package = "pytest_swarm.checks.release"
+    callers = set()
+    for path in (path for path in plugin_sources() if within(module_name(path), package)):
+        calls = [node.func for node in ast.walk(ast.parse(path.read_text("utf-8"))) if isinstance(node, ast.Call)]
+        if makers.intersection(ast.unparse(call).rpartition(".")[2] for call in calls):
+            callers.add(module_name(path))
+
+    assert callers
+    assert [name for name in sorted(callers) if not within(name, f"{package}.{place}")] == []
+
+
 @functools.cache
 def pure_modules() -> dict[str, Path]:
     """The modules outside the orchestrator whose docstring's first line ends with "Pure."."""

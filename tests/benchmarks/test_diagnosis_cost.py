@@ -23,9 +23,9 @@ from pytest_swarm.analysis.phases import Operation, operations_in, split_into_ph
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
 from pytest_swarm.checks.release.judging.judge import judge
 from pytest_swarm.checks.release.judging.views import audit_from
+from pytest_swarm.checks.release.observers.timeline import state_at
 from pytest_swarm.checks.release.probes.locust.control import observe_load
 from pytest_swarm.checks.release.probes.locust.responses import Responses
-from pytest_swarm.checks.release.schedules.under_load.timeline import state_at
 from swarm_loadgen.record import ANSWERED, HTTP_ERROR, ClientRecord
 from tests.benchmarks.result_log import print_uncaptured
 from tests.unit.pytest_swarm.books import record

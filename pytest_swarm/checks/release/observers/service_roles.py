@@ -1,28 +1,19 @@
-"""Distinguishes workers from servers by what they do, and observes which services call each other."""
+"""Distinguishes workers from servers by what they do."""
 
 from __future__ import annotations
 
 from collections.abc import Collection
 
-from pytest_swarm.analysis.single_instances import STORE_PORTS
 from pytest_swarm.checks.release.observers.jobs.job_watch import JobWatch
-from pytest_swarm.checks.release.stages.swarm.call_graph import Call, CallGraph
-from pytest_swarm.checks.release.stages.swarm.containers import WorkerContainer, containers_of
+from pytest_swarm.checks.release.stages.swarm.connections import listens
+from pytest_swarm.checks.release.stages.swarm.containers import WorkerContainer, containers_of, is_any_busy
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.services.callers import RecentConnections, gets_requests
-from pytest_swarm.cluster.services.conditions import is_running, service_addresses
+from pytest_swarm.cluster.services.callers import gets_requests
+from pytest_swarm.cluster.services.conditions import is_running
 from pytest_swarm.cluster.services.listening_ports import listening_ports
-from pytest_swarm.cluster.services.service import Service
-from pytest_swarm.cluster.services.service_copy import has_writable_volume
 from pytest_swarm.cluster.services.task_ports import socket_tables
 from pytest_swarm.measure.observers.stack_tasks import stack_services
-from pytest_swarm.stack.members import running_roles
 from pytest_swarm.stack.release import Release
-
-
-def listens(cluster: Cluster, service: Service) -> bool:
-    task = next(filter(is_running, service.tasks()), None)
-    return task is not None and bool(listening_ports(socket_tables(cluster, task)))
 
 
 def has_worker(cluster: Cluster, namespace: str, servers: Collection[str]) -> bool:
@@ -33,30 +24,6 @@ def has_worker(cluster: Cluster, namespace: str, servers: Collection[str]) -> bo
             if task is not None and not listening_ports(socket_tables(cluster, task)):
                 return True
     return False
-
-
-def observe_calls(release: Release) -> CallGraph:
-    """Return the calls of the last two minutes. Raises RuntimeError and the engine's errors."""
-    services = release.services
-    connections = RecentConnections(release.swarm)
-    roles = running_roles(services)
-    stores = roles.stores | {name for name in services if connections.ports_of(services[name]) & STORE_PORTS}
-    own = release.swarm.stack_facts[services[release.main].deployment.stack].own_services
-    names = {service.id: name for name, service in services.items()}
-    calls = set()
-    with_volume = set()
-    for name in services.keys() - stores:
-        details = services[name].inspect()
-        virtual_ips = service_addresses(details, ())
-        if has_writable_volume(details["Spec"]):
-            with_volume.add(name)
-        for task, address, port in connections.calls_to(services[name]):
-            caller = names.get(task["ServiceID"])
-            if caller is not None and caller != name:
-                calls.add(Call(caller, name, port, is_direct=address not in virtual_ips))
-    copyable = services.keys() - stores - (with_volume - own)
-    stateless = copyable.intersection(own or roles.applications) - with_volume
-    return CallGraph(sorted(calls), stores, copyable, stateless)
 
 
 class ServiceRoles:
@@ -88,6 +55,9 @@ class ServiceRoles:
                 (self._listening if listens(self._cluster, service) else self.workers).add(name)
             if name in self._listening and name in self._jobs.workers:
                 (self.both if gets_requests(self._cluster, service) else self.workers).add(name)
+
+    def is_any_starting(self) -> bool:
+        return is_any_busy(self.containers())
 
     def containers(self) -> list[WorkerContainer]:
         """Return the running containers of the workers."""

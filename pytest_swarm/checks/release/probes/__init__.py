@@ -1,1 +1,4 @@
-"""Sends requests to a state of a release, and appends a row for each result."""
+"""Sends requests to a state of a release, and returns a row for each result.
+
+`probe.py` has the interface of the sweeps' probes, and `registry.py` creates them.
+"""

@@ -1,6 +1,6 @@
 """Accounts for the background jobs of a release, and finds workers that lose jobs when they stop.
 
-The sweeps cause the jobs, so `background.py` drives this package. `problems.py` explains a stop that loses jobs.
+The sweeps cause the jobs, and `background.py` is their observer. `problems.py` explains a stop that loses jobs.
 Start at `job_watch.py`, which combines the first three steps.
 
 1. `brokers/watch.py` keeps a probe from `brokers/probe/` beside each broker. Only the probe sees the payloads. It
@@ -12,7 +12,7 @@ Start at `job_watch.py`, which combines the first three steps.
    `unended.py` finds the jobs whose end is missing.
 4. `rows.py` turns the deliveries into rows for the sweeps' judge. `observers/service_roles.py` derives from the
    same evidence which services are workers.
-5. After the load, `steps/worker_stops.py` causes jobs for a copy of each new worker. `worker_stop.py` stops
+5. After the load, `steps/worker_stops/` causes jobs for a copy of each new worker. `worker_stop.py` stops
    the copy with `stop_probe.py`, and `stop_outcome.py` judges the stop.
 
 On any broker, `observers/effects/` counts the jobs by the rows that they write.

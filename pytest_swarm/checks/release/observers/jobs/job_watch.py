@@ -10,6 +10,7 @@ from collections.abc import Callable, Collection
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.release.observers.jobs import unended
 from pytest_swarm.checks.release.observers.jobs.brokers.probe.job import UNIDENTIFIED, Fate, Job
+from pytest_swarm.checks.release.observers.jobs.brokers.rabbitmq_consumers import EarlierConsumers
 from pytest_swarm.checks.release.observers.jobs.brokers.watch import Brokers
 from pytest_swarm.checks.release.observers.jobs.ledger import Delivery, StackTask, Witnesses, deliveries_of
 from pytest_swarm.checks.release.observers.jobs.stack_tasks import ReleaseTasks
@@ -76,6 +77,12 @@ class JobWatch:
 
     def add_copy(self, service_id: str, name: str) -> None:
         self._tasks.copies[service_id] = name
+
+    def is_consuming(self, task: str) -> bool:
+        return any(consumer.id == task for consumer in self.consumers.values())
+
+    def subscribers(self) -> list[EarlierConsumers]:
+        return [EarlierConsumers(broker) for broker in self.brokers.pushing.values()]
 
     def producer_of(self, delivery: Delivery) -> str:
         """Return the service that has enqueued the job, or "" if that is not known."""

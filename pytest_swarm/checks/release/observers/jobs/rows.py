@@ -8,11 +8,8 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from pytest_swarm.analysis.audits.release.jobs import (
     ELSEWHERE,
     FAILED_JOB,
-    OTHER_EFFECTS,
-    REPEATED,
     UNACKNOWLEDGED,
     UNFINISHED,
-    EffectCount,
     StopCause,
     WorkerStop,
 )
@@ -22,7 +19,6 @@ from pytest_swarm.analysis.causes.fixes import STOP_FIRST_LIMIT
 from pytest_swarm.checks.release.observers.jobs import unended
 from pytest_swarm.checks.release.observers.jobs.brokers.probe.job import Fate
 from pytest_swarm.checks.release.observers.jobs.ledger import Delivery
-from pytest_swarm.runtime.messages import counted
 
 _WHY_UNSEEN = {
     "no job": "its jobs ended before the signal, and none could be suspended at a database",
@@ -76,18 +72,6 @@ def of_queues(deliveries: Sequence[Delivery]) -> Iterator[Row]:
     for each in unended.unacknowledged(deliveries):
         example = Example(f"no longer acknowledges the jobs from {each.job.queue} at their end", version=each.version)
         yield failure(State.NEW, stop_of(each.service), UNACKNOWLEDGED, example, Weight.HINT)
-
-
-def of_effects(counts: Sequence[EffectCount], surpluses: Iterable[tuple[State, str, int]]) -> Iterator[Row]:
-    """Yield the warnings. The audit has the lost jobs."""
-    for count in counts:
-        if count.has_changed:
-            example = Example(f"no longer give each row of {count.source} {count.what}", worker="the workers")
-            yield failure(State.NEW, Subject(Aspect.EFFECT, count.table), OTHER_EFFECTS, example, Weight.HINT)
-    for state, table, jobs in surpluses:
-        if jobs > 0:
-            example = Example(f"got the rows of {counted(jobs, 'job')} more than the requests caused")
-            yield failure(state, Subject(Aspect.EFFECT, table), REPEATED, example, Weight.HINT)
 
 
 def of_stop(stop: WorkerStop) -> Iterator[Row]:

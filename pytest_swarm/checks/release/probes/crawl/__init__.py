@@ -1,1 +1,4 @@
-"""Sends the generated requests: an application's own links, OpenAPI reads and forms."""
+"""Sends the generated requests: an application's own links, OpenAPI reads and forms.
+
+`generated.py` has the probe, and `generated_rows.py` decides what each response shows.
+"""

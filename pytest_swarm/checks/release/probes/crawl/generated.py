@@ -2,32 +2,43 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Collection, Sequence
 
-from pytest_swarm.analysis.audits.release.observations import Row
+from msgspec.structs import replace
+
+from pytest_swarm.analysis.audits.release.observations import Aspect, Cell, Row, Visitor, Weight
 from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.analysis.audits.release.sweeps import SweepAudit
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.checks.release.probes.crawl.generated_rows import GeneratedControl
+from pytest_swarm.checks.release.probes.crawl.problems import CrawlExplainer
 from pytest_swarm.checks.release.probes.locust.responses import Responses
+from pytest_swarm.checks.release.probes.probe import ProbeResult, SweepProbe
+from pytest_swarm.checks.release.stages.swarm.site import Scene
 from pytest_swarm.load.sweep_channel import SweepChannel, SweepFailed
 from pytest_swarm.runtime.one_line import one_line
 from swarm_loadgen.sweep.messages import Generated, Order
 
 
-class GeneratedRequests:
+class GeneratedRequests(SweepProbe):
     """Sends nothing before `learn`. The test has not asked for these requests, so their limits are only `notes`."""
 
-    def __init__(self, channel: SweepChannel, confidential: set[str], responses: Responses) -> None:
+    explainers = (CrawlExplainer(),)
+
+    def __init__(
+        self,
+        channel: SweepChannel,
+        confidential: set[str],
+        responses: Responses,
+        routes_of_file: Callable[[], Collection[str]] = tuple,
+    ) -> None:
+        self._routes_of_file = routes_of_file
         self._channel = channel
         self._confidential = confidential
         self._responses = responses
         self._excluded: Sequence[str] = ()
         self._control: GeneratedControl | None = None
         self.notes: list[str] = []
-
-    @property
-    def is_enabled(self) -> bool:
-        return self._control is not None
 
     @property
     def routes(self) -> tuple[str, ...]:
@@ -42,13 +53,23 @@ class GeneratedRequests:
         self._control = GeneratedControl(results, status_only=workload.status_only)
         return self._observe(State.OLD, results)
 
-    def crawl(self, state: State, target: str = "") -> tuple[list[Row], bool]:
-        """Return the rows of one crawl, and whether any request has failed, even if that shows nothing."""
-        results = self.send(target)
-        return self._observe(state, results), any((each.record.status or 500) >= 400 for each in results)
+    def run(self, scene: Scene, count: int) -> ProbeResult:
+        results = self._send(scene.site.address, is_control=False) if self._control else ()
+        rows = self._observe(scene.state, results)
+        has_failed = any(row.failures and row.weight is Weight.SAMPLE for row in rows)
+        has_errors = any(row.failures for row in rows) or any((each.record.status or 500) >= 400 for each in results)
+        return ProbeResult(rows, has_failed, expects_errors=not has_failed, is_observed=has_errors)
 
-    def send(self, target: str) -> Sequence[Generated]:
-        return self._send(target, is_control=False) if self._control else ()
+    def decides(self, cell: Cell) -> bool:
+        return cell.subject.aspect is Aspect.STATUS and cell.subject.visitor is Visitor.GENERATED
+
+    def exercise(self, target: str) -> None:
+        if self._control:
+            self._send(target, is_control=False)
+
+    def amend(self, audit: SweepAudit) -> SweepAudit:
+        routes = tuple(route for route in self.routes if route not in self._routes_of_file())
+        return replace(audit, limits=(*audit.limits, *dict.fromkeys(self.notes)), generated_routes=routes)
 
     def _observe(self, state: State, results: Sequence[Generated]) -> list[Row]:
         reads = [each.record for each in results if each.is_of_control and each.record.method == "GET"]

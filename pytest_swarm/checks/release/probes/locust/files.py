@@ -22,11 +22,11 @@ from pytest_swarm.analysis.audits.release.observations import (
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import EarlyFailure
 from pytest_swarm.analysis.responses.changes import format_paths
-from pytest_swarm.checks.release.probes.crawl.generated import GeneratedRequests
 from pytest_swarm.checks.release.probes.locust.control import ControlSweep, lacks_account, observe_load, observe_steps
 from pytest_swarm.checks.release.probes.locust.responses import Responses
 from pytest_swarm.checks.release.probes.locust.spans import Spans
 from pytest_swarm.load.sweep_channel import SweepChannel, SweepFailed
+from pytest_swarm.runtime import clock
 from pytest_swarm.stack.client.asset_paths import shown
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.record import ANSWERED, ClientRecord
@@ -79,7 +79,9 @@ class LocustFiles:
         self.urls: dict[int, tuple[str, str]] = {}
         """The route and the unmasked path of each URL from before the release, by its number."""
         self.responses = Responses()
-        self.generated = GeneratedRequests(new, confidential, self.responses)
+        self.channel = new
+        self.sweep_seconds = 0.0
+        """How long the first sweep of the control has taken."""
         self.lacks_accounts = False
         """Whether a new user could not log in, because the file had handed out all its accounts."""
         self.early_failures: list[EarlyFailure] = []
@@ -100,6 +102,10 @@ class LocustFiles:
     @property
     def new_control(self) -> ControlSweep:
         return self._new.control
+
+    def routes(self) -> set[str]:
+        """Return the routes that the file itself has requested from the old version."""
+        return self._new.control.routes
 
     def why_not_judged(self, task: str) -> str:
         """Return why a task cannot show a fault, or "". A task that needs the new version is judged on that."""
@@ -122,7 +128,10 @@ class LocustFiles:
         """Run the first half of the control, whose users return in all later sweeps."""
         first = next(self._names)
         self._returning[first] = Visitor.FROM_OLD
-        return self._run([Order(cohorts=[first], is_control=True)] * len(self._files))
+        began = clock.now()
+        results = self._run([Order(cohorts=[first], is_control=True)] * len(self._files))
+        self.sweep_seconds = clock.now() - began
+        return results
 
     def learn(self, first: Sequence[Result], of_load: Sequence[ClientRecord], *, status_only: bool) -> list[Row]:
         """Run the second half of the control, and return the rows of both halves."""
@@ -223,12 +232,10 @@ class LocustFiles:
         self._run_new(Order(cohorts=list(self._returning), skipped=self._skipped(self._new, State.NEW)))
 
     def exercise(self, target: str) -> None:
-        """Send all that a sweep of the new version sends, and judge nothing."""
+        """Run the tasks as a sweep of the new version does, and judge nothing."""
         fresh = next(self._names)
         skipped = self._skipped(self._new, State.NEW)
         self._run_new(Order(cohorts=[*self._returning, fresh], leaving=fresh, skipped=skipped, target=target))
-        self._revisit(State.NEW, target)
-        self.generated.send(target)
 
     def run_once(self, target: str, left_out: Collection[str]) -> Sequence[Step]:
         """Run the other tasks as new users, outside any state."""

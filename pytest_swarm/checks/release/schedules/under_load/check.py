@@ -10,31 +10,27 @@ from typing import cast
 from msgspec import structs
 
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.rehearsal import RehearsalAudit
-from pytest_swarm.analysis.audits.release.changed_code import ChangedCodeAudit
 from pytest_swarm.analysis.audits.release.observations import Aspect
-from pytest_swarm.analysis.audits.release.schema import SchemaAudit
 from pytest_swarm.analysis.audits.release.services import ServicesAudit
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import SweepAudit
 from pytest_swarm.analysis.causes.exceptions import exception_kind
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.checks.release.errors import LIMIT_ERRORS, sweep_errors
-from pytest_swarm.checks.release.observers.effects.problems import EffectsExplainer
 from pytest_swarm.checks.release.observers.jobs.brokers.table_watch import TableWatch
-from pytest_swarm.checks.release.observers.jobs.problems import JobExplainer
+from pytest_swarm.checks.release.observers.observer import ObservedStack
+from pytest_swarm.checks.release.observers.registry import OBSERVERS
 from pytest_swarm.checks.release.observers.service_roles import has_worker
-from pytest_swarm.checks.release.probes.crawl.problems import CrawlExplainer
+from pytest_swarm.checks.release.probes.crawl.generated import GeneratedRequests
 from pytest_swarm.checks.release.probes.locust.early_failures import without_early_failures
 from pytest_swarm.checks.release.probes.locust.files import LocustFiles
 from pytest_swarm.checks.release.probes.locust.old_file import OldFile, old_project, start_page_project
-from pytest_swarm.checks.release.schedules.under_load.after_load import AfterLoad
 from pytest_swarm.checks.release.schedules.under_load.fault_guard import Disturbed
 from pytest_swarm.checks.release.schedules.under_load.problems import SweepExplainer
 from pytest_swarm.checks.release.schedules.under_load.sweeps import ReleaseSweeps
-from pytest_swarm.checks.release.steps.rehearsal.problems import RehearsalExplainer
+from pytest_swarm.checks.release.steps.registry import STEPS
 from pytest_swarm.checks.schema.check import SchemaCheck
-from pytest_swarm.checks.shutdown.check import TURNED_OFF, ShutdownCheck
+from pytest_swarm.checks.shutdown.check import ShutdownCheck
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.load.project.scan import LocustProject
 from pytest_swarm.load.user_file import UserFileGenerator
@@ -49,25 +45,23 @@ from pytest_swarm.stack.release import Release
 class SweepsCheck(Check):
     """The sweeps of one load. They read the databases through the schema check."""
 
-    explainers = (SweepExplainer(), CrawlExplainer(), JobExplainer(), EffectsExplainer(), RehearsalExplainer())
+    explainers = (
+        SweepExplainer(),
+        *(explainer for member in (GeneratedRequests, *OBSERVERS, *STEPS) for explainer in member.explainers),
+    )
 
     _load: ServiceLoad  # set by `during_load`
     _observers: ServiceObservers  # likewise
 
     def __init__(self, schema: SchemaCheck, shutdown: ShutdownCheck | None) -> None:
         self._schema = schema
-        self._stop_obstacle = TURNED_OFF if shutdown is not None and shutdown.is_turned_off else None
-        self._may_rehearse = shutdown is not None
-        self._rehearsal: RehearsalAudit | None = None
-        self._changed_code: ChangedCodeAudit | None = None
+        self._shutdown = shutdown
         self._old_file: OldFile | None = None
         self._tables: TableWatch | None = None
         self._limits: list[str] = []
         self._release: Release | None = None
         self._sweeps: ReleaseSweeps | None = None
-        self._not_swept: str | None = None
-        self._interruption: str | None = None
-        self._reached_limits: list[str] = []
+        self._not_swept: SweepAudit | None = None
 
     @contextlib.contextmanager
     def during_load(self, load: ServiceLoad, observers: ServiceObservers) -> Iterator[None]:
@@ -95,38 +89,28 @@ class SweepsCheck(Check):
         if self._sweeps is None or state is State.OLD:
             return False
         with self._outside_duration():
-            self._sweeps.sweep(state)
+            self._sweeps.reach(state)
         if not self._has_file:  # the load itself may be the only one to write
             return False
         # A limit means that a Locust file was not swept.
         return not self._limits and not self._schema.may_break_old_version() and self._sweeps.has_passed(state)
 
     def after_users(self) -> None:
-        if self._sweeps is None:
-            self._close()
-            return
-        steps = AfterLoad(self._sweeps)
-        steps.sweep_mixes()
-        with steps.tracing() as trace:
-            steps.stop_workers(self._stop_obstacle)
-            self._changed_code = trace()
-        # The job ledger ends here, without the rehearsal's jobs.
+        if self._sweeps is not None:
+            self._sweeps.run_steps(is_observed=True)
+        # The job ledger ends here, without the jobs of the later steps.
         self._close()
-        if not self._has_file:
-            return
-        if self._may_rehearse:
-            self._rehearsal = steps.rehearse(self._stop_obstacle)
-        steps.investigate()
+        if self._sweeps is not None and self._has_file:
+            self._sweeps.run_steps(is_observed=False)
 
     def before_diagnosis(self, ended: EndedLoad) -> EndedLoad:
-        audit = self._audit(ended.audits.schema or SchemaAudit())
-        if audit is None:
+        audits = self._audits(ended.audits)
+        if audits.sweeps is None:
             return ended
-        if audit.early_failures:
-            output = without_early_failures(ended.output, audit.early_failures, ended.operations)
+        if early_failures := audits.sweeps.early_failures:
+            output = without_early_failures(ended.output, early_failures, ended.operations)
             ended = dataclasses.replace(ended, output=output, ledger=ended.ledger_of(output))
-        rows = self._sweeps.rows if self._sweeps else ()
-        audits = Audits(sweeps=audit, rehearsal=self._rehearsal, changed_code=self._changed_code)
+        rows = self._sweeps.stack.table.rows if self._sweeps else ()
         return dataclasses.replace(ended.with_audits(audits), rows=rows)
 
     def before_verdict(self, observed: Observation, config: MeasureConfig) -> Observation:
@@ -180,19 +164,17 @@ class SweepsCheck(Check):
                 self._tables = TableWatch(load.swarm, schemas)
                 self._tables.start()
 
-    def _audit(self, schema: SchemaAudit) -> SweepAudit | None:
-        """Return the sweeps' audit, or None if none was due."""
+    def _audits(self, others: Audits) -> Audits:
+        """Return the audits of the sweeps and of their steps, or none if no sweep was due."""
+        sweeps = self._sweeps
         # The control of a rollback alone is the new version. The verdict says that only the load has tested that.
-        if not self._has_file and (self._sweeps is None or self._sweeps.reached == [State.ROLLED_BACK]):
-            return None
-        if self._sweeps is not None:
-            return self._sweeps.audit(list(dict.fromkeys(self._limits)), schema, self._observers.cpu.samples)
-        if self._not_swept:
-            limits = tuple(self._reached_limits)
-            return SweepAudit(not_swept=self._not_swept, interruption=self._interruption or "", reached_limits=limits)
-        if self._load.workload.assets:
-            return SweepAudit(not_swept="their assets are tested only in the release of a stack")
-        return None
+        if not self._has_file and (sweeps is None or sweeps.stack.timeline.reached == [State.ROLLED_BACK]):
+            return Audits()
+        if sweeps is not None:
+            return sweeps.audits(dict.fromkeys(self._limits), others, self._observers.cpu.samples)
+        if self._not_swept is None and self._load.workload.assets:
+            return Audits(sweeps=SweepAudit(not_swept="their assets are tested only in the release of a stack"))
+        return Audits(sweeps=self._not_swept)
 
     def _close(self) -> None:
         if self._sweeps is not None:
@@ -218,21 +200,25 @@ class SweepsCheck(Check):
     def _begin(self, release: Release) -> None:
         swarm = self._load.swarm
         if not has_local_network(swarm):
-            self._not_swept = "that is done only on a disposable cluster"
+            self._not_swept = SweepAudit(not_swept="that is done only on a disposable cluster")
             return
         old = self._old_file.channel if self._old_file else None
         new, old = (old, None) if old and not self._has_file else (self._generator.sweeps, old)
         files = LocustFiles(new, old, swarm.confidential, swarm.limit_factor)
+        stack = ObservedStack(swarm, release, self._load, self._schema, self._tables, files.cause_jobs)
         try:
             with self._outside_duration(), contextlib.ExitStack() as on_failure:
-                sweeps = ReleaseSweeps(swarm, release, self._load, files, self._schema, self._tables)
+                sweeps = ReleaseSweeps(stack, files, self._shutdown)
                 on_failure.callback(sweeps.close)
                 sweeps.control()
                 on_failure.pop_all()
         except sweep_errors() as error:
-            self._not_swept = one_line(error)
-            self._interruption = None if isinstance(error, (Disturbed, *LIMIT_ERRORS)) else self._not_swept
-            self._reached_limits = [self._not_swept] if isinstance(error, LIMIT_ERRORS) else files.reached_limits
+            reason = one_line(error)
+            self._not_swept = SweepAudit(
+                not_swept=reason,
+                interruption="" if isinstance(error, (Disturbed, *LIMIT_ERRORS)) else reason,
+                reached_limits=(reason,) if isinstance(error, LIMIT_ERRORS) else tuple(files.reached_limits),
+            )
             return
         self._sweeps = sweeps
 

@@ -1,1 +1,6 @@
-"""Runs both versions of a release in a swarm, as a back end of the check for version skew."""
+"""Builds the states of a release in a swarm, with private copies beside the stack's own tasks.
+
+`stage.py` is the only entry: it turns a description from `blueprint.py` into a running site. It takes the servers from
+`pytest_swarm/stack/copies.py`, the workers from `worker_copies.py`, and data of their own from `private_stack.py`.
+`backend.py` offers the stage to the check for version skew.
+"""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
@@ -12,31 +13,28 @@ from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.checks.release.plan import Layout
 from pytest_swarm.checks.release.stages.backend import UNNAMED, Copy
 from pytest_swarm.checks.release.stages.runner.suite import Suite, SuiteRun, run_suite
+from pytest_swarm.checks.release.stages.swarm.blueprint import Blueprint
+from pytest_swarm.checks.release.stages.swarm.stage import SwarmStage
 from pytest_swarm.cluster.confidential import OutputFilter
-from pytest_swarm.cluster.lifecycle.leftovers import STACK_LABELS
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_log
 from pytest_swarm.cluster.logs.task_logs import read_lines
-from pytest_swarm.cluster.services.conditions import OperationFailed, is_running
+from pytest_swarm.cluster.services.conditions import is_running
 from pytest_swarm.cluster.services.service import Service
-from pytest_swarm.cluster.services.service_copy import copy_spec, has_overlap, has_writable_volume
+from pytest_swarm.cluster.services.service_copy import has_overlap, has_writable_volume
 from pytest_swarm.cluster.services.service_spec import Spec, image_of
 from pytest_swarm.cluster.services.submission import api_errors
-from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.node_targets import published_port, resolve_url
 from pytest_swarm.load.proxy_route import wait_for_route
 from pytest_swarm.runtime.one_line import one_line
-from pytest_swarm.runtime.waiting import DeadlineExceeded
 from pytest_swarm.stack.client.versions import (
-    START_SECONDS,
     CopyFailed,
     ServiceLine,
     Version,
     public_origin,
     upstream_at,
 )
-from pytest_swarm.stack.copies import RequestPath, SwarmCopy, node_of, request_path
-from pytest_swarm.stack.release import Release, ServiceChange
+from pytest_swarm.stack.copies import SwarmCopy
+from pytest_swarm.stack.release import Release
 from pytest_swarm.stack.release_plan import names_of_versions, repository_of
 
 _MAX_LOG_LINES = 20_000
@@ -55,8 +53,9 @@ class SwarmBackend:
         self._workload = resolve_url(release.swarm, self._entrance, workload)
         self._port = published_port(self._entrance, self._workload.port)
         wait_for_route(release.swarm, release.services[release.main], self._entrance, self._workload)
-        self._copies: list[SwarmCopy] = []
-        self._new_workers: dict[str, str] = {}
+        self._copies: dict[SwarmCopy, bool] = {}
+        """Whether each is of the new version."""
+        self._new_workers: Mapping[str, str] = {}
         self._is_updated = False
         self._path = self._find_path()
         self.origin = public_origin(self._workload, self._port)
@@ -76,10 +75,15 @@ class SwarmBackend:
         if isinstance(self._path, str):
             raise CopyFailed(self._path)
         self._release.under_load.settle()
-        left_out = [] if with_back_ends else [self._release.services[name].name for name in self.layout.back_ends]
-        copy = SwarmCopy(self._path.without(left_out), self.layout.new if is_new else self.layout.old, is_new=is_new)
-        self._copies.append(copy)
-        copy.start()
+        servers = tuple(name for name in self._path if with_back_ends or name not in self.layout.back_ends)
+        changed = frozenset(self._release.changes)
+        old = Blueprint(self.layout.old, servers, old=changed)
+        new = Blueprint(self.layout.new, servers, new=changed)
+        try:
+            copy = self._stage.start(new if is_new else old)
+        except api_errors() as error:
+            raise CopyFailed(one_line(error)) from None
+        self._copies[copy] = is_new
         return copy
 
     def run_tests(self, suite: Suite, base_url: str) -> SuiteRun:
@@ -96,10 +100,9 @@ class SwarmBackend:
 
     @contextlib.contextmanager
     def overlapping_workers(self) -> Iterator[None]:
-        if not self.layout.is_disposable:
-            raise CopyFailed("no copies are started on an existing swarm")
-        changes = {name: self._release.changes[name] for name in self.layout.overlapping_workers}
-        with _worker_copies(self._release.swarm, changes) as self._new_workers:
+        workers = self.layout.overlapping_workers
+        with self._stage.enter(Blueprint(workers=workers, new=frozenset(workers))) as site:
+            self._new_workers = site.service_ids
             yield
         self._new_workers = {}
 
@@ -128,10 +131,8 @@ class SwarmBackend:
             if self.layout.is_disposable or name in changed or name == release.main
         ]
         sources += [(key, name, True) for name, key in self._new_workers.items()]
-        for copy in self._copies:
-            sources += [
-                (key, names[own], copy.is_new if names[own] in changed else None) for own, key in copy.ids.items()
-            ]
+        for copy, is_new in self._copies.items():
+            sources += [(key, names[own], is_new if names[own] in changed else None) for own, key in copy.ids.items()]
         with ThreadPoolExecutor(_LOG_READERS, "skew-logs") as threads:
             logs = threads.map(lambda source: self._read_log(since, *source), sources)
             return [line for log in logs for line in log]
@@ -151,61 +152,39 @@ class SwarmBackend:
             return [ServiceLine(*line, redact, name, is_new) for line in log if line.time >= since]
         return []
 
-    def _find_path(self) -> RequestPath | str:
+    @functools.cached_property
+    def _stage(self) -> SwarmStage:
+        """Raises CopyFailed."""
+        if not isinstance(self._release.swarm, Cluster):
+            raise CopyFailed("no copies are started on an existing swarm")
+        return SwarmStage(self._release.swarm, self._release, self._entrance, self._workload)
+
+    def _find_path(self) -> tuple[str, ...] | str:
         """Return the services to copy, or why there are none."""
         release = self._release
-        if not isinstance(release.swarm, Cluster):
-            return "no copies are started on an existing swarm"
-        specs = {change.service.name: change.new_spec for change in release.changes.values()}
-        stack = list(release.services.values())
-        measured = release.services[release.main]
         try:
-            path = request_path(release.swarm, stack, self._entrance, measured, specs, self._workload)
+            path = self._stage.request_path(release.services[release.main], release.changes)
         except CopyFailed as error:
             return str(error)
-        return path if path.new_specs else "no service that the release changes accepts connections"
+        return path if release.changes.keys() & path else "no service that the release changes accepts connections"
 
     def _layout(self) -> Layout:
         release = self._release
         change = release.changes.get(release.main)
         old, new = (image_of(change.old_spec), image_of(change.new_spec)) if change else UNNAMED
-        copied = [] if isinstance(self._path, str) else self._path.services
-        others = {name: change.service for name, change in release.changes.items() if name != release.main}
-        others = {name: service for name, service in others.items() if service is not self._entrance}
-        workers = [name for name, service in others.items() if service not in copied]
+        copied = () if isinstance(self._path, str) else self._path
+        others = [name for name in release.changes if name != release.main]
+        others = [name for name in others if release.changes[name].service is not self._entrance]
+        workers = [name for name in others if name not in copied]
         return Layout(
             *(names_of_versions(release.names, old, new) or UNNAMED),
             has_migration=bool(release.migrations),
-            back_ends=tuple(name for name, service in others.items() if service in copied),
+            back_ends=tuple(name for name in others if name in copied),
             workers=(*workers, *release.added),
             overlapping_workers=tuple(name for name in workers if _runs_twice(release.changes[name].new_spec, new)),
             has_overlap=change is not None and has_overlap(change.new_spec),
             is_disposable=isinstance(release.swarm, Cluster),
         )
-
-
-@contextlib.contextmanager
-def _worker_copies(swarm: Swarm, changes: Mapping[str, ServiceChange]) -> Iterator[dict[str, str]]:
-    """Run one task of each worker's new version, and yield the copies' IDs by service name. Raises CopyFailed."""
-    ids: dict[str, str] = {}
-    try:
-        try:
-            for name, change in changes.items():
-                spec = copy_spec(change.new_spec, "copy", node_of(change.service), STACK_LABELS, {})
-                # A worker takes real jobs, so it keeps its healthcheck and its time to finish them.
-                container = {**change.new_spec["TaskTemplate"]["ContainerSpec"], "Labels": {}}
-                spec["TaskTemplate"]["ContainerSpec"] = container
-                ids[name] = swarm.create_service(spec)
-            for service_id in ids.values():
-                swarm.service(service_id).wait_converged(timeout=START_SECONDS)
-        except api_errors(OperationFailed, DeadlineExceeded) as error:
-            raise CopyFailed(one_line(error)) from None
-        yield ids
-    finally:
-        for name, service_id in ids.items():
-            keep_log(swarm, LoggedService(service_id, changes[name].new_spec, "copy"))
-            with contextlib.suppress(*api_errors(DeadlineExceeded)):  # one that remains is removed with the stack
-                swarm.service(service_id).remove()
 
 
 def _runs_twice(worker: Spec, application: str) -> bool:

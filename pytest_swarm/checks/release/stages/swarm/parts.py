@@ -20,11 +20,10 @@ _DERIVED_PORTS = frozenset({5672, 6379, 11211})
 _WRITTEN = 'timeout 5 find "$2" -newermt "@$3" -print -quit | sed s/.*/written/; echo .'
 
 
-@dataclasses.dataclass(frozen=True)
+@dataclasses.dataclass(frozen=True, eq=False)
 class StackParts:
     """The new version of a stack. The services are by their names in it."""
 
-    specs: Mapping[str, Spec] = dataclasses.field(repr=False)
     servers: Sequence[str]
     """The services that a request may pass, beginning with the entrance."""
     helpers: Sequence[str]
@@ -79,7 +78,7 @@ def find_parts(
     for source in sorted(volumes.keys() - of_stores):
         sources[Part(PartKind.VOLUME, volumes[source], source in filled)] = [source]
     ordered = {part: sources[part] for part in sorted(sources, key=lambda part: part.needs_setup)}
-    return StackParts(specs, servers, helpers, one_shots, ports, inner, ordered)
+    return StackParts(servers, helpers, one_shots, ports, inner, ordered)
 
 
 def with_unknown_stores(graph: CallGraph, applications: Collection[str]) -> CallGraph:

@@ -6,15 +6,13 @@ The copies find a fresh store through `/etc/hosts`, which applies from their fir
 from __future__ import annotations
 
 import contextlib
-import dataclasses
 import secrets
 import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
-from pytest_swarm.analysis.audits.release.experiments import Part, PartKind
+from pytest_swarm.analysis.audits.release.experiments import PartKind
 from pytest_swarm.analysis.single_instances import STORE_PORTS
-from pytest_swarm.checks.release.stages.swarm.mixes import await_copy
-from pytest_swarm.checks.release.stages.swarm.parts import StackParts
+from pytest_swarm.checks.release.stages.swarm.blueprint import PrivateData
 from pytest_swarm.cluster.lifecycle.leftovers import STACK_LABELS
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.services.conditions import ApiObject, is_live, is_running, parse_timestamp, service_addresses
@@ -24,10 +22,9 @@ from pytest_swarm.cluster.services.service_copy import copy_spec
 from pytest_swarm.cluster.services.service_spec import Spec, mounts_of, pinned_image_of, with_container, with_image
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.services.task_ports import connection_tables, socket_tables
-from pytest_swarm.measure.service_load import ServiceLoad
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from pytest_swarm.stack.client.versions import CopyFailed
-from pytest_swarm.stack.copies import RequestPath, SwarmCopy, exit_error, node_of
+from pytest_swarm.stack.copies import SwarmCopy, exit_error, node_of
 from pytest_swarm.stack.copy_specs import host_entries
 from pytest_swarm.stack.release import Release
 
@@ -36,33 +33,16 @@ _ADOPT = '[ ! -d "$1" ] || { chown "$(stat -Lc %u:%g "$1")" "$2" && chmod "$(sta
 
 
 class PrivateStack:
-    """The caller closes it. The methods raise what `sweep_errors` lists; `deadline` is on the monotonic clock."""
+    """`specs` has all services of the stack. The caller closes it. The methods raise what `sweep_errors` lists."""
 
-    def __init__(
-        self,
-        cluster: Cluster,
-        release: Release,
-        load: ServiceLoad,
-        stack: StackParts,
-        fresh: Sequence[Part],
-        deadline: float,
-        *,
-        is_old: bool = False,
-    ) -> None:
-        if is_old:
-            specs = {**stack.specs, **{name: change.old_spec for name, change in release.changes.items()}}
-            helpers = [name for name in stack.helpers if name not in release.added]
-            stack = dataclasses.replace(stack, specs=specs, helpers=helpers)
-        self._is_old = is_old
+    def __init__(self, cluster: Cluster, release: Release, specs: Mapping[str, Spec], data: PrivateData) -> None:
         self._cluster = cluster
         self._release = release
-        self._load = load
-        self._stack = stack
-        self._fresh = fresh
-        self._deadline = deadline
+        self._specs = specs
+        self._stack, self._fresh, self._is_old, self._deadline = data
         self._suffix = f"fresh{secrets.token_hex(3)}"
-        self._stores = [part.name for part in fresh if part.kind is PartKind.STORE]
-        sources = [source for part in fresh for source in stack.sources[part]]
+        self._stores = [part.name for part in self._fresh if part.kind is PartKind.STORE]
+        sources = [source for part in self._fresh for source in self._stack.sources[part]]
         self._volumes = {source: f"{self._suffix}-{number}" for number, source in enumerate(sources)}
         self._ids: dict[str, str] = {}
         """The copies of the stores and the helpers."""
@@ -70,8 +50,8 @@ class PrivateStack:
         """The copies that stand for a service of the stack."""
         self._servers: SwarmCopy | None = None
 
-    def start(self) -> str:
-        """Start the copies in the order of a first deploy, and return the address of their entrance."""
+    def start(self, copy_servers: Callable[[Mapping[str, Spec]], SwarmCopy]) -> SwarmCopy:
+        """Start the copies in the order of a first deploy, and return the servers, which have had no request yet."""
         stack = self._stack
         self._adopt_owners()
         self._start_stores([name for name in self._stores if name in stack.inner_stores])
@@ -80,32 +60,20 @@ class PrivateStack:
         is_all_fresh = len(self._fresh) == len(stack.sources) > 1
         before, after = self._installation() if is_all_fresh else ([], [])
         self._run(before)
-        services = [self._release.services[name] for name in stack.servers]
-        specs = {
-            service.name: self._private(stack.specs[name])
-            for name, service in zip(stack.servers, services, strict=True)
-        }
-        path = RequestPath(self._cluster, services, specs, {}, self._load.workload)
-        self._servers = servers = SwarmCopy(
-            path, f"the copy of the {'old' if self._is_old else 'new'} version", is_new=True
-        )
+        self._servers = servers = copy_servers({name: self._private(self._specs[name]) for name in stack.servers})
         servers.start()
         for name in stack.helpers if len(self._fresh) > 1 else ():
-            self._create(name)
+            if not (self._is_old and name in self._release.added):
+                self._create(name)
         # No request may precede the seeds, because the application may cache what it finds.
         servers.connect(self._time_left)
-        self._tasks |= {
-            name: servers.containers[service.name].task for name, service in zip(stack.servers, services, strict=True)
-        }
+        self._tasks |= {name: servers.containers[self._release.services[name].name].task for name in stack.servers}
         self._adopt_owners()  # again, because Docker fills an empty volume from the image, with the image's owner
         self._run(after)
-        await_copy(servers, self._load.entrance, self._load.workload)
-        return servers.address
+        return servers
 
     def check(self) -> None:
-        """Raise CopyFailed if a server has ended, or a copy has used the stack's own store instead of a fresh one."""
-        assert self._servers is not None
-        self._servers.check()
+        """Raise CopyFailed if a copy has used the stack's own store instead of a fresh one."""
         tables = "".join(connection_tables(self._cluster, task) for task in self._tasks.values() if self._stores)
         for name in self._stores:
             store = self._release.services[name]
@@ -141,7 +109,7 @@ class PrivateStack:
 
     def _create(self, name: str) -> None:
         node = node_of(self._release.services[name])
-        spec = copy_spec(self._private(self._stack.specs[name]), self._suffix, node, STACK_LABELS, {})
+        spec = copy_spec(self._private(self._specs[name]), self._suffix, node, STACK_LABELS, {})
         self._ids[name] = self._cluster.create_service(spec)
 
     def _await_store(self, name: str) -> ApiObject:
@@ -151,7 +119,7 @@ class PrivateStack:
         def listens() -> Done[ApiObject] | NotYet:
             for task in self._cluster.api.tasks(filters={"service": self._ids[name]}):
                 if not is_live(task):
-                    raise exit_error(self._cluster, self._ids[name], self._stack.specs[name], task)
+                    raise exit_error(self._cluster, self._ids[name], self._specs[name], task)
                 if is_running(task) and (not wanted or wanted & listening_ports(socket_tables(self._cluster, task))):
                     return Done(task)
             return NotYet("it accepts no connections")
@@ -161,23 +129,22 @@ class PrivateStack:
     def _installation(self) -> tuple[list[Spec], list[Spec]]:
         """Return what a first deploy of the version runs once: before its servers start, and after that."""
         release = self._release
-        stack = self._stack
 
         def created(name: str) -> float:
             return parse_timestamp(release.services[name].inspect()["CreatedAt"])
 
         migrations = [each for each in release.migrations if each.is_command or not self._is_old]
         changed = {migration.name for migration in migrations if not migration.is_command}
-        unchanged = [name for name in stack.one_shots if name not in changed]
+        unchanged = [name for name in self._stack.one_shots if name not in changed]
         early = [name for name in unchanged if created(name) < created(release.main)]
-        before = [stack.specs[name] for name in early]
+        before = [self._specs[name] for name in early]
         for each in migrations:
-            before.append(with_image(each.spec, pinned_image_of(stack.specs[each.name])) if self._is_old else each.spec)
-        after = [stack.specs[name] for name in unchanged if name not in early]
-        seeds = self._cluster.stack_facts[self._load.service.deployment.stack].seeds
+            before.append(with_image(each.spec, pinned_image_of(self._specs[each.name])) if self._is_old else each.spec)
+        after = [self._specs[name] for name in unchanged if name not in early]
+        seeds = self._cluster.stack_facts[release.services[release.main].deployment.stack].seeds
         for command in seeds.commands:
             node = node_of(release.services[seeds.service])
-            spec = stack.specs[seeds.service]
+            spec = self._specs[seeds.service]
             after.append(with_command(spec, command, node, replaces_entrypoint=seeds.replaces_entrypoint))
         return before, after
 
@@ -190,9 +157,7 @@ class PrivateStack:
 
     def _private(self, spec: Spec) -> Spec:
         """Return the specification with the fresh volumes, and with the names of the copies that run so far."""
-        hosts = [
-            entry for name, task in self._tasks.items() for entry in host_entries(self._stack.specs[name], task, spec)
-        ]
+        hosts = [entry for name, task in self._tasks.items() for entry in host_entries(self._specs[name], task, spec)]
         own_hosts = spec["TaskTemplate"]["ContainerSpec"].get("Hosts") or ()
         return with_container(spec, Hosts=[*hosts, *own_hosts], Mounts=list(_fresh_mounts(spec, self._volumes)))
 

@@ -1,12 +1,11 @@
-"""Gives the jobs of some workers to private copies of them, while the stack's own tasks are paused."""
+"""Runs private copies of workers, in the place of the stack's own tasks or beside them."""
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from typing import Protocol
 
-from pytest_swarm.checks.release.observers.jobs.brokers.rabbitmq_consumers import EarlierConsumers
-from pytest_swarm.checks.release.observers.jobs.job_watch import JobWatch
 from pytest_swarm.checks.release.stages.swarm.containers import (
     WorkerContainer,
     containers_of,
@@ -17,12 +16,13 @@ from pytest_swarm.checks.release.stages.swarm.containers import (
 from pytest_swarm.cluster.lifecycle.leftovers import STACK_LABELS
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_log
-from pytest_swarm.cluster.services.conditions import is_live, is_running
+from pytest_swarm.cluster.services.conditions import OperationFailed, is_live, is_running
 from pytest_swarm.cluster.services.service_copy import copy_spec
 from pytest_swarm.cluster.services.service_spec import Spec
 from pytest_swarm.cluster.services.submission import api_errors
+from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
-from pytest_swarm.stack.client.versions import START_SECONDS
+from pytest_swarm.stack.client.versions import START_SECONDS, CopyFailed
 from pytest_swarm.stack.copies import exit_error, node_of
 from pytest_swarm.stack.release import Release
 
@@ -31,32 +31,61 @@ _BOOT_SECONDS = 30.0
 _POLL_SECONDS = 0.2
 
 
+class Subscribers(Protocol):
+    """The consumers of a broker that pushes its jobs, also to a paused worker. A failure only sets `problem`."""
+
+    service: str
+    problem: str
+
+    def remember(self) -> None: ...
+
+    def suspended(self) -> contextlib.AbstractContextManager[None]: ...
+
+
+class JobRouter(Protocol):
+    """Knows who takes the jobs of a stack, and steers them to the copies."""
+
+    def subscribers(self) -> Sequence[Subscribers]: ...
+
+    def add_copy(self, service_id: str, name: str) -> None: ...
+
+    def refresh(self) -> object: ...
+
+    def is_consuming(self, task: str) -> bool: ...
+
+    @property
+    def broker_workers(self) -> set[str]: ...
+
+    def withhold_from(self, services: Collection[str]) -> None: ...
+
+    def end_pause(self) -> None: ...
+
+
 class WorkerCopies:
-    """One copy of each service in `specs`. The methods raise CopyFailed, and the engine's errors."""
+    """One copy of each service in `specs`, which gets all its jobs. Raises CopyFailed, and the engine's errors."""
 
     def __init__(
-        self, cluster: Cluster, release: Release, jobs: JobWatch, specs: Mapping[str, Spec], suffix: str = "copy"
+        self, cluster: Cluster, release: Release, jobs: JobRouter, specs: Mapping[str, Spec], suffix: str
     ) -> None:
         self._cluster = cluster
         self._release = release
         self._jobs = jobs
         self._specs = specs
         self._suffix = suffix
-        self._services: dict[str, str] = {}
+        self.ids: dict[str, str] = {}
         self._paused: list[WorkerContainer] = []
         self.containers: dict[str, WorkerContainer] = {}
-        self.consumers = [EarlierConsumers(broker) for broker in jobs.brokers.pushing.values() if specs]
+        self.consumers = jobs.subscribers()
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
         with contextlib.ExitStack() as cleanup:
-            if self._specs:
-                self._start(cleanup)
+            self._start(cleanup)
             yield
 
     def check(self) -> Done[None] | NotYet:
         """Return whether all copies have started. Raises CopyFailed if one has ended."""
-        for name, key in self._services.items():
+        for name, key in self.ids.items():
             tasks = self._cluster.api.tasks(filters={"service": key})
             if ended := [task for task in tasks if not is_live(task)]:
                 raise exit_error(self._cluster, key, self._specs[name], ended[0])
@@ -65,7 +94,6 @@ class WorkerCopies:
         return Done(None)
 
     def release_locks(self) -> None:
-        """Let the paused workers run for a moment. One may have been paused in a transaction that blocks requests."""
         if self._paused:
             self._jobs.end_pause()
             resume(self._paused)
@@ -84,12 +112,12 @@ class WorkerCopies:
         cleanup.callback(self._remove)
         for name, spec in self._specs.items():
             private = copy_spec(spec, self._suffix, node_of(services[name]), STACK_LABELS, {})
-            self._services[name] = self._cluster.create_service(private)
-            self._jobs.add_copy(self._services[name], name)
+            self.ids[name] = self._cluster.create_service(private)
+            self._jobs.add_copy(self.ids[name], name)
         own = containers_of(self._cluster, [services[name].id for name in self._specs])
         _wait_while_busy(own)
         wait_until(self.check, what="the copies of the workers", timeout=START_SECONDS * self._cluster.limit_factor)
-        for name, key in self._services.items():
+        for name, key in self.ids.items():
             for container in containers_of(self._cluster, [key]):
                 self.containers[name] = container
         with contextlib.suppress(DeadlineExceeded):  # the ledger shows a copy that takes no job
@@ -104,8 +132,7 @@ class WorkerCopies:
     def _have_booted(self) -> Done[None] | NotYet:
         self.check()
         self._jobs.refresh()
-        consuming = {task.id for task in self._jobs.consumers.values()}
-        booting = {name: copy for name, copy in self.containers.items() if copy.task not in consuming}
+        booting = {name: copy for name, copy in self.containers.items() if not self._jobs.is_consuming(copy.task)}
         if not self._jobs.broker_workers.isdisjoint(booting) or is_any_busy(list(booting.values())):
             return NotYet("they take no jobs yet")
         return Done(None)
@@ -121,12 +148,35 @@ class WorkerCopies:
             with contextlib.suppress(*api_errors(RuntimeError)):  # it has ended
                 copy.signal_all("KILL")
         self._jobs.refresh()
-        while self._services:
-            name, key = self._services.popitem()
+        while self.ids:
+            name, key = self.ids.popitem()
             keep_log(self._cluster, LoggedService(key, self._specs[name], "copy"))
             # A service that remains has the stack's label, and is removed with the stack.
             with contextlib.suppress(*api_errors()):
                 self._cluster.api.remove_service(key)
+
+
+@contextlib.contextmanager
+def sharing_jobs(cluster: Cluster, release: Release, specs: Mapping[str, Spec]) -> Iterator[dict[str, str]]:
+    """Run one further task of each worker, and yield the copies' IDs by service name. Raises CopyFailed."""
+    ids: dict[str, str] = {}
+    try:
+        try:
+            for name, spec in specs.items():
+                private = copy_spec(spec, "copy", node_of(release.services[name]), STACK_LABELS, {})
+                # A worker takes real jobs, so it keeps its healthcheck and its time to finish them.
+                private["TaskTemplate"]["ContainerSpec"] = {**spec["TaskTemplate"]["ContainerSpec"], "Labels": {}}
+                ids[name] = cluster.create_service(private)
+            for service_id in ids.values():
+                cluster.service(service_id).wait_converged(timeout=START_SECONDS)
+        except api_errors(OperationFailed, DeadlineExceeded) as error:
+            raise CopyFailed(one_line(error)) from None
+        yield ids
+    finally:
+        for name, service_id in ids.items():
+            keep_log(cluster, LoggedService(service_id, specs[name], "copy"))
+            with contextlib.suppress(*api_errors(DeadlineExceeded)):  # one that remains is removed with the stack
+                cluster.service(service_id).remove()
 
 
 def _wait_while_busy(containers: Sequence[WorkerContainer]) -> None:

@@ -4,28 +4,30 @@ from __future__ import annotations
 
 import contextlib
 import copy
+import dataclasses
 import time
-from collections.abc import Callable, Iterator, Mapping, Set
+from collections.abc import Iterator, Mapping, Set
 
+from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.changed_code import ChangedCodeAudit
 from pytest_swarm.checks.release.errors import sweep_errors
+from pytest_swarm.checks.release.observers.jobs.background import BackgroundWork
 from pytest_swarm.checks.release.observers.jobs.brokers.probe.job import Fate
 from pytest_swarm.checks.release.observers.jobs.job_watch import JobWatch
-from pytest_swarm.checks.release.schedules.under_load.sweeps import ReleaseSweeps
-from pytest_swarm.checks.release.stages.swarm.call_graph import CallGraph
+from pytest_swarm.checks.release.stages.swarm.blueprint import Blueprint
 from pytest_swarm.checks.release.stages.swarm.containers import WorkerContainer, containers_of
-from pytest_swarm.checks.release.stages.swarm.mixes import await_copy
-from pytest_swarm.checks.release.stages.swarm.worker_copies import WorkerCopies
-from pytest_swarm.checks.release.steps.changed_code.coverage import HookReports, changes_of
+from pytest_swarm.checks.release.stages.swarm.site import SwarmSite
+from pytest_swarm.checks.release.steps.changed_code.coverage import FileChange, HookReports, changes_of
 from pytest_swarm.checks.release.steps.changed_code.traces import Traces, runtimes_in
+from pytest_swarm.checks.release.steps.step import LaterStep, SweptRelease
+from pytest_swarm.checks.shutdown.check import ShutdownCheck
+from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services.service_spec import Spec, pinned_image_of
-from pytest_swarm.measure.observers.task_spans import name_in_stack
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.nested import lookup
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from pytest_swarm.stack.client.versions import JOB_SECONDS, CopyFailed
-from pytest_swarm.stack.copies import RequestPath, SwarmCopy, node_of
 from pytest_swarm.stack.release import new_spec_of
 from swarm_loadgen.masking import Mask
 
@@ -36,16 +38,14 @@ _POLL_SECONDS = 0.15
 _MAX_SWEEPS = 3
 
 
-class Tracer:
-    """Call `prepare`, `run` and `close`, after the load's users have ended. No method raises a sweep's error."""
-
-    def __init__(self, sweeps: ReleaseSweeps) -> None:
-        self._sweeps = sweeps
-        self._cluster = sweeps.cluster
-        release = self._release = sweeps.release
-        self._roles = sweeps.background.roles
-        self._changed = {*release.changes, *release.added}
-        self._changes = changes_of(sweeps.cluster.stack_facts[sweeps.load.service.deployment.stack].changed_sources)
+class Tracer(LaterStep):
+    def __init__(self, swept: SweptRelease, shutdown: ShutdownCheck | None) -> None:
+        super().__init__(swept, shutdown)
+        self._cluster = swept.stack.cluster
+        self._background = swept.stack.observer(BackgroundWork)
+        self._roles = self._background.roles
+        self._changed = frozenset({*self._release.changes, *self._release.added})
+        self._changes: list[FileChange] = []
         self._traces = Traces(self._changes)
         self._reports = HookReports({})
         self._runtimes: dict[str, set[str]] = {}
@@ -53,27 +53,38 @@ class Tracer:
         self._doubts: dict[str, str] = {}
         """Why a service may have run a line without a report."""
         self._failure = ""
-        self._servers: SwarmCopy | None = None
+        self._servers = Blueprint("a traced copy", new=self._changed, instrument=self._instrumented)
+        self._result: ChangedCodeAudit | None = None
 
-    def prepare(self, calls: Callable[[], CallGraph], obstacle: str | None) -> None:
-        """Create the copies of the servers, which start while another step runs."""
+    def prepare(self) -> None:
+        """Create the copies of the servers."""
+        if self._release.names is None:  # only a git ref shows what has changed
+            return
+        facts = self._cluster.stack_facts[self._stack.load.service.deployment.stack]
+        self._changes = changes_of(facts.changed_sources)
+        self._traces = Traces(self._changes)
         with self._attempt():
-            if obstacle:
+            if obstacle := self._obstacle_to_copies():
                 raise CopyFailed(obstacle)
+            # A further sweep would only delay the failure, and change the data that the experiments need.
+            if self._swept.probes.tasks.failing():
+                raise CopyFailed("requests fail on the new version")
             self._find_runtimes()
             if servers := self._runtimes.keys() - self._roles.workers:
-                self._create_servers(servers, calls())
+                self._prepare_servers(servers)
 
-    def run(self) -> ChangedCodeAudit:
+    def run(self) -> None:
         if self._runtimes and not self._failure:
             self._cluster.progress("finding out which changed code runs")
             with self._attempt(), self._cluster.progress.durations.of("finding out which changed code runs"):
                 self._trace()
-        return self._audit()
+        if self._release.names is not None:
+            self._result = self._audit()
+
+    def audits(self) -> Audits:
+        return Audits(changed_code=self._result)
 
     def close(self) -> None:
-        if self._servers is not None:
-            self._servers.close()
         self._traces.close()
 
     def _find_runtimes(self) -> None:
@@ -88,55 +99,49 @@ class Tracer:
             if images[name] in of_image:
                 self._runtimes.setdefault(name, of_image[images[name]])
 
-    def _create_servers(self, servers: Set[str], graph: CallGraph) -> None:
-        load = self._sweeps.load
-        path = graph.between(name_in_stack(load.entrance), servers)
+    def _prepare_servers(self, servers: Set[str]) -> None:
+        graph = self._stage.graph
+        path = graph.between(self._stage.entrance, servers)
         for name in servers:
             if name not in path or any(call.caller not in path for call in graph.calls_to(name)):
                 self._doubts[name] = f"a copy of {name} cannot get all its requests"
-        if path:
-            services = [self._release.services[name] for name in path]
-            specs = {service.name: self._spec_of(name) for name, service in zip(path, services, strict=True)}
-            copied = RequestPath(self._cluster, services, specs, {}, load.workload)
-            self._servers = SwarmCopy(copied, "a traced copy", is_new=True)
-            if not self._roles.both:  # or else it would take jobs that are judged
-                self._servers.start()
+        self._servers = dataclasses.replace(self._servers, servers=tuple(path))
+        if not self._roles.both:  # or else it would take jobs that are judged
+            self._stage.prepare(self._servers)
 
     def _trace(self) -> None:
-        sweeps = self._sweeps
-        sweeps.files.wait_for_users()
-        sweeps.guard.await_recovery()
-        sweeps.end_states()
+        self._swept.end_load()
+        with self._stage.enter(self._servers) as servers:
+            if servers.address:
+                self._exercise(servers.address)
+                self._read()
+            # A worker's start takes the longest.
+            if not self._reports.has_run_all(number for number, change in enumerate(self._changes) if change.runtime):
+                self._trace_the_rest(servers)
+
+    def _trace_the_rest(self, servers: SwarmSite) -> None:
+        """Run the jobs, the healthchecks and the stops."""
         # The release's own ledger of jobs must not see these.
-        jobs = copy.copy(sweeps.background.jobs)
-        servers = self._servers
-        target = ""
-        if servers is not None:
-            if not servers.ids:
-                servers.start()
-            await_copy(servers, sweeps.load.entrance, sweeps.load.workload)
-            target = servers.address
-            sweeps.files.exercise(target)
-            self._read()
-        # A worker's start takes the longest.
-        if self._reports.has_run_all(number for number, change in enumerate(self._changes) if change.runtime):
-            return
-        specs = {name: self._spec_of(name) for name in self._runtimes.keys() & self._roles.workers}
-        workers = WorkerCopies(self._cluster, self._release, jobs, specs, "traced")
-        with workers.running():
-            containers = dict(workers.containers)
+        jobs = copy.copy(self._background.jobs)
+        names = tuple(self._runtimes.keys() & self._roles.workers)
+        blueprint = Blueprint(workers=names, new=self._changed, instrument=self._instrumented, suffix="traced")
+        with self._stage.enter(blueprint, jobs) as workers:
+            containers = dict(workers.workers.containers if workers.workers else {})
             for name in self._runtimes:
-                if servers and (key := servers.ids.get(self._release.services[name].name)):
+                if key := servers.service_ids.get(name):
                     jobs.add_copy(key, name)
                     containers.update((name, each) for each in containers_of(self._cluster, [key]))
-            if specs or self._roles.both:
-                self._cause_jobs(jobs, target)
+            if names or self._roles.both:
+                self._cause_jobs(jobs, servers.address)
                 self._read()
             workers.check()
-            if servers is not None:
-                servers.check()
+            servers.check()
             if self._audit().functions(ran=False):
                 self._probe_and_stop(containers)
+
+    def _exercise(self, target: str) -> None:
+        for probe in self._swept.probes:
+            probe.exercise(target)
 
     def _cause_jobs(self, jobs: JobWatch, target: str) -> None:
         """Sweep until the copies have ended all the jobs of one sweep. A paused worker may still get some."""
@@ -156,7 +161,7 @@ class Tracer:
         unobserved = (self._roles.unobserved - schedulers) & self._runtimes.keys()
         for _ in range(_MAX_SWEEPS):
             since = clock.now()
-            self._sweeps.files.exercise(target)
+            self._exercise(target)
             time.sleep(JOB_SECONDS if unobserved else _POLL_SECONDS)
             diverted = wait_until(have_ended, what="the jobs", timeout=_JOBS_SECONDS, interval=_POLL_SECONDS)
             if not diverted:
@@ -203,13 +208,8 @@ class Tracer:
             files.append(change.traced(number, self._reports, self._failure or next(own, ""), redact))
         return ChangedCodeAudit(files=tuple(files))
 
-    def _spec_of(self, name: str) -> Spec:
-        service = self._release.services[name]
-        spec = new_spec_of(self._release, name) if name in self._changed else service.inspect()["Spec"]
-        if name not in self._runtimes:
-            return spec
-        names = {key: node for node, key in self._cluster.node_ids().items()}
-        return self._traces.instrumented(name, spec, self._cluster.node(names[node_of(service)]))
+    def _instrumented(self, name: str, spec: Spec, node: Node) -> Spec:
+        return self._traces.instrumented(name, spec, node) if name in self._runtimes else spec
 
     @contextlib.contextmanager
     def _attempt(self) -> Iterator[None]:

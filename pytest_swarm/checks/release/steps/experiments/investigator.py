@@ -1,9 +1,8 @@
-"""Runs the experiments that `decisions.py` asks for, after everything that the verdict counts."""
+"""Runs the experiments that `experiment_decisions.py` asks for, after everything that the verdict counts."""
 
 from __future__ import annotations
 
 import contextlib
-import functools
 import time
 from collections.abc import Callable, Collection, Sequence
 
@@ -15,7 +14,7 @@ from pytest_swarm.checks.release.errors import sweep_errors
 from pytest_swarm.checks.release.judging import experiment_decisions as decisions
 from pytest_swarm.checks.release.judging.experiment_decisions import Effect, Question, outcome_of, with_run
 from pytest_swarm.checks.release.probes.locust.files import LocustFiles
-from pytest_swarm.checks.release.stages.swarm.private_stack import PrivateStack
+from pytest_swarm.checks.release.stages.swarm.site import SwarmSite
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.stack.client.versions import CopyFailed
@@ -30,7 +29,7 @@ _IDLE_ATTEMPTS = 3
 
 
 class Investigator:
-    """`failing` is what fails on the stack. `private_stack` gets fresh parts and a deadline.
+    """`failing` is what fails on the stack. `enter` gets fresh parts, whether the version is old, and a deadline.
 
     `runs` is how often the tasks must run to do what they did on the stack.
     """
@@ -38,7 +37,7 @@ class Investigator:
     def __init__(
         self,
         files: LocustFiles,
-        private_stack: Callable[..., PrivateStack],
+        enter: Callable[[tuple[Part, ...], bool, float], contextlib.AbstractContextManager[SwarmSite]],
         failing: Collection[Subject],
         *,
         is_rolled_back: bool,
@@ -48,14 +47,14 @@ class Investigator:
         self._runs = runs
         self._exceptions_since = exceptions_since
         self._files = files
-        self._private_stack = private_stack
+        self._enter = enter
         self._failing = {subject.name for subject in failing}
         self._failing_tasks = {subject.task for subject in failing}
         self._is_rolled_back = is_rolled_back
         self._deadline = 0.0
         self._cleanup = contextlib.ExitStack()
-        self._running: dict[tuple[tuple[Part, ...], bool], tuple[PrivateStack, str]] = {}
-        """Each private stack with its address. It stays, because a control is repeated after its cure."""
+        self._running: dict[tuple[tuple[Part, ...], bool], SwarmSite] = {}
+        """Each private stack stays, because a control is repeated after its cure."""
 
     def investigate(self, questions: Sequence[Question], parts: tuple[Part, ...]) -> Investigation:
         with self._cleanup:
@@ -86,10 +85,9 @@ class Investigator:
             raise CopyFailed("the stack was rolled back")
         key = planned.fresh, planned.is_old
         if planned.fresh and key not in self._running:
-            create = functools.partial(self._private_stack, is_old=True) if planned.is_old else self._private_stack
-            started = self._cleanup.enter_context(contextlib.closing(create(planned.fresh, self._deadline)))
-            self._running[key] = started, started.start()
-        stack, target = self._running.get(key, (None, ""))
+            self._running[key] = self._cleanup.enter_context(self._enter(*key, self._deadline))
+        site = self._running.get(key, SwarmSite())
+        target = site.address
         recurrences = self._fill(
             planned, target, [each for each in questions if each.has_control or not planned.is_old]
         )
@@ -114,8 +112,7 @@ class Investigator:
                     again = self._files.run_as(cohort, target, question.tasks, alone=True)
                     if with_run(Recurrence(question.key), again).failures:
                         recurrences[question] = replace(recurrences[question], errors=self._exceptions_since(since))
-        if stack is not None:
-            stack.check()
+        site.check()
         return replace(planned, tallies=tuple(recurrences.values()), side_effects=tuple(side_effects))
 
     def _fill(self, planned: Experiment, target: str, questions: Sequence[Question]) -> dict[Question, Recurrence]:

@@ -6,7 +6,7 @@ tasks, and the copy gets its signal at once. So no drain or delay can hide a fau
 
 from __future__ import annotations
 
-import contextlib
+import dataclasses
 import time
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -18,8 +18,8 @@ from pytest_swarm.analysis.causes.fixes import Advice
 from pytest_swarm.analysis.responses.changes import format_paths
 from pytest_swarm.checks.release.errors import sweep_errors
 from pytest_swarm.checks.release.probes.locust.files import LocustFiles
-from pytest_swarm.checks.release.stages.swarm.call_graph import CallGraph
-from pytest_swarm.checks.release.stages.swarm.mixes import await_copy
+from pytest_swarm.checks.release.stages.swarm.blueprint import Blueprint
+from pytest_swarm.checks.release.stages.swarm.stage import SwarmStage
 from pytest_swarm.checks.release.steps.rehearsal import decisions
 from pytest_swarm.checks.release.steps.rehearsal.copy_stop import StoppedCopy, known_advice, stop_copy
 from pytest_swarm.checks.release.steps.rehearsal.decisions import Server, StepFailure
@@ -28,13 +28,12 @@ from pytest_swarm.cluster.services.conditions import is_live, is_running
 from pytest_swarm.cluster.services.service_spec import Spec, stop_grace_seconds, with_forced_update
 from pytest_swarm.cluster.services.task_ports import speaks_http_on
 from pytest_swarm.cluster.services.update_limits import without_drain
-from pytest_swarm.measure.observers.task_spans import name_in_stack
 from pytest_swarm.measure.service_load import ServiceLoad
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.stack.client.versions import CopyFailed
-from pytest_swarm.stack.copies import RequestPath, SwarmCopy, logged_error
-from pytest_swarm.stack.release import Release, new_spec_of, update_timeout
+from pytest_swarm.stack.copies import SwarmCopy, logged_error
+from pytest_swarm.stack.release import Release, update_timeout
 from swarm_loadgen.sweep.messages import Step
 
 _PAUSE_SECONDS = 0.2
@@ -54,7 +53,7 @@ class Rehearser:
         release: Release,
         load: ServiceLoad,
         files: LocustFiles,
-        graph: CallGraph,
+        stage: SwarmStage,
         failing: Collection[str],
     ) -> None:
         """`failing` are the Locust tasks that fail on the new version even without a stop."""
@@ -64,16 +63,17 @@ class Rehearser:
         self._release = release
         self._load = load
         self._files = files
-        self._graph = graph
-        self._entrance = name_in_stack(load.entrance)
+        self._stage = stage
+        self._graph = stage.graph
+        self._entrance = stage.entrance
         self._full_names = {name: service.name for name, service in release.services.items()}
-        self._changed = {*release.changes, *release.added}
+        self._new = Blueprint(new=frozenset({*release.changes, *release.added}))
         self._stops: dict[Server, list[RehearsedStop]] = defaultdict(list)
         self._obstacles: dict[Server, str] = {}
         self._advice: dict[Server, Advice] = {}
         has_streams = decisions.keeps_connections_open(files.new_control.steps)
         servers = decisions.servers_to_rehearse(
-            graph, self._entrance, self._changed, self._speaks_http, has_streams=has_streams
+            self._graph, self._entrance, self._new.new, self._speaks_http, has_streams=has_streams
         )
         self.servers = list(servers)
 
@@ -132,9 +132,9 @@ class Rehearser:
         """Start one copy of the way to these servers, and stop them: first some `together`, and then in turn."""
         remaining = [server for server in servers if server not in together]
         try:
-            with contextlib.closing(self._copy_for(servers)) as copy:
-                copy.start()
-                await_copy(copy, self._load.entrance, self._load.workload)
+            with self._stage.enter(self._blueprint(servers)) as site:
+                copy = site.servers
+                assert copy is not None
                 if together and not self._stop_together(copy, together):
                     return
                 while remaining:
@@ -145,19 +145,13 @@ class Rehearser:
         except sweep_errors() as error:
             self._obstacles[remaining[0] if remaining else servers[-1]] = one_line(error)
 
-    def _copy_for(self, servers: Sequence[Server]) -> SwarmCopy:
-        release = self._release
+    def _blueprint(self, servers: Sequence[Server]) -> Blueprint:
         targets = {name for server in servers for name in (server.name, *server.clients)}
-        names = self._graph.between(self._entrance, targets)
-        specs = {release.services[name].name: self._spec_of(name) for name in names}
-        services = [release.services[name] for name in names]
-        path = RequestPath(self._cluster, services, specs, {}, self._load.workload)
-        return SwarmCopy(path, f"a copy of {servers[0].name}", is_new=True)
+        path = tuple(self._graph.between(self._entrance, targets))
+        return dataclasses.replace(self._new, label=f"a copy of {servers[0].name}", servers=path)
 
     def _spec_of(self, name: str) -> Spec:
-        if name in self._changed:
-            return new_spec_of(self._release, name)
-        return dict(self._release.services[name].inspect()["Spec"])
+        return self._stage.spec_of(name, self._new)
 
     def _stop(self, copy: SwarmCopy, server: Server) -> RehearsedStop:
         """Stop the copy of a server. Raises CopyFailed if the stop can show nothing."""

@@ -11,6 +11,7 @@ import itertools
 import time
 from pathlib import Path
 from types import SimpleNamespace as Fake
+from unittest import mock
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.experiments import Part, PartKind
@@ -23,15 +24,23 @@ from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.phases import Operation, split_into_phases
 from pytest_swarm.checks.registry import checks_for
-from pytest_swarm.checks.release.observers import container_files, service_roles, stack_logs
-from pytest_swarm.checks.release.observers.container_files import ContainerFiles
-from pytest_swarm.checks.release.observers.emptied_stores import StoreReading
+from pytest_swarm.checks.release.observers import service_roles
+from pytest_swarm.checks.release.observers.files import container_files
+from pytest_swarm.checks.release.observers.files import observer as files_observer
+from pytest_swarm.checks.release.observers.files.container_files import ContainerFiles
 from pytest_swarm.checks.release.observers.jobs import background, job_watch
 from pytest_swarm.checks.release.observers.jobs.brokers.probe.job import Fate, Job
 from pytest_swarm.checks.release.observers.jobs.ledger import StackTask
-from pytest_swarm.checks.release.schedules.under_load import after_load, check, sweeps
-from pytest_swarm.checks.release.stages.swarm import mixes, worker_copies
+from pytest_swarm.checks.release.observers.logs import stack_logs
+from pytest_swarm.checks.release.observers.stores import emptied_stores
+from pytest_swarm.checks.release.observers.stores.emptied_stores import StoreReading
+from pytest_swarm.checks.release.schedules.under_load import check
+from pytest_swarm.checks.release.stages.swarm import stage, worker_copies
 from pytest_swarm.checks.release.stages.swarm.call_graph import CallGraph
+from pytest_swarm.checks.release.steps.experiments import step as experiments
+from pytest_swarm.checks.release.steps.mixes import step as mixes
+from pytest_swarm.checks.release.steps.mixes import tiers
+from pytest_swarm.checks.release.steps.worker_stops import step as worker_stops
 from pytest_swarm.cluster.logs.log_archive import LogArchive, bounded_log
 from pytest_swarm.cluster.logs.log_files import LogSource
 from pytest_swarm.measure.check import EndedLoad
@@ -350,50 +359,53 @@ class Site:
         replace(time, "sleep", self.advance)
         replace(background, "wait_until", functools.partial(background.wait_until, sleep=self.advance))
         replace(clock, "now", self.advance)
-        for module in (service_roles, mixes):
+        for module in (service_roles, tiers):
             replace(module, "listens", lambda _, service: service.name in self.listening)
-        for module in (after_load, mixes):
+        for module in (stage, mixes):
             replace(module, "observe_calls", lambda _: CallGraph(self.calls))
-        for module in (service_roles, sweeps, worker_copies):
+        for module in (service_roles, files_observer, worker_copies):
             replace(module, "containers_of", lambda *_: [])
         replace(service_roles, "gets_requests", lambda _, service: service.name == "web")
         replace(job_watch, "ReleaseTasks", lambda _: tasks)
-        replace(after_load, "await_removed_copies", self._await_removed_copies)
-        replace(after_load, "stop_workers", self._stop_workers)
+        replace(stage, "await_removed_copies", self._await_removed_copies)
+        replace(worker_stops, "stop_workers", self._stop_workers)
         replace(check, "has_local_network", lambda _: True)
-        replace(sweeps, "Brokers", lambda *_: brokers)
-        replace(mixes, "SwarmCopy", self._copy)
-        replace(mixes, "request_path", lambda *_: mixes.RequestPath(self.cluster, [self.services["web"]], {}, {}, None))
-        replace(mixes, "published_port", lambda *_: 80)
+        replace(background, "Brokers", lambda *_: brokers)
+        replace(stage, "SwarmCopy", self._copy)
+        replace(stage, "request_path", lambda *_: [self.services["web"]])
+        replace(stage, "published_port", lambda *_: 80)
         replace(worker_copies, "keep_log", self._read_logs)
         replace(stack_logs, "read_logs", self._read_logs)
         replace(copies, "read_lines", lambda *_: [])
         replace(ContainerFiles, "_added", lambda _: next(written, lasting))
         replace(container_files, "_TEMPORARY_SECONDS", 0)
         readings = Fake(read=lambda: {"cache": StoreReading("task", self.flushes(self.live), is_durable=False)})
-        replace(sweeps, "StoreReader", lambda *_: readings)
-        replace(after_load, "name_in_stack", lambda service: service.name)
-        replace(after_load, "find_parts", lambda *_: Fake(sources=self.parts))
-        replace(after_load, "PrivateStack", self._private_stack)
+        replace(emptied_stores, "StoreReader", lambda *_: readings)
+        replace(experiments, "find_parts", lambda *_: Fake(sources=self.parts, servers=["web"]))
+        replace(stage, "PrivateStack", self._private_stack)
 
-    def _private_stack(self, *arguments, is_old=False):
-        names = [part.name or "tasks" for part in arguments[-2]]
-        if is_old:
-            return Fake(start=lambda: " ".join(["old", *names]), check=nothing, close=nothing)
+    def _private_stack(self, _cluster, _release, _specs, data):
+        names = [part.name or "tasks" for part in data.fresh]
+        address = " ".join(["old" if data.is_old else "fresh", *names])
+        servers = mock.Mock(address=address, ids={"web": "copy"})
+        if data.is_old:
+            return Fake(start=lambda _: servers, check=nothing, close=nothing)
         self.private_stacks.append(names)
-        return Fake(start=lambda: " ".join(["fresh", *names]), check=nothing, close=lambda: self.closed.append(names))
+        return Fake(start=lambda _: servers, check=nothing, close=lambda: self.closed.append(names))
 
-    def _copy(self, path, *_, **__):
-        name = "old web" if path.new_specs else "new web"
+    def _copy(self, _cluster, _label, _services, specs, *_):
+        is_old = specs["web"] == self._spec("web", "old")
+        name = "old web" if is_old else "new web"
+        is_early = self.live is State.OLD
 
         def ready(*_):
-            if self.live is not State.OLD and name in self.unstartable:
+            if not is_early and name in self.unstartable:
                 raise CopyFailed("Can't locate revision", has_exited=True, crashed="web")
             if self.allows_one_copy and self.copies[0] is not copy:
                 raise CopyFailed("the lock is held", has_exited=True, crashed="web")
 
-        copy = Fake(ready=ready, check=nothing, was_reached=lambda: True, address="copy:80", is_removed=False)
-        copy.address = "copy:80" if path.new_specs or self.live is not State.NEW else "new copy:80"
+        copy = mock.Mock(ready=ready, ids={"web": "copy"}, is_removed=False)
+        copy.address = "copy:80" if is_old or self.live is not State.NEW else "new copy:80"
         copy.start = lambda: self.copies.append(copy)
         copy.close = lambda: setattr(copy, "is_removed", True)
         return copy

@@ -13,6 +13,7 @@ from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.checks.release.judging.judge import judge
 from pytest_swarm.checks.release.probes.crawl.generated import GeneratedRequests
 from pytest_swarm.checks.release.probes.locust.responses import Responses
+from pytest_swarm.checks.release.stages.swarm.site import Scene
 from tests.unit.pytest_swarm.locust_runs import records_in
 from tests.unit.workloads.generator.swarm_loadgen.sweep.swept_site import HEAD, Handler, running, serving
 
@@ -84,7 +85,7 @@ def site(tmp_path_factory):
 
 def judged(site, changes, links=LINKS):
     vars(site.server).update(changes=changes, links=links)
-    rows = [row for _ in range(4) for row in site.generated.crawl(State.NEW)[0]]
+    rows = [row for _ in range(4) for row in site.generated.run(Scene(State.NEW), 1).rows]
     return [f"{cell.judgment}: {cell.what}" for cell in judge([*site.control, *rows]) if cell.failures]
 
 

@@ -5,8 +5,8 @@ from types import SimpleNamespace as Fake
 
 import pytest
 
-from pytest_swarm.checks.release.observers.added_files import added_paths
-from pytest_swarm.checks.release.observers.container_files import ContainerFiles
+from pytest_swarm.checks.release.observers.files.added_files import added_paths
+from pytest_swarm.checks.release.observers.files.container_files import ContainerFiles
 
 
 def write(file):

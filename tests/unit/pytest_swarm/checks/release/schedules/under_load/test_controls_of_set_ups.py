@@ -39,7 +39,7 @@ def refused_after_update(state, path, _):
 @pytest.fixture
 def many_requests(monkeypatch):
     monkeypatch.setattr(
-        "pytest_swarm.checks.release.schedules.under_load.after_load.AfterLoad._runs_so_far", lambda *_: 50
+        "pytest_swarm.checks.release.steps.experiments.step.ExperimentsStep._runs_so_far", lambda *_: 50
     )
 
 

@@ -6,9 +6,8 @@ import pytest
 
 from pytest_swarm.analysis.audits.release.experiments import Part, PartKind
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.checks.release.observers.emptied_stores import EmptiedStores, StoreReading
-from pytest_swarm.checks.release.schedules.under_load import after_load
-from pytest_swarm.checks.release.steps.experiments import investigator
+from pytest_swarm.checks.release.observers.stores.emptied_stores import EmptiedStores, StoreReading
+from pytest_swarm.checks.release.steps.experiments import investigator, step
 from pytest_swarm.stack.client.versions import CopyFailed
 from tests.unit.pytest_swarm.checks.release.scripted_stack import Site
 
@@ -90,9 +89,9 @@ def test_new_users_who_were_only_lucky_in_the_sweeps_lead_to_the_store(stack):
 
     def find_parts(*_):
         site.respond = on_new
-        return SimpleNamespace(sources=site.parts)
+        return SimpleNamespace(sources=site.parts, servers=["web"])
 
-    site.release(after_users=lambda: site.patch.setattr(after_load, "find_parts", find_parts))
+    site.release(after_users=lambda: site.patch.setattr(step, "find_parts", find_parts))
 
     assert "left in cache" in site.problems[0].title
 
@@ -129,12 +128,12 @@ def test_a_fresh_installation_that_breaks_other_routes_proves_nothing(stack):
 def test_a_copy_that_does_not_start_is_named_and_removed(stack, monkeypatch):
     private_stack = Site._private_stack
 
-    def refuse():
+    def refuse(_):
         raise CopyFailed("db exited")
 
-    def without_database(site, *arguments, **version):
-        copy = private_stack(site, *arguments, **version)
-        copy.start = refuse if site.parts[-1] in arguments[-2] else copy.start
+    def without_database(site, *arguments):
+        copy = private_stack(site, *arguments)
+        copy.start = refuse if site.parts[-1] in arguments[-1].fresh else copy.start
         return copy
 
     monkeypatch.setattr(Site, "_private_stack", without_database)

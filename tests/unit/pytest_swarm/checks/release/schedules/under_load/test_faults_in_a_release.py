@@ -9,7 +9,7 @@ from msgspec import structs
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.causes.causes import Cause
 from pytest_swarm.analysis.phases import Operation
-from pytest_swarm.checks.release.schedules.under_load.timeline import state_at
+from pytest_swarm.checks.release.observers.timeline import state_at
 from pytest_swarm.runtime.messages import KEYWORDS
 from pytest_swarm.verdict.conclusion import verdict_of
 from pytest_swarm.verdict.problems import problems_of

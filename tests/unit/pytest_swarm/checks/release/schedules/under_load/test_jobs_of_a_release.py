@@ -158,7 +158,7 @@ def test_a_retry_that_fails_after_the_load_adds_nothing_to_its_first_failure(sta
     site = stack()
 
     def fail_late():
-        site.sweeps._sweeps.end_states()
+        site.sweeps._sweeps.stack.timeline.end()
         site.enqueue(State.NEW, ["failed"])
         broker, job = site.enqueued.pop()
         site.enqueued.append((broker, job._replace(origin=origin or job.origin)))

@@ -4,7 +4,7 @@ import itertools
 
 import pytest
 
-from pytest_swarm.checks.release.stages.swarm.plan import Tiers, plan_mixes, unmixed_pairs
+from pytest_swarm.checks.release.steps.mixes.plan import Tiers, plan_mixes, unmixed_pairs
 from pytest_swarm.cluster.services.service_copy import code_of
 
 WEB = ("web",)

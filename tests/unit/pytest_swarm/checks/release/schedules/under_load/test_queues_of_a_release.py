@@ -4,7 +4,7 @@ import pytest
 
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.release.observers.jobs.brokers.states import QueueName, QueueState
-from pytest_swarm.checks.release.observers.tables import TableGrowth
+from pytest_swarm.checks.release.observers.tables.growth import TableGrowth
 from tests.unit.pytest_swarm.checks.budgets import budget_in
 
 MAIL = QueueName("redis", "mail")

@@ -4,6 +4,7 @@ import contextlib
 import dataclasses
 import itertools
 from types import SimpleNamespace as Fake
+from unittest import mock
 
 import pytest
 from msgspec import structs
@@ -14,6 +15,7 @@ from pytest_swarm.analysis.audits.shutdown import Exemption, ShutdownAudit, Shut
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.service_facts import PHP_FPM, TaskFacts
 from pytest_swarm.checks.release.probes.locust.control import ControlSweep
+from pytest_swarm.checks.release.stages.swarm import stage
 from pytest_swarm.checks.release.stages.swarm.call_graph import Call, CallGraph
 from pytest_swarm.checks.release.steps.rehearsal import copy_stop, decisions, rehearser
 from pytest_swarm.checks.release.steps.rehearsal.copy_stop import StoppedCopy
@@ -69,9 +71,9 @@ class Stack:
         ticks = itertools.count(100)
         self.patch.setattr(clock, "now", lambda: float(next(ticks)))
         self.patch.setattr(rehearser, "time", Fake(monotonic=clock.now, sleep=nothing))
-        self.patch.setattr(rehearser, "SwarmCopy", self._copy)
+        self.patch.setattr(stage, "SwarmCopy", self._copy)
         self.patch.setattr(rehearser, "stop_copy", self._stop)
-        self.patch.setattr(rehearser, "await_copy", nothing)
+        self.patch.setattr(stage.SwarmStage, "_await", nothing)
         self.patch.setattr(copy_stop, "inspected_stop", lambda *_: self.task)
         self.patch.setattr(copy_stop, "read_proc", lambda *_: self.command.replace(" ", "\0"))
         self.patch.setattr(rehearser, "update_timeout", nothing)
@@ -90,7 +92,10 @@ class Stack:
         files.redirect_repetitions = nothing
         load = Fake(entrance=services["proxy"], workload=Fake(scheme="http", port=80))
         staged = Fake(services=services, changes=changes, added={})
-        own = rehearser.Rehearser(Fake(progress=Progress(None)), staged, load, files, graph, self.failing)
+        cluster = Fake(progress=Progress(None))
+        copies = stage.SwarmStage(cluster, staged, load.entrance, load.workload)
+        copies.graph = graph
+        own = rehearser.Rehearser(cluster, staged, load, files, copies, self.failing)
         own.run(is_rolled_back=is_rolled_back)
         self.audit = RehearsalAudit(services=tuple(own.results(None)))
         self.outcomes = {each.service: each.outcome for each in self.audit.services}
@@ -119,10 +124,10 @@ class Stack:
         self._is_cut = next(self._cuts, False)
         return StoppedCopy("SIGTERM", clock.now(), clock.now(), clock.now(), 0, self.connections)
 
-    def _copy(self, path, *_, **__):
-        names = [service.name for service in path.services]
+    def _copy(self, _cluster, _label, services, *_):
+        names = [service.name for service in services]
         self.events.append(f"copy {' '.join(names)}")
-        copy = Fake(start=nothing, close=nothing, address="copy:80")
+        copy = mock.Mock(address="copy:80")
         copy.ids = {name: name for name in names}
         copy.containers = {name: Fake(task={}, ports=lambda: {9090}) for name in names}
         copy.reached_services = lambda: set(names) if self.is_reached else set()

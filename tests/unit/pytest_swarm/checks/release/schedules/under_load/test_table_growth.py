@@ -1,5 +1,5 @@
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.checks.release.observers.tables import TableGrowth
+from pytest_swarm.checks.release.observers.tables.growth import TableGrowth
 
 
 def test_a_table_that_stops_gaining_rows_is_named_unless_it_is_a_queue():

@@ -4,6 +4,7 @@ import pytest
 
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
+from pytest_swarm.checks.release.probes.locust import tasks
 from pytest_swarm.checks.release.schedules.under_load import trials
 from pytest_swarm.checks.release.stages.swarm.call_graph import Call
 from tests.unit.pytest_swarm.checks.release.scripted_stack import TASKS, record
@@ -263,12 +264,12 @@ def test_losses_on_the_new_version_count_although_its_sweep_has_passed(stack):
     site = stack()
 
     def lose_requests():
-        assert not site.sweeps._sweeps.failing_tasks()
+        assert not site.sweeps._sweeps.probes.tasks.failing()
         site.records += [record("/list", 500, at=site.advance()) for _ in range(9)]
 
     site.release(after_users=lose_requests)
 
-    assert site.sweeps._sweeps.failing_tasks() == {"Agent.list"}
+    assert site.sweeps._sweeps.probes.tasks.failing() == {"Agent.list"}
 
 
 def test_a_failed_mix_is_named_by_the_versions_that_met(stack):
@@ -296,7 +297,7 @@ def test_a_constant_failure_is_confirmed_among_many_tasks_however_slow_their_swe
 
 @pytest.fixture
 def slow_sweeps(monkeypatch):
-    monkeypatch.setattr(trials, "_QUICK_SECONDS", -1.0)
+    monkeypatch.setattr(tasks, "_QUICK_SECONDS", -1.0)
 
 
 def test_a_constant_failure_is_repeated_alone_after_its_second_sweep(stack, slow_sweeps):

@@ -8,7 +8,7 @@ import pytest
 from pytest_swarm.analysis.audits.release.jobs import WorkerStop
 from pytest_swarm.checks.release.observers.jobs import worker_stop
 from pytest_swarm.checks.release.observers.jobs.worker_stop import StopTrial, Variation
-from pytest_swarm.checks.release.steps import worker_stops
+from pytest_swarm.checks.release.steps.worker_stops import stops as worker_stops
 
 CORRECT = {"outcome": "finished"}
 IGNORES = {"outcome": "finished", "was_killed": True, "later_jobs": 3, "exit_seconds": 20}
@@ -19,7 +19,7 @@ OWN, KILL, TERM = Variation(), Variation(is_ignored=True), Variation("SIGTERM")
 @pytest.fixture
 def stop_after(monkeypatch):
     def run(script):
-        def stop_copies(cluster, release, files, background, stops):
+        def stop_copies(stack, stage, stops):
             return {name: result_of(variation) for name, variation in stops.items()}
 
         def result_of(variation):
@@ -31,7 +31,7 @@ def stop_after(monkeypatch):
 
         monkeypatch.setattr(worker_stops, "_stop_copies", stop_copies)
         background = Fake(stops={})
-        worker_stops.stop_workers(None, None, ["worker"], None, background)
+        worker_stops.stop_workers(None, None, ["worker"], background)
         assert not script
         return background.stops["worker"]
 

@@ -10,6 +10,7 @@ from unittest import mock
 
 from pytest_swarm.analysis.audits.release.changed_code import ChangedSource
 from pytest_swarm.checks.release.observers.jobs.brokers.probe.job import Fate
+from pytest_swarm.checks.release.stages.swarm import stage
 from pytest_swarm.checks.release.stages.swarm.call_graph import CallGraph
 from pytest_swarm.checks.release.steps.changed_code import tracer
 from pytest_swarm.checks.release.steps.changed_code.coverage import HookReports
@@ -47,40 +48,44 @@ class TracedStack:
     def trace(self):
         self.events, self.ran, self.jobs, self.now = [], {}, [], 0.0
         spec = {"TaskTemplate": {"ContainerSpec": {"Image": "shop"}}}
-        services = {name: Fake(name=name, id=name) for name in ("web", "worker")}
+        services = {name: Fake(name=name, id=name, deployment=Fake(stack="")) for name in ("web", "worker")}
         changes = {name: Fake(new_spec=spec) for name in services}
         facts = {"": Fake(changed_sources=self.sources)}
         cluster = Fake(stack_facts=facts, progress=Progress(None), confidential={"correct-horse"}, node=id)
         cluster.node_ids = lambda: {"n1": "id"}
         roles = Fake(workers={"worker"}, both=set(), unobserved=set(self.unobserved))
         jobs = Fake(refresh=lambda: self.jobs, deliveries=[], add_copy=lambda *_: None, producer_of=id)
-        sweeps = mock.Mock(cluster=cluster, release=Fake(services=services, changes=changes, added={}))
-        sweeps.background = Fake(roles=roles, jobs=jobs)
-        sweeps.load.service.deployment.stack = ""
-        sweeps.files.exercise = self._sweep
+        release = Fake(services=services, changes=changes, added={}, names=("main", "next"))
+        stack = mock.Mock(cluster=cluster, release=release, why_untested=lambda _: self.obstacle)
+        stack.observer = lambda _: Fake(roles=roles, jobs=jobs)
+        stack.load.service.deployment.stack = ""
+        swept = mock.MagicMock(stack=stack, stage=stage.SwarmStage(cluster, release, services["web"], None))
+        swept.stage.graph = CallGraph(self.calls)
+        swept.probes.tasks.failing = set
+        swept.probes.__iter__.return_value = [Fake(exercise=self._sweep)]
         self._replace_the_cluster()
-        with contextlib.closing(tracer.Tracer(sweeps)) as own:
-            own.prepare(lambda: CallGraph(self.calls), self.obstacle)
-            return own.run()
+        with contextlib.closing(tracer.Tracer(swept, None)) as own:
+            own.prepare()
+            own.run()
+        return own.audits().changed_code
 
     def _replace_the_cluster(self):
         replace = self.patch.setattr
         node = mock.MagicMock()
         node.client.api.inspect_image.return_value = {}
         node.client.api.kill = lambda *_: self.ran["web"].extend(self.at_stop)
-        servers = Fake(ids={"web": "copy"}, address="copy:80", start=lambda: self.events.append("web"))
+        servers = mock.Mock(ids={"web": "copy"}, address="copy:80", start=lambda: self.events.append("web"))
         servers.check, servers.close = lambda: self._check("web"), lambda: self.events.append("closed")
-        workers = Fake(running=self._workers, containers={}, check=lambda: self._check("worker"))
+        workers = Fake(running=self._workers, ids={}, containers={}, check=lambda: self._check("worker"))
         traces = Fake(round=0, folders=self.ran, read=self._read, close=lambda: None)
         traces.instrumented = lambda name, *_: self.ran.setdefault(name, [])
         replace(tracer, "Traces", lambda _: traces)
-        replace(tracer, "SwarmCopy", lambda *_, **__: servers)
-        replace(tracer, "WorkerCopies", lambda *_: workers)
+        replace(stage, "SwarmCopy", lambda *_: servers)
+        replace(stage, "WorkerCopies", lambda *_: workers)
         replace(tracer, "containers_of", lambda _, keys: [(node, keys[0], "task")])
         replace(tracer, "runtimes_in", lambda own, wanted: wanted if own[0][1] in self.with_runtime else set())
-        replace(tracer, "name_in_stack", lambda _: "web")
-        replace(tracer, "node_of", lambda _: "id")
-        replace(tracer, "await_copy", lambda *_: None)
+        replace(stage, "node_of", lambda _: "id")
+        replace(stage.SwarmStage, "_await", lambda *_: None)
         replace(tracer, "time", Fake(sleep=self._sleep))
         replace(tracer, "wait_until", functools.partial(waiting.wait_until, sleep=self._sleep, clock=lambda: self.now))
 

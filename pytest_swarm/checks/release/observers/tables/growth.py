@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable, Iterator, Mapping
 
+from msgspec.structs import replace
+
+from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.observations import (
     EMPTIED,
     LOST,
@@ -14,14 +18,43 @@ from pytest_swarm.analysis.audits.release.observations import (
     Weight,
     failure,
 )
-from pytest_swarm.analysis.audits.release.schema import VanishedRows
+from pytest_swarm.analysis.audits.release.schema import SchemaAudit, VanishedRows
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.audits.release.sweeps import STILL
+from pytest_swarm.analysis.audits.release.sweeps import STILL, SweepAudit
+from pytest_swarm.checks.release.observers.jobs.background import BackgroundWork
+from pytest_swarm.checks.release.observers.observer import ObservedStack, SweepObserver
+from pytest_swarm.checks.release.stages.swarm.site import Scene
 
 _STATE_AFTER = {State.MIGRATION: State.MIGRATED, State.UPDATE: State.NEW, State.ROLLBACK: State.ROLLED_BACK}
 
 
-def row_of(vanished: VanishedRows) -> Row:
+class TablesObserver(SweepObserver):
+    def __init__(self, stack: ObservedStack) -> None:
+        super().__init__(stack)
+        self.growth = TableGrowth(stack.schema.row_counts)
+        self._stranded: set[Subject] = set()
+
+    @contextlib.contextmanager
+    def during(self, scene: Scene) -> Iterator[None]:
+        is_compared = scene.state in (State.OLD, State.NEW)
+        if is_compared:
+            self.growth.begin()
+        yield
+        if is_compared and not self._stack.why_untested(scene.state):
+            queues = self._stack.observer(BackgroundWork).brokers.tables.names
+            self._stack.table.extend(row for row in self.growth.end(scene.state) if row.subject.name not in queues)
+
+    def last_rows(self, others: Audits) -> Iterator[Row]:
+        schema = others.schema or SchemaAudit()
+        self._stranded = {Subject(Aspect.TABLE, rows.table) for rows in schema.stranded_rows}
+        return map(_row_of, schema.vanished_rows)
+
+    def amend(self, audit: SweepAudit) -> SweepAudit:
+        # The problem of stranded rows says more than that their table has stopped growing.
+        return replace(audit, suspects=tuple(cell for cell in audit.suspects if cell.subject not in self._stranded))
+
+
+def _row_of(vanished: VanishedRows) -> Row:
     """Return the row of a table that the schema check has reported, in the state after its step."""
     is_emptied = vanished.after >= vanished.before or 2 * vanished.after <= vanished.before
     example = Example(f"lost rows during the {vanished.step}")

@@ -8,6 +8,9 @@ from typing import NamedTuple
 
 from pytest_swarm.analysis.audits.release.observations import EMPTIED, Aspect, Example, Row, Subject, Weight, failure
 from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.checks.release.observers.jobs.background import BackgroundWork
+from pytest_swarm.checks.release.observers.observer import ObservedStack, SweepObserver
+from pytest_swarm.checks.release.stages.swarm.site import Scene
 from pytest_swarm.cluster.services.conditions import is_running
 from pytest_swarm.cluster.services.service_copy import has_writable_volume
 from pytest_swarm.cluster.services.task_scripts import run_script
@@ -24,6 +27,22 @@ class StoreReading(NamedTuple):
     task: str
     flushes: int
     is_durable: bool
+
+
+class StoresObserver(SweepObserver):
+    def __init__(self, stack: ObservedStack) -> None:
+        super().__init__(stack)
+        self._stores = EmptiedStores(StoreReader(stack.release, stack.observer(BackgroundWork).brokers.flushes).read)
+        self._unswept = set(_STEP_BEFORE)
+
+    @contextlib.contextmanager
+    def during_tasks(self, scene: Scene) -> Iterator[None]:
+        emptied = list(self._stores.before_sweep(scene.state)) if scene.state in self._unswept else []
+        self._unswept.discard(scene.state)
+        yield
+        self._stack.table.extend(emptied)
+        if not scene.state.is_mix:
+            self._stores.after_sweep(scene.state)
 
 
 class EmptiedStores:

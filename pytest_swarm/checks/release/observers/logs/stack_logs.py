@@ -5,13 +5,16 @@ from __future__ import annotations
 import math
 import time
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from itertools import groupby
-from typing import NamedTuple
 
+from msgspec.structs import replace
+
+from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.observations import Aspect, Example, Row, Subject, Weight, failure, gap
 from pytest_swarm.analysis.audits.release.quotes import LogLine
 from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.analysis.audits.release.sweeps import SweepAudit
 from pytest_swarm.analysis.log_errors import (
     LoggedFailure,
     failures_in,
@@ -22,64 +25,81 @@ from pytest_swarm.analysis.log_errors import (
 )
 from pytest_swarm.analysis.log_templates import Templates, words_in
 from pytest_swarm.analysis.task_lifetimes import lifetimes_of
-from pytest_swarm.checks.release.observers.accepted_restarts import AcceptedRestarts
+from pytest_swarm.checks.release.observers.jobs.background import BackgroundWork
+from pytest_swarm.checks.release.observers.observer import ObservedStack, SweepAttempt, SweepObserver
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.logs.log_files import RawLog
 from pytest_swarm.cluster.logs.log_lines import parse_lines
 from pytest_swarm.measure.saved_logs import read_logs
 from pytest_swarm.stack.client.versions import LOG_DELAY_SECONDS
-from pytest_swarm.stack.release import Release, version_of
+from pytest_swarm.stack.release import version_of
 
 _RESEMBLANCE = 0.7
 _READ_SECONDS = 20.0
 """The deadline for reading the logs. It is longer than for saving them: an unread log leaves its state untested."""
 
 
-class SweepAttempt(NamedTuple):
-    """One sweep of a state, from `since` until the logs are read."""
+class StackLogs(SweepObserver):
+    """Turns each log line into rows once."""
 
-    state: State
-    since: float
-    has_failed_requests: bool = False
-    expects_errors: bool = False
-    """Whether the sweep has requested missing pages or assets, for which a server may log errors."""
-
-
-class StackLogs:
-    """Turns each log line into rows once. `state_at` returns the state outside the sweeps, or None between mixes."""
-
-    def __init__(
-        self,
-        release: Release,
-        workers: Collection[str],
-        state_at: Callable[[float], State | None],
-        last_jobs: Callable[[], Mapping[str, float]],
-        restarts: AcceptedRestarts,
-    ) -> None:
-        self._restarts = restarts
-        self._last_jobs = last_jobs
-        self._release = release
-        self._workers = workers
-        self._state_at = state_at
+    def __init__(self, stack: ObservedStack) -> None:
+        super().__init__(stack)
+        self._release = stack.release
+        self._archive = stack.cluster.log_archive
+        self._background = stack.observer(BackgroundWork)
+        self._workers = self._background.roles.workers
         self._of_control: dict[str, Templates] = defaultdict(Templates)
         self._new: dict[str, Templates] = defaultdict(Templates)
         self._read_until: dict[str, float] = {}
         self._mix_of: dict[str, State | None] = {}
         """The state in which each copy of a worker has run, by the path of its log."""
-        self.reached_limits: list[str] = []
-        release.swarm.log_archive.follow(release.swarm.limit_factor)
+        self._reached_limits: list[str] = []
+        self._archive.follow(stack.cluster.limit_factor)
 
-    def observe(self, attempt: SweepAttempt) -> list[Row]:
+    def after_attempt(self, attempt: SweepAttempt) -> list[Row]:
         """Read the logs, and return the rows of this attempt and of the time before it."""
-        release = self._release
-        earlier = len(release.swarm.log_archive.problems())
-        read_logs(release.swarm, release.services[release.main], _READ_SECONDS * release.swarm.limit_factor)
-        if problems := release.swarm.log_archive.problems()[earlier:]:
+        earlier = len(self._archive.problems())
+        self._read()
+        if problems := self._archive.problems()[earlier:]:
             return [gap(attempt.state, Subject(Aspect.LOG), f"the logs were not read: {problems[0]}")]
-        attempts = [Row(attempt.state, self._subject(name), attempts=1) for name in release.services]
-        return [*attempts, *self.archived(attempt)]
+        attempts = [Row(attempt.state, self._subject(name), attempts=1) for name in self._release.services]
+        return [*attempts, *self._archived(attempt)]
 
-    def archived(self, attempt: SweepAttempt) -> list[Row]:
+    def last_rows(self, others: Audits) -> list[Row]:
+        reached = self._stack.timeline.reached
+        return self._archived(SweepAttempt(reached[-1] if reached else State.UPDATE, math.inf))
+
+    def amend(self, audit: SweepAudit) -> SweepAudit:
+        return replace(audit, reached_limits=(*audit.reached_limits, *self._reached_limits))
+
+    def begin_mix(self) -> None:
+        """Keep the logs of earlier copies out of this mix. One that no sweep has read did not start."""
+        for log in self._archive.logs():
+            self._mix_of.setdefault(log.source.path, None)
+
+    def unmasked_since(self, moment: float) -> Iterator[str]:
+        """Yield the errors that the changed services have logged since then. No report may show them."""
+        for change in self._release.changes.values():
+            lines = self._archive.lines_of(change.service.name)
+            yield from (logged.text for logged in failures_in([line.text for line in lines if line.time >= moment]))
+
+    def exceptions_since(self, moment: float) -> tuple[str, ...]:
+        """Read the logs, and return the masked exceptions of all services and copies but the workers."""
+        time.sleep(LOG_DELAY_SECONDS)
+        self._read()
+        names = {service.name for name, service in self._release.services.items() if name not in self._workers}
+        found: list[str] = []
+        for log in self._archive.logs():
+            if log.source.spec["Name"] in names:
+                logged = failures_in([line.text for line in parse_lines(log.lines) if line.time >= moment])
+                found += [shortened(each.quote, self._filter(log)) for each in logged if each.is_exception]
+        return tuple(dict.fromkeys(found))
+
+    def _read(self) -> None:
+        release = self._release
+        read_logs(release.swarm, release.services[release.main], _READ_SECONDS * release.swarm.limit_factor)
+
+    def _archived(self, attempt: SweepAttempt) -> list[Row]:
         """Return the rows for the new lines of the archive. A kind counts once, however many tasks have logged it."""
         services = self._release.services
         names = {service.name: name for name, service in services.items()}
@@ -89,42 +109,18 @@ class StackLogs:
             for lifetime in lifetimes_of(service.transitions)
         }
         # A worker may go on taking jobs after its signal, and their errors are not noise from the stop.
-        for task, taken in self._last_jobs().items():
+        for task, taken in self._background.last_jobs().items():
             path = f"tasks/{task}"
             stops[path] = max(stops.get(path, math.inf), taken + LOG_DELAY_SECONDS)
         rows: dict[object, Row] = {}
-        for log in self._release.swarm.log_archive.logs():
+        for log in self._archive.logs():
             name = names.get(log.source.spec["Name"])
             # The output of a migration or a seed does not belong to a service.
             if name is not None and log.source.role in ("", "copy"):
                 for row in self._of_task(name, log, attempt, stops.get(log.source.path, math.inf)):
                     rows.setdefault((row.state, row.subject, row.symptom, row.weight), row)
-        self._release.swarm.log_archive.trim()
+        self._archive.trim()
         return list(rows.values())
-
-    def begin_mix(self) -> None:
-        """Keep the logs of earlier copies out of this mix. One that no sweep has read did not start."""
-        for log in self._release.swarm.log_archive.logs():
-            self._mix_of.setdefault(log.source.path, None)
-
-    def unmasked_since(self, moment: float) -> Iterator[str]:
-        """Yield the errors that the changed services have logged since then. No report may show them."""
-        for change in self._release.changes.values():
-            lines = self._release.swarm.log_archive.lines_of(change.service.name)
-            yield from (logged.text for logged in failures_in([line.text for line in lines if line.time >= moment]))
-
-    def exceptions_since(self, moment: float) -> tuple[str, ...]:
-        """Read the logs, and return the masked exceptions of all services and copies but the workers."""
-        release = self._release
-        time.sleep(LOG_DELAY_SECONDS)
-        read_logs(release.swarm, release.services[release.main], _READ_SECONDS * release.swarm.limit_factor)
-        names = {service.name for name, service in release.services.items() if name not in self._workers}
-        found: list[str] = []
-        for log in release.swarm.log_archive.logs():
-            if log.source.spec["Name"] in names:
-                logged = failures_in([line.text for line in parse_lines(log.lines) if line.time >= moment])
-                found += [shortened(each.quote, self._filter(log)) for each in logged if each.is_exception]
-        return tuple(dict.fromkeys(found))
 
     def _of_task(self, name: str, log: RawLog, attempt: SweepAttempt, stopped: float) -> Iterator[Row]:
         read_until = self._read_until.get(log.source.path, 0.0)
@@ -142,7 +138,7 @@ class StackLogs:
             why = shortened(log.error, self._filter(log)) if is_unread else "it grew too much between two reads"
             reason = f"the log of {name} was not judged whole: {why}"
             if log.is_late or not is_unread:
-                self.reached_limits.append(reason)
+                self._reached_limits.append(reason)
             yield gap(attempt.state, self._subject(name), reason)
         lines = [line for line in lines if line.time < stopped]
         if log.source.role and name in self._workers:
@@ -153,8 +149,9 @@ class StackLogs:
             swept = [line for line in lines if line.time >= attempt.since]
             yield from self._failures(name, log, swept, attempt.state, attempt)
         if not log.source.role:
-            earlier = self._restarts.without_their_errors(name, [line for line in lines if line.time < attempt.since])
-            for state, own in groupby(earlier, lambda line: self._state_at(line.time)):
+            earlier = [line for line in lines if line.time < attempt.since]
+            earlier = self._stack.restarts.without_their_errors(name, earlier)
+            for state, own in groupby(earlier, lambda line: self._stack.timeline.state_at(line.time)):
                 if state is State.OLD:
                     yield from self._learn(name, list(own))
                 elif state is not None:
@@ -197,7 +194,7 @@ class StackLogs:
         whole = parse_lines(log.lines) if kinds else []
         for number, (logged, weight, moment) in kinds.items():
             if logged.is_exception or weight not in of_exceptions:
-                self._release.swarm.log_archive.keep_around(log.source.path, whole, moment, moment)
+                self._archive.keep_around(log.source.path, whole, moment, moment)
                 example = Example(shortened(logged.quote, redact), version=version)
                 yield failure(state, self._subject(name), f"new {number}", example, weight)
 

@@ -14,19 +14,19 @@ from msgspec.structs import replace
 from pytest_swarm.analysis.audits.release.jobs import WorkerStop
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.checks.release.observers.effects.job_effects import JobEffects
-from pytest_swarm.checks.release.observers.jobs.background import SWEEPS_BESIDE_PAUSED, SWEEPS_FOR_A_JOB, BackgroundWork
+from pytest_swarm.checks.release.observers.effects.observer import EffectsObserver
+from pytest_swarm.checks.release.observers.jobs.background import SWEEPS_FOR_A_JOB, BackgroundWork
 from pytest_swarm.checks.release.observers.jobs.brokers.probe.job import Fate
 from pytest_swarm.checks.release.observers.jobs.job_watch import JobWatch
 from pytest_swarm.checks.release.observers.jobs.stop_outcome import other_signal
 from pytest_swarm.checks.release.observers.jobs.worker_stop import StopTrial, Variation
-from pytest_swarm.checks.release.probes.locust.files import LocustFiles
-from pytest_swarm.checks.release.stages.swarm.worker_copies import WorkerCopies
-from pytest_swarm.cluster.local import Cluster
+from pytest_swarm.checks.release.observers.observer import MAX_RUNS, ObservedStack
+from pytest_swarm.checks.release.stages.swarm.blueprint import Blueprint
+from pytest_swarm.checks.release.stages.swarm.stage import SwarmStage
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.background import in_background
 from pytest_swarm.runtime.one_line import one_line
-from pytest_swarm.stack.release import Release, new_spec_of
 
 _POLL_SECONDS = 0.05
 _FETCH_SECONDS = 1.5
@@ -37,11 +37,9 @@ _BACKLOG_ROWS = 8
 _BACKLOG_SECONDS = 2.0
 
 
-def stop_workers(
-    cluster: Cluster, release: Release, names: Sequence[str], files: LocustFiles, background: BackgroundWork
-) -> None:
+def stop_workers(stack: ObservedStack, stage: SwarmStage, names: Sequence[str], background: BackgroundWork) -> None:
     """Add a stop, or the reason against it, to `background` for each of these services. Raises what a mix raises."""
-    stop_copies = functools.partial(_stop_copies, cluster, release, files, background)
+    stop_copies = functools.partial(_stop_copies, stack, stage)
     background.stops |= stop_copies(dict.fromkeys(names, Variation()))
     stops = {name: stop for name in names if isinstance(stop := background.stops[name], WorkerStop)}
     # Whether SIGKILL has met a job at the end of the grace period was chance.
@@ -57,30 +55,34 @@ def stop_workers(
 
 
 def _stop_copies(
-    cluster: Cluster, release: Release, files: LocustFiles, background: BackgroundWork, stops: Mapping[str, Variation]
+    stack: ObservedStack, stage: SwarmStage, stops: Mapping[str, Variation]
 ) -> dict[str, WorkerStop | str]:
     """Stop a new copy of each of these services during a job. Return each stop, or the reason against it."""
     if not stops:
         return {}
+    background = stack.observer(BackgroundWork)
+    effects = stack.observer(EffectsObserver).effects
     jobs = background.jobs
     results: dict[str, WorkerStop | str] = {}
-    copies = WorkerCopies(cluster, release, jobs, {name: new_spec_of(release, name) for name in stops}, "stop")
-    with copies.running(), contextlib.ExitStack() as cleanup:
-        is_by_effects = bool(background.counted_by_effects)
+    blueprint = Blueprint(workers=tuple(stops), new=frozenset(stops), suffix="stop")
+    with stage.enter(blueprint, jobs) as site, contextlib.ExitStack() as cleanup:
+        copies = site.workers
+        assert copies is not None
+        is_by_effects = bool(background.witness.workers)
         if is_by_effects:
             background.begin_stops()
-            _await_first_effect(background.effects)
+            _await_first_effect(effects)
         trials = []
         for name, container in copies.containers.items():
-            trial = StopTrial(release, name, container, jobs, stops[name])
+            trial = StopTrial(stack.release, name, container, jobs, stops[name])
             trials.append(cleanup.enter_context(contextlib.closing(trial)))
             trial.suspend_queries()
         background.begin_stops()
         if is_by_effects:
-            _stop_in_backlog(background.effects, trials)
+            _stop_in_backlog(effects, trials)
         else:
-            _stop_in_jobs(files, jobs, trials)
-        _offer_later_jobs(files, jobs, [trial for trial in trials if trial.is_stopping], copies.resume)
+            _stop_in_jobs(stack.cause_jobs, jobs, trials)
+        _offer_later_jobs(stack.cause_jobs, jobs, [trial for trial in trials if trial.is_stopping], copies.resume)
         for trial in trials:
             try:
                 results[trial.service] = trial.result() if trial.is_stopping else "its copy took no job"
@@ -89,10 +91,10 @@ def _stop_copies(
     return results
 
 
-def _stop_in_jobs(files: LocustFiles, jobs: JobWatch, trials: Sequence[StopTrial]) -> None:
-    for count in range(1, SWEEPS_BESIDE_PAUSED + 1):
+def _stop_in_jobs(cause_jobs: Callable[[], None], jobs: JobWatch, trials: Sequence[StopTrial]) -> None:
+    for count in range(1, MAX_RUNS + 1):
         earlier = _count_taken(jobs, trials)
-        _sweep_and_stop(files, jobs, trials)
+        _sweep_and_stop(cause_jobs, jobs, trials)
         is_diverted = _count_taken(jobs, trials) > earlier
         if all(trial.is_stopping for trial in trials) or (count >= SWEEPS_FOR_A_JOB and not is_diverted):
             break
@@ -105,7 +107,7 @@ def _await_first_effect(effects: JobEffects) -> None:
         effects.settle(since, until_first=True)
         return effects.has_any(since)
 
-    effects.cause(has_effect, SWEEPS_BESIDE_PAUSED)
+    effects.cause(has_effect, MAX_RUNS)
 
 
 def _stop_in_backlog(effects: JobEffects, trials: Sequence[StopTrial]) -> None:
@@ -125,7 +127,7 @@ def _stop_in_backlog(effects: JobEffects, trials: Sequence[StopTrial]) -> None:
 
 
 def _offer_later_jobs(
-    files: LocustFiles, jobs: JobWatch, trials: Sequence[StopTrial], resume: Callable[[], None]
+    cause_jobs: Callable[[], None], jobs: JobWatch, trials: Sequence[StopTrial], resume: Callable[[], None]
 ) -> None:
     """Cause jobs for the copies that outlast their signal, to see whether they take any. Then resume the others."""
     while any(trial.is_running and not trial.is_overdue for trial in trials):
@@ -136,10 +138,10 @@ def _offer_later_jobs(
         jobs.refresh()
         return any(trial.is_running and not trial.has_taken_later_job for trial in trials)
 
-    def cause_jobs() -> None:
+    def offer() -> None:
         for _ in range(SWEEPS_FOR_A_JOB):
             if not has_ended.is_set():
-                files.cause_jobs()
+                cause_jobs()
                 has_ended.wait(_FETCH_SECONDS)
 
     if not is_undecided():
@@ -147,7 +149,7 @@ def _offer_later_jobs(
         return
     has_ended = threading.Event()
     # A task may wait for its job's result, which only a resumed worker delivers.
-    sweeps = in_background(cause_jobs, "jobs")
+    sweeps = in_background(offer, "jobs")
     try:
         while is_undecided() and clock.now() < since + _WAITING_SECONDS and not sweeps.done():
             time.sleep(_POLL_SECONDS)
@@ -162,10 +164,10 @@ def _count_taken(jobs: JobWatch, trials: Sequence[StopTrial]) -> int:
     return sum(each.service in services for each in jobs.deliveries)
 
 
-def _sweep_and_stop(files: LocustFiles, jobs: JobWatch, trials: Sequence[StopTrial]) -> None:
+def _sweep_and_stop(cause_jobs: Callable[[], None], jobs: JobWatch, trials: Sequence[StopTrial]) -> None:
     """Cause jobs with a sweep, and stop each copy once it has taken one."""
     # A task may wait for its job's result, so the stops begin during the sweep, which has its own time limit.
-    sweep = in_background(files.cause_jobs, "jobs")
+    sweep = in_background(cause_jobs, "jobs")
     swept = time.monotonic()
     try:
         while time.monotonic() < swept + _patience(jobs) and not all(trial.is_stopping for trial in trials):

@@ -9,7 +9,7 @@ import time
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import Path, PurePosixPath
 
-from pytest_swarm.checks.release.observers import added_files
+from pytest_swarm.checks.release.observers.files import added_files
 from pytest_swarm.checks.release.stages.swarm.containers import WorkerContainer
 from pytest_swarm.cluster.services.submission import api_errors
 from swarm_loadgen.ids import is_id

@@ -1,0 +1,1 @@
+"""Finds the files that containers write outside their volumes."""

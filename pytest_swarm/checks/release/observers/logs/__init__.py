@@ -1,0 +1,1 @@
+"""Finds the errors that the services log in each state."""

@@ -1,0 +1,1 @@
+"""Finds the key-value stores that a release empties."""

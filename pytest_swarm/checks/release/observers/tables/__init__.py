@@ -1,0 +1,1 @@
+"""Finds the tables that stop growing, or lose rows."""

@@ -1,0 +1,1 @@
+"""Stops a copy of each new worker during a job. `step.py` chooses the workers, and `stops.py` causes their jobs."""
