@@ -16,6 +16,7 @@ from pytest_swarm.checks.release.observers.jobs.brokers.table_watch import Table
 from pytest_swarm.checks.release.observers.timeline import ReleaseTimeline
 from pytest_swarm.checks.release.stages.swarm.site import Scene
 from pytest_swarm.checks.schema.check import SchemaCheck
+from pytest_swarm.checks.shutdown.check import ShutdownCheck
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.measure.service_load import ServiceLoad
 from pytest_swarm.stack.release import Release
@@ -103,6 +104,7 @@ class ObservedStack:
         release: Release,
         load: ServiceLoad,
         schema: SchemaCheck,
+        shutdown: ShutdownCheck | None,
         queue_tables: TableWatch | None,
         cause_jobs: Callable[[], None],
     ) -> None:
@@ -111,6 +113,7 @@ class ObservedStack:
         self.release = release
         self.load = load
         self.schema = schema
+        self.shutdown = shutdown
         self.queue_tables = queue_tables
         self.cause_jobs = cause_jobs
         self.table = ObservationTable()

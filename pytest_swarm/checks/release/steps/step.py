@@ -13,7 +13,7 @@ from pytest_swarm.checks.release.observers.observer import ObservedStack, SweepM
 from pytest_swarm.checks.release.probes.registry import SweepProbes
 from pytest_swarm.checks.release.stages.swarm.site import Scene
 from pytest_swarm.checks.release.stages.swarm.stage import SwarmStage
-from pytest_swarm.checks.shutdown.check import TURNED_OFF, ShutdownCheck
+from pytest_swarm.checks.shutdown.check import TURNED_OFF
 
 
 class SweptRelease(Protocol):
@@ -53,13 +53,12 @@ class LaterStep(SweepMember, abc.ABC):
     is_observed = True
     """Whether it needs the observers. The others run last, and only for a Locust file of the user."""
 
-    def __init__(self, swept: SweptRelease, shutdown: ShutdownCheck | None) -> None:
+    def __init__(self, swept: SweptRelease) -> None:
         self._swept = swept
         self._stack = swept.stack
         self._release = swept.stack.release
         self._stage = swept.stage
         self._files = swept.probes.tasks.files
-        self._shutdown = shutdown
 
     def before_release(self) -> None:
         """Start what needs the old version's data. The control has just ended."""
@@ -76,4 +75,5 @@ class LaterStep(SweepMember, abc.ABC):
         return self._stack.why_untested(state)
 
     def _obstacle_to_stops(self) -> str | None:
-        return TURNED_OFF if self._shutdown and self._shutdown.is_turned_off else self._obstacle_to_copies()
+        shutdown = self._stack.shutdown
+        return TURNED_OFF if shutdown and shutdown.is_turned_off else self._obstacle_to_copies()

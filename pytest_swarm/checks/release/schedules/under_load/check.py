@@ -205,10 +205,10 @@ class SweepsCheck(Check):
         old = self._old_file.channel if self._old_file else None
         new, old = (old, None) if old and not self._has_file else (self._generator.sweeps, old)
         files = LocustFiles(new, old, swarm.confidential, swarm.limit_factor)
-        stack = ObservedStack(swarm, release, self._load, self._schema, self._tables, files.cause_jobs)
+        stack = ObservedStack(swarm, release, self._load, self._schema, self._shutdown, self._tables, files.cause_jobs)
         try:
             with self._outside_duration(), contextlib.ExitStack() as on_failure:
-                sweeps = ReleaseSweeps(stack, files, self._shutdown)
+                sweeps = ReleaseSweeps(stack, files)
                 on_failure.callback(sweeps.close)
                 sweeps.control()
                 on_failure.pop_all()

@@ -25,7 +25,6 @@ from pytest_swarm.checks.release.schedules.under_load.trials import Hanging, Tri
 from pytest_swarm.checks.release.stages.swarm.site import Scene
 from pytest_swarm.checks.release.stages.swarm.stage import SwarmStage
 from pytest_swarm.checks.release.steps.registry import STEPS
-from pytest_swarm.checks.shutdown.check import ShutdownCheck
 from pytest_swarm.load.sweep_channel import SweepFailed
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.one_line import one_line
@@ -35,7 +34,7 @@ from swarm_loadgen.sweep.messages import TASK_SECONDS
 class ReleaseSweeps:
     """The schedule. It is also the `SweptRelease` of its steps, which documents those methods."""
 
-    def __init__(self, stack: ObservedStack, files: LocustFiles, shutdown: ShutdownCheck | None) -> None:
+    def __init__(self, stack: ObservedStack, files: LocustFiles) -> None:
         self.stack = stack
         self.stage = SwarmStage(stack.cluster, stack.release, stack.load.entrance, stack.load.workload)
         self.probes = probes_for(stack, files)
@@ -43,7 +42,7 @@ class ReleaseSweeps:
         self._table = stack.table
         self._files = files
         self._observers = [stack.observer(kind) for kind in OBSERVERS]
-        self._steps = [kind(self, shutdown) for kind in STEPS]
+        self._steps = [kind(self) for kind in STEPS]
         self._members: list[SweepMember] = [*self._steps, *self.probes, *self._observers]
         self._trials = Trials(stack.table, self._observers, files.limit_factor, self._is_stuck)
         self._guard = FaultGuard(stack, self._withdraw)

@@ -20,7 +20,6 @@ from pytest_swarm.checks.release.stages.swarm.site import SwarmSite
 from pytest_swarm.checks.release.steps.changed_code.coverage import FileChange, HookReports, changes_of
 from pytest_swarm.checks.release.steps.changed_code.traces import Traces, runtimes_in
 from pytest_swarm.checks.release.steps.step import LaterStep, SweptRelease
-from pytest_swarm.checks.shutdown.check import ShutdownCheck
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services.service_spec import Spec, pinned_image_of
 from pytest_swarm.runtime import clock
@@ -39,8 +38,8 @@ _MAX_SWEEPS = 3
 
 
 class Tracer(LaterStep):
-    def __init__(self, swept: SweptRelease, shutdown: ShutdownCheck | None) -> None:
-        super().__init__(swept, shutdown)
+    def __init__(self, swept: SweptRelease) -> None:
+        super().__init__(swept)
         self._cluster = swept.stack.cluster
         self._background = swept.stack.observer(BackgroundWork)
         self._roles = self._background.roles

@@ -34,7 +34,6 @@ from pytest_swarm.checks.release.stages.swarm.site import Scene, SwarmSite
 from pytest_swarm.checks.release.steps.mixes.plan import Mix, plan_mixes, unmixed_pairs
 from pytest_swarm.checks.release.steps.mixes.tiers import MixableStack
 from pytest_swarm.checks.release.steps.step import LaterStep, SweptRelease
-from pytest_swarm.checks.shutdown.check import ShutdownCheck
 from pytest_swarm.cluster.services.service_copy import has_overlap
 from pytest_swarm.stack.client.versions import CopyFailed
 
@@ -44,8 +43,8 @@ _CONTROL_SWEEPS = 3
 class MixesStep(LaterStep):
     _mixable: MixableStack  # set by `_plan`
 
-    def __init__(self, swept: SweptRelease, shutdown: ShutdownCheck | None) -> None:
-        super().__init__(swept, shutdown)
+    def __init__(self, swept: SweptRelease) -> None:
+        super().__init__(swept)
         self._table = swept.stack.table
         self._background = swept.stack.observer(BackgroundWork)
         self._separate = f"a copy of {swept.stack.load.service.name}"

@@ -20,7 +20,7 @@ class RehearsalStep(LaterStep):
     def run(self) -> None:
         swept = self._swept
         stack = self._stack
-        if self._shutdown is None or State.NEW not in stack.timeline.reached:
+        if stack.shutdown is None or State.NEW not in stack.timeline.reached:
             return
         try:
             swept.end_load(awaits_recovery=False)

@@ -299,6 +299,7 @@ class Site:
                 audits=Audits(schema=self.schema),
             )
         )
+        self.collected = ended.audits
         self.audit = ended.audits.sweeps
         self.rows = ended.rows
         released = ReleaseAudit(services=tuple(ReleasedService(name, "shop:old", "shop:new") for name in changes))

@@ -64,7 +64,7 @@ class TracedStack:
         swept.probes.tasks.failing = set
         swept.probes.__iter__.return_value = [Fake(exercise=self._sweep)]
         self._replace_the_cluster()
-        with contextlib.closing(tracer.Tracer(swept, None)) as own:
+        with contextlib.closing(tracer.Tracer(swept)) as own:
             own.prepare()
             own.run()
         return own.audits().changed_code
