@@ -20,7 +20,7 @@ from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_log
 from pytest_swarm.cluster.logs.task_logs import read_lines
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.cluster.services.conditions import is_live, is_running
+from pytest_swarm.cluster.services.conditions import ApiObject, is_live, is_running
 from pytest_swarm.cluster.services.listening_ports import listening_ports
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.service_copy import copy_spec, has_writable_volume
@@ -112,13 +112,48 @@ def logged_error(cluster: Cluster, service_id: str, spec: Spec, since: float = 0
     return relevant_line([line.text for line in log if line.time >= since], OutputFilter(spec, cluster.confidential))
 
 
-def exit_error(cluster: Cluster, service_id: str, spec: Spec, task: Mapping[str, Any]) -> CopyFailed:
-    """Return the error for the ended task of a copy, with the line of its log that explains the exit."""
-    name = spec["Name"]
-    reason = logged_error(cluster, service_id, spec) or str(task["Status"].get("Err") or f"{name} exited")
-    state = task["Status"]["State"]
-    # A worker may end with status 0 after some jobs, and rely on its restart.
-    return CopyFailed(reason, has_exited=state != "rejected", crashed=name if state == "failed" else "")
+class CopiedServices:
+    """Services with one private task each, by any name. The caller closes them."""
+
+    def __init__(self, cluster: Cluster, suffix: str) -> None:
+        self._cluster = cluster
+        self._suffix = suffix
+        self._specs: dict[str, Spec] = {}
+        self.ids: dict[str, str] = {}
+
+    def create(
+        self, name: str, original: Service, spec: Spec, ports: Mapping[int, int] | None = None, *, is_full: bool = False
+    ) -> None:
+        """Start a copy beside a task of the `original`. One that `is_full` keeps its healthcheck and grace period."""
+        private = copy_spec(spec, self._suffix, node_of(original), STACK_LABELS, ports or {})
+        if is_full:
+            private["TaskTemplate"]["ContainerSpec"] = {**spec["TaskTemplate"]["ContainerSpec"], "Labels": {}}
+        self._specs[name] = spec
+        self.ids[name] = self._cluster.create_service(private)
+
+    def task_of(self, name: str) -> ApiObject | None:
+        """Return a copy's task, if it has one yet. Raises CopyFailed, with a line of its log, if that has ended."""
+        task: ApiObject | None = next(iter(self._cluster.api.tasks(filters={"service": self.ids[name]})), None)
+        if task is None or is_live(task):
+            return task
+        full_name = self._specs[name]["Name"]
+        reason = logged_error(self._cluster, self.ids[name], self._specs[name])
+        reason = reason or str(task["Status"].get("Err") or f"{full_name} exited")
+        state = task["Status"]["State"]
+        # A worker may end with status 0 after some jobs, and rely on its restart.
+        raise CopyFailed(reason, has_exited=state != "rejected", crashed=full_name if state == "failed" else "")
+
+    def close(self, *, keep_logs: bool = True, wait: bool = False) -> None:
+        """Remove the services. One that remains has the stack's label, and is removed with the stack."""
+        while self.ids:
+            name, service_id = self.ids.popitem()
+            if keep_logs:
+                keep_log(self._cluster, LoggedService(service_id, self._specs[name], "copy"))
+            with contextlib.suppress(*api_errors(DeadlineExceeded)):
+                if wait:
+                    self._cluster.service(service_id).remove()
+                else:
+                    self._cluster.api.remove_service(service_id)
 
 
 def await_removed_copies(cluster: Cluster) -> None:
@@ -160,7 +195,8 @@ class SwarmCopy:
         self._port = _FIRST_PORT + secrets.randbelow(_PORTS)
         self.is_reached: bool | None = None
         """The last result of `was_reached`, which outlasts the copy."""
-        self.ids: dict[str, str] = {}
+        self._copies = CopiedServices(cluster, f"copy{self._port}")
+        self.ids = self._copies.ids
         """The IDs of the copies, by the name of their service."""
         self.containers: dict[str, TaskContainer] = {}
         self._redirected: dict[str, dict[str, str]] = {}
@@ -179,8 +215,7 @@ class SwarmCopy:
         try:
             for service in self._services:
                 ports = {self._port: target} if service is entrance else {}
-                spec = copy_spec(self._specs[service.name], f"copy{self._port}", node_of(service), STACK_LABELS, ports)
-                self.ids[service.name] = self._cluster.create_service(spec)
+                self._copies.create(service.name, service, self._specs[service.name], ports)
         except api_errors(DeadlineExceeded) as error:
             raise CopyFailed(f"a copy of {self._name} cannot be created: {one_line(error)}") from None
 
@@ -250,12 +285,7 @@ class SwarmCopy:
         return {name: container for name, container in self.containers.items() if name not in self._withdrawn}
 
     def close(self) -> None:
-        """Remove the services. One that remains has the stack's label, and is removed with the stack."""
-        while self.ids:
-            name, service_id = self.ids.popitem()
-            keep_log(self._cluster, LoggedService(service_id, self._specs[name], "copy"))
-            with contextlib.suppress(*api_errors()):
-                self._cluster.api.remove_service(service_id)
+        self._copies.close()
 
     def check(self) -> None:
         """Raise CopyFailed if a copy has ended."""
@@ -273,9 +303,4 @@ class SwarmCopy:
 
     def _tasks(self) -> dict[str, Mapping[str, Any] | None]:
         """Return the task of each copy. Raises CopyFailed if one has ended."""
-        found: dict[str, Mapping[str, Any] | None] = {}
-        for name, service_id in self.ids.items():
-            task = found[name] = next(iter(self._cluster.api.tasks(filters={"service": service_id})), None)
-            if task is not None and not is_live(task):
-                raise exit_error(self._cluster, service_id, self._specs[name], task)
-        return found
+        return {name: self._copies.task_of(name) for name in self.ids}

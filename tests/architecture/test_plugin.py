@@ -65,7 +65,7 @@ def test_no_two_public_classes_share_a_name() -> None:
     ("makers", "place"),
     [
         ({"SwarmCopy", "WorkerCopies", "PrivateStack", "sharing_jobs"}, "stages.swarm.stage"),
-        ({"copy_spec", "create_service"}, "stages"),
+        ({"CopiedServices", "copy_spec", "create_service"}, "stages"),
     ],
 )
 def test_only_the_stages_make_copies(makers: set[str], place: str) -> None:

@@ -5,7 +5,6 @@ The copies find a fresh store through `/etc/hosts`, which applies from their fir
 
 from __future__ import annotations
 
-import contextlib
 import secrets
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -15,16 +14,14 @@ from pytest_swarm.analysis.single_instances import STORE_PORTS
 from pytest_swarm.checks.release.stages.swarm.blueprint import PrivateData
 from pytest_swarm.cluster.lifecycle.leftovers import STACK_LABELS
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.services.conditions import ApiObject, is_live, is_running, parse_timestamp, service_addresses
+from pytest_swarm.cluster.services.conditions import ApiObject, is_running, parse_timestamp, service_addresses
 from pytest_swarm.cluster.services.listening_ports import listening_ports
 from pytest_swarm.cluster.services.one_shot import run_once, with_command
-from pytest_swarm.cluster.services.service_copy import copy_spec
 from pytest_swarm.cluster.services.service_spec import Spec, mounts_of, pinned_image_of, with_container, with_image
-from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.services.task_ports import connection_tables, socket_tables
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from pytest_swarm.stack.client.versions import CopyFailed
-from pytest_swarm.stack.copies import SwarmCopy, exit_error, node_of
+from pytest_swarm.stack.copies import CopiedServices, SwarmCopy, node_of
 from pytest_swarm.stack.copy_specs import host_entries
 from pytest_swarm.stack.release import Release
 
@@ -40,11 +37,11 @@ class PrivateStack:
         self._release = release
         self._specs = specs
         self._stack, self._fresh, self._is_old, self._deadline = data
-        self._suffix = f"fresh{secrets.token_hex(3)}"
+        suffix = f"fresh{secrets.token_hex(3)}"
         self._stores = [part.name for part in self._fresh if part.kind is PartKind.STORE]
         sources = [source for part in self._fresh for source in self._stack.sources[part]]
-        self._volumes = {source: f"{self._suffix}-{number}" for number, source in enumerate(sources)}
-        self._ids: dict[str, str] = {}
+        self._volumes = {source: f"{suffix}-{number}" for number, source in enumerate(sources)}
+        self._copies = CopiedServices(cluster, suffix)
         """The copies of the stores and the helpers."""
         self._tasks: dict[str, ApiObject] = {}
         """The copies that stand for a service of the stack."""
@@ -85,9 +82,7 @@ class PrivateStack:
         """Remove the services. The volumes have the stack's label, and are removed with the stack."""
         if self._servers is not None:
             self._servers.close()
-        while self._ids:
-            with contextlib.suppress(*api_errors()):
-                self._cluster.api.remove_service(self._ids.popitem()[1])
+        self._copies.close(keep_logs=False)
 
     @property
     def _time_left(self) -> float:
@@ -108,20 +103,18 @@ class PrivateStack:
             self._tasks[name] = self._await_store(name)
 
     def _create(self, name: str) -> None:
-        node = node_of(self._release.services[name])
-        spec = copy_spec(self._private(self._specs[name]), self._suffix, node, STACK_LABELS, {})
-        self._ids[name] = self._cluster.create_service(spec)
+        self._copies.create(name, self._release.services[name], self._private(self._specs[name]))
 
     def _await_store(self, name: str) -> ApiObject:
         ports = set(self._stack.store_ports[name])
         wanted = ports & STORE_PORTS or ports
 
         def listens() -> Done[ApiObject] | NotYet:
-            for task in self._cluster.api.tasks(filters={"service": self._ids[name]}):
-                if not is_live(task):
-                    raise exit_error(self._cluster, self._ids[name], self._specs[name], task)
-                if is_running(task) and (not wanted or wanted & listening_ports(socket_tables(self._cluster, task))):
-                    return Done(task)
+            task = self._copies.task_of(name)
+            if task is None or not is_running(task):
+                return NotYet("it has not started")
+            if not wanted or wanted & listening_ports(socket_tables(self._cluster, task)):
+                return Done(task)
             return NotYet("it accepts no connections")
 
         return wait_until(listens, what=f"a fresh {name}", timeout=self._time_left, interval=_POLL_SECONDS)

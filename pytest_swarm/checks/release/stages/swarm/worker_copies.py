@@ -13,17 +13,14 @@ from pytest_swarm.checks.release.stages.swarm.containers import (
     pause,
     resume,
 )
-from pytest_swarm.cluster.lifecycle.leftovers import STACK_LABELS
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_log
-from pytest_swarm.cluster.services.conditions import OperationFailed, is_live, is_running
-from pytest_swarm.cluster.services.service_copy import copy_spec
+from pytest_swarm.cluster.services.conditions import OperationFailed, is_running
 from pytest_swarm.cluster.services.service_spec import Spec
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from pytest_swarm.stack.client.versions import START_SECONDS, CopyFailed
-from pytest_swarm.stack.copies import exit_error, node_of
+from pytest_swarm.stack.copies import CopiedServices
 from pytest_swarm.stack.release import Release
 
 _BUSY_SECONDS = 10.0
@@ -71,8 +68,8 @@ class WorkerCopies:
         self._release = release
         self._jobs = jobs
         self._specs = specs
-        self._suffix = suffix
-        self.ids: dict[str, str] = {}
+        self._copies = CopiedServices(cluster, suffix)
+        self.ids = self._copies.ids
         self._paused: list[WorkerContainer] = []
         self.containers: dict[str, WorkerContainer] = {}
         self.consumers = jobs.subscribers()
@@ -85,11 +82,8 @@ class WorkerCopies:
 
     def check(self) -> Done[None] | NotYet:
         """Return whether all copies have started. Raises CopyFailed if one has ended."""
-        for name, key in self.ids.items():
-            tasks = self._cluster.api.tasks(filters={"service": key})
-            if ended := [task for task in tasks if not is_live(task)]:
-                raise exit_error(self._cluster, key, self._specs[name], ended[0])
-            if not any(map(is_running, tasks)):
+        for name in self.ids:
+            if not ((task := self._copies.task_of(name)) and is_running(task)):
                 return NotYet(f"the copy of {name} has not started")
         return Done(None)
 
@@ -111,8 +105,7 @@ class WorkerCopies:
             earlier.remember()
         cleanup.callback(self._remove)
         for name, spec in self._specs.items():
-            private = copy_spec(spec, self._suffix, node_of(services[name]), STACK_LABELS, {})
-            self.ids[name] = self._cluster.create_service(private)
+            self._copies.create(name, services[name], spec)
             self._jobs.add_copy(self.ids[name], name)
         own = containers_of(self._cluster, [services[name].id for name in self._specs])
         _wait_while_busy(own)
@@ -148,35 +141,25 @@ class WorkerCopies:
             with contextlib.suppress(*api_errors(RuntimeError)):  # it has ended
                 copy.signal_all("KILL")
         self._jobs.refresh()
-        while self.ids:
-            name, key = self.ids.popitem()
-            keep_log(self._cluster, LoggedService(key, self._specs[name], "copy"))
-            # A service that remains has the stack's label, and is removed with the stack.
-            with contextlib.suppress(*api_errors()):
-                self._cluster.api.remove_service(key)
+        self._copies.close()
 
 
 @contextlib.contextmanager
 def sharing_jobs(cluster: Cluster, release: Release, specs: Mapping[str, Spec]) -> Iterator[dict[str, str]]:
     """Run one further task of each worker, and yield the copies' IDs by service name. Raises CopyFailed."""
-    ids: dict[str, str] = {}
+    copies = CopiedServices(cluster, "copy")
     try:
         try:
             for name, spec in specs.items():
-                private = copy_spec(spec, "copy", node_of(release.services[name]), STACK_LABELS, {})
-                # A worker takes real jobs, so it keeps its healthcheck and its time to finish them.
-                private["TaskTemplate"]["ContainerSpec"] = {**spec["TaskTemplate"]["ContainerSpec"], "Labels": {}}
-                ids[name] = cluster.create_service(private)
-            for service_id in ids.values():
+                # A worker takes real jobs, so it needs its time to finish them.
+                copies.create(name, release.services[name], spec, is_full=True)
+            for service_id in copies.ids.values():
                 cluster.service(service_id).wait_converged(timeout=START_SECONDS)
         except api_errors(OperationFailed, DeadlineExceeded) as error:
             raise CopyFailed(one_line(error)) from None
-        yield ids
+        yield copies.ids
     finally:
-        for name, service_id in ids.items():
-            keep_log(cluster, LoggedService(service_id, specs[name], "copy"))
-            with contextlib.suppress(*api_errors(DeadlineExceeded)):  # one that remains is removed with the stack
-                cluster.service(service_id).remove()
+        copies.close(wait=True)
 
 
 def _wait_while_busy(containers: Sequence[WorkerContainer]) -> None:

@@ -375,7 +375,7 @@ class Site:
         replace(stage, "SwarmCopy", self._copy)
         replace(stage, "request_path", lambda *_: [self.services["web"]])
         replace(stage, "published_port", lambda *_: 80)
-        replace(worker_copies, "keep_log", self._read_logs)
+        replace(copies, "keep_log", self._read_logs)
         replace(stack_logs, "read_logs", self._read_logs)
         replace(copies, "read_lines", lambda *_: [])
         replace(ContainerFiles, "_added", lambda _: next(written, lasting))
