@@ -18,7 +18,7 @@ from pytest_swarm.analysis.causes.exceptions import exception_kind
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.checks.release.errors import LIMIT_ERRORS, sweep_errors
 from pytest_swarm.checks.release.observers.jobs.brokers.table_watch import TableWatch
-from pytest_swarm.checks.release.observers.observer import ObservedStack
+from pytest_swarm.checks.release.observers.observer import ObservedStack, SweepMember
 from pytest_swarm.checks.release.observers.registry import OBSERVERS
 from pytest_swarm.checks.release.observers.service_roles import has_worker
 from pytest_swarm.checks.release.probes.crawl.generated import GeneratedRequests
@@ -41,14 +41,13 @@ from pytest_swarm.measure.service_observers import ServiceObservers
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.stack.release import Release
 
+_MEMBERS: tuple[type[SweepMember], ...] = (GeneratedRequests, *OBSERVERS, *STEPS)
+
 
 class SweepsCheck(Check):
     """The sweeps of one load. They read the databases through the schema check."""
 
-    explainers = (
-        SweepExplainer(),
-        *(explainer for member in (GeneratedRequests, *OBSERVERS, *STEPS) for explainer in member.explainers),
-    )
+    explainers = (SweepExplainer(), *(explainer for member in _MEMBERS for explainer in member.explainers))
 
     _load: ServiceLoad  # set by `during_load`
     _observers: ServiceObservers  # likewise
