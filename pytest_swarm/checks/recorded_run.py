@@ -10,6 +10,8 @@ from pathlib import Path
 from msgspec import structs
 
 from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.release.acceptance import AcceptanceAudit
+from pytest_swarm.analysis.audits.release.observations import Row
 from pytest_swarm.analysis.audits.release.sweeps import SweepAudit
 from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.findings import FindingKind, RunFinding
@@ -20,7 +22,10 @@ from pytest_swarm.analysis.phases import operations_in
 from pytest_swarm.checks.downtime.acceptance import remaining_causes
 from pytest_swarm.checks.registry import all_explainers
 from pytest_swarm.checks.release.judging.judge import judge
+from pytest_swarm.checks.release.judging.skew_views import with_failures
 from pytest_swarm.checks.release.judging.views import audit_from
+from pytest_swarm.checks.release.schedules.side_by_side.explainers.known_problems import accept
+from pytest_swarm.checks.release.schedules.side_by_side.migration_load import causes_of
 from pytest_swarm.measure.recorded_result import RecordedAdvice, RecordedResult
 from pytest_swarm.measure.recording_file import SavedRun
 from pytest_swarm.measure.result import MeasureConfig, Result
@@ -44,6 +49,9 @@ def result_of(saved: SavedRun) -> Result:
         audits = _with_sweeps(Audits(), saved)
         return Result(config, LoadSettings(), ledger, operations, Control.of([]), (), inferred=causes, audits=audits)
     ledger = dataclasses.replace(ledger, changes=run.changes, websockets=run.websockets, streams=run.streams)
+    audits = _with_skew(_with_sweeps(run.audits, saved), run.change.rows)
+    if run.service is None and audits.replay:
+        causes = causes_of(ledger, audits.replay.causes())
     restarts = run.audits.downtime.accepted if run.audits.downtime else ()
     counted = remaining_causes(causes, set(run.accepted_losses), {restart.full_name for restart in restarts})
     return Result(
@@ -57,7 +65,7 @@ def result_of(saved: SavedRun) -> Result:
         inferred=tuple(_with_advice(found, run.advice) for found in counted),
         change=run.change,
         service=run.service,
-        audits=_with_sweeps(run.audits, saved),
+        audits=audits,
         outside_downtime=ledger.without_downtime(set(run.accepted_losses), run.accepted_periods),
         lanes=run.lanes,
         expected_losses=frozenset(run.expected_losses),
@@ -71,6 +79,15 @@ def _with_sweeps(audits: Audits, saved: SavedRun) -> Audits:
     found = audit_from(judge(saved.rows), investigation=saved.investigation)
     problems = {"problems": found.problems, "without_overlap": found.without_overlap, "cells": found.cells}
     return audits.merged(Audits(sweeps=structs.replace(audits.sweeps or SweepAudit(), **problems)))
+
+
+def _with_skew(audits: Audits, rows: Sequence[Row]) -> Audits:
+    if not (rows and audits.skew and audits.replay):
+        return audits
+    skew, replay = with_failures(audits.skew, audits.replay, judge(rows))
+    known = audits.acceptance or AcceptanceAudit()
+    entries = [*(each.entry for each in known.accepted), *known.unused]
+    return accept(structs.replace(audits, skew=skew, replay=replay), entries)
 
 
 def _with_advice(found: LossCause, advice: Sequence[RecordedAdvice]) -> LossCause:

@@ -51,16 +51,18 @@ def save_input(recording: RunRecording | None, file: Path, rows: Sequence[Row] =
 
 
 def save_result(result: Result) -> list[RunFinding]:
-    """Complete the recording of a load on a service. A run without losses, sweeps and broken limits needs none."""
+    """Complete the recording of a load on a service, or of `skew`. A run without losses, rows and harm needs none."""
     file = result.results / RECORDING_FILE
-    if result.service is None or not (file.exists() or (result.broken and not result.ledger.lost)):
+    is_of_skew = bool(result.audits.skew or result.audits.statements)
+    has_input = file.exists() or (result.broken and not result.ledger.lost)
+    if not (is_of_skew or (result.service and has_input)):
         return []
     try:
         document = _read(file) if file.exists() else {}
     except (BadRecording, OSError) as error:
         return [RecordingFinding.RECORDING_NOT_SAVED(reason=one_line(error))]
-    if not result.ledger.lost:
-        entries = result.ledger.entries if result.broken else ()
+    if not (result.ledger.lost and result.service):
+        entries = result.ledger.entries if result.broken or result.ledger.lost else ()
         document |= to_json(RunRecording(dataclasses.replace(result.ledger, entries=entries), ()))
     return _write(document | {_RESULT: msgspec.to_builtins(recorded(result))}, file)
 
@@ -85,6 +87,8 @@ def read_recording(file: Path) -> SavedRun:
         investigation = msgspec.convert(values.get(_INVESTIGATION, {}), Investigation)
     except msgspec.ValidationError as error:
         raise BadRecording(str(error)) from None
+    if recording and recording.ledger.losses and not recording.services and not (result and result.audits.replay):
+        raise BadRecording("it has lost requests, but no services")
     sweeps = result.audits.sweeps if result else None
     return SavedRun(recording, rows, sweeps.investigation if sweeps else investigation, result)
 

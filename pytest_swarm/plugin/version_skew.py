@@ -102,7 +102,7 @@ class Recording:
             progress = release.swarm.progress
             check, control = prepare_check(stages, visit, self._workload, self._rate, Choices(rollback), progress)
             run = self._load.prepare(release.services[release.main], control.workload, self._through)
-            run.apply_change(ReleaseChange(check.run, check.audits).apply)
+            run.apply_change(ReleaseChange(check.run, check.outcome).apply)
         return run
 
     def close(self) -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Callable
 
-from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.cluster.services.conditions import OperationFailed
 from pytest_swarm.measure.result import ChangeOutcome
 from pytest_swarm.measure.service_target import ServiceTarget
@@ -17,19 +16,19 @@ __tracebackhide__ = is_expected
 
 @dataclasses.dataclass(frozen=True)
 class ReleaseChange:
-    """`conduct` takes the steps, and may check more between them. `audits` returns the results of that so far."""
+    """`conduct` takes the steps, and may check more between them. `outcome` returns the results of that so far."""
 
     conduct: Callable[[], None]
-    audits: Callable[[], Audits] = Audits
+    outcome: Callable[[], ChangeOutcome] = ChangeOutcome
 
     def __call__(self, target: ServiceTarget) -> ChangeOutcome:
         try:
             return self.apply(target)
         except (OperationFailed, DeadlineExceeded) as error:
             # The load continues: the losses so far count, and are reported.
-            return ChangeOutcome(str(error), audits=self.audits())
+            return dataclasses.replace(self.outcome(), failure=str(error))
 
     def apply(self, target: ServiceTarget) -> ChangeOutcome:
         """Raises OperationFailed and DeadlineExceeded."""
         self.conduct()
-        return ChangeOutcome(audits=self.audits())
+        return self.outcome()

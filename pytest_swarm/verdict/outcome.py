@@ -9,6 +9,7 @@ from pathlib import PurePath
 from typing import Protocol
 
 from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.release.observations import Row
 from pytest_swarm.analysis.budget import Budget, Verdict
 from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.causes.hidden_losses import HiddenLoss
@@ -75,6 +76,8 @@ class ChangeOutcome:
     test_error: str = ""
     """The type of the exception that left a test's `with` block. The load then ends without a cooldown."""
     audits: Audits = dataclasses.field(default_factory=Audits)
+    rows: Sequence[Row] = ()
+    """The table from which the audits of version skew were made."""
 
     def as_interrupted(self) -> ChangeOutcome:
         return dataclasses.replace(self, was_interrupted=True, cut_short="the run was interrupted")

@@ -48,7 +48,7 @@ class BadRecording(ValueError):
 
 @dataclasses.dataclass(frozen=True)
 class RunRecording:
-    """The input of `find_causes`. The first of `services` is the measured one; a run without losses has none."""
+    """The input of `find_causes`. The first of `services` is the measured one. Only a swarm's losses need any."""
 
     ledger: Ledger
     services: Sequence[ObservedService]
@@ -125,8 +125,8 @@ def from_json(values: object) -> RunRecording:
         services = list(map(_service_of, document.services))
     except msgspec.ValidationError as error:
         raise BadRecording(str(error)) from None
-    if bool(services) is not any(entry.is_lost for entry in entries):
-        raise BadRecording("it has no lost requests or no services")
+    if services and not any(entry.is_lost for entry in entries):
+        raise BadRecording("it has services, but no lost requests")
     counts = Counter(document.counts)
     ledger = Ledger(
         entries,

@@ -78,4 +78,4 @@ def _change(deployment: DeployedStack, config: CheckConfig) -> Iterator[ReleaseC
     with contextlib.closing(Stages(SwarmBackend(release, deployment.through, workload, config.hold))) as stages:
         skew, control = prepare_check(stages, sources, workload, config.given_rate, config.choices, progress)
         deployment.workload = control.workload
-        yield ReleaseChange(skew.run, skew.audits)
+        yield ReleaseChange(skew.run, skew.outcome)

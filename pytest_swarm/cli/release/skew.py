@@ -32,6 +32,7 @@ from pytest_swarm.cli.release.old_tests import with_old_tests
 from pytest_swarm.cli.reporting import FAILED, Reporter, exit_status
 from pytest_swarm.cluster.services.conditions import OperationFailed
 from pytest_swarm.measure.measurement import result_of
+from pytest_swarm.measure.recording_file import save_result
 from pytest_swarm.measure.result import ChangeOutcome, Observation, Result
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.errors import ExpectedError, message_of
@@ -54,6 +55,7 @@ def skew(config: SkewConfig, reporter: Reporter) -> int:
             result = _SkewRun(engine, config, reporter, resources.enter_context(contextlib.ExitStack())).result()
         except (NotStarted, NothingRecorded) as error:
             return reporter.write(reporter.unproven(message_of(error, reporter.session.dialect)))
+        result = dataclasses.replace(result, findings=(*result.findings, *save_result(result)))
         return reporter.write(reporter.record(result, exit_status(result, if_invalid=FAILED)))
 
 
@@ -121,7 +123,8 @@ class _SkewRun:
         backend.during_migration = load.running
         check.on_failure = FirstProblem(self._reporter.console, self._measure.budget, config.exits_first)
         failure = _failure_of(check.run)
-        audits = check.audits()
+        outcome = dataclasses.replace(check.outcome(), failure=failure)
+        audits = outcome.audits
         ledger = load.ledger(backend.operations, audits.acceptance)
         of_stack = backend.audits()
         latencies = load.latencies()
@@ -138,7 +141,7 @@ class _SkewRun:
             address=backend.origin,
             audits=of_stack,
         )
-        return result_of(observed, self._measure, ChangeOutcome(failure, audits=audits), self._checks)
+        return result_of(observed, self._measure, outcome, self._checks)
 
     def _by_sql(self, backend: ComposeBackend, sql: SuiteSql) -> Result:
         config = self._config

@@ -1,9 +1,11 @@
-"""The combinations of the old and the new version that a release passes through. Pure."""
+"""The labels under which `skew` shows the states of a release. Pure."""
 
 from __future__ import annotations
 
 import enum
 from typing import TypeVar
+
+from pytest_swarm.analysis.audits.release.states import Routing, State
 
 T = TypeVar("T")
 
@@ -26,14 +28,22 @@ class Combination(enum.StrEnum):
     OLD_WEB = "old-web"
     ROLLED_BACK = "rolled-back"
 
+    @classmethod
+    def of(cls, state: State) -> Combination:
+        return _BY_STATE[state]
+
+    @property
+    def state(self) -> State:
+        return _LABELS[self][0]
+
     def choose(self, old: T, new: T) -> tuple[T, T]:
         """Return the versions that get the writes and the reads or, if they alternate, the first and second request."""
-        first, second = _DETAILS[self][0].split()
-        return (new if first == "new" else old), (new if second == "new" else old)
+        first, other = (new, old) if self.state.versions.is_web_new else (old, new)
+        return first, other if self.is_split else first
 
     @property
     def alternates(self) -> bool:
-        return self in (Combination.ALTERNATING_OLD, Combination.ALTERNATING_NEW)
+        return self.state.versions.routing is Routing.ALTERNATING
 
     @property
     def reads_on_old(self) -> bool:
@@ -43,30 +53,30 @@ class Combination(enum.StrEnum):
 
     @property
     def is_split(self) -> bool:
-        """Whether both versions get requests."""
-        return len(set(self.choose("old", "new"))) > 1
+        return self.state.is_split
 
     def describe(self, old: str, new: str) -> str:
         """Return the end of a sentence such as "2 routes fail ..."."""
-        return _DETAILS[self][1].format(old=old, new=new)
+        return _LABELS[self][1].format(old=old, new=new)
 
 
-_DETAILS = {
-    Combination.SECOND_TASK: ("old old", "on a second task of {old}"),
-    Combination.OLD: ("old old", "on {old} after the migration"),
-    Combination.NEW: ("new new", "on {new}"),
-    Combination.NEW_WEB: ("new new", "on {new} with the old back ends"),
-    Combination.NEW_WRITES: ("new old", "with writes on {new} and reads on {old}"),
-    Combination.OLD_WRITES: ("old new", "with writes on {old} and reads on {new}"),
-    Combination.ALTERNATING_OLD: ("old new", "with requests that alternate between {old} and {new}"),
-    Combination.ALTERNATING_NEW: ("new old", "with requests that alternate between {new} and {old}"),
-    Combination.OLD_RESTARTED: ("old old", "on a task of {old} that starts after {new}"),
-    Combination.NEW_TESTS: ("old old", "on {old} with the tests of {new}"),
-    Combination.BOTH_WORKERS: ("old old", "on {old} with old and new workers together"),
-    Combination.UPDATED: ("new new", "on {new} after the update of all services"),
-    Combination.OLD_WEB: ("old old", "on {old} with the new workers and back ends"),
-    Combination.ROLLED_BACK: ("old old", "on {old} after the rollback"),
+_LABELS = {
+    Combination.SECOND_TASK: (State.SECOND_TASK, "on a second task of {old}"),
+    Combination.OLD: (State.MIGRATED, "on {old} after the migration"),
+    Combination.NEW: (State.OLD_WORKERS, "on {new}"),
+    Combination.NEW_WEB: (State.OLD_BACK_ENDS, "on {new} with the old back ends"),
+    Combination.NEW_WRITES: (State.NEW_WRITES, "with writes on {new} and reads on {old}"),
+    Combination.OLD_WRITES: (State.OLD_WRITES, "with writes on {old} and reads on {new}"),
+    Combination.ALTERNATING_OLD: (State.ALTERNATING_OLD, "with requests that alternate between {old} and {new}"),
+    Combination.ALTERNATING_NEW: (State.ALTERNATING_NEW, "with requests that alternate between {new} and {old}"),
+    Combination.OLD_RESTARTED: (State.OLD_RESTARTED, "on a task of {old} that starts after {new}"),
+    Combination.NEW_TESTS: (State.NEW_TESTS, "on {old} with the tests of {new}"),
+    Combination.BOTH_WORKERS: (State.BOTH_WORKERS, "on {old} with old and new workers together"),
+    Combination.UPDATED: (State.NEW, "on {new} after the update of all services"),
+    Combination.OLD_WEB: (State.OLD_WEB, "on {old} with the new workers and back ends"),
+    Combination.ROLLED_BACK: (State.ROLLED_BACK, "on {old} after the rollback"),
 }
+_BY_STATE = {combination.state: combination for combination in Combination}
 
 OF_A_RELEASE: tuple[Combination, ...] = tuple(
     combination for combination in Combination if combination not in (Combination.SECOND_TASK, Combination.NEW_TESTS)

@@ -20,6 +20,9 @@ UNSHARED = "unshared"
 """The symptom of a folder outside any volume, in which only the new version writes files."""
 NOT_UPDATED = "the update did not complete"
 """The symptom of a state that the release never reached. Like the others, it is an identifier in recordings."""
+NO_MIGRATION = "the release has no migration"
+FAILS = "fails"
+"""The one symptom of a team's test, and of a route that it or a replay requests."""
 CRASHED = "crashed"
 CANNOT_START = "cannot-start"
 _Count = Annotated[int, Meta(ge=0, le=10**9)]
@@ -33,6 +36,8 @@ class Visitor(enum.StrEnum):
     FROM_NEW = "users who started on the new version"
     EARLIER_URL = "URLs from before the release"
     GENERATED = "generated requests"
+    SUITE = "the old version's tests"
+    NEW_SUITE = "the new version's tests"
 
 
 class Aspect(enum.StrEnum):
@@ -40,6 +45,7 @@ class Aspect(enum.StrEnum):
 
     STATUS = "status"
     TASK = "task"
+    TEST = "test"
     URL = "url"
     SHAPE = "shape"
     LATENCY = "latency"
@@ -69,6 +75,8 @@ class Weight(enum.StrEnum):
     """A change that may be intended, or that cannot be repeated."""
     GAP = "gap"
     """A planned observation that was not made. The example says why."""
+    EXCUSE = "excuse"
+    """The result of a control: the release has not caused this symptom. The example says how that is known."""
     WITHDRAWAL = "withdrawal"
     """The statement that some rows just before this one do not count. `attempts` is their number."""
 
@@ -77,7 +85,7 @@ class Subject(Struct, frozen=True, omit_defaults=True):
     """What was observed, and by which user."""
 
     aspect: Aspect
-    name: Annotated[str, Meta(description="A route, task, service, table, asset or queue.")] = ""
+    name: Annotated[str, Meta(description="A route, task, test, service, table, asset or queue.")] = ""
     task: str = ""
     visitor: Annotated[Visitor | None, Meta(description="Absent for the load's users.")] = None
     url: Annotated[int | None, Meta(description="The number of a URL from before the release.")] = None
@@ -98,6 +106,24 @@ class Example(Struct, frozen=True, omit_defaults=True):
     seconds: Annotated[float, Meta(description="The longest wait.")] = 0.0
     worker: Annotated[str, Meta(description="The service that ran a job.")] = ""
     follows: Annotated[str, Meta(description="The route that had failed earlier in the same run of the task.")] = ""
+    requests: Annotated[tuple[str, ...], Meta(description="The last ones before it, each with its version.")] = ()
+    exception: Annotated[str, Meta(description="The line of the log that belongs to a failed request.")] = ""
+    after: Annotated[str, Meta(description="The preceding write, if it went to the other version.")] = ""
+    is_login: bool = False
+    is_unknown_address: Annotated[bool, Meta(description="Whether the version has never served the route.")] = False
+    is_foreign: Annotated[bool, Meta(description="Whether only the other version accepts these fields.")] = False
+    is_sql: Annotated[bool, Meta(description="Whether a database has logged it.")] = False
+    may_be_handled: Annotated[bool, Meta(description="Whether the application may have recovered from it.")] = False
+
+    @property
+    def is_rejection(self) -> bool:
+        """Whether the failure is a response other than a server error."""
+        return 0 < self.status < 500
+
+    @property
+    def is_crash(self) -> bool:
+        """Whether a request got a server error, or no response."""
+        return bool(self.route) and not self.is_rejection
 
 
 class Row(Struct, frozen=True, omit_defaults=True):
@@ -124,12 +150,13 @@ def gap(state: State, subject: Subject, reason: str) -> Row:
 
 
 def standing(rows: Sequence[Row]) -> list[Row]:
-    """Return the rows that have not been withdrawn. A step cannot be observed again, so its rows always stand."""
+    """Return the rows that have not been withdrawn. A later state cannot withdraw those of a step or the control."""
     withdrawn: set[int] = set()
     for index, row in enumerate(rows):
         if row.weight is Weight.WITHDRAWAL:
             earlier = range(max(0, index - row.attempts), index)
-            withdrawn.update([index], (each for each in earlier if not rows[each].state.is_step))
+            later = (each for each in earlier if rows[each].state is row.state or rows[each].state is not State.OLD)
+            withdrawn.update([index], (each for each in later if not rows[each].state.is_step))
     return [row for index, row in enumerate(rows) if index not in withdrawn]
 
 
@@ -159,6 +186,11 @@ class Cell(Struct, frozen=True, kw_only=True, omit_defaults=True):
     def key(self) -> tuple[Aspect, str, str]:
         """What the cells of one failure share, in all states and for all users."""
         return self.subject.aspect, self.subject.name, self.symptom
+
+    @property
+    def is_frequent(self) -> bool:
+        """Whether a new failure has occurred in most attempts, so that few more will decide it."""
+        return 2 * self.failures > self.attempts and not self.control_failures
 
     @property
     def what(self) -> str:

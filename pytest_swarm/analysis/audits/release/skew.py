@@ -174,9 +174,7 @@ class SkewAudit(Audit, frozen=True, kw_only=True):
     problems: tuple[SkewProblem, ...] = ()
     tests: tuple[TestResult, ...] = ()
     test_failures: tuple[TestFailure, ...] = ()
-    other_errors: Annotated[
-        tuple[LoggedError, ...], Meta(description="Those that did not recur, or that the new version logs alone.")
-    ] = ()
+    other_errors: Annotated[tuple[LoggedError, ...], Meta(description="Those that did not recur.")] = ()
     exercised: Exercised = Exercised()
     old_reads: OldReads | None = None
     recovered_errors: Annotated[

@@ -6,15 +6,26 @@ import enum
 from typing import NamedTuple
 
 
+class Routing(enum.Enum):
+    """How the requests of a state are divided between the versions."""
+
+    ONE_VERSION = enum.auto()
+    BY_METHOD = enum.auto()
+    ALTERNATING = enum.auto()
+    MID_TASK = enum.auto()
+
+
 class _Versions(NamedTuple):
     is_web_new: bool
+    """If the requests are divided by method or in turn: whether the writes, or the first request, go to the new one."""
     are_back_ends_new: bool
     are_workers_new: bool
     description: str
+    routing: Routing = Routing.ONE_VERSION
 
 
 class State(enum.StrEnum):
-    """A state of a release, in their order. Those after `after-load` need private copies of services."""
+    """A state of a release, in the order of the sweeps. Only the tests of `skew` have those after `worker-stop`."""
 
     OLD = "old"
     MIGRATION = "migration"
@@ -35,6 +46,14 @@ class State(enum.StrEnum):
     OLD_COPIES = "old-copies"
     NEW_COPIES = "new-copies"
     WORKER_STOP = "worker-stop"
+    SECOND_TASK = "second-task"
+    NEW_WRITES = "new-writes"
+    OLD_WRITES = "old-writes"
+    ALTERNATING_OLD = "alternating-old"
+    ALTERNATING_NEW = "alternating-new"
+    OLD_RESTARTED = "old-restarted"
+    NEW_TESTS = "new-tests"
+    BOTH_WORKERS = "both-workers"
 
     @property
     def versions(self) -> _Versions:
@@ -62,7 +81,12 @@ class State(enum.StrEnum):
     @property
     def is_span(self) -> bool:
         """Whether each Locust task begins on the servers of one version, and ends on those of the other."""
-        return self in (State.OLD_TO_NEW, State.NEW_TO_OLD)
+        return self.versions.routing is Routing.MID_TASK
+
+    @property
+    def is_split(self) -> bool:
+        """Whether each request is routed by itself, to one version or the other."""
+        return self.versions.routing in (Routing.BY_METHOD, Routing.ALTERNATING)
 
     @property
     def mixes_servers(self) -> bool:
@@ -93,9 +117,21 @@ _VERSIONS = {
     State.NEW_BACK_ENDS: _Versions(False, True, True, "on the old web service with the new back ends"),
     State.OLD_CALLEES: _Versions(True, False, True, "with new servers that call old ones"),
     State.NEW_CALLEES: _Versions(False, True, True, "with old servers that call new ones"),
-    State.OLD_TO_NEW: _Versions(True, False, True, "in tasks that begin on the old version and end on the new one"),
-    State.NEW_TO_OLD: _Versions(False, True, True, "in tasks that begin on the new version and end on the old one"),
+    State.OLD_TO_NEW: _Versions(
+        True, False, True, "in tasks that begin on the old version and end on the new one", Routing.MID_TASK
+    ),
+    State.NEW_TO_OLD: _Versions(
+        False, True, True, "in tasks that begin on the new version and end on the old one", Routing.MID_TASK
+    ),
     State.OLD_COPIES: _Versions(False, False, False, "with the old version on both sides"),
     State.NEW_COPIES: _Versions(True, True, True, "with the new version on both sides"),
     State.WORKER_STOP: _Versions(True, True, True, "at the test's stop of a new worker"),
+    State.SECOND_TASK: _Versions(False, False, False, "on a second task of the old version"),
+    State.NEW_WRITES: _Versions(True, True, False, "with writes on the new version", Routing.BY_METHOD),
+    State.OLD_WRITES: _Versions(False, False, False, "with reads on the new version", Routing.BY_METHOD),
+    State.ALTERNATING_OLD: _Versions(False, False, False, "on the old and the new version", Routing.ALTERNATING),
+    State.ALTERNATING_NEW: _Versions(True, True, False, "on the new and the old version", Routing.ALTERNATING),
+    State.OLD_RESTARTED: _Versions(False, False, False, "on an old task that starts after the new version"),
+    State.NEW_TESTS: _Versions(False, False, False, "on the old version with the new tests"),
+    State.BOTH_WORKERS: _Versions(False, False, True, "with old and new workers together"),
 }

@@ -12,8 +12,8 @@ from pytest_swarm.analysis.audits.release.skew import CODES
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import ServiceError, SweepProblem, TaskFailure
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
-from pytest_swarm.analysis.log_errors import shows_wrong_schema
-from pytest_swarm.checks.release.judging.reasons import Reason, Reasons, of_mix
+from pytest_swarm.checks.release.judging.causes import as_observed
+from pytest_swarm.checks.release.judging.reasons import Reason, Reasons, unexplained
 from swarm_loadgen.ids import without_ids
 from swarm_loadgen.sweep.messages import start_of
 
@@ -65,13 +65,13 @@ def problems_of(failed: Sequence[Cell], suspect: Sequence[Cell], reasons: Reason
     explained = {cell.key: firsts[cell.state] for cell, _ in errors if cell.state in firsts}
     for cell, error in errors:
         of_request = None if error.is_of_job else firsts.get(cell.state, explained.get(cell.key))
-        group = of_request or groups.of(_reason_of_error(_mirror_of(cell, error, failed) or cell, failed))
+        group = of_request or groups.of(_reason_of_error(_mirror_of(cell, error, failed) or cell, failed, reasons))
         group.states.update(error.states)
         if cell.subject.aspect is Aspect.EXIT:
             group.crashes.append(cell.what)
         else:
             group.errors.append(error)
-    _add_jobs(groups, [cell for cell in failed if cell.subject.aspect is Aspect.JOB])
+    _add_jobs(groups, [cell for cell in failed if cell.subject.aspect is Aspect.JOB], reasons)
     problems = map(_problem, groups.by_cause.values())
     return sorted(problems, key=lambda problem: list(State).index(problem.states[0]))
 
@@ -119,7 +119,7 @@ def _add_failures(groups: _Groups, failures: Mapping[TaskFailure, list[Cell]], r
     return firsts
 
 
-def _add_jobs(groups: _Groups, cells: Sequence[Cell]) -> None:
+def _add_jobs(groups: _Groups, cells: Sequence[Cell], reasons: Reasons) -> None:
     """Add each failing queue to the problem of its worker's logged error, or else to one of its own."""
     homes: dict[str, _Group] = {}
     for cell in cells:
@@ -130,7 +130,7 @@ def _add_jobs(groups: _Groups, cells: Sequence[Cell]) -> None:
                 for group in groups.by_cause.values()
                 if any(error.service == cell.example.worker and cell.state in error.states for error in group.errors)
             )
-            homes[queue] = next(logged, None) or groups.of(_reason_of_error(cell, cells))
+            homes[queue] = next(logged, None) or groups.of(_reason_of_error(cell, cells, reasons))
             homes[queue].jobs.append(cell)
         homes[queue].states.add(cell.state)
 
@@ -186,35 +186,18 @@ def _mirror_of(cell: Cell, error: ServiceError, failed: Sequence[Cell]) -> Cell 
     return next((each for each in alike if without_ids(each.example.text) != without_ids(error.line)), None)
 
 
-def _reason_of_error(cell: Cell, failed: Sequence[Cell]) -> Reason:
+def _reason_of_error(cell: Cell, failed: Sequence[Cell], reasons: Reasons) -> Reason:
     """`cell` is the first of a logged error, a crash or a failing queue."""
-    version, is_of_job = cell.example.version, cell.subject.is_worker
-    if version and shows_wrong_schema(cell.example.text):
-        return Reason(SkewCause.MIGRATION if version == "old" else SkewCause.NEW_VERSION)
-    match cell.state:
-        case State.MIGRATED:
-            return Reason(SkewCause.MIGRATION)
-        case State.NEW if version or not is_of_job:
-            return Reason(SkewCause.NEW_VERSION)
-        # An unchanged worker that fails the new version's jobs is a mix too, and the state `old` is its control.
-        case State.NEW if any(each.state is State.NEW and each.subject.aspect is Aspect.JOB for each in failed):
-            return Reason(SkewCause.SERVICES)
-        case State.ROLLED_BACK:
-            return Reason(SkewCause.NEW_DATA)
-        case State.OLD_WEB if not is_of_job and version != "new":
-            return Reason(SkewCause.NEW_DATA)
-    return of_mix(cell)
-
-
-def _as_observed(group: _Group) -> SkewCause:
-    """Only a failed request shows that the new version returns errors."""
-    if group.reason.cause is not SkewCause.NEW_VERSION or group.failures:
-        return group.reason.cause
-    return SkewCause.NEW_JOBS if group.jobs else SkewCause.NEW_ERRORS
+    is_of_kept_worker = cell.state is State.NEW and cell.subject.is_worker and not cell.example.version
+    if not is_of_kept_worker:
+        return reasons.by_pattern([cell])
+    # An unchanged worker that fails the new version's jobs is a mix too, and the state `old` is its control.
+    has_failed_jobs = any(each.state is State.NEW and each.subject.aspect is Aspect.JOB for each in failed)
+    return Reason(SkewCause.SERVICES) if has_failed_jobs else unexplained(cell)
 
 
 def _problem(group: _Group) -> SweepProblem:
-    cause = _as_observed(group)
+    cause = as_observed(group.reason.cause, has_requests=bool(group.failures), has_jobs=bool(group.jobs))
     reason = group.reason
     return SweepProblem(
         cause=CODES[cause],

@@ -3,6 +3,9 @@
 Failures are repeated until their rate is clear, so the test is Wald's sequential probability ratio test, which stays
 valid however often it is consulted. It tests the control's failure rate against the rate midway to 100%.
 The repetitions are limited, so the test may end undecided. Such a cell has not passed.
+
+Wald's test takes the control's rate as known. It is not known if the control has failed too, nor for a team's tests,
+which may be flaky at any rate. Fisher's exact test must then also separate the state from the control.
 """
 
 from __future__ import annotations
@@ -31,6 +34,10 @@ _MIN_USUAL_RATE = 0.05
 """The lowest failure rate assumed for the control, which has too few attempts to show a lower one."""
 _SETTLED_RATIO = 0.25  # one failure reaches it after six successes
 FISHER_LEVEL = 0.01
+_SUITES = (Visitor.SUITE, Visitor.NEW_SUITE)
+_MIN_SUITE_CONTROLS = 5
+"""A shorter control counts as this long, so five failures in a row confirm a test that has no further control."""
+MAX_REPETITIONS = 20
 DECISIVE_LOG_RATIO = math.log(1 / _LEVEL_PER_STATE)
 """Decides one subject: three failures in a row reach it, and eight successes its negative."""
 _Key = tuple[Aspect, str, str]
@@ -79,10 +86,13 @@ class _Trial:
     samples: int = 0
     has_risen: bool = False
     is_confirmed: bool = False
+    excuse: str = ""
 
     def add(self, row: Row, attempts: int, subjects: int) -> None:
         """Add a row. The counts include only the rows so far, so that no later row revokes a decision."""
         self.failures += row.failures
+        if row.weight is Weight.EXCUSE:
+            self.excuse = row.example.text
         if row.weight is Weight.PROOF and not self.control.part:
             self.is_confirmed = True
         if row.weight is not Weight.SAMPLE:
@@ -91,12 +101,15 @@ class _Trial:
         attempts = max(attempts, self.samples)
         if self.log_ratio(attempts) >= math.log(subjects / _LEVEL_PER_STATE):
             self.has_risen = True
-            self.is_confirmed |= not self.control.part or self.exceeds_control(attempts)
+            is_rate_known = not self.control.part and row.subject.visitor not in _SUITES
+            self.is_confirmed |= is_rate_known or self.exceeds_control(attempts)
 
     def exceeds_control(self, attempts: int) -> bool:
-        """Wald's test treats the control's rate as exact. Fisher's allows for its few attempts."""
         part, total = self.control
-        return is_significant(self.samples, max(attempts, self.samples), total, part, FISHER_LEVEL)
+        attempts = max(attempts, self.samples)
+        if self.first.subject.visitor in _SUITES:
+            return is_significant(self.samples, attempts, max(total, _MIN_SUITE_CONTROLS), part, _LEVEL_PER_STATE)
+        return is_significant(self.samples, attempts, total, part, FISHER_LEVEL)
 
     def is_undecided(self, attempts: int) -> bool:
         # The control's own rate would stay undecided for long, so a known failure is open only while it looks worse.
@@ -113,6 +126,19 @@ def log_ratio(failures: int, attempts: int, usual: float) -> float:
     usual = max(usual, _MIN_USUAL_RATE)
     broken = (1 + usual) / 2
     return failures * math.log(broken / usual) + (attempts - failures) * math.log(1 / 2)
+
+
+def is_decisive(cell: Cell) -> bool:
+    """Whether a symptom has recurred so often that only the control can still clear it."""
+    return cell.judgment is Judgment.FAILED or log_ratio(cell.failures, cell.attempts, 0.0) >= DECISIVE_LOG_RATIO
+
+
+def has_recurred(failures: int, attempts: int, subjects: int) -> bool | None:
+    """Decide the attempts on one of several subjects, whose control has no failure. Return None if more are needed."""
+    ratio = log_ratio(failures, attempts, 0.0)
+    if ratio >= math.log(subjects / _LEVEL_PER_STATE):
+        return True
+    return None if failures and ratio > math.log(_SETTLED_RATIO) else False
 
 
 def judge(rows: Sequence[Row]) -> list[Cell]:
@@ -132,11 +158,13 @@ def judge(rows: Sequence[Row]) -> list[Cell]:
         for row in own:
             attempts[row.subject] += row.attempts
             failures[row.subject] += row.failures
-            if row.weight is Weight.GAP or (row.failures and state is not State.OLD):
+            if row.weight in (Weight.GAP, Weight.EXCUSE) or (row.failures and state is not State.OLD):
                 trial = trials.setdefault((row.subject, row.symptom), _Trial(row, control.share_for(row)))
                 trial.add(row, attempts[row.subject], len(attempts))
         masked = without_mix - confirmed if state.is_mix else set()
-        confirmed |= {_key(trial.first) for trial in trials.values() if trial.is_confirmed} - masked
+        confirmed |= {
+            _key(trial.first) for trial in trials.values() if trial.is_confirmed and not trial.excuse
+        } - masked
         for trial in trials.values():
             cells.append(_cell(trial, attempts[trial.first.subject], confirmed, masked))
         for subject, count in attempts.items():
@@ -171,7 +199,7 @@ def _judgment(trial: _Trial, attempts: int, confirmed: set[_Key]) -> Judgment:
 def _cell(trial: _Trial, attempts: int, confirmed: set[_Key], masked: set[_Key]) -> Cell:
     """Judge one trial. `confirmed` are the failures up to this state; `masked` are failures that a mix inherited."""
     row = trial.first
-    is_testable = row.weight is not Weight.GAP and _key(row) not in masked
+    is_testable = row.weight is not Weight.GAP and not trial.excuse and _key(row) not in masked
     judgment = _judgment(trial, attempts, confirmed) if is_testable else Judgment.UNTESTED
     return Cell(
         state=row.state,
@@ -184,4 +212,5 @@ def _cell(trial: _Trial, attempts: int, confirmed: set[_Key], masked: set[_Key])
         control_attempts=trial.control.total,
         control_failures=trial.control.part,
         is_open=is_testable and judgment is not Judgment.FAILED and trial.is_undecided(attempts),
+        doubt=trial.excuse,
     )

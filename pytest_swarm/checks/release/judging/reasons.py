@@ -28,20 +28,16 @@ from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.causes.known_errors import cause_of_error
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.log_errors import shows_missing_schema
+from pytest_swarm.checks.release.judging.causes import Patterns, cause_of, of_old_client
 from pytest_swarm.checks.release.judging.experiment_decisions import Dependence, Inference, Question, conclude
 from pytest_swarm.verdict.wording import listed
 from swarm_loadgen.sweep.messages import START, start_of
 
 _OPEN = (SkewCause.NEW_VERSION, SkewCause.OLD_DATA, SkewCause.OLD_USERS, SkewCause.OLD_SESSIONS)
 """The sweeps have too few new users to show that those are spared."""
-_ANY_USER = (Visitor.NEW, Visitor.GENERATED)
-"""The failures of these do not show that an earlier session matters."""
 _IN_A_SPAN = {
-    State.OLD_TO_NEW: (SkewCause.OLD_PAGE, "{what} fails on the new version after a page or response of the old one"),
-    State.NEW_TO_OLD: (
-        SkewCause.NEW_REQUEST,
-        "{what} fails on the old version after a page or response of the new one",
-    ),
+    SkewCause.OLD_PAGE: "{what} fails on the new version after a page or response of the old one",
+    SkewCause.NEW_REQUEST: "{what} fails on the old version after a page or response of the new one",
 }
 
 
@@ -82,10 +78,7 @@ def open_questions(cells: Sequence[Cell], early: Collection[str] = ()) -> list[Q
     return list(questions.values())
 
 
-def of_mix(cell: Cell) -> Reason:
-    """Different versions are the cause only if the mix's control has passed."""
-    if cell.state.is_mix and not cell.doubt:
-        return Reason(SkewCause.SERVICES)
+def unexplained(cell: Cell) -> Reason:
     what = _what(cell) or cell.example.worker or cell.subject.name
     verb = "logs a new error" if cell.subject.aspect is Aspect.LOG else "fails"
     title = f"{what} {verb} {cell.state.description}, and the run does not show why"
@@ -99,6 +92,7 @@ class Reasons:
         self._cells = cells
         self._failing = [cell for cell in cells if cell.judgment in (Judgment.FAILED, Judgment.SUSPECT)]
         self._investigation = investigation
+        self._patterns = Patterns(cells)
 
     def of(self, cell: Cell) -> Reason:
         """Return the reason of a failure. `cell` is of its first state."""
@@ -108,6 +102,12 @@ class Reasons:
         if 4 * cell.failures < 3 * cell.attempts:
             return reason._replace(seen=(*reason.seen, f"{cell.what}: {cell.rates}"))
         return reason
+
+    def by_pattern(self, failed: Sequence[Cell]) -> Reason:
+        """Return what the states of one failure say. Different versions are the cause only if a control has passed."""
+        cause = cause_of(self._patterns.of(failed))
+        is_in_doubt = failed[0].doubt and cause in (SkewCause.SERVICES, *_IN_A_SPAN)
+        return unexplained(failed[0]) if is_in_doubt or cause is SkewCause.UNKNOWN else Reason(cause)
 
     def key_of(self, cell: Cell) -> FailureKey:
         """Return what an experiment counts. A route with a random name recurs only as a failure of its task."""
@@ -135,27 +135,18 @@ class Reasons:
         return None
 
     def _by_state(self, cell: Cell) -> Reason:
-        hits_new_users = any(other.subject.visitor in _ANY_USER for other in self._same_as(cell, cell.state))
-        match cell.state:
-            case State.MIGRATED if not self._same_as(cell, State.NEW):
-                return Reason(SkewCause.MIGRATION)
-            case State.MIGRATED if hits_new_users:
-                return Reason(SkewCause.MIGRATION_OF_BOTH)
-            case State.MIGRATED:
-                has_lost_rows = any(other.subject.aspect is Aspect.TABLE for other in self._in(cell.state))
-                return Reason(SkewCause.DATA_LOST, proof=self._proof_by_users(cell), has_fix=has_lost_rows)
-            case State.NEW:
-                return self._on_new_version(cell)
-            case State.OLD_WEB | State.ROLLED_BACK:
-                is_of_session = cell.example.is_denied and not hits_new_users
-                return Reason(SkewCause.NEW_SESSIONS if is_of_session else SkewCause.NEW_DATA)
-            case State.OLD_TO_NEW | State.NEW_TO_OLD if not cell.doubt:
-                cause, title = _IN_A_SPAN[cell.state]
-                proof = (
-                    f"failed {cell.failures} of {cell.attempts} times in such a task, and works on one version alone"
-                )
-                return Reason(cause, title.format(what=_what(cell)), proof=proof)
-        return of_mix(cell)
+        if cell.state is State.NEW:
+            return self._on_new_version(cell)
+        states = list(dict.fromkeys(other.state for other in self._failing))
+        later = [other for state in states[states.index(cell.state) :] for other in self._same_as(cell, state)]
+        reason = self.by_pattern([cell, *later])
+        if reason.cause is SkewCause.DATA_LOST:
+            has_lost_rows = any(other.subject.aspect is Aspect.TABLE for other in self._in(cell.state))
+            return reason._replace(proof=self._proof_by_users(cell), has_fix=has_lost_rows)
+        if reason.cause in _IN_A_SPAN:
+            proof = f"failed {cell.failures} of {cell.attempts} times in such a task, and works on one version alone"
+            return reason._replace(title=_IN_A_SPAN[reason.cause].format(what=_what(cell)), proof=proof)
+        return reason
 
     def _on_new_version(self, cell: Cell) -> Reason:
         conclusion = conclude(self.key_of(cell), self._investigation)
@@ -165,7 +156,7 @@ class Reasons:
         if self._spares_new_users(cell):
             return self._of_returning_users(cell)._replace(seen=folders)
         if all(other.subject.is_of_old_file for other in self._same_as(cell, State.NEW)):
-            return _of_old_client(cell)
+            return Reason(of_old_client(cell.example))
         tried = _tried(conclusion)
         if conclusion.cure:
             return _of_parts(cell, conclusion)._replace(tried=tried)
@@ -274,13 +265,6 @@ class Reasons:
         own = [cell for cell in self._cells if cell.state is state and cell.subject.visitor is visitor]
         routes = [cell for cell in own if cell.subject.aspect is Aspect.STATUS and not cell.symptom]
         return [cell for cell in routes if cell.attempts > failures[cell.subject]]
-
-
-def _of_old_client(cell: Cell) -> Reason:
-    """The new Locust file does not fail in this way, so the client is what differs."""
-    if cell.example.location:
-        return Reason(SkewCause.CHANGED_RESPONSE)
-    return Reason(SkewCause.CHANGED_REQUEST if 400 <= cell.example.status < 500 else SkewCause.CRASHING_REQUEST)
 
 
 def _of_other_task(cell: Cell, conclusion: Inference, folders: tuple[str, ...]) -> Reason:

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from pytest_swarm.analysis.audits.release.combinations import Combination
-from pytest_swarm.checks.release.judging.evidence import VersionAge
+from pytest_swarm.checks.release.judging.symptoms import VersionAge
 from pytest_swarm.checks.release.plan import ReleaseStage, needs_copy, stage_of
 from pytest_swarm.checks.release.stages.backend import Backend, Copy
 from pytest_swarm.stack.client.versions import START_SECONDS, CopyFailed, Probe, Version, wait_until_serving

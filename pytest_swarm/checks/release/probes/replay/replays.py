@@ -9,9 +9,9 @@ from collections.abc import Iterator, Sequence
 from http import HTTPStatus
 
 from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
+from pytest_swarm.analysis.audits.release.observations import Visitor
 from pytest_swarm.analysis.audits.release.replay import Notice, ReplayCode
-from pytest_swarm.checks.release.judging.evidence import Occurrence, SkewSymptom, SymptomKind, Symptoms, VersionAge
-from pytest_swarm.checks.release.judging.tally import Tally
+from pytest_swarm.checks.release.judging.symptoms import Occurrence, SkewSymptom, Symptoms, VersionAge
 from pytest_swarm.checks.release.observers.logged_errors import log_delay, logged_during, logged_errors, with_effects
 from pytest_swarm.checks.release.plan import needs_copy
 from pytest_swarm.checks.release.probes.replay.control import around_writes, establish_control
@@ -21,6 +21,7 @@ from pytest_swarm.checks.release.probes.replay.replayer import Attempt, Replayer
 from pytest_swarm.checks.release.probes.replay.stable_reads import Read
 from pytest_swarm.checks.release.probes.replay.statuses import UNKNOWN_ADDRESS
 from pytest_swarm.checks.release.probes.replay.steps import ReplayStep
+from pytest_swarm.checks.release.probes.symptom_rows import SymptomRows
 from pytest_swarm.checks.release.stages.stages import Pair, Stages
 from pytest_swarm.runtime import clock
 from pytest_swarm.stack.client.messages import Request
@@ -32,7 +33,7 @@ _NAMES_SHOWN = 3
 class Replays:
     """Replays a recording, beginning with a control. Raises NothingRecorded if too little of it repeats there."""
 
-    def __init__(self, replayer: Replayer, stages: Stages, tally: Tally, *, can_log_in: bool) -> None:
+    def __init__(self, replayer: Replayer, stages: Stages, rows: SymptomRows, *, can_log_in: bool) -> None:
         self.control = establish_control(replayer, list(replayer.expected), stages.live().send, can_log_in=can_log_in)
         if problem := control_problem(self.control, replayer.mask):
             raise NothingRecorded(ReplayCode[problem.code](**problem.params).message)
@@ -43,7 +44,7 @@ class Replays:
         self._corrected: set[tuple[ReplayStep, int]] = set()
         self._replayer = replayer
         self._stages = stages
-        self._tally = tally
+        self._rows = rows
         self._on_copies = self._split = self.control.steps
         self._on_new: list[Attempt] = []
 
@@ -86,10 +87,10 @@ class Replays:
         self.matrix.remember(alone)
         confirmed = [attempt for attempt in alone if attempt.step in works]
         found = self._symptoms(confirmed, Combination.OLD, Pair(twin, twin), started)
-        return {symptom: found[symptom] for symptom in found if symptom.kind is SymptomKind.ROUTE}
+        return {symptom: found[symptom] for symptom in found if not symptom.is_logged}
 
-    def run(self, combination: Combination, pair: Pair, limit: int) -> None:
-        """Judge one combination. If only a log shows a failure, replay it up to `limit` times."""
+    def run(self, combination: Combination, pair: Pair) -> None:
+        """Judge one combination. If only a log shows a failure, the replay is repeated."""
         started = clock.now()
         attempts = self._replay(combination, pair)
         rejected = {attempt.step for attempt in attempts if not attempt.is_good and 0 < attempt.response.status < 500}
@@ -117,7 +118,10 @@ class Replays:
             return self._symptoms((), combination, pair, since)
 
         found = self._symptoms(attempts, combination, pair, started)
-        self._tally.add(combination, self._tally.recurring(combination, found, again, limit=limit))
+        judged = (attempt.step for attempt in attempts if attempt.judgement.outcome is not Outcome.SKIPPED)
+        seen = {SkewSymptom.route(" ".join(step.name)) for step in judged}
+        self._rows.repeat(combination, found, again, Visitor.NEW, seen)
+        self._rows.add_handled(combination, found)
 
     def _replay(self, combination: Combination, pair: Pair) -> list[Attempt]:
         steps = self._split if combination.is_split else self._on_copies
@@ -158,14 +162,15 @@ class Replays:
                 is_other = last_write is not None and last_write.receiver != attempt.receiver
                 is_gone = response.status in UNKNOWN_ADDRESS and combination is Combination.NEW
                 found[symptom] = Occurrence(
-                    message=self.matrix.masked(attempt.judgement.detail),
-                    age=ages[attempt.receiver],
+                    text=self.matrix.masked(attempt.judgement.detail),
+                    route=symptom.name,
+                    version=ages[attempt.receiver].version,
                     status=response.status,
                     exception=logged_during(logs, response, ages[attempt.receiver], redact)
                     or redact(attempt.judgement.message),
                     after=" ".join(last_write.step.name) if last_write and is_other else "",
                     is_unknown_address=attempt.judgement.is_unknown_address or is_gone,
-                    is_signed_out=attempt.judgement.is_signed_out,
+                    is_denied=attempt.judgement.is_signed_out,
                     is_login=attempt.step.is_login,
                     is_certain=True,
                 )

@@ -9,9 +9,10 @@ from http import HTTPStatus
 from typing import NamedTuple
 
 from pytest_swarm.analysis.audits.release.combinations import Combination
+from pytest_swarm.analysis.audits.release.observations import Weight
 from pytest_swarm.analysis.audits.release.skew import OldReads
-from pytest_swarm.checks.release.judging.evidence import Occurrence, SkewSymptom, Symptoms, VersionAge, without
-from pytest_swarm.checks.release.judging.tally import ALONE_TIMES, Tally
+from pytest_swarm.checks.release.judging.judge import MAX_REPETITIONS, has_recurred
+from pytest_swarm.checks.release.judging.symptoms import Occurrence, SkewSymptom, Symptoms, VersionAge
 from pytest_swarm.checks.release.observers.logged_errors import (
     Redact,
     log_delay,
@@ -24,6 +25,7 @@ from pytest_swarm.checks.release.probes.replay.destructive import deleted_path, 
 from pytest_swarm.checks.release.probes.replay.replayer import in_time
 from pytest_swarm.checks.release.probes.replay.stable_reads import MAX_READS, Read, may_have_expired, sample
 from pytest_swarm.checks.release.probes.replay.steps import mask_of
+from pytest_swarm.checks.release.probes.symptom_rows import SymptomRows
 from pytest_swarm.checks.release.stages.backend import Backend
 from pytest_swarm.checks.release.stages.stages import Pair
 from pytest_swarm.runtime import clock
@@ -58,9 +60,9 @@ class StoredData:
     read just before the migration, or on the other version at the same time.
     """
 
-    def __init__(self, backend: Backend, tally: Tally, *, status_only: bool) -> None:
+    def __init__(self, backend: Backend, rows: SymptomRows, *, status_only: bool) -> None:
         self._backend = backend
-        self._tally = tally
+        self._rows = rows
         self._status_only = status_only
         self._stable: list[Read] = []
         self._shared: set[str] = set()
@@ -114,13 +116,11 @@ class StoredData:
         time.sleep(log_delay(Combination.OLD, self._backend.layout))
         logs = self._backend.logs(started)
         transient = self._symptoms(self._transient, logs)
-        self._tally.ignore(combination, transient)
+        self._rows.add(combination, transient, Weight.HINT)
         found = self._symptoms(failures.values(), logs, is_of_old_data=True)
         logged = logged_errors(logs, self._redaction()) if combination is Combination.OLD else {}
         errors = with_effects({**transient, **found, **logged}, self._backend.layout)
-        unexcused = without(errors, self._tally.excused)
-        handled = {symptom: error for symptom, error in unexcused.items() if error.may_be_handled}
-        self._tally.without_recovered(combination, handled)
+        self._rows.add_handled(combination, errors)
         return {**found, **{symptom: error for symptom, error in errors.items() if error.is_certain}}
 
     def before_deletion(self, deletion: Request, recent: Sequence[Read], writer: VersionAge, pair: Pair) -> None:
@@ -163,17 +163,23 @@ class StoredData:
         self, read: Read, reader: VersionAge, pair: Pair, *, counts_rejections: bool = True
     ) -> _FailedRead | None:
         """Return a failure that recurs."""
-        failure = None
+        failures = []
+        has_failed = False
         mask = mask_of(self._backend.confidential, [read.request])
-        for _ in in_time(range(ALONE_TIMES), _CONFIRMING_SECONDS):
+        for attempts in in_time(range(1, MAX_REPETITIONS + 2), _CONFIRMING_SECONDS):
             response = pair.of(reader).send(read.request)
-            if (judgement := read.failure(response, mask, status_only=self._status_only)) is None:
-                self._transient += [failure] if failure else []
-                return None
-            failure = _FailedRead(read, reader, response, judgement)
-            if failure.is_rejection and not counts_rejections:
-                return None
-        return failure
+            if judgement := read.failure(response, mask, status_only=self._status_only):
+                failures.append(_FailedRead(read, reader, response, judgement))
+                if failures[-1].is_rejection and not counts_rejections:
+                    return None
+            decision = has_recurred(len(failures), attempts, MAX_READS)
+            has_failed = decision or len(failures) == attempts  # a read that hangs uses up the time
+            if decision is not None:
+                break
+        if has_failed:
+            return failures[-1]
+        self._transient += failures[-1:]
+        return None
 
     def _symptoms(
         self, failures: Iterable[_FailedRead], logs: Sequence[ServiceLine], *, is_of_old_data: bool = False
@@ -181,11 +187,12 @@ class StoredData:
         redact = self._redaction()
         return {
             SkewSymptom.route(read.name): Occurrence(
-                message=redact(judgement.detail),
-                age=reader,
+                text=redact(judgement.detail),
+                route=read.name,
+                version=reader.version,
                 status=response.status,
                 exception=logged_during(logs, response, reader, redact),
-                is_signed_out=judgement.is_signed_out,
+                is_denied=judgement.is_signed_out,
                 is_of_old_data=is_of_old_data,
             )
             for read, reader, response, judgement in failures

@@ -2,12 +2,20 @@
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Collection
 
+from msgspec.structs import replace
+
 from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
-from pytest_swarm.checks.release.judging.evidence import Occurrence, SkewSymptom, Symptoms, VersionAge, tests_of
-from pytest_swarm.checks.release.judging.tally import TOGETHER_TIMES, Tally
+from pytest_swarm.analysis.audits.release.observations import Visitor, Weight
+from pytest_swarm.checks.release.judging.symptoms import (
+    Occurrence,
+    SkewSymptom,
+    Symptoms,
+    VersionAge,
+    tests_of,
+    without,
+)
 from pytest_swarm.checks.release.probes.replay.control import establish_control
 from pytest_swarm.checks.release.probes.replay.replayer import Replayer, ReplayRouting
 from pytest_swarm.checks.release.probes.replay.steps import steps_of
@@ -20,14 +28,14 @@ from pytest_swarm.checks.release.stages.stages import Pair
 class OtherClients:
     """Tests each version with the other one's clients. This follows the old tests, because it may leave data behind."""
 
-    def __init__(self, intent: Intent, reference: Reference, tally: Tally, pair: Pair) -> None:
+    def __init__(self, intent: Intent, reference: Reference, pair: Pair) -> None:
         self.rejected: dict[str, str] = {}
         """How the old version rejects the new version's requests, by route."""
         self.unjudged: set[str] = set()
         """The tests and routes that do not repeat on their own version."""
         self._intent = intent
         self._reference = reference
-        self._tally = tally
+        self._rows = reference.rows
         self._pair = pair
 
     def replay_outdated(self) -> None:
@@ -38,12 +46,14 @@ class OtherClients:
         recorded = reference.recorded
         outdated = self._intent.outdated
         own = [served for served in recorded.served if not recorded.senders_of(served).isdisjoint(outdated)]
+        on_new = {symptom: own.get(Combination.NEW) for symptom, own in self._rows.failures().items()}
+        failed = {symptom for symptom, failure in on_new.items() if failure and not failure.is_of_old_data}
         unsent = {
             served.request: served
             for name in self._intent.outdated
             for served in recorded.requests[name]
             if served.result.is_good and not baseline.has_accepted(VersionAge.NEW, name, served)
-            if Combination.NEW not in self._failed_on_fresh_data(baseline.name_of(served))
+            if SkewSymptom.route(baseline.name_of(served)) not in failed
         }
         if not unsent:
             return
@@ -55,18 +65,16 @@ class OtherClients:
         self.unjudged |= {baseline.name_of(unsent[step.request]) for step in control.excluded if step.request in unsent}
         for attempt in replayer.replay(control.steps, ReplayRouting(new.send, new.send, {new.send: old.send})):
             if attempt.judgement.outcome is Outcome.FAILED and (served := unsent.get(attempt.step.request)):
+                route = baseline.name_of(served)
                 evidence = Occurrence(
-                    message=mask(attempt.judgement.detail),
-                    age=VersionAge.NEW,
+                    text=mask(attempt.judgement.detail),
+                    route=route,
+                    version="new",
                     status=attempt.response.status,
                     tests=recorded.senders_of(served),
                     is_foreign=True,
                 )
-                self._tally.add(Combination.NEW, {SkewSymptom.route(baseline.name_of(served)): evidence})
-
-    def _failed_on_fresh_data(self, route: str) -> set[Combination]:
-        occurrences = self._tally.failures.get(SkewSymptom.route(route), {})
-        return {combination for combination in occurrences if not occurrences[combination].is_of_old_data}
+                self._rows.add(Combination.NEW, {SkewSymptom.route(route): evidence}, Weight.PROOF)
 
     def run_new_tests(self) -> None:
         """Run the new and changed tests on the old version. Only their requests and jobs count there."""
@@ -93,18 +101,17 @@ class OtherClients:
     def _judge_jobs(self, names: Collection[str]) -> None:
         """Count the errors that old workers log during the new tests, which may queue jobs that they cannot run."""
         intent = self._intent
-        tally = self._tally
         workers = self._intent.trials.backend.layout.workers
 
         def errors(trial: Trial) -> Symptoms:
             found = intent.examine(trial, intent.on_new).symptoms(())
-            of_workers = (symptom for symptom in found if found[symptom].service in workers)
-            return {symptom: found[symptom] for symptom in of_workers if found[symptom].age is VersionAge.OLD}
+            of_workers = (symptom for symptom in found if symptom.is_logged and symptom.name in workers)
+            return {symptom: found[symptom] for symptom in of_workers if found[symptom].version == "old"}
 
         def again(_: Symptoms) -> Symptoms:
             return errors(intent.trials.run(Combination.NEW, self._pair, names, with_logs=True))
 
-        tally.add(Combination.NEW, tally.recurring(Combination.NEW, errors(intent.on_new), again, (), TOGETHER_TIMES))
+        self._rows.repeat(Combination.NEW, errors(intent.on_new), again, Visitor.NEW_SUITE)
 
     def _judge(self, routing: Combination, trial: Trial, control: Trial, names: Collection[str]) -> None:
         def again(doubtful: Symptoms) -> Symptoms:
@@ -114,10 +121,10 @@ class OtherClients:
         found = self._setbacks(trial, control, names)
         unjudged = self._reference.unjudged(routing)
         if routing is Combination.OLD or (routing is Combination.OLD_WRITES and not unjudged):
-            self.rejected |= {symptom.name: found[symptom].message for symptom in found if found[symptom].is_rejection}
+            self.rejected |= {symptom.name: found[symptom].text for symptom in found if found[symptom].is_rejection}
         errors = {symptom: occurrence for symptom, occurrence in found.items() if not occurrence.is_rejection}
         combination = routing if routing is Combination.NEW_WRITES else Combination.NEW_TESTS
-        self._tally.add(combination, self._tally.recurring(combination, errors, again, unjudged, TOGETHER_TIMES))
+        self._rows.repeat(combination, without(errors, unjudged), again, Visitor.NEW_SUITE)
 
     def _setbacks(self, trial: Trial, control: Trial, names: Collection[str]) -> Symptoms:
         """Return the first request of each test that the new version accepts, and an old route does not."""
@@ -130,7 +137,7 @@ class OtherClients:
                 evidence = examination.of_request(served)
                 is_excused = evidence.is_unknown_address or baseline.has_errors(baseline.name_of(served))
                 if served.age is VersionAge.OLD and not is_excused:
-                    evidence = dataclasses.replace(evidence, message=f"returns {served.result}")
+                    evidence = replace(evidence, text=f"returns {served.result}")
                     found[SkewSymptom.route(baseline.name_beside(served, control.served))] = evidence
                 if served.request.is_write or not evidence.is_unknown_address:
                     break  # later failures may be consequences

@@ -7,20 +7,19 @@ import itertools
 from collections.abc import Callable, Collection, Hashable, Mapping
 
 from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
+from pytest_swarm.analysis.audits.release.observations import Aspect
 from pytest_swarm.analysis.audits.release.skew import WHOLE_COMMAND
-from pytest_swarm.checks.release.judging.evidence import (
+from pytest_swarm.checks.release.judging.symptoms import (
     Occurrence,
     SkewSymptom,
-    SymptomKind,
     Symptoms,
     VersionAge,
     tests_of,
     without,
 )
-from pytest_swarm.checks.release.judging.tally import Tally
 from pytest_swarm.checks.release.probes.replay.destructive import is_destructive
+from pytest_swarm.checks.release.probes.suite.examination import Examination
 from pytest_swarm.checks.release.probes.suite.reference import Reference
-from pytest_swarm.checks.release.probes.suite.symptoms import Examination
 from pytest_swarm.checks.release.probes.suite.traffic import RouteBaseline
 from pytest_swarm.checks.release.probes.suite.trials import Selection, Trial
 from pytest_swarm.checks.release.stages.runner.junit_results import Case
@@ -33,16 +32,17 @@ _ALL_OLD = (Combination.OLD, Combination.OLD_RESTARTED, Combination.ROLLED_BACK)
 class Intent:
     """Compares the old and the new *form* of each test by their requests and results. It compares no files."""
 
-    def __init__(self, reference: Reference, tally: Tally) -> None:
+    def __init__(self, reference: Reference) -> None:
         suite = Suite(reference.trials.suite.command, is_new=True, is_quiet=True)
         self.trials = dataclasses.replace(reference.trials, suite=suite, first=None, subset=None, before_deletion={})
         self.on_new = Trial({}, ())
         """The run of all new forms on the new version."""
         self.outdated: dict[str, Case | None] = {}
         """How each outdated test fails on the new version."""
+        self.all_new = Combination.NEW
+        """The combination in which no service is old."""
         self.waived: set[tuple[Combination, str]] = set()
         self._reference = reference
-        self._tally = tally
         self._pair: Pair | None = None
         self._reviewed: set[tuple[Combination, str]] = set()
 
@@ -58,8 +58,8 @@ class Intent:
         """Return the old tests that must run on the new version, because their new forms do not cover them."""
         reference = self._reference
         found = reference.examine(self.on_new).symptoms(())
-        unexcused = found.keys() - self._tally.excused
-        errors = {symptom: found[symptom] for symptom in unexcused if symptom.kind is not SymptomKind.TEST}
+        unexcused = found.keys() - reference.rows.excused
+        errors = {symptom: found[symptom] for symptom in unexcused if symptom.aspect is not Aspect.TEST}
         if (suspects := tests_of(errors)) is None:
             return None
         same = self.on_new.having(Outcome.PASSED) - self._beyond(reference.recorded, self.on_new) - set(suspects)
@@ -87,7 +87,7 @@ class Intent:
         outdated = [test for test in {**trial.cases, **self.outdated} if test in failing and test in self.outdated]
         for name in outdated:
             del kept[SkewSymptom.test(name)]
-            self.waived |= {(combination, name), (self._tally.all_new, name)}
+            self.waived |= {(combination, name), (self.all_new, name)}
             for served in examination.setbacks(name)[:1]:
                 kept.setdefault(SkewSymptom.route(reference.baseline.name_of(served)), examination.of_request(served))
         kept = self._without_consequences(kept, trial)
@@ -126,7 +126,7 @@ class Intent:
         kept = dict(found)
         for symptom, evidence in found.items():
             is_of_later = evidence.tests and evidence.tests <= later
-            if symptom.kind is SymptomKind.ROUTE and evidence.is_rejection and is_of_later:
+            if symptom.aspect is Aspect.STATUS and evidence.is_rejection and is_of_later:
                 del kept[symptom]
         return kept
 
@@ -134,7 +134,8 @@ class Intent:
         names = {test for test in failing - self.outdated.keys() if (combination, test) not in self._reviewed}
         self._reviewed |= {(combination, name) for name in names}
         if combination not in (Combination.NEW, Combination.UPDATED):
-            names = {name for name in names if SkewSymptom.test(name) not in self._tally.failures}
+            failures = self._reference.rows.failures()
+            names = {name for name in names if SkewSymptom.test(name) not in failures}
         if not names or (pair.old is pair.new and combination.reads_on_old):
             return
         if self._pair is None:  # --combinations has left out `new`
@@ -186,7 +187,7 @@ class Intent:
         changed = self.changed()
         of_new = self.examine(new, self.on_new).symptoms(())
         unchanged = (symptom for symptom in of_new if not of_new[symptom].tests & changed)
-        routes = {symptom: of_new[symptom] for symptom in unchanged if symptom.kind is SymptomKind.ROUTE}
+        routes = {symptom: of_new[symptom] for symptom in unchanged if symptom.aspect is Aspect.STATUS}
         failing = set() if combination.alternates else new.having(Outcome.FAILED).intersection(names)
         alone: Mapping[str, Case | None]
         if combination.reads_on_old:

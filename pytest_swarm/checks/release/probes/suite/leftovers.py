@@ -6,7 +6,7 @@ import functools
 from collections.abc import Hashable, Iterator, Sequence
 from urllib.parse import quote, unquote
 
-from pytest_swarm.checks.release.judging.evidence import VersionAge
+from pytest_swarm.checks.release.judging.symptoms import VersionAge
 from pytest_swarm.checks.release.probes.replay.issued import issued_by
 from pytest_swarm.checks.release.probes.replay.replayer import Send
 from pytest_swarm.checks.release.probes.suite.traffic import ServedExchange

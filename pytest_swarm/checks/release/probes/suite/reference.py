@@ -6,18 +6,21 @@ import dataclasses
 from collections.abc import Callable, Collection, Iterable
 
 from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
-from pytest_swarm.checks.release.judging.evidence import SkewSymptom, Symptoms, tests_of, without
-from pytest_swarm.checks.release.judging.tally import ALONE_TIMES, TOGETHER_TIMES, Tally
+from pytest_swarm.analysis.audits.release.observations import Visitor
+from pytest_swarm.checks.release.judging.symptoms import SkewSymptom, Symptoms, tests_of, without
 from pytest_swarm.checks.release.observers.logged_errors import logged_errors
 from pytest_swarm.checks.release.plan import needs_copy
 from pytest_swarm.checks.release.probes.replay.recording import MAX_EXCHANGES
-from pytest_swarm.checks.release.probes.suite.symptoms import Examination
+from pytest_swarm.checks.release.probes.suite.examination import Examination
 from pytest_swarm.checks.release.probes.suite.traffic import RouteBaseline
 from pytest_swarm.checks.release.probes.suite.trials import Selection, SuiteTrials, Trial
+from pytest_swarm.checks.release.probes.symptom_rows import SymptomRows
 from pytest_swarm.checks.release.stages.stages import Pair, Stages
 from pytest_swarm.stack.client.versions import CopyFailed, Version
 from swarm_loadgen.masking import Mask
 
+_CONTROL_RUNS = 3
+"""What fails this often in a row between two old tasks is not split between versions. The rest is flaky."""
 FreshStack = Callable[[], Stages]
 """Starts another stack with the old version and its own data. Raises CopyFailed."""
 
@@ -26,7 +29,7 @@ class Reference:
     """The recorded run, and further runs that confirm a failure: on a `fresh` stack, or else before the release."""
 
     def __init__(
-        self, trials: SuiteTrials, recorded: Trial, tally: Tally, mask: Mask, fresh: FreshStack | None
+        self, trials: SuiteTrials, recorded: Trial, rows: SymptomRows, mask: Mask, fresh: FreshStack | None
     ) -> None:
         self.trials = trials
         self.recorded = recorded
@@ -38,7 +41,7 @@ class Reference:
         self.fresh = fresh
         self.unavailable = ""
         """Why the fresh stack did not start."""
-        self._tally = tally
+        self.rows = rows
         self._stages: Stages | None = None
         self._repeats: dict[str, bool] = {}
         self._excuse(recorded)
@@ -47,7 +50,7 @@ class Reference:
     def counted(self) -> list[str]:
         """The tests that have passed in every run without the release."""
         names = (test for test in self.recorded.cases if self.trials.subset is None or test in self.trials.subset)
-        return [name for name in names if SkewSymptom.test(name) not in self._tally.excused]
+        return [name for name in names if SkewSymptom.test(name) not in self.rows.excused]
 
     @property
     def is_complete(self) -> bool:
@@ -61,10 +64,15 @@ class Reference:
 
     def note_not_repeating(self, tests: Collection[str]) -> None:
         self._repeats |= dict.fromkeys(tests, False)
-        self._tally.excused |= {SkewSymptom.test(test) for test in tests}
+        self.rows.add_control(failed=map(SkewSymptom.test, tests))
 
     def examine(self, trial: Trial) -> Examination:
         return Examination(trial, self.recorded, self.baseline, self.trials.mask)
+
+    def seen_in(self, trial: Trial) -> set[SkewSymptom]:
+        """Return the tests that ran, and their routes."""
+        tests = {SkewSymptom.test(test) for test in trial.cases.keys() - trial.having(Outcome.SKIPPED)}
+        return tests | {SkewSymptom.route(self.baseline.name_of(served)) for served in trial.served}
 
     def remember(self, trial: Trial) -> None:
         for name, case in trial.cases.items():
@@ -97,10 +105,10 @@ class Reference:
             if needs_copy(combination) and found.keys() - seen:
                 routing = combination if combination.is_split else Combination.NEW
                 self._compare_tasks(trials, Pair(alone.old, stages.twin()), [routing], only)
-            self._tally.excused |= logged_errors(stages.backend.logs(0.0)).keys()
+            self.rows.add_control(failed=logged_errors(stages.backend.logs(0.0)))
         except CopyFailed as error:
             self.unavailable = str(error)
-        return found.keys() & (seen | self._tally.excused | self.unjudged(combination))
+        return found.keys() & (seen | self.rows.excused | self.unjudged(combination))
 
     def unjudged(self, combination: Combination) -> set[SkewSymptom]:
         split = self.between_tasks if combination.is_split else set()
@@ -108,7 +116,7 @@ class Reference:
 
     def _in_context(self, trials: SuiteTrials, pair: Pair, only: Selection) -> Trial:
         trial = trials.run_in_context(
-            Combination.OLD, pair, only, lambda run: self._symptoms(run).keys() - self._tally.excused
+            Combination.OLD, pair, only, lambda run: self._symptoms(run).keys() - self.rows.excused
         )
         self.trials.is_ordered |= trials.is_ordered
         return trial
@@ -136,26 +144,36 @@ class Reference:
     def _excuse(self, trial: Trial) -> None:
         self.remember(trial)
         repeated = trial.having(Outcome.PASSED).intersection(self.recorded.cases)
-        self._tally.excused |= {SkewSymptom.test(test) for test in {*self._selected(trial), *trial.cases} - repeated}
+        failed = {*self._selected(trial), *trial.cases} - repeated
+        self.rows.add_control(self.seen_in(trial), map(SkewSymptom.test, failed))
 
     def _compare_tasks(self, trials: SuiteTrials, pair: Pair, routings: Iterable[Combination], only: Selection) -> None:
-        tally = Tally(self._tally.excused)
+        """Find what fails between two tasks of the old version, and what fails on the second one alone."""
+        seen = set[SkewSymptom]()
 
-        def recurring(routing: Combination, known: set[SkewSymptom], limit: int) -> Symptoms:
-            def observe(_: Symptoms) -> Symptoms:
-                self.remember(trial := trials.run(routing, pair, only, with_logs=routing is Combination.NEW))
-                return self._symptoms(trial)
+        def observe(routing: Combination) -> Symptoms:
+            self.remember(trial := trials.run(routing, pair, only, with_logs=routing is Combination.NEW))
+            seen.update(found := without(self._symptoms(trial), self.rows.excused))
+            return found
 
-            return tally.recurring(routing, observe({}), observe, known, limit)
-
-        between: set[SkewSymptom] = set()
+        between = set[SkewSymptom]()
         for routing in routings:
-            between.update(recurring(routing, between, TOGETHER_TIMES))
-        alone = recurring(Combination.NEW, set(), ALONE_TIMES) if between else {}
-        if alone:  # what now fails on the first task, too, has only stopped repeating
-            self._tally.excused |= alone.keys() & recurring(Combination.OLD, set(), 1).keys()
-        alone = without(alone, self._tally.excused)
+            constant = observe(routing).keys() - between
+            for _ in range(_CONTROL_RUNS - 1):
+                constant &= observe(routing).keys() if constant else set()
+            between |= constant
         self.between_tasks |= between
-        self.on_second_task |= alone.keys()
-        self._tally.excused |= tally.ignored.keys()
-        self._tally.add_second_task(alone, has_overlap=trials.backend.layout.has_overlap)
+        if between:
+            self._judge_second_task(observe, has_overlap=trials.backend.layout.has_overlap)
+        self.rows.add_control(failed=seen - self.between_tasks - self.on_second_task)
+
+    def _judge_second_task(self, observe: Callable[[Combination], Symptoms], *, has_overlap: bool) -> None:
+        rows = self.rows
+        first = observe(Combination.NEW)
+        rows.repeat(Combination.SECOND_TASK, first, lambda _: observe(Combination.NEW), Visitor.SUITE)
+        alone, _ = rows.needs_control(Combination.SECOND_TASK, first)
+        stopped = alone.keys() & observe(Combination.OLD).keys() if alone else set()
+        rows.excuse(Combination.SECOND_TASK, stopped, "it now fails on the first task, too")
+        rows.add_control(failed=stopped)
+        self.on_second_task |= alone.keys() - stopped
+        rows.excuse_on_second_task(alone, has_overlap=has_overlap)

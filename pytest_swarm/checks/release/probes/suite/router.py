@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable, Sequence
 
 from pytest_swarm.analysis.audits.release.combinations import Combination
-from pytest_swarm.checks.release.judging.evidence import VersionAge
+from pytest_swarm.checks.release.judging.symptoms import VersionAge
 from pytest_swarm.checks.release.probes.replay.destructive import is_destructive
 from pytest_swarm.checks.release.probes.replay.json_fields import fields_in
 from pytest_swarm.checks.release.probes.replay.recording import MAX_EXCHANGES

@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from http import HTTPStatus
 from typing import NamedTuple
 
-from pytest_swarm.checks.release.judging.evidence import VersionAge
+from pytest_swarm.checks.release.judging.symptoms import VersionAge
 from pytest_swarm.checks.release.probes.replay.fields import fields_of
 from pytest_swarm.checks.release.probes.replay.json_fields import Fields, gone, objects_in
 from pytest_swarm.checks.release.probes.replay.statuses import UNKNOWN_ADDRESS, ResponseStatus

@@ -9,10 +9,10 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
+from pytest_swarm.analysis.audits.release.observations import Weight
 from pytest_swarm.analysis.audits.release.replay import Notice, ReplayCode
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
-from pytest_swarm.checks.release.judging.evidence import VersionAge
-from pytest_swarm.checks.release.judging.tally import Tally
+from pytest_swarm.checks.release.judging.symptoms import VersionAge
 from pytest_swarm.checks.release.observers.logged_errors import logged_errors
 from pytest_swarm.checks.release.plan import Choices, plan
 from pytest_swarm.checks.release.probes.replay import as_load, asset_check
@@ -32,6 +32,7 @@ from pytest_swarm.checks.release.probes.suite.reference import FreshStack, Refer
 from pytest_swarm.checks.release.probes.suite.reruns import Reruns
 from pytest_swarm.checks.release.probes.suite.traffic import ServedExchange
 from pytest_swarm.checks.release.probes.suite.trials import Effort, SuiteTrials, Trial
+from pytest_swarm.checks.release.probes.symptom_rows import SymptomRows
 from pytest_swarm.checks.release.schedules.side_by_side.method_choice import MethodChoice, choose_methods
 from pytest_swarm.checks.release.stages.proxy import serving
 from pytest_swarm.checks.release.stages.runner.suite import Suite, SuiteRun
@@ -74,7 +75,7 @@ class SkewControl:
     send_load: Send
     """Sends a request of the load to the old version."""
     combinations: Sequence[Combination]
-    tally: Tally
+    rows: SymptomRows
     reference: Reference | None
     """The tests' results on the old version. None without tests, or outside a disposable stack."""
     intent: Intent | None
@@ -143,29 +144,29 @@ def establish(
     """Run the controls. `rate` is the load's rate, if the user has chosen it. Raises NothingRecorded."""
     backend = stages.backend
     old = stages.live()
-    tally = Tally(has_accepted=bool(choices.accept))
     started = clock.now()
     replayer, recording_notices = _replayer(visited.recorder, stages)
     replayer.status_only = workload.status_only
+    rows = SymptomRows(backend.layout, replayer.mask)
     steps = list(replayer.expected)
     if probe := _probe_among(steps):
         stages.probe = probe
     combinations = plan(backend.layout, choices, has_writes=any(step.is_write for step in steps))
-    reference = _reference(stages, visited, workload, tally, replayer.mask, resources or Resources())
-    intent = Intent(reference, tally) if reference and visited.sources.old_folder else None
+    reference = _reference(stages, visited, workload, rows, replayer.mask, resources or Resources())
+    intent = Intent(reference) if reference and visited.sources.old_folder else None
     choice = choose_methods(reference, old, choices, combinations, progress) if reference else _replay_only(visited)
-    reruns = Reruns(reference, intent, tally, replayer.mask) if reference and choice.reruns else None
-    replays, has_tried_replay, replay_notices = _replay_control(choice, visited, replayer, stages, tally, progress)
+    reruns = Reruns(reference, intent) if reference and choice.reruns else None
+    replays, has_tried_replay, replay_notices = _replay_control(choice, visited, replayer, stages, rows, progress)
 
     attempts, send = _load_requests(steps, reruns, replays, old.send)
     captured = as_load.capture(replayer, attempts, old.send)
     assets, asset_notices = _served_assets(list(visited.recorder.assets.values()), old.send, replayer.mask)
     stored = None
     if backend.layout.is_disposable:
-        stored = StoredData(backend, tally, status_only=workload.status_only)
-        assets = _compare_tasks(stages, stored, reruns, replays, tally, assets)
+        stored = StoredData(backend, rows, status_only=workload.status_only)
+        assets = _compare_tasks(stages, stored, reruns, replays, rows, assets)
         # The second task still has its log.
-        tally.excused |= logged_errors(backend.logs(started - visited.seconds)).keys()
+        rows.add_control(failed=logged_errors(backend.logs(started - visited.seconds)))
     _remove_second_task(stages, replayer, replays, old.send)
     # Verified after other logins, which may end the session of the load.
     routes = as_load.verified(replayer, captured, send)
@@ -174,7 +175,7 @@ def establish(
         workload=as_load.with_routes(workload, routes, rate, replayer.mask.values),
         send_load=send,
         combinations=combinations,
-        tally=tally,
+        rows=rows,
         reference=reference,
         intent=intent,
         reruns=reruns,
@@ -209,7 +210,7 @@ class _ReplayControl(NamedTuple):
 
 
 def _replay_control(
-    choice: MethodChoice, visited: Visit, replayer: Replayer, stages: Stages, tally: Tally, progress: Progress
+    choice: MethodChoice, visited: Visit, replayer: Replayer, stages: Stages, rows: SymptomRows, progress: Progress
 ) -> _ReplayControl:
     """Raises NothingRecorded, unless the reruns cover all sources."""
     is_required = bool(not choice.reruns or visited.sources.explore_seconds or visited.sources.has_visits)
@@ -217,7 +218,7 @@ def _replay_control(
         return _ReplayControl(None, was_tried=False)
     progress("replaying the recording on the old version")
     try:
-        replays = Replays(replayer, stages, tally, can_log_in=visited.recorder.scope.allow_writes)
+        replays = Replays(replayer, stages, rows, can_log_in=visited.recorder.scope.allow_writes)
     except NothingRecorded as error:
         if is_required:
             raise
@@ -264,7 +265,7 @@ def _replayer(recorder: Recorder, stages: Stages) -> tuple[Replayer, list[Notice
 
 
 def _reference(
-    stages: Stages, visited: Visit, workload: LoadSettings, tally: Tally, mask: Mask, resources: Resources
+    stages: Stages, visited: Visit, workload: LoadSettings, rows: SymptomRows, mask: Mask, resources: Resources
 ) -> Reference | None:
     if (run := visited.tests) is None or not stages.backend.layout.is_disposable:
         return None
@@ -278,7 +279,7 @@ def _reference(
     ]
     trials = SuiteTrials(suite, stages.backend, headers, sources.scope, resources.effort, Leftovers(served), run)
     trials.effort.add(run)
-    reference = Reference(trials, Trial({case.name: case for case in run.cases}, served), tally, mask, resources.fresh)
+    reference = Reference(trials, Trial({case.name: case for case in run.cases}, served), rows, mask, resources.fresh)
     reference.note_not_repeating(resources.not_repeating)
     return reference
 
@@ -328,7 +329,7 @@ def _compare_tasks(
     stored: StoredData,
     reruns: Reruns | None,
     replays: Replays | None,
-    tally: Tally,
+    rows: SymptomRows,
     assets: list[Request],
 ) -> list[Request]:
     """Run the methods across two tasks of the old version, if it can have two. Return the assets that all serve."""
@@ -343,7 +344,9 @@ def _compare_tasks(
         if reruns and not (reruns.reference.fresh and stages.was_reached(Combination.SECOND_TASK)):
             reruns.reference.compare_tasks(pair)
         if replays:
-            tally.add_second_task(replays.compare_tasks(pair), has_overlap=stages.backend.layout.has_overlap)
+            found = replays.compare_tasks(pair)
+            rows.add(Combination.SECOND_TASK, found, Weight.PROOF)
+            rows.excuse_on_second_task(found, has_overlap=stages.backend.layout.has_overlap)
         return asset_check.served(assets, pair.new.send)
     except CopyFailed as error:
         stages.why_no_copy = f"a second task of the old version did not start: {error}"

@@ -9,20 +9,18 @@ from msgspec import UNSET, structs
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome, worst
+from pytest_swarm.analysis.audits.release.observations import CANNOT_START, Aspect, Cell, Judgment
 from pytest_swarm.analysis.audits.release.proof import Exercised
 from pytest_swarm.analysis.audits.release.replay import (
     ExcludedRoute,
-    MissingAsset,
     Notice,
     ReplayAudit,
     ReplayCode,
-    RouteFailure,
     RouteResult,
 )
-from pytest_swarm.analysis.audits.release.skew import Method, SkewAudit, SkewProblem, TestResult
-from pytest_swarm.analysis.causes.skew_causes import SkewCause
-from pytest_swarm.checks.release.judging.evidence import Failures, SkewSymptom, SymptomKind, VersionAge
-from pytest_swarm.checks.release.judging.skew_diagnosis import failures_of_test, logged_error, problem_of, problems_of
+from pytest_swarm.analysis.audits.release.skew import Method, SkewAudit, TestResult
+from pytest_swarm.checks.release.judging.skew_views import with_failures
+from pytest_swarm.checks.release.judging.symptoms import SkewSymptom
 from pytest_swarm.checks.release.plan import Layout
 from pytest_swarm.checks.release.probes.replay.matrix import notice
 from pytest_swarm.checks.release.probes.suite.clients import OtherClients
@@ -44,9 +42,8 @@ class Coverage:
     untested: dict[Combination, str] = dataclasses.field(default_factory=dict)
     inapplicable: set[Combination] = dataclasses.field(default_factory=set)
     """Those of the untested combinations that the release does not pass through."""
-    restart_failure: str = ""
+    cannot_restart: bool = False
     restart_untested: str = ""
-    missing_assets: list[MissingAsset] = dataclasses.field(default_factory=list)
     clients: OtherClients | None = None
     fixed_tests: int = 0
     """How many replayed tests fail on the old version, and pass on the new one."""
@@ -54,7 +51,8 @@ class Coverage:
 
     def note_failed_copy(self, combination: Combination, error: CopyFailed, layout: Layout) -> None:
         if combination is Combination.OLD_RESTARTED:
-            self.restart_failure, self.restart_untested = (str(error), "") if error.has_exited else ("", str(error))
+            self.cannot_restart = error.has_exited
+            self.restart_untested = "" if error.has_exited else str(error)
         elif combination is Combination.NEW or combination.is_split:
             self.why_no_copy = f"{layout.new} did not start beside the old version: {error}"
             self.untested[combination] = "the versions did not run side by side"
@@ -63,58 +61,34 @@ class Coverage:
 
 
 def audits_of(control: SkewControl, coverage: Coverage, layout: Layout) -> Audits:
-    failures = {_shown(symptom, control): occurrences for symptom, occurrences in control.tally.failures.items()}
-    seen = set(coverage.ran).union(*failures.values())
-    combinations = [combination for combination in Combination if combination in seen]
+    cells = control.rows.table.cells()
+    failing = {cell.state for cell in cells if cell.judgment is Judgment.FAILED and cell.symptom != CANNOT_START}
+    combinations = [each for each in Combination if each in coverage.ran or each.state in failing]
     rows, excluded = _rows(control, coverage.ran)
-    skew = _skew_audit(control, coverage, layout, failures, rows, combinations)
-    routes = sorted(_route_failures(failures, layout), key=lambda failure: combinations.index(failure.combination))
     replay = ReplayAudit(
         old=layout.old,
         new=layout.new,
         combinations=combinations,
-        routes=_with_failures([_with_ignored(row, control.tally.ignored) for row in rows], routes),
-        failures=routes,
+        routes=_with_judgments(rows, cells),
+        failures=[],
         excluded=excluded,
-        restart_failure=control.mask(coverage.restart_failure),
-        missing_assets=coverage.missing_assets,
         is_logged_in=control.is_logged_in,
         is_replayed=control.replays is not None,
         notices=list(_notices(control, coverage, layout)),
         recording_seconds=control.visit.seconds,
         seconds=control.seconds + coverage.seconds,
     )
+    skew, replay = with_failures(_skew_audit(control, coverage, layout, combinations), replay, cells)
     return Audits(replay=replay, skew=skew)
 
 
-def _shown(symptom: SkewSymptom, control: SkewControl) -> SkewSymptom:
-    """Mask the name of a test symptom, which may contain a secret."""
-    if control.reruns and symptom.kind is SymptomKind.TEST:
-        return symptom._replace(name=control.reruns.shown(symptom.name))
-    return symptom
-
-
 def _skew_audit(
-    control: SkewControl,
-    coverage: Coverage,
-    layout: Layout,
-    failures: Failures,
-    rows: Sequence[RouteResult],
-    combinations: Sequence[Combination],
+    control: SkewControl, coverage: Coverage, layout: Layout, combinations: Sequence[Combination]
 ) -> SkewAudit:
     reruns = control.reruns
-    tally = control.tally
     clients = coverage.clients
     effort = reruns.trials.effort if reruns else Effort()
     results = tuple(reruns.tests(coverage.ran)) if reruns else ()
-    tests = [
-        failure
-        for symptom in failures
-        if symptom.kind is SymptomKind.TEST
-        for failure in failures_of_test(symptom.name, failures[symptom])
-    ]
-    ignored = [symptom for symptom in tally.ignored if symptom.is_logged and symptom not in failures]
-    recovered = [symptom for symptom in tally.recovered if symptom not in failures and symptom not in tally.excused]
     return SkewAudit(
         old=layout.old,
         new=layout.new,
@@ -123,13 +97,9 @@ def _skew_audit(
         combinations=tuple(combinations),
         untested={combination: control.mask(reason) for combination, reason in coverage.untested.items()},
         inapplicable=tuple(each for each in coverage.untested if each in coverage.inapplicable) or UNSET,
-        problems=tuple(_problems(failures, rows, results, coverage, layout)),
         tests=results,
-        test_failures=tuple(sorted(tests, key=lambda failure: combinations.index(failure.combination))),
-        other_errors=tuple(logged_error(tally.ignored[symptom]) for symptom in ignored),
         exercised=_exercised(control, coverage, results),
         old_reads=control.stored.audit() if control.stored else None,
-        recovered_errors=tuple(logged_error(tally.recovered[symptom]) for symptom in recovered),
         rejected_by_old=tuple(map(" ".join, clients.rejected.items())) if clients else (),
         unconfirmed=control.mask(control.reference.unavailable) if control.reference else "",
         is_subset=bool(reruns and reruns.trials.subset),
@@ -138,25 +108,6 @@ def _skew_audit(
         test_seconds=round(effort.seconds, 3),
         seconds=round(control.visit.seconds + control.seconds + coverage.seconds, 3),
     )
-
-
-def _problems(
-    failures: Failures, rows: Sequence[RouteResult], results: Sequence[TestResult], coverage: Coverage, layout: Layout
-) -> Iterator[SkewProblem]:
-    cells = {SkewSymptom.route(f"{row.method} {row.route}"): row.cells for row in rows}
-    cells |= {SkewSymptom.test(result.name): result.cells for result in results}
-
-    def passed(symptom: SkewSymptom) -> list[Combination]:
-        """Return the combinations in which the symptom was judged and absent. A skipped route has not passed."""
-        outcomes = cells.get(symptom, {})
-        judged = [combination for combination in coverage.ran if outcomes.get(combination) is not Outcome.SKIPPED]
-        return [combination for combination in judged if combination not in failures[symptom]]
-
-    yield from problems_of(failures, passed, layout)
-    if coverage.restart_failure:
-        yield problem_of(SkewCause.RESTART, {}, Combination.OLD_RESTARTED)
-    if coverage.missing_assets:
-        yield problem_of(SkewCause.ASSETS, {}, Combination.NEW)
 
 
 def _exercised(control: SkewControl, coverage: Coverage, results: Sequence[TestResult]) -> Exercised:
@@ -174,23 +125,6 @@ def _exercised(control: SkewControl, coverage: Coverage, results: Sequence[TestR
     # The tests outside a subset count as judged in the same proportion as the subset.
     rerun += left_out * rerun // max(1, len(results))
     return Exercised(reached=coverage.reached, tests=len(cases), tests_judged=min(max(rerun, replayed), len(cases)))
-
-
-def _route_failures(failures: Failures, layout: Layout) -> Iterator[RouteFailure]:
-    for symptom in (symptom for symptom in failures if symptom.kind is SymptomKind.ROUTE):
-        method, _, route = symptom.name.partition(" ")
-        for combination, evidence in failures[symptom].items():
-            is_new = evidence.age is VersionAge.NEW and combination is not Combination.SECOND_TASK
-            yield RouteFailure(
-                method=method,
-                route=route,
-                combination=combination,
-                version=layout.new if is_new else layout.old,
-                status=evidence.status or 0,
-                detail=evidence.message,
-                exception=evidence.exception,
-                after=evidence.after,
-            )
 
 
 def _rows(control: SkewControl, ran: list[Combination]) -> tuple[list[RouteResult], list[ExcludedRoute]]:
@@ -218,22 +152,18 @@ def _rows(control: SkewControl, ran: list[Combination]) -> tuple[list[RouteResul
     return rows, excluded
 
 
-def _with_ignored(row: RouteResult, ignored: Failures) -> RouteResult:
-    for combination, evidence in ignored.get(SkewSymptom.route(f"{row.method} {row.route}"), {}).items():
-        return structs.replace(row, skipped=f"{evidence.message} in {combination}, but not in every run")
-    return row
-
-
-def _with_failures(rows: list[RouteResult], failures: list[RouteFailure]) -> list[RouteResult]:
+def _with_judgments(rows: list[RouteResult], cells: Sequence[Cell]) -> list[RouteResult]:
     """Mark the failures in the rows. A route may have failed only under the tests, or be missing from the control."""
-    by_name = {(row.method, row.route): row for row in rows}
-    for failure in failures:
-        row = by_name.get((failure.method, failure.route)) or RouteResult(
-            method=failure.method, route=failure.route, cells={}
-        )
-        by_name[failure.method, failure.route] = structs.replace(
-            row, cells=row.cells | {failure.combination: Outcome.FAILED}
-        )
+    by_name = {f"{row.method} {row.route}": row for row in rows}
+    for cell in (cell for cell in cells if cell.subject.aspect is Aspect.STATUS):
+        name = cell.subject.name
+        if cell.judgment is Judgment.FAILED:
+            method, _, route = name.partition(" ")
+            row = by_name.get(name) or RouteResult(method=method, route=route, cells={})
+            by_name[name] = structs.replace(row, cells=row.cells | {Combination.of(cell.state): Outcome.FAILED})
+        elif cell.judgment is Judgment.SUSPECT and name in by_name:
+            skipped = f"{cell.example.text} in {Combination.of(cell.state)}, but not in every run"
+            by_name[name] = structs.replace(by_name[name], skipped=skipped)
     return list(by_name.values())
 
 
@@ -248,7 +178,7 @@ def _notices(control: SkewControl, coverage: Coverage, layout: Layout) -> Iterat
         yield notice(ReplayCode.NOT_SIDE_BY_SIDE, reason=control.mask(coverage.why_no_copy))
     if control.intent:
         failed = control.intent.on_new.having(Outcome.FAILED)
-        uncounted = {*control.tally.excused, *control.tally.ignored}
+        uncounted = control.rows.excused | control.rows.unconfirmed()
         if count := sum(SkewSymptom.test(name) not in uncounted for name in failed):
             yield notice(ReplayCode.NEW_TESTS_FAILED, count=count)
     if coverage.clients and (names := coverage.clients.unjudged):

@@ -8,8 +8,20 @@ from collections.abc import Callable, Sequence
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.combinations import OF_A_RELEASE, Combination, Outcome
-from pytest_swarm.checks.release.judging.evidence import VersionAge, without
-from pytest_swarm.checks.release.judging.tally import ALONE_TIMES, TOGETHER_TIMES
+from pytest_swarm.analysis.audits.release.observations import (
+    CANNOT_START,
+    FAILS,
+    NO_MIGRATION,
+    Aspect,
+    Example,
+    Row,
+    Subject,
+    Weight,
+    failure,
+    gap,
+)
+from pytest_swarm.analysis.audits.release.states import State
+from pytest_swarm.checks.release.judging.symptoms import VersionAge, without
 from pytest_swarm.checks.release.observers.logged_errors import logged_errors
 from pytest_swarm.checks.release.plan import Choices, ReleaseStage, needs_copy, stage_of
 from pytest_swarm.checks.release.probes.replay import asset_check
@@ -26,6 +38,7 @@ from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.stack.client.messages import Request
 from pytest_swarm.stack.client.versions import CopyFailed
+from pytest_swarm.verdict.outcome import ChangeOutcome
 
 _STARTED_AFTER = {
     Combination.OLD: (Combination.NEW, Combination.NEW_WEB),
@@ -52,6 +65,7 @@ class SkewRun:
         self._is_stopped = False
         self._stages = stages
         self._control = control
+        self._table = control.rows.table
         self._choices = choices
         self._progress = progress
         self._coverage = Coverage(why_no_copy=stages.why_no_copy)
@@ -61,13 +75,16 @@ class SkewRun:
         stages = self._stages
         control = self._control
         started = clock.now()
-        control.tally.all_new = Combination.UPDATED if self._is_due(Combination.UPDATED) else Combination.NEW
+        if control.intent and self._is_due(Combination.UPDATED):
+            control.intent.all_new = Combination.UPDATED
+        if not stages.backend.layout.has_migration:
+            self._table.append(gap(State.MIGRATION, Subject(Aspect.STATE), NO_MIGRATION))
         # A fresh stack would not have what a load or a replay has written.
         if control.reruns and (control.replays or not control.reruns.reference.fresh):
             self._progress("running the tests on the old version, just before the release")
             control.reruns.reference.repeat(stages.live())
         if stages.backend.layout.is_disposable:
-            control.tally.excused |= logged_errors(stages.backend.logs(started - control.seconds)).keys()
+            control.rows.add_control(failed=logged_errors(stages.backend.logs(started - control.seconds)))
         self._coverage.seconds += clock.now() - started
         stages.advance(ReleaseStage.MIGRATED, self._remember_reads)
         for combination in OF_A_RELEASE:
@@ -76,7 +93,7 @@ class SkewRun:
                 self._require_repeatable_tests()
             if combination is Combination.OLD_RESTARTED and control.intent and not self._is_stopped:
                 self._test_clients(control.intent)
-            if self._has_failed():
+            if control.rows.has_failed:
                 self._is_stopped = self._is_stopped or self.on_failure(self.audits())
             if self._is_stopped:
                 continue
@@ -95,13 +112,13 @@ class SkewRun:
     def audits(self) -> Audits:
         return accept(audits_of(self._control, self._coverage, self._stages.backend.layout), self._choices.accept)
 
-    def _has_failed(self) -> bool:
-        return bool(self._control.tally.has_failed or self._coverage.missing_assets or self._coverage.restart_failure)
+    def outcome(self) -> ChangeOutcome:
+        return ChangeOutcome(audits=self.audits(), rows=tuple(self._table.rows))
 
     def _require_repeatable_tests(self) -> None:
         control = self._control
         reference = self._control.reference
-        can_replay = not control.has_tried_replay and self._choices.method is None and not self._has_failed()
+        can_replay = not control.has_tried_replay and self._choices.method is None and not control.rows.has_failed
         if can_replay and reference and reference.fresh and reference.not_repeating:
             raise StartOver(frozenset(reference.not_repeating))
 
@@ -120,7 +137,8 @@ class SkewRun:
         name = combination
         if combination is Combination.UPDATED and coverage.why_no_copy and Combination.NEW not in coverage.ran:
             name = Combination.NEW  # it runs only now
-            self._control.tally.all_new = name
+            if self._control.intent:
+                self._control.intent.all_new = name
         if not self._is_due(name):
             if name in self._control.combinations:
                 coverage.untested[name] = "--combinations leaves it out"
@@ -145,9 +163,9 @@ class SkewRun:
     def _select(self, combination: Combination) -> Pair | None:
         """Return the versions, or note why the combination is not tested."""
         coverage = self._coverage
-        if self._is_late() and self._control.tally.has_failed and not self._choices.accept:
+        if self._is_late() and self._control.rows.has_failed and not self._choices.accept:
             coverage.untested[combination] = "the release had failed, and --rerun-time was used up"
-        elif coverage.restart_failure and combination is Combination.ROLLED_BACK:
+        elif coverage.cannot_restart and combination is Combination.ROLLED_BACK:
             coverage.untested[combination] = "the old version cannot start again"
         elif coverage.why_no_copy and needs_copy(combination):
             coverage.untested[combination] = "the versions did not run side by side"
@@ -156,6 +174,11 @@ class SkewRun:
                 return self._stages.select(combination)
             except CopyFailed as error:
                 coverage.note_failed_copy(combination, error, self._stages.backend.layout)
+                if combination is Combination.OLD_RESTARTED and error.has_exited:
+                    example = Example(self._control.mask(str(error)), version="old")
+                    self._table.append(
+                        failure(combination.state, Subject(Aspect.EXIT), CANNOT_START, example, Weight.PROOF)
+                    )
         return None
 
     def _judge(self, name: Combination, pair: Pair) -> None:
@@ -169,10 +192,19 @@ class SkewRun:
                 self._learn_intent(pair)
             self._run_methods(name, pair)
             if name is Combination.NEW:
-                old = None if pair.old is pair.new else pair.old.send
-                missing = asset_check.missing(control.assets, pair.new.send, old, control.mask)
-                self._coverage.missing_assets = list(dict.fromkeys(missing))
+                self._request_assets(pair)
+        if name is Combination.BOTH_WORKERS:
+            workers = self._stages.backend.layout.overlapping_workers
+            self._table.extend(Row(name.state, Subject(Aspect.MIX, worker), attempts=1) for worker in workers)
         self._coverage.ran.append(name)
+
+    def _request_assets(self, pair: Pair) -> None:
+        old = None if pair.old is pair.new else pair.old.send
+        for asset in asset_check.missing(self._control.assets, pair.new.send, old, self._control.mask):
+            subject = Subject(Aspect.ASSET, asset.path)
+            self._table.append(
+                failure(Combination.NEW.state, subject, FAILS, Example(status=asset.status), Weight.PROOF)
+            )
 
     def _with_restarted_task(self, pair: Pair) -> Pair:
         """Use the restarted old task in an alternation. The two alternations then spare a run in `old-restarted`."""
@@ -188,16 +220,18 @@ class SkewRun:
         found = stored.read_old(name, pair) if stored else {}
         if writer and control.reruns:
             control.reruns.trials.before_deletion[name] = self._before_deletion(writer, pair)
-        for method in control.methods:
-            own = self._with_restarted_task(pair) if method is control.reruns and name.alternates else pair
-            method.run(name, own, TOGETHER_TIMES if self._is_late() else ALONE_TIMES)
+        if control.reruns:
+            own = self._with_restarted_task(pair) if name.alternates else pair
+            control.reruns.run(name, own, is_late=self._is_late())
+        if control.replays:
+            control.replays.run(name, pair)
         if writer and stored:
             found = stored.hidden_by_deletion(writer)
         if control.reruns and not control.replays:
             current_name = control.reruns.baseline.current_name
             found = {symptom._replace(name=current_name(symptom.name)): found[symptom] for symptom in found}
-        excused = control.tally.excused | (control.replays.corrected_routes if control.replays else set())
-        control.tally.add(name, without(found, excused))
+        corrected = control.replays.corrected_routes if control.replays else set()
+        control.rows.add(name, without(found, corrected), Weight.PROOF)
 
     def _before_deletion(self, writer: VersionAge, pair: Pair) -> BeforeDeletion:
         control = self._control
@@ -239,7 +273,7 @@ class SkewRun:
             coverage.untested[Combination.NEW_TESTS] = reason
             return
         self._progress(step := "sending the requests of changed tests to the other version")
-        coverage.clients = OtherClients(intent, control.reference, control.tally, self._stages.select(Combination.NEW))
+        coverage.clients = OtherClients(intent, control.reference, self._stages.select(Combination.NEW))
         with self._progress.durations.of(step):
             coverage.clients.replay_outdated()
             coverage.clients.run_new_tests()

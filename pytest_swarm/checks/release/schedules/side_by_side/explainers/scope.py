@@ -130,7 +130,7 @@ def untested_by_tests(skew: SkewAudit) -> Iterator[str]:
         yield f"not tested, because {reason}: {', '.join(names)}"
     if skew.other_errors and not skew.problems:
         errors = f"{skew.other_errors[0]}{_more(len(skew.other_errors))}"
-        yield f"not counted, because it did not recur or was logged with only the new version: {errors}"
+        yield f"not counted, because it did not recur: {errors}"
     if (reads := skew.old_reads) is None:
         return
     if not reads.count:

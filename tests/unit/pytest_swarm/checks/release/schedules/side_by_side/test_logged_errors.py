@@ -8,6 +8,7 @@ import pytest
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.verdict.problems import problems_of
 from tests.unit.pytest_swarm.checks.release.schedules.side_by_side import notebook
 from tests.unit.pytest_swarm.checks.release.schedules.side_by_side.notebook import (
@@ -46,11 +47,12 @@ def test_an_error_that_only_a_log_shows_fails_the_release(check: Callable, fault
 
 
 @pytest.mark.parametrize("layout", [{}, ALL_SERVICES])
-def test_an_error_that_the_new_version_logs_alone_is_only_quoted(check: Callable, layout: dict) -> None:
+def test_an_error_that_the_new_version_logs_alone_fails_as_in_the_sweeps(check: Callable, layout: dict) -> None:
     audits = check("noisy new", layout=layout)
 
-    assert not audits.skew.problems
-    assert any(each.endswith("new web logged: ImportError: no optional accelerator") for each in notes_of(audits))
+    (problem,) = audits.skew.problems
+    assert problem.message is SkewCause.NEW_ERRORS
+    assert list(map(str, problem.errors)) == ["new web logged: ImportError: no optional accelerator"]
 
 
 def test_an_allowed_route_also_allows_its_test_and_its_exception(check: Callable[..., Audits]) -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import functools
 import itertools
 import json
-import random
 from collections.abc import Callable
 
 import msgspec
@@ -15,8 +14,6 @@ from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.acceptance import FAILED_RESTART
 from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
 from pytest_swarm.analysis.audits.release.skew import Method
-from pytest_swarm.checks.release.judging.evidence import Occurrence, SkewSymptom, SymptomKind
-from pytest_swarm.checks.release.judging.tally import Tally
 from pytest_swarm.checks.release.probes.replay.recording import NothingRecorded
 from pytest_swarm.checks.release.schedules.side_by_side.explainers.scope import untested_by_tests
 from pytest_swarm.checks.release.stages.runner.junit_results import Case
@@ -154,17 +151,24 @@ def test_a_flaky_test_is_named_and_raises_no_alarm(check: Callable[..., Audits],
     assert audits.skew.methods == (Method.RERUN,)
 
 
-def test_a_test_that_fails_one_time_in_five_almost_never_counts() -> None:
-    chance, symptom, alarms = random.Random(1), SkewSymptom(SymptomKind.TEST, "flaky"), 0
+@pytest.mark.integration
+def test_a_failure_in_every_other_run_is_confirmed_by_repeating_its_test(check: Callable[..., Audits]) -> None:
+    runs = itertools.count()
 
-    def run(*_: object) -> dict:
-        return {symptom: Occurrence()} if chance.random() < 0.2 else {}
+    class Unreliable(notebook.Task):
+        def read(self, path: str) -> Reply:
+            has_failed = self.version == 2 and path.startswith("/orders") and next(runs) % 2 == 0
+            return 200, notebook.JSON, json.dumps({"ok": not has_failed})
 
-    for _ in range(2000):
-        tally = Tally({each for _ in range(5) for each in run()})
-        alarms += any(tally.recurring(each, run(), run) for each in Combination)
+    def order_is_shown(base_url: str) -> bool:
+        return b"true" in send(base_url, "POST", "/notes")[1] + send(base_url, "GET", "/orders")[1]
 
-    assert alarms <= 5
+    next(runs)  # the read of the data from before the release comes first
+    skew = check("", order_is_shown, home_is_requested, task=Unreliable, combinations=(Combination.NEW,)).skew
+
+    assert [(each.cause, each.tests[0].name) for each in skew.problems] == [("new-version", "order_is_shown")]
+    whole_runs = skew.tests_executed - skew.test_runs
+    assert whole_runs <= 5
 
 
 @pytest.mark.integration

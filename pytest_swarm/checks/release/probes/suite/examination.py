@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-import dataclasses
 import functools
 from collections.abc import Callable, Collection, Sequence
+
+from msgspec.structs import replace
 
 from pytest_swarm.analysis.audits.release.combinations import Outcome
 from pytest_swarm.analysis.audits.release.skew import WHOLE_COMMAND
 from pytest_swarm.analysis.log_errors import shortened, shows_wrong_schema
-from pytest_swarm.checks.release.judging.evidence import Occurrence, SkewSymptom
+from pytest_swarm.checks.release.judging.symptoms import Occurrence, SkewSymptom
 from pytest_swarm.checks.release.observers.logged_errors import logged_during, logged_errors
 from pytest_swarm.checks.release.probes.replay.steps import has_password
 from pytest_swarm.checks.release.probes.suite.traffic import RouteBaseline, ServedExchange
@@ -48,7 +49,7 @@ class Examination:
         return baseline.setbacks(own, self._control.requests.get(test, []))
 
     def of_request(self, failed: ServedExchange) -> Occurrence:
-        return dataclasses.replace(self._evidence(self._trial.served, failed), tests=self._trial.senders_of(failed))
+        return replace(self._evidence(self._trial.served, failed), tests=self._trial.senders_of(failed))
 
     def _routes(self) -> dict[SkewSymptom, Occurrence]:
         found: dict[SkewSymptom, Occurrence] = {}
@@ -68,7 +69,7 @@ class Examination:
             own = []  # ordinary requests of another test would mislead
         line = printable(case.message).strip().partition("\n")[0]
         message = shortened(line, lambda text: redact_text(self._redact(text)))
-        return dataclasses.replace(self._evidence(own, error), message=message, tests=frozenset([case.name]))
+        return replace(self._evidence(own, error), text=message, tests=frozenset([case.name]))
 
     def _evidence(self, served: Sequence[ServedExchange], failed: ServedExchange | None) -> Occurrence:
         """Explain a failure by the requests up to the `failed` one, or else by the last ones."""
@@ -82,15 +83,16 @@ class Examination:
         instead = f" instead of {min(expected)}" if expected else ""
         line = logged_during(self._trial.logs, failed.response, failed.age, self._redact)
         return Occurrence(
-            message=failed.response.error or f"returns {failed.result}{instead}",
+            text=failed.response.error or f"returns {failed.result}{instead}",
             requests=requests,
-            age=failed.age,
+            route=baseline.name_of(failed),
+            version=failed.age.version,
             status=failed.result.code,
             exception=line,
             after="" if write.age is failed.age else baseline.name_of(write),
             is_unknown_address=baseline.is_unknown_address(failed),
             is_foreign=baseline.is_foreign(failed),
-            is_signed_out=failed.result.is_signed_out,
+            is_denied=failed.result.is_signed_out,
             is_login=has_password(failed.request),
             is_certain=baseline.has_failed(failed) and failed.result.is_server_error and shows_wrong_schema(line),
         )
