@@ -7,7 +7,15 @@ from http import HTTPStatus
 from aiohttp import web
 
 from orchestrator.api.backend import ClusterBackend, EngineClient, Lifecycle
-from orchestrator.api.context import API_VERSION, CONTEXT, MIN_API_VERSION, Context, EngineNetworks, api_version
+from orchestrator.api.context import (
+    API_VERSION,
+    CONTEXT,
+    MIN_API_VERSION,
+    Context,
+    EngineNetworks,
+    api_version,
+    has_disconnected,
+)
 from orchestrator.api.errors import BadRequest, RequestError, status_and_message
 from orchestrator.api.requests import message_response
 from orchestrator.api.routes import add_routes
@@ -61,8 +69,12 @@ async def error_middleware(request: web.Request, handler: Handler) -> web.Stream
         if error.status in (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED):
             return message_response(HTTPStatus.NOT_FOUND, "page not found")
         return message_response(HTTPStatus(error.status), error.reason)
-    except Exception:
-        _logger.exception("request failed", extra={"method": request.method, "path": request.path})
+    except Exception as error:
+        extra = {"method": request.method, "path": request.path}
+        if isinstance(error, ConnectionError) and has_disconnected(request):
+            _logger.debug("client disconnected", extra=extra)
+        else:
+            _logger.exception("request failed", extra=extra)
         return message_response(HTTPStatus.INTERNAL_SERVER_ERROR, "internal error: see the swarmd log")
 
 

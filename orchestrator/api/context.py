@@ -138,7 +138,11 @@ def api_version(request: web.Request) -> tuple[int, int]:
     return API_VERSION if major is None or minor is None else (int(major), int(minor))
 
 
+def has_disconnected(request: web.Request) -> bool:
+    return request.transport is None or request.transport.is_closing()
+
+
 async def wait_for_disconnect(request: web.Request) -> None:
     """Return once the client has disconnected. This polls, because otherwise only a write detects a disconnect."""
-    while request.transport is not None and not request.transport.is_closing():
+    while not has_disconnected(request):
         await asyncio.sleep(DISCONNECT_CHECK_S)
