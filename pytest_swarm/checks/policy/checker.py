@@ -33,8 +33,10 @@ def check_history(history: History, operations: Sequence[Operation]) -> ServiceP
     broken = {breach.rule for breach in breaches}
     withdrawals = {update.old.id: update.old.withdrawn for update in updates if update.old.withdrawn.has_come}
     unseen = {task: when.earliest for task, when in withdrawals.items() if when.latest - when.earliest > BLIND_SECONDS}
-    serving = serving_counts(evidence.tasks, _first_count(history), unseen)
-    fewest = min(serving, key=lambda count: count.tasks)
+    # Without polls, the outages are as long as they may have been. A budget is broken only by what is certain.
+    serving = serving_counts(evidence.tasks, _first_count(history), joined={}, left=unseen)
+    at_most = serving_counts(evidence.tasks, _first_count(history), joined=_unseen_runs(evidence), left={})
+    fewest = min(at_most, key=lambda count: count.tasks)
     replicas = around(history.revisions, fewest.since)[-1].replicas
     early = [each for each in updates if each.revision.allows_early_start and overlaps(each, CERTAINLY)]
     return ServicePolicy(
@@ -50,6 +52,16 @@ def check_history(history: History, operations: Sequence[Operation]) -> ServiceP
         serving=tuple(serving),
         minimum=_minimum(history, updates, serving[0].tasks),
     )
+
+
+def _unseen_runs(evidence: TaskEvidence) -> dict[str, float]:
+    """Return the earliest time for each task that began to serve without a poll. The last poll is a lower bound."""
+    runs = {each.task: each for each in reversed(evidence.history.transitions) if each.state == "running"}
+    return {
+        task.id: max(task.running.earliest, run.time - run.unseen_seconds)
+        for task in evidence.tasks
+        if (run := runs.get(task.id)) and run.unseen_seconds > BLIND_SECONDS
+    }
 
 
 def _minimum(history: History, updates: Sequence[SlotUpdate], at_first: int) -> int | None:

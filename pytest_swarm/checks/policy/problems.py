@@ -107,6 +107,8 @@ def _line(audit: PolicyAudit) -> str:
     wanted = f"{counted(measured.replicas, 'replica')}{of_service}"
     if measured.fewest_serving:
         served = f"at least {measured.fewest_serving} of {wanted} served"
+        if any(count.tasks < measured.fewest_serving for count in measured.serving):
+            served += " while the managers responded"
     else:
         served = f"at times, 0 of {wanted} served"
     return f"policy {audit.result}; {served}" if audit.result else served

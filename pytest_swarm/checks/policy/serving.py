@@ -10,18 +10,21 @@ from pytest_swarm.analysis.audits.policy import ServingCount
 from pytest_swarm.checks.policy.tasks import TaskLife
 
 
-def serving_counts(tasks: Iterable[TaskLife], began: float, left: Mapping[str, float]) -> list[ServingCount]:
+def serving_counts(
+    tasks: Iterable[TaskLife], began: float, *, joined: Mapping[str, float], left: Mapping[str, float]
+) -> list[ServingCount]:
     """Return the number of serving tasks at `began`, and each later change of it.
 
     A task serves from when it runs until it is withdrawn, exits, or its node is killed. Changes that one poll has
-    shown together count as simultaneous. `left` has the earliest time for a task that was withdrawn without a poll.
+    shown together count as simultaneous. `joined` and `left` have earlier times for those that no poll has dated.
     """
     changes = Counter({began: 0})
     for task in tasks:
         if task.has_served:
-            changes[max(task.running.latest, began)] += 1
+            since = max(joined.get(task.id, task.running.latest), began)
             until = min(left.get(task.id, task.left.latest), task.killed)
-            changes[max(until, task.running.latest, began)] -= 1
+            changes[since] += 1
+            changes[max(until, since)] -= 1
     counts: list[ServingCount] = []
     serving = 0
     for time in sorted(changes):

@@ -231,7 +231,7 @@ def test_what_the_times_do_not_decide_is_untested():
     policy = judged(history(*tasks, order="start-first"))
 
     assert (policy.violations, policy.untested) == ((), ("order",))
-    assert policy.fewest_serving == 0
+    assert (min(count.tasks for count in policy.serving), policy.fewest_serving) == (0, 1)
 
 
 def test_a_version_that_no_poll_of_the_service_has_shown_is_untested():

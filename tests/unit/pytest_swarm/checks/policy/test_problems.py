@@ -34,6 +34,7 @@ from tests.unit.pytest_swarm.checks.policy.histories import (
     scaled_during_the_first_start,
     task,
 )
+from tests.unit.pytest_swarm.checks.policy.test_serving import across_a_gap
 from tests.unit.pytest_swarm.verdicts import conclusion_of
 
 UPDATE = Operation("update", 10.0, 35.0)
@@ -77,6 +78,15 @@ def test_a_kept_policy_is_one_line():
 
     assert run.status == "passed"
     assert conclusion_of(run).facts == ("policy kept; at least 2 of 3 replicas served",)
+
+
+def test_a_slow_poll_breaks_no_minimum_and_the_line_says_what_was_seen():
+    observed = across_a_gap(ran=13.5, created=10.0, exited=20.0, until=14.5)
+
+    run = result(observed, UPDATE, budget="policy_violations=0,min_replicas=1")
+
+    assert run.status == "passed"
+    assert conclusion_of(run).facts == ("policy kept; at least 1 of 2 replicas served while the managers responded",)
 
 
 def test_a_violation_is_the_cause_of_the_losses_in_its_outage(snapshot):

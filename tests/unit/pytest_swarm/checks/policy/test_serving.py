@@ -21,7 +21,7 @@ def test_a_service_may_begin_without_a_serving_task(tasks):
 def test_a_task_that_may_have_left_before_it_ran_takes_no_other_task_s_place():
     (tasks,) = lives_by_slot(history(old("a1"), new("b1", 10.0, 11.0, 20.0)), ())
 
-    assert serving_counts(tasks, 0.0, {"b1": 15.0}) == [(0.0, 1)]
+    assert serving_counts(tasks, 0.0, joined={}, left={"b1": 15.0}) == [(0.0, 1)]
 
 
 @pytest.mark.parametrize(("polled", "left"), [(12.0, 12.0), (12.5, 10.0)])
@@ -90,3 +90,40 @@ def test_missing_polls_at_the_end_matter_only_during_an_update(state, seconds, i
     observed = history(revisions=[revision(20.0, "b", state, "later")])
 
     assert (findings(observed, unobserved_seconds=seconds) == []) == is_tested
+
+
+def across_a_gap(*, ran, created, exited, until):
+    """Stop-first for two replicas, without a poll from 12 s on: `b1` runs, and slot 2 gets `b2` and stops `a2`."""
+    blind = (12.0, until)
+    withdrawn = until - 0.1 if exited > until else exited - 0.1
+    first = new("b1", 10.0, 11.0, max(ran, 12.1), blind=blind)
+    first[-1] = dataclasses.replace(first[-1], reported=ran)
+    stopped = old("a2", withdrawn, exit_seconds=exited - withdrawn, blind=blind)
+    return history(old("a1", 10.0), first, stopped, new("b2", created, exited + 0.1, 40.0, blind=blind))
+
+
+@pytest.mark.parametrize(
+    "times",
+    [
+        {"ran": 13.5, "created": 10.0, "exited": 20.0, "until": 14.5},
+        {"ran": 11.9, "created": 14.0, "exited": 20.0, "until": 14.5},
+        {"ran": 11.9, "created": 14.0, "exited": 14.3, "until": 14.5},
+    ],
+    ids=["the withdrawal has no time", "the report waited for a leader", "the old task exited before the poll"],
+)
+def test_a_slow_poll_that_shows_a_start_and_the_next_withdrawal_is_no_evidence_of_an_outage(times):
+    policy = check_history(across_a_gap(**times), ())
+
+    assert (policy.fewest_serving, policy.violations) == (1, ())
+
+
+@pytest.mark.parametrize(
+    "times",
+    [
+        {"ran": 18.0, "created": 13.0, "exited": 14.0, "until": 20.0},
+        {"ran": 22.0, "created": 13.0, "exited": 30.0, "until": 20.0},
+    ],
+    ids=["by the timestamps", "by the next poll"],
+)
+def test_an_outage_without_polls_counts_if_the_old_task_has_certainly_left_first(times):
+    assert check_history(across_a_gap(**times), ()).fewest_serving == 0
