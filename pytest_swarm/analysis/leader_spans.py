@@ -10,6 +10,8 @@ import itertools
 import math
 from collections.abc import Iterator, Sequence
 
+from pytest_swarm.analysis.budget import FAILOVER_KEY, Budget
+
 _INJECTION_SECONDS = 1.0
 """A fault counts from when its injection began, and the leader may respond for this long after that."""
 
@@ -52,3 +54,8 @@ def leader_spans(terms: Sequence[Term], fault_starts: Sequence[float]) -> Iterat
         ended = end_of(term, elected, fault_starts)
         yield LeaderSpan(term.node, term.first_seen, ended)
         yield LeaderSpan("", ended, elected)
+
+
+def awaits_election(budget: Budget, *, is_settled: bool) -> bool:
+    """Whether a failover may be in progress that must end before the budget can judge it."""
+    return FAILOVER_KEY in budget.limits and not is_settled

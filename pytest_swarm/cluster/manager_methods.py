@@ -6,6 +6,8 @@ import contextlib
 import functools
 from typing import TYPE_CHECKING, Any
 
+from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.analysis.leader_spans import awaits_election
 from pytest_swarm.cluster.faults.fault import Fault
 from pytest_swarm.cluster.faults.faults import Faults
 from pytest_swarm.cluster.inspection_errors import NoSuchNode
@@ -128,9 +130,8 @@ class ManagerMethods(Swarm):
 
         return wait_until(elected, what="a new leader", timeout=timeout, obstacle=obstacle) - fault.started
 
-    def _wait_for_election(self) -> None:
-        """Let a failover that is in progress end, so that a budget can judge it."""
-        if not self.faults.is_settled:
+    def _wait_for_election(self, budget: Budget) -> None:
+        if awaits_election(budget, is_settled=self.faults.is_settled):
             with contextlib.suppress(DeadlineExceeded):
                 self.wait_for_leader()
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import dataclasses
 import functools
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.budget import FAILOVER_KEY
 from pytest_swarm.analysis.causes.causes import Cause
+from pytest_swarm.analysis.causes.drain_timeouts import drain_timeouts
 from pytest_swarm.analysis.causes.stalls import migration_stalls
 from pytest_swarm.analysis.entry import ServerEvent
 from pytest_swarm.analysis.findings import Code, RunFinding
@@ -77,8 +77,9 @@ def observe(
 
     findings = [*route_findings(ledger, operations, route), *load.findings, *early_cuts, *not_saved]
     findings += missed_moments(operations)
-    if not any(found.cause is Cause.DRAIN_TIMEOUT for found in ended.causes):
-        findings += _drain_timeouts(observers, collected.warmed_up)
+    for each in observers.watched:
+        labels = each.before["Spec"].get("Labels") or {}
+        findings += drain_timeouts(each.name, each.lifetimes, labels, ended.causes, collected.warmed_up)
     updated = [other for other in observers.others if len(images_in_service(operations, other.service.name)) > 1]
     findings += [Code.OTHER_SERVICE_CHANGED(service=other.name) for other in updated]
     findings += load.swarm.stack_facts[load.service.deployment.stack].volumes.findings()
@@ -99,8 +100,8 @@ def observe(
     audits = ended.audits.merged(observers.stack.audits(judged, collected.warmed_up, operations, observers.logs))
     findings += migration_stalls(ledger, audits.metrics(), cpu_samples=observers.cpu.samples)
     fault_starts = [operation.started for operation in operations if operation.is_fault]
-    if FAILOVER_KEY in load.config.budget.limits and has_local_network(load.swarm):
-        load.swarm._wait_for_election()
+    if has_local_network(load.swarm):
+        load.swarm._wait_for_election(load.config.budget)
     records = load.swarm.orchestration.take(observers.earlier_orchestration, fault_starts)
     orchestration = audit_of(records, operations, load.swarm.services) if records else None
     # The load's first and last request bound the decisions that can have affected it.
@@ -140,14 +141,6 @@ def _diagnose(
     )
     not_saved = save_input(recording, file, ended.rows)
     return dataclasses.replace(ended, causes=inspection.causes(recording), diagnosed=recording.services), not_saved
-
-
-def _drain_timeouts(observers: ServiceObservers, since: float) -> Iterator[RunFinding]:
-    """A service that sets its own timeout expects to reach it."""
-    for each in observers.watched:
-        count = sum(task.drain_timed_out for task in each.lifetimes if task.finished >= since)
-        if count and "swarm.drain-timeout" not in (each.before["Spec"].get("Labels") or {}):
-            yield Code.DRAIN_TIMED_OUT(count=count, service=each.name)
 
 
 def _service_info(load: ServiceLoad, observers: ServiceObservers, ended: EndedLoad) -> ServiceInfo:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from pytest_swarm.analysis.budget import ANY, FAILOVER_KEY, REFUSED_KEY, Budget, breach_report
+from pytest_swarm.analysis.budget import ANY, REFUSED_KEY, Budget, breach_report
 from pytest_swarm.cluster.orchestration_log import audit_of
 
 if TYPE_CHECKING:
@@ -27,8 +27,7 @@ class HarmWithoutLoad:
     def after_pass(self) -> None:
         __tracebackhide__ = True
         budget = self._budget()
-        if FAILOVER_KEY in budget.limits:
-            self._cluster._wait_for_election()
+        self._cluster._wait_for_election(budget)
         audit = audit_of(self._cluster.orchestration.not_taken(self._earlier_records))
         refusals = list(dict.fromkeys(self._cluster.refusals[self._earlier_refusals :]))
         metrics = {**audit.metrics(), REFUSED_KEY: len(refusals)}

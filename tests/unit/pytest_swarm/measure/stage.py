@@ -161,7 +161,7 @@ class Stage:
             log_archive=LogArchive(),
             orchestration=OrchestrationLog(),
             faults=SimpleNamespace(usable_managers=list, injected=[]),
-            _wait_for_election=lambda: None,
+            _wait_for_election=lambda _: None,
             confidential=set(),
             stack_facts=defaultdict(StackFacts),
             services=(),
