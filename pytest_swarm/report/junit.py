@@ -15,6 +15,7 @@ from pytest_swarm.analysis.baseline import Figures
 from pytest_swarm.analysis.budget import figures_of, is_figure
 from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.runtime.host.writable import add_path_to_disk_full
+from pytest_swarm.verdict.problems import metrics_of
 from swarm_loadgen.masking import printable
 
 if TYPE_CHECKING:
@@ -36,7 +37,7 @@ def properties_of(results: Iterable[Result]) -> Iterator[tuple[str, object]]:
         yield f"{prefix}.sent", run.ledger.sent
         if run.outside_downtime is not None:
             yield f"{prefix}.accepted_lost", run.ledger.lost - run.judged.lost
-        figures = {**figures_of(run.judged), **run.audits.metrics()}
+        figures = {**figures_of(run.judged), **metrics_of(run).figures}
         yield from ((f"{prefix}.{key}", value) for key, value in figures.items() if value is not None)
         yield f"{prefix}.{_VALID}", "no" if run.messages(Severity.INVALID) else "yes"
         yield f"{prefix}.proves", "no" if run.messages(Severity.INVALID, Severity.UNPROVEN) else "yes"

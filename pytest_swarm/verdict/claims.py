@@ -11,12 +11,14 @@ from msgspec import structs
 
 from pytest_swarm.analysis.audits.release.schema import SchemaChange, changes_named_in
 from pytest_swarm.analysis.audits.release.skew import CauseCode
+from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.causes.fixes import Fix
 from pytest_swarm.analysis.causes.proof import Proof, Source
 from pytest_swarm.analysis.causes.traits import Trait
 from pytest_swarm.analysis.causes.upstream_errors import Failure
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.runtime.messages import Message
+from pytest_swarm.verdict.counts import BudgetCount
 from pytest_swarm.verdict.model import Evidence, Step
 
 OldOrNew = Literal["old", "new", ""]
@@ -152,7 +154,10 @@ class Harm:
     routes: set[FailedRoute] = dataclasses.field(default_factory=set)
     steps: set[Step] = dataclasses.field(default_factory=set)
     keys: set[str] = dataclasses.field(default_factory=set)
-    """The budget keys that count it, apart from its losses."""
+    """The budget keys that limit it, apart from its losses. `count` adds them, unless an audit measures the key."""
+    counts: list[BudgetCount] = dataclasses.field(default_factory=list)
+    needs_limit: bool = False
+    """Whether it is a problem only if one of its keys is judged. Otherwise its check only warns."""
     accept: list[str] = dataclasses.field(default_factory=list)
     """The keys of the settings that accept it."""
     has_failed_step: bool = False
@@ -192,6 +197,18 @@ class Harm:
 
     def add(self, label: str, *texts: str) -> None:
         self.evidence += [Evidence(label, text) for text in texts if text]
+
+    def count(self, key: str, amount: float = 0, *, names: Collection[Hashable] = (), has_default: bool = True) -> Harm:
+        """Add to the metric that this key limits, and return the harm."""
+        self.keys.add(key)
+        self.counts.append(BudgetCount(key, amount, names, has_default))
+        return self
+
+    def count_of(self, subject: str, key: str, amount: float, budget: Budget) -> Harm:
+        """Like `count`, for a key with which a budget can name a table or a queue."""
+        self.keys.add(budget.key_for(key, subject))
+        self.counts += [BudgetCount(key, amount), BudgetCount(f"{key}.{subject}", amount)]
+        return self
 
     def schema_changes(self, changes: Sequence[SchemaChange]) -> list[SchemaChange]:
         """Return the changes that its exceptions name."""

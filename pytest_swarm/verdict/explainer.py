@@ -9,6 +9,7 @@ from typing import NamedTuple, Protocol
 from pytest_swarm.analysis.findings import FindingKind
 from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.verdict.claims import Claim, Consequence, Draft, Harm
+from pytest_swarm.verdict.counts import BudgetCount
 from pytest_swarm.verdict.model import Problem, Step
 from pytest_swarm.verdict.outcome import Measured
 from pytest_swarm.verdict.sections import ReportSection
@@ -83,7 +84,8 @@ class Remark(NamedTuple):
 class Explainer:
     """Explains one check. A subclass overrides the methods to which it contributes. Empty lines are left out.
 
-    It only explains: the budget, the findings and the outcome of the change decide the run's status.
+    Only its counts, and those of its harms, can change the run's status. The budget is applied to them, so they must
+    not depend on the run's verdicts, findings or status.
     """
 
     topic = Topic.SERVICES
@@ -95,8 +97,12 @@ class Explainer:
     def applies_to(self, run: Measured) -> bool:
         return True
 
+    def counts(self, run: ExplainedRun) -> Iterable[BudgetCount]:
+        """Return the keys that this check has `measured`, and what it counts that belongs to no harm."""
+        return ()
+
     def harms(self, run: ExplainedRun) -> Iterable[Harm]:
-        """Return what this check saw fail, each with its own claim."""
+        """Return what this check saw fail, each with its own claim and counts."""
         return ()
 
     def claims(self, run: ExplainedRun, harms: Sequence[Harm]) -> Iterable[Claim | Consequence]:

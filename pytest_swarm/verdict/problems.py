@@ -27,11 +27,12 @@ from pytest_swarm.verdict.acceptance import accepting_line, line_for
 from pytest_swarm.verdict.cause_claims import known_errors
 from pytest_swarm.verdict.claims import Claim, Draft, LoggedLine, ProblemCause, ProblemKind, Rank
 from pytest_swarm.verdict.clients import cut_lines
+from pytest_swarm.verdict.counts import BudgetCount, RunMetrics, total
 from pytest_swarm.verdict.explainer import ExplainedRun
 from pytest_swarm.verdict.judge import judge
 from pytest_swarm.verdict.loss_problems import describe_losses
 from pytest_swarm.verdict.model import Evidence, Problem, Step
-from pytest_swarm.verdict.outcome import Measured, Status, unmeasured_beside_harm
+from pytest_swarm.verdict.outcome import Measured, Status, is_limited, unmeasured_beside_harm
 from pytest_swarm.verdict.wording import Versions, capitalized, listed
 
 _ORDER = {
@@ -85,9 +86,20 @@ def titles_beyond_losses(run: ExplainedRun) -> list[str]:
     return titles
 
 
+def metrics_of(run: ExplainedRun) -> RunMetrics:
+    """Return what the budget limits beyond the ledger: the audits' measurements, and the counts of the harms."""
+    uncertain = run.audits.orchestration.covered() if run.audits.orchestration else ()
+    counts = [BudgetCount(key, value, has_default=key not in uncertain) for key, value in run.audits.metrics().items()]
+    for explainer in run.explainers:
+        counts += explainer.counts(run)
+        counts += [count for harm in explainer.harms(run) for count in harm.counts]
+    return total(counts)
+
+
 def judged(run: ExplainedRun) -> list[Draft]:
     """Collect the harms and the claims of all checks, and return the judge's result."""
     harms = [harm for explainer in run.explainers for harm in explainer.harms(run)]
+    harms = [harm for harm in harms if not harm.needs_limit or any(is_limited(run, key) for key in harm.keys)]
     claims = [claim for explainer in run.explainers for claim in explainer.claims(run, harms)]
     return judge(harms, [*known_errors(harms), *claims], run.audits.schema_changes())
 

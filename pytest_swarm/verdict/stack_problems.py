@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 from pytest_swarm.analysis.audits.release.acceptance import FAILED_RESTART
 from pytest_swarm.analysis.audits.release.release import MigrationRun
 from pytest_swarm.analysis.audits.release.services import VERBS, Restart, ServiceFailure, ServicesAudit, ServicesFinding
+from pytest_swarm.analysis.budget import SERVICES_KEY
 from pytest_swarm.analysis.causes.known_errors import rejects_rows
 from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
@@ -18,6 +19,7 @@ from pytest_swarm.analysis.phases import Operation, describe_period, of_kind
 from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.verdict.cause_claims import claim_of_skew
 from pytest_swarm.verdict.claims import Consequence, Draft, Harm, LoggedLine, ProblemKind, Rank
+from pytest_swarm.verdict.counts import BudgetCount, measured
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
@@ -88,6 +90,10 @@ _CANNOT_RUN = (
 class ServicesExplainer(Explainer):
     warning_kinds = (ServicesFinding.SERVICE_FAILED_BEFORE,)
 
+    def counts(self, run: ExplainedRun) -> Iterator[BudgetCount]:
+        if run.audits.services and run.audits.services.watched:
+            yield from measured(SERVICES_KEY)
+
     def harms(self, run: ExplainedRun) -> Iterator[Harm]:
         services = run.audits.services or ServicesAudit()
         yield from (_of_crash(failure, run) for failure in services.failures)
@@ -111,7 +117,7 @@ class ServicesExplainer(Explainer):
     def claims(self, run: ExplainedRun, harms: Sequence[Harm]) -> Iterator[Consequence]:
         """A version that cannot run is the cause of a failed step, and the downtime since then is its effect."""
         unable = [harm for harm in harms if harm.kind in _CANNOT_RUN or Trait.CANNOT_START in harm.traits]
-        culprit = next((harm for harm in unable if "services_failed" in harm.keys), None)
+        culprit = next((harm for harm in unable if SERVICES_KEY in harm.keys), None)
         effects = Trait.FOLLOWS_A_CRASH
         began = 0.0
         if step := next((harm for harm in harms if harm.has_failed_step), None):
@@ -143,7 +149,7 @@ def _of_crash(failure: ServiceFailure, run: Measured) -> Harm:
         if age == "old" and run.audits.schema and run.audits.schema.has_changed:
             exited = exited.with_fix(sentence(SkewCause.RESTART.fix))
         claim = StackProblem.SERVICE_FAILED.claim((failure.service, age, failure.how), exited, what=what, verb=verb)
-    harm = Harm(claim, age="" if failure.while_down else age, keys={"services_failed"})
+    harm = Harm(claim, age="" if failure.while_down else age).count(SERVICES_KEY, names={failure.service})
     harm.add("service", exited.text)
     if failure.line:
         harm.logged.append(LoggedLine(failure.line, age, failure.service))
@@ -153,7 +159,8 @@ def _of_crash(failure: ServiceFailure, run: Measured) -> Harm:
 
 def _of_restart(restart: Restart) -> Harm:
     proof = Source.STATES("fails", f"{restart.service} exits as soon as a container of old is restarted")
-    harm = Harm(claim_of_skew(SkewCause.RESTART, proof), age="old", steps={Step.ROLLBACK}, keys={"services_failed"})
+    harm = Harm(claim_of_skew(SkewCause.RESTART, proof), age="old", steps={Step.ROLLBACK})
+    harm.count(SERVICES_KEY, names={restart.service})
     harm.add(proof.label, proof.text)
     harm.logged.append(LoggedLine(restart.failure, "old", restart.service))
     harm.accept = [FAILED_RESTART.key]

@@ -13,7 +13,7 @@ class Audit(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The result of one check of a release. It is written to `summary.json` as it is, so it holds no secrets."""
 
     def metrics(self) -> Mapping[str, float]:
-        """Return the measured values by budget key. `analysis/budget.py` declares the keys."""
+        """Return the measurements that no harm counts, such as a duration, by budget key."""
         return {}
 
     def findings(self) -> Sequence[RunFinding]:

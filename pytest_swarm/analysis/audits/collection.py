@@ -90,10 +90,6 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
             return findings
         return [self.release.explaining(finding) for finding in findings]
 
-    def covered(self) -> set[str]:
-        """Return the budget keys without an implied limit, mostly because another key counts their failures."""
-        return {key for audit in (self.skew, self.sweeps, self.orchestration) if audit for key in audit.covered()}
-
     def schema_changes(self) -> Sequence[SchemaChange]:
         return self.schema.changes if self.schema else ()
 
@@ -111,7 +107,7 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
         return hidden_code(release)
 
     def metrics(self) -> dict[str, float]:
-        """Return the measured values by budget key. The load and the sweeps both count the errors of tasks."""
+        """Return the audits' own measurements by budget key. `metrics_of` adds the counts of the harms."""
         metrics: dict[str, float] = {}
         for audit in self.present().values():
             for key, value in audit.metrics().items():

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Annotated
 
 from msgspec import Meta, Struct
@@ -83,12 +83,6 @@ class LocustfileAudit(Audit, frozen=True, kw_only=True):
     rejected_routes: tuple[RejectedRoute, ...]
     vanished_routes: Annotated[tuple[str, ...], Meta(description="Frequent before the change, and absent after it.")]
     start_routes: Annotated[tuple[str, ...], Meta(description="Requested only by `on_start`, before the change.")]
-
-    def metrics(self) -> Mapping[str, float]:
-        return {
-            TASK_ERRORS_KEY: sum(task.count for task in self.failing_tasks),
-            ROUTES_REJECTED_KEY: sum(route.is_broken for route in self.rejected_routes),
-        }
 
     def findings(self) -> Sequence[RunFinding]:
         rising = [route for route in self.rejected_routes if not route.is_broken]

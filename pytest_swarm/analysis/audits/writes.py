@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence, Set
+from collections.abc import Iterator, Sequence, Set
 from typing import Annotated
 
 from msgspec import Meta
@@ -47,9 +47,6 @@ class WritesAudit(Audit, frozen=True, kw_only=True):
         tuple[float, float] | None,
         Meta(description="When the first and the last lost write were sent, in seconds since the change began."),
     ] = None
-
-    def metrics(self) -> Mapping[str, float]:
-        return {"writes_lost": self.lost, "writes_late": self.late, "writes_duplicated": self.duplicated}
 
     def doubts(self) -> Sequence[RunFinding]:
         """Return why a run that would otherwise pass is unproven."""

@@ -17,6 +17,7 @@ from pytest_swarm.analysis.route_history import families_of
 from pytest_swarm.runtime.messages import Dialect, Message, counted
 from pytest_swarm.verdict.claims import Draft, Harm, ProblemKind, Rank
 from pytest_swarm.verdict.clients import format_duration
+from pytest_swarm.verdict.counts import BudgetCount, measured
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.model import Step
 from swarm_loadgen.user_file.accepted import Accepted, has_error_status, route_of
@@ -42,6 +43,10 @@ class LocustfileProblem(ProblemKind):
 class LocustfileExplainer(Explainer):
     topic = Topic.REQUESTS
 
+    def counts(self, run: ExplainedRun) -> Iterator[BudgetCount]:
+        if run.audits.locustfile:
+            yield from measured(TASK_ERRORS_KEY, ROUTES_REJECTED_KEY)
+
     def harms(self, run: ExplainedRun) -> Iterator[Harm]:
         audit = run.audits.locustfile
         if audit is None:
@@ -50,9 +55,8 @@ class LocustfileExplainer(Explainer):
         for route in audit.rejected_routes:
             if route.is_broken:
                 proof = Source.RESPONSES("seen", str(route))
-                yield LocustfileProblem.ROUTE_REJECTED(
-                    route.route, proof, steps={Step.ROLLOUT}, keys={ROUTES_REJECTED_KEY}
-                )
+                harm = LocustfileProblem.ROUTE_REJECTED(route.route, proof, steps={Step.ROLLOUT})
+                yield harm.count(ROUTES_REJECTED_KEY, 1)
 
     def complete(self, run: ExplainedRun, drafts: Sequence[Draft], dialect: Dialect) -> None:
         for draft in drafts:
@@ -79,7 +83,7 @@ def _of_failing_task(task: FailingTask) -> Harm:
     before = format_times(task.count_before) if task.count_before else "never"
     when = f"{format_times(task.count)}, first at {task.first_seconds:.1f} s; {before} before the change"
     proof = Source.RESPONSES("when", when)
-    harm = LocustfileProblem.TASK_ERROR(task.location, proof, steps={Step.ROLLOUT}, keys={TASK_ERRORS_KEY})
+    harm = LocustfileProblem.TASK_ERROR(task.location, proof, steps={Step.ROLLOUT}).count(TASK_ERRORS_KEY, task.count)
     harm.add("fails", task.source, task.exception)
     harm.add("response", task.response)
     return harm

@@ -12,6 +12,7 @@ from pytest_swarm.analysis.phases import of_kind
 from pytest_swarm.options import ENGINE_TITLES
 from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.verdict.claims import Harm, ProblemKind, Rank
+from pytest_swarm.verdict.counts import BudgetCount, measured
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, StepSupport, Support, Topic
 from pytest_swarm.verdict.model import Problem, Step
 from pytest_swarm.verdict.outcome import Measured
@@ -41,11 +42,14 @@ class ReleaseExplainer(Explainer):
     def applies_to(self, run: Measured) -> bool:
         return run.audits.release is not None or run.audits.skew is not None
 
+    def counts(self, run: ExplainedRun) -> Iterator[BudgetCount]:
+        if run.audits.release:
+            yield from measured(REFUSED_KEY)
+
     def harms(self, run: ExplainedRun) -> Iterator[Harm]:
         for refusal in run.audits.release.refusals if run.audits.release else ():
-            yield ReleaseProblem.DEPLOY_REFUSED(
-                proof=Source.ERRORS("seen", refusal), steps={Step.ROLLOUT}, keys={REFUSED_KEY}
-            )
+            harm = ReleaseProblem.DEPLOY_REFUSED(proof=Source.ERRORS("seen", refusal), steps={Step.ROLLOUT})
+            yield harm.count(REFUSED_KEY, 1)
 
     def gaps(self, run: ExplainedRun, problems: Sequence[Problem]) -> Iterator[StepSupport]:
         if run.measures_update:

@@ -64,13 +64,13 @@ def harms_of_migration(run: Measured) -> Iterator[Harm]:
         claim = claim.citing("limit", f"the budget key {LOCK_KEY} allows {limit:g} s" if limit < ANY else "")
         yield Harm(claim, steps={Step.ROLLOUT}, keys={LOCK_KEY})
     for rows in schema.lost_rows():
-        keys = {run.budget.key_for(ROWS_KEY, rows.table)}
         proof = Source.DATABASES("rows", str(rows))
         if isinstance(rows, StrandedRows):
-            yield MigrationProblem.ROWS_STRANDED(rows.table, proof, steps={Step.ROLLOUT}, keys=keys)
+            harm = MigrationProblem.ROWS_STRANDED(rows.table, proof, steps={Step.ROLLOUT})
         else:
             step = Step.ROLLBACK if rows.step is State.ROLLBACK else Step.ROLLOUT
-            yield MigrationProblem.ROWS_LOST((rows.table, str(rows.step)), proof, steps={step}, keys=keys)
+            harm = MigrationProblem.ROWS_LOST((rows.table, str(rows.step)), proof, steps={step})
+        yield harm.count_of(rows.table, ROWS_KEY, rows.rows, run.budget)
 
 
 def claims_of_migration(run: Measured, harms: Sequence[Harm]) -> Iterator[Claim | Consequence]:

@@ -6,11 +6,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from pytest_swarm.analysis.audits.release.schema import UPSERT_ERROR, Kind, SchemaAudit, SchemaChange
+from pytest_swarm.analysis.budget import ROWS_KEY
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.checks.schema.migration_problems import MigrationProblem, claims_of_migration, harms_of_migration
 from pytest_swarm.runtime.messages import Dialect, Message, counted
 from pytest_swarm.verdict.claims import Claim, Consequence, Draft, Harm
+from pytest_swarm.verdict.counts import BudgetCount, measured
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, StepSupport, Support, Topic
 from pytest_swarm.verdict.model import Problem, Step
 from pytest_swarm.verdict.outcome import Measured, Status
@@ -76,6 +78,10 @@ class SchemaExplainer(Explainer):
 
     def applies_to(self, run: Measured) -> bool:
         return run.audits.schema is not None
+
+    def counts(self, run: ExplainedRun) -> Iterator[BudgetCount]:
+        if run.audits.schema and run.audits.schema.compared:
+            yield from measured(ROWS_KEY)
 
     def harms(self, run: ExplainedRun) -> Iterator[Harm]:
         yield from harms_of_migration(run)

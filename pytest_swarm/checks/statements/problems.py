@@ -11,6 +11,7 @@ from pytest_swarm.checks.release.schedules.side_by_side.explainers.accepted impo
 from pytest_swarm.checks.release.schedules.side_by_side.explainers.scope import summary_without_update
 from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict.claims import Harm, LoggedLine, ProblemKind, Rank
+from pytest_swarm.verdict.counts import BudgetCount, measured
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, StepSupport, Support, Topic
 from pytest_swarm.verdict.model import Problem, Step
 from pytest_swarm.verdict.outcome import Measured
@@ -37,6 +38,10 @@ class StatementsExplainer(Explainer):
     def applies_to(self, run: Measured) -> bool:
         return run.audits.statements is not None
 
+    def counts(self, run: ExplainedRun) -> Iterator[BudgetCount]:
+        if _audit_of(run).is_replayed:
+            yield from measured(KEY)
+
     def harms(self, run: ExplainedRun) -> Iterator[Harm]:
         groups: dict[object, list[FailedStatement]] = {}
         for failure in _audit_of(run).failures:
@@ -47,7 +52,8 @@ class StatementsExplainer(Explainer):
             statements = list(dict.fromkeys(failure.statement for failure in failures))
             kind = SqlProblem.FAILS_ON_ROWS if first.statement == ON_ROWS else SqlProblem.STATEMENTS_FAIL
             logged = LoggedLine(first.error, origin=first.service)
-            harm = kind(first.change or first.error, Source.STATES("log", str(logged)), steps=Step, keys={KEY})
+            harm = kind(first.change or first.error, Source.STATES("log", str(logged)), steps=Step)
+            harm.count(KEY, names={(failure.service, failure.statement) for failure in failures})
             harm.age = "old"
             harm.known_changes = [first.change] if first.change else []
             harm.accept = [first.entry.key]

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from pytest_swarm.analysis.audits.writes import WritesAudit
 from pytest_swarm.analysis.causes.fixes import STOP_FIRST_LIMIT, Fix
 from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.runtime.messages import Dialect, Message
 from pytest_swarm.verdict.claims import Harm, ProblemKind, Rank
+from pytest_swarm.verdict.counts import BudgetCount, measured
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, StepSupport, Support
 from pytest_swarm.verdict.model import Problem, Step
 from pytest_swarm.verdict.outcome import Measured
@@ -45,6 +47,10 @@ class WritesProblem(ProblemKind):
 
 
 class WritesExplainer(Explainer):
+    def counts(self, run: ExplainedRun) -> Iterator[BudgetCount]:
+        if run.audits.writes:
+            yield from measured(*_by_key(run.audits.writes))
+
     def harms(self, run: ExplainedRun) -> Iterator[Harm]:
         writes = run.audits.writes
         if writes is None or not (headline := writes.headline()):
@@ -65,8 +71,10 @@ class WritesExplainer(Explainer):
                 kind = WritesProblem.WORK_DROPPED
             else:
                 proof = proof.with_fix(_JOB_FIX, [Fix(instruction=_JOB_SETTINGS)])
-        keys = {key for key, count in writes.metrics().items() if count}
-        harm = kind(proof=proof, steps={Step.ROLLOUT}, keys=keys, headline=headline)
+        harm = kind(proof=proof, steps={Step.ROLLOUT}, headline=headline)
+        for key, count in _by_key(writes).items():
+            if count:
+                harm.count(key, count)
         harm.add("when", when)
         yield harm
 
@@ -81,6 +89,10 @@ class WritesExplainer(Explainer):
             yield Section.FACT(f"writes: {', '.join(writes.counts())}")
             if writes.may_show_only_acceptance:
                 yield Section.NOTE(_ONLY_ACCEPTED.render(dialect))
+
+
+def _by_key(writes: WritesAudit) -> dict[str, int]:
+    return {"writes_lost": writes.lost, "writes_late": writes.late, "writes_duplicated": writes.duplicated}
 
 
 def _replaced_no_worker(run: Measured) -> bool:

@@ -6,7 +6,10 @@ import dataclasses
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.checks.release.schedules.side_by_side.explainers.problems import skew_harms
 from pytest_swarm.runtime.console import Console
+from pytest_swarm.verdict.counts import total
+from pytest_swarm.verdict.wording import Versions
 
 
 @dataclasses.dataclass
@@ -22,7 +25,10 @@ class FirstProblem:
         """Return whether the check should stop."""
         skew = audits.skew
         replay = audits.replay
-        if not (skew and replay and skew.problems) or self.budget.allows(audits.metrics(), skew.covered()):
+        if not (skew and replay and skew.problems):
+            return False
+        harms = skew_harms(audits, Versions((replay.old,), (replay.new,)))
+        if self.budget.allows(*total(count for harm in harms for count in harm.counts)):
             return False
         if not self.is_printed:
             first = skew.problems[0]

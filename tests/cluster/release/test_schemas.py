@@ -10,12 +10,14 @@ from typing import TYPE_CHECKING
 import pytest
 
 from pytest_swarm import Load
+from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.schema import SchemaAudit
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.services.conditions import is_running
 from pytest_swarm.stack.stack import Stack
 from tests.cluster.release.database_images import MARIADB, PASSWORD, POSTGRES, Database, built
 from tests.cluster.release.small_stacks import WEB, deploy_services
+from tests.unit.pytest_swarm.verdicts import figures
 
 if TYPE_CHECKING:
     import docker
@@ -101,7 +103,7 @@ def test_only_the_changes_that_can_break_the_old_version_are_reported(
     audit = breaking.result.audits.schema
     assert audit is not None
     assert {(each.kind, each.table, each.column or each.constraint) for each in audit.changes} == EXPECTED
-    assert audit.metrics() == {"schema_changes": len(EXPECTED), "rows_lost": 0}
+    assert figures(Audits(schema=audit)) == {"schema_changes": len(EXPECTED), "rows_lost": 0}
     assert {breaking.result.status, stopped.result.status} == {"passed"}
     assert "the schema of db was not compared: its server is not running" in stopped.result.messages("note")
 

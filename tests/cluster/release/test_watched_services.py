@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from pytest_swarm import BudgetBroken, Load
+from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.services.conditions import is_running
 from pytest_swarm.cluster.services.service import Service
@@ -17,6 +18,7 @@ from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from pytest_swarm.stack.stack import Stack
 from tests.cluster.conftest import NEXT_IMAGE, command_of
 from tests.cluster.release.small_stacks import OLD, WEB, deploy_services
+from tests.unit.pytest_swarm.verdicts import figures
 
 pytestmark = [pytest.mark.cluster, pytest.mark.loss_budget(lost="any")]
 
@@ -96,7 +98,7 @@ def test_a_task_that_the_test_kills_is_no_failure(swarm: Cluster, load: Load, tm
     with load(stack["web"], rate=10, late_after=5) as run:
         swarm.kill_task(next(filter(is_running, stack["worker"].tasks())))
 
-    assert run.result.audits.metrics() == {"services_failed": 0, "unexpected_losses": 0}
+    assert figures(run.result.audits) == {"services_failed": 0, "unexpected_losses": 0}
 
 
 def test_the_exception_of_a_task_that_is_gone_is_quoted(swarm: Cluster, load: Load) -> None:
@@ -112,5 +114,5 @@ def test_the_exception_of_a_task_that_is_gone_is_quoted(swarm: Cluster, load: Lo
     audit = run.result.audits.services
     assert audit is not None
     assert {(each.version, each.line) for each in audit.exceptions} == {(NEXT_IMAGE, "shop.Refused: <b>*</b> is wrong")}
-    assert audit.metrics() == {}
+    assert figures(Audits(services=audit)) == {}
     assert "all-replicas-stopped" not in [cause.code for cause in run.causes]

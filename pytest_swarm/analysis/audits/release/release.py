@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Annotated
 
 from msgspec import Meta, Struct, field
 
 from pytest_swarm.analysis.audits.base import Audit
 from pytest_swarm.analysis.audits.release.commits import ChangedFiles, Commits
-from pytest_swarm.analysis.budget import REFUSED_KEY
 from pytest_swarm.analysis.findings import Code, FindingKind, RunFinding, Severity
 
 
@@ -179,9 +178,6 @@ class ReleaseAudit(Audit, frozen=True, kw_only=True):
     spread: Annotated[tuple[str, ...], Meta(description="The services that could not stay with their volumes.")] = ()
     left_running: Annotated[tuple[str, ...], Meta(description="The services that only the old version has.")] = ()
     refusals: Annotated[tuple[str, ...], Meta(description="Why `docker stack deploy` would refuse the release.")] = ()
-
-    def metrics(self) -> Mapping[str, float]:
-        return {REFUSED_KEY: len(self.refusals)}
 
     def named(self, text: object) -> str:
         return self.names.apply(str(text)) if self.names else str(text)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Annotated
 
 from msgspec import Meta, Struct
@@ -183,10 +183,6 @@ class ReplayAudit(Audit, frozen=True, kw_only=True):
             clauses.append(f"{self.new} lacks {assets} that pages of {self.old} load: {self.missing_assets[0]}")
         return "; ".join(clauses)
 
-    def metrics(self) -> Mapping[str, float]:
-        failed = len(self.routes) if self.restart_failure else len(self.failing_rows())
-        return {"routes_failed": failed, "assets_missing": len(self.missing_assets)}
-
     def findings(self) -> Sequence[RunFinding]:
         found = [ReplayCode[notice.code](**notice.params) for notice in self.notices]
         # A failed route is evidence, however little else was covered.
@@ -198,13 +194,6 @@ class ReplayAudit(Audit, frozen=True, kw_only=True):
         return [
             Code.ROUTE_NOT_JUDGED(route=f"{route.method} {route.route}") for route in self.routes if route.is_unproven
         ]
-
-    def failing_rows(self) -> list[RouteFailure]:
-        """Return the first failure of each route."""
-        first: dict[tuple[str, str], RouteFailure] = {}
-        for failure in self.failures:
-            first.setdefault((failure.method, failure.route), failure)
-        return list(first.values())
 
     def causes(self) -> dict[tuple[str, str, int | None], Cause]:
         """Return the cause of the load's losses by method, route and status, which are too few to show it."""

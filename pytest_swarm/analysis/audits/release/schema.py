@@ -10,7 +10,7 @@ from msgspec import Meta, Struct, field, structs
 
 from pytest_swarm.analysis.audits.base import Audit
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.budget import LOCK_KEY, ROWS_KEY, by_subject
+from pytest_swarm.analysis.budget import LOCK_KEY
 from pytest_swarm.analysis.causes.stalls import delays_between
 from pytest_swarm.analysis.findings import Code, FindingKind, RunFinding, Severity
 from pytest_swarm.analysis.ledger import Ledger
@@ -246,8 +246,6 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
 
     def metrics(self) -> Mapping[str, float]:
         metrics: dict[str, float] = {"schema_changes": len(self.changes)} if self.compared else {}
-        if self.compared or self.lost_rows():
-            metrics |= by_subject(ROWS_KEY, ((rows.table, rows.rows) for rows in self.lost_rows()))
         if self.locks is not None:
             metrics[LOCK_KEY] = max((route.seconds for route in self.blocked), default=0.0)
         return metrics

@@ -81,12 +81,6 @@ class ServicesAudit(Audit, frozen=True, kw_only=True):
         """Return the log lines that explain a lost request or a failed task."""
         return [exception.line for exception in self.exceptions] + [failure.line for failure in self.failures]
 
-    def metrics(self) -> Mapping[str, float]:
-        failed = {failure.service for failure in self.failures}
-        if self.restart and self.restart.failure:
-            failed.add(self.restart.service)
-        return {"services_failed": len(failed)} if self.watched else {}
-
     def findings(self) -> Sequence[RunFinding]:
         notes = [
             ServicesFinding.SERVICE_FAILED_BEFORE(service=failure.service, error=failure.error)

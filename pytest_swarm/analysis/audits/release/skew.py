@@ -192,23 +192,12 @@ class SkewAudit(Audit, frozen=True, kw_only=True):
     test_seconds: Annotated[float, Meta(description="How long all runs of the test command took.")] = 0.0
     seconds: Annotated[float, Meta(description="How long the check took, without the steps of the release.")] = 0.0
 
-    def metrics(self) -> Mapping[str, float]:
-        errors = {"errors_logged": sum(len(problem.errors) for problem in self.problems)}
-        return errors | ({"tests_failed": sum(test.has_failed for test in self.tests)} if self.tests else {})
-
     def findings(self) -> list[RunFinding]:
         return [
             *(SkewCode.REJECTED_BY_OLD(request=request) for request in self.rejected_by_old),
             *(SkewCode.ERROR_RECOVERED(error=str(error)) for error in self.recovered_errors[:_ERRORS_SHOWN]),
             *(SkewCode.NOT_CONFIRMED(reason=reason) for reason in [self.unconfirmed] if reason),
         ]
-
-    def covered(self) -> set[str]:
-        """Return the keys whose failures another key counts: a failed route also fails its test, and logs an error."""
-        with_tests = all(problem.routes for problem in self.problems if problem.tests)
-        with_errors = all(problem.routes or problem.tests for problem in self.problems if problem.errors)
-        is_covered = {"tests_failed": with_tests, "errors_logged": with_errors}
-        return {key for key in is_covered if is_covered[key]}
 
     def doubts(self) -> list[RunFinding]:
         """Return why a run that would pass is unproven."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Annotated
 
 from msgspec import Meta, Struct, field
@@ -96,11 +96,6 @@ class StatementsAudit(Audit, frozen=True, kw_only=True):
     )
     failures: Annotated[tuple[FailedStatement, ...], Meta(description="They fail only on the new schema.")] = ()
     inconclusive: Annotated[tuple[FailedStatement, ...], Meta(description="They timed out on the new schema.")] = ()
-
-    def metrics(self) -> Mapping[str, float]:
-        return (
-            {KEY: len({(failure.service, failure.statement) for failure in self.failures})} if self.is_replayed else {}
-        )
 
     def findings(self) -> Sequence[RunFinding]:
         found = [

@@ -9,7 +9,6 @@ from typing import Annotated, Literal
 from msgspec import UNSET, Meta, Struct, UnsetType, field
 
 from pytest_swarm.analysis.audits.base import Audit
-from pytest_swarm.analysis.audits.locustfile import TASK_ERRORS_KEY
 from pytest_swarm.analysis.audits.release.combinations import Outcome
 from pytest_swarm.analysis.audits.release.experiments import NO_INVESTIGATION, Investigation, Part
 from pytest_swarm.analysis.audits.release.jobs import (
@@ -32,7 +31,7 @@ from pytest_swarm.analysis.audits.release.observations import (
 from pytest_swarm.analysis.audits.release.replay import MissingAsset
 from pytest_swarm.analysis.audits.release.skew import CauseCode
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.budget import JOBS_FAILED_KEY, JOBS_LOST_KEY, QUEUES_KEY, ROLLBACK_KEY, by_subject
+from pytest_swarm.analysis.budget import ASSETS_KEY, JOBS_FAILED_KEY
 from pytest_swarm.analysis.findings import Code, FindingKind, RunFinding, Severity
 from pytest_swarm.analysis.responses.changes import format_paths
 from pytest_swarm.runtime.messages import counted
@@ -50,7 +49,7 @@ STILL = "still"
 KEY_OF = {
     Aspect.SHAPE: "routes_changed",
     Aspect.LATENCY: "routes_slower",
-    Aspect.ASSET: "assets_missing",
+    Aspect.ASSET: ASSETS_KEY,
     Aspect.JOB: JOBS_FAILED_KEY,
 }
 """If the budget names an aspect's key, its limit decides on the suspect cells."""
@@ -313,32 +312,6 @@ class SweepAudit(Audit, frozen=True, kw_only=True):
         cells = [cell for cell in self.cells if cell.subject.aspect is Aspect.ASSET and cell.example.version == "new"]
         paths = {cell.subject.name for cell in cells if cell.judgment is Judgment.FAILED}
         return [asset for asset in self.missing_assets if asset.path in paths]
-
-    def metrics(self) -> Mapping[str, float]:
-        if self.not_swept:
-            return {}
-        failures = [failure for problem in self.problems for failure in problem.failures]
-        return {
-            "routes_failed": len({failure.route or failure.task for failure in failures if not failure.location}),
-            TASK_ERRORS_KEY: len({failure.location for failure in failures if failure.location}),
-            "errors_logged": sum(len(problem.errors) for problem in self.problems),
-            "assets_missing": len(self.missing_assets),
-            **by_subject(QUEUES_KEY, ((queue.name, 1) for queue in (*self.stalled_queues, *self.new_queues))),
-            ROLLBACK_KEY: len(self.failed_starts()) + len(self.without_overlap),
-            "services_failed": sum(len(problem.crashes) for problem in self.problems),
-            **{KEY_OF[aspect]: len(self.changed(aspect)) for aspect in (Aspect.SHAPE, Aspect.LATENCY)},
-            **({JOBS_FAILED_KEY: self.jobs.failed, JOBS_LOST_KEY: self.jobs.lost} if self.jobs else {}),
-        }
-
-    def covered(self) -> set[str]:
-        """Return the keys without an implied limit. A failed route also logs an error."""
-        keys = set() if self.fails_on_assets or self.missing_on_new_pages() else {"assets_missing"}
-        has_failed_jobs = any(error.is_of_job for problem in self.problems for error in problem.errors)
-        if all(problem.failures for problem in self.problems) and not has_failed_jobs:
-            keys.add("errors_logged")
-        if not any(problem.jobs for problem in self.problems):  # rare failures, or those that the control has too
-            keys.add(JOBS_FAILED_KEY)
-        return keys
 
     def coverage(self) -> str:
         """Return a text such as "5 of 5 Locust tasks in 6 states"."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import re
 import runpy
 from collections.abc import Mapping
 from pathlib import Path
@@ -17,11 +18,11 @@ from pytest_swarm.analysis.budget import (
     Budget,
     Verdict,
     breach_report,
-    by_subject,
     downtime_key,
     figures_of,
     format_measured,
     is_broken_by_downtime,
+    is_figure,
     is_latency_key,
     parse_seconds,
     require_in_baselines,
@@ -29,6 +30,10 @@ from pytest_swarm.analysis.budget import (
 from pytest_swarm.analysis.held_connections import Disconnect, WebSockets
 from pytest_swarm.analysis.ledger import LOST_CLASSES, Ledger, balance
 from pytest_swarm.analysis.phases import split_into_phases
+from pytest_swarm.verdict.claims import Harm
+from pytest_swarm.verdict.counts import total
+from pytest_swarm.verdict.problems import LimitProblem
+from tests.architecture.imports import ROOT
 from tests.unit.pytest_swarm.books import finished, record
 
 STEADY = split_into_phases(0.0, 10.0, [])
@@ -252,8 +257,14 @@ def test_the_defaults_apply_beside_any_other_key(words: dict[str, Any]) -> None:
     assert exceeded(Budget.of(words), BEYOND) == set(OF_AUDITS)
 
 
+def test_the_keys_with_a_default_are_those_of_the_manual() -> None:
+    table = (ROOT / "docs/reference/budgets.md").read_text("utf-8").partition("## Defaults")[2].partition("## ")[0]
+    documented = set(filter(is_figure, re.findall(r"`(\w+)`", table))) - {"unexpected_losses"}  # it replaces `lost`
+
+    assert set(DEFAULTS) == documented >= {"lost", *(key.partition(".")[0] for key in OF_AUDITS)}
+
+
 def test_a_key_accepts_only_its_own_harm() -> None:
-    assert {"lost", *(key.partition(".")[0] for key in OF_AUDITS)} == set(DEFAULTS)
     for key, value in BEYOND.items():
         assert exceeded(Budget.of({key: value}), BEYOND) == set(BEYOND) - {key}
         assert exceeded(Budget.of({key: "any"}), BEYOND) == set(BEYOND) - {key}
@@ -311,7 +322,10 @@ def test_after_a_fault_only_unexpected_losses_fail_by_default(words, unexpected:
     ],
 )
 def test_one_table_or_queue_does_not_accept_another(key: str, text: str, keys: set[str]) -> None:
-    metrics = by_subject(key, [("sessions", 70), ("orders", 2), ("orders", 3)])
+    harm = Harm(LimitProblem.OVER_BUDGET.claim(broken=key))
+    for subject, amount in [("sessions", 70), ("orders", 2), ("orders", 3)]:
+        harm.count_of(subject, key, amount, Budget())
+    metrics = total(harm.counts).figures
 
     assert exceeded(Budget.parse(text.replace("KEY", key)), metrics) == {each.replace("KEY", key) for each in keys}
 

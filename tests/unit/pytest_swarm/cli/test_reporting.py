@@ -24,6 +24,7 @@ from pytest_swarm.runtime.progress import Progress
 from tests.unit.pytest_swarm.books import record
 from tests.unit.pytest_swarm.function_server import function_server
 from tests.unit.pytest_swarm.rollouts import load_run
+from tests.unit.pytest_swarm.verdicts import figures
 
 FILE = Path("junit.xml")
 
@@ -50,7 +51,7 @@ def test_a_failed_route_is_a_failure_only_beyond_the_budget(allowed: int, counts
         old="1", new="2", combinations=[Combination.NEW], routes=[row], failures=[failure], excluded=[]
     )
     ledger = balance([record(1)], [], split_into_phases(0.0, 2.0, []), 1)
-    verdicts = tuple(Budget.parse(f"routes_failed={allowed}").judge(ledger, replay.metrics()))
+    verdicts = tuple(Budget.parse(f"routes_failed={allowed}").judge(ledger, figures(Audits(replay=replay))))
     result = dataclasses.replace(load_run(ledger, []), audits=Audits(replay=replay), verdicts=verdicts)
 
     reports = reporter()

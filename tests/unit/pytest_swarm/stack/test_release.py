@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.release import combined
 from pytest_swarm.cluster.compose.compose_files import Merged
 from pytest_swarm.cluster.compose.plan import plan_stack
@@ -18,6 +19,7 @@ from pytest_swarm.stack.release import MigrationFailed
 from pytest_swarm.stack.release_plan import ReleaseRequest
 from pytest_swarm.stack.stack import Stack
 from tests.unit.pytest_swarm.memory_swarm import MemorySwarm, set_state
+from tests.unit.pytest_swarm.verdicts import figures
 
 
 def test_a_service_rolls_back_to_its_specification_before_a_held_release() -> None:
@@ -144,4 +146,4 @@ def test_a_refusal_without_a_load_is_left_for_the_test_s_budget() -> None:
         release.update()
 
         assert swarm.refusals == ["the config site has changed"]
-        assert release.audit().metrics() == {"deploy_refused": 1}
+        assert figures(Audits(release=release.audit())) == {"deploy_refused": 1}

@@ -23,6 +23,7 @@ from pytest_swarm.measure.result import ChangeOutcome, Result
 from tests.unit.pytest_swarm import proofs
 from tests.unit.pytest_swarm.books import record
 from tests.unit.pytest_swarm.rollouts import STARTED, load_run, revised
+from tests.unit.pytest_swarm.verdicts import counted
 
 MISSING = "UndefinedColumn: column grants.legacy_code does not exist"
 DROPPED = SchemaChange(kind="column-dropped", service="db", database="app", table="grants", column="legacy_code")
@@ -55,10 +56,9 @@ def release(
         for cause, own in losses
     ]
     audits = revised(Audits(release=RELEASE).merged(audits))
-    covered = audits.covered()
     return dataclasses.replace(
         load_run(ledger, operations, budget=budget),
-        verdicts=tuple(Budget.parse(budget).judge(ledger, audits.metrics(), covered)),
+        verdicts=tuple(Budget.parse(budget).judge(ledger, *counted(audits))),
         inferred=tuple(findings),
         audits=audits,
         change=ChangeOutcome(failure),

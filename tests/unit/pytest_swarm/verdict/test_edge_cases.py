@@ -34,7 +34,7 @@ from tests.support.printed import unwrapped
 from tests.unit.pytest_swarm import proofs
 from tests.unit.pytest_swarm.books import record
 from tests.unit.pytest_swarm.rollouts import load_run
-from tests.unit.pytest_swarm.verdicts import conclusion_of, evidence
+from tests.unit.pytest_swarm.verdicts import conclusion_of, evidence, figures
 
 UPDATE, ROLLBACK = Operation("update", 5.0, 10.0), Operation("rollback", 15.0, 20.0)
 RELEASE = ReleaseAudit(services=(ReleasedService("web", "shop:1", "shop:2"),))
@@ -48,7 +48,7 @@ def run_of(
     records = [record(n + 1, "reset" if n in lost else "answered", at=n / 10, seconds=0.05) for n in range(sent)]
     ledger = balance(records, [], split_into_phases(0.0, 25.0, operations), sent)
     found = Audits(release=RELEASE, **audits)
-    verdicts = tuple(Budget.parse(budget).judge(ledger, found.metrics()))
+    verdicts = tuple(Budget.parse(budget).judge(ledger, figures(found)))
     return dataclasses.replace(load_run(ledger, operations), audits=found, verdicts=verdicts)
 
 

@@ -67,7 +67,7 @@ def _of_effect(count: EffectCount, jobs: JobsAudit) -> Iterator[Harm]:
     stop = next((stop for stop in jobs.stops if stop.outcome == "lost"), None)
     lost = dict(count.lost)
     if stop and (rows := lost.pop(State.WORKER_STOP, 0)):
-        harm = Harm(claim_of_stop(stop.service, stop), steps={Step.ROLLOUT}, keys={JOBS_LOST_KEY})
+        harm = Harm(claim_of_stop(stop.service, stop), steps={Step.ROLLOUT}).count(JOBS_LOST_KEY, rows)
         harm.add("lost", f"{count.describe_loss(rows)}, {State.WORKER_STOP.description}")
         yield harm
     if not lost:
@@ -79,7 +79,7 @@ def _of_effect(count: EffectCount, jobs: JobsAudit) -> Iterator[Harm]:
         claim = claim_of_skew(SkewCause.SERVICES, proof)
     else:
         claim = EffectProblem.EFFECTS_MISSING.claim(count.source, proof)
-    harm = Harm(claim, keys={JOBS_LOST_KEY})
+    harm = Harm(claim).count(JOBS_LOST_KEY, sum(lost.values()))
     harm.steps = {Step.ROLLBACK if state in (State.ROLLBACK, State.ROLLED_BACK) else Step.ROLLOUT for state in lost}
     harm.add("lost", proof.text)
     harm.add("added", ", ".join(f"{lost[state]} {state.description}" for state in State if state in lost))

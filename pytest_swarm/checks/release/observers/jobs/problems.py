@@ -10,12 +10,13 @@ from collections.abc import Iterator, Sequence
 from pytest_swarm.analysis.audits.release.jobs import JobCounts, JobsAudit, StopCause, WorkerStop
 from pytest_swarm.analysis.audits.release.observations import LOST, Aspect, Cell
 from pytest_swarm.analysis.audits.release.states import State
-from pytest_swarm.analysis.budget import JOBS_LOST_KEY
+from pytest_swarm.analysis.budget import JOBS_FAILED_KEY, JOBS_LOST_KEY
 from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.analysis.causes.service_facts import SHELLS
 from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict.claims import Claim, Harm, ProblemKind, Rank
+from pytest_swarm.verdict.counts import BudgetCount
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
@@ -51,6 +52,12 @@ class JobExplainer(Explainer):
 
     def applies_to(self, run: Measured) -> bool:
         return run.audits.sweeps is not None and run.audits.sweeps.jobs is not None
+
+    def counts(self, run: ExplainedRun) -> Iterator[BudgetCount]:
+        """The ledger counts its jobs, because those that fail rarely, or are lost during a fault, are in no harm."""
+        jobs = jobs_of(run)
+        yield BudgetCount(JOBS_FAILED_KEY, jobs.failed, has_default=False)  # a confirmed failure adds the default
+        yield BudgetCount(JOBS_LOST_KEY, jobs.lost - sum(count.total_lost for count in jobs.effects))
 
     def harms(self, run: ExplainedRun) -> Iterator[Harm]:
         losses = defaultdict(list)

@@ -6,12 +6,7 @@ import dataclasses
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.locustfile import TASK_ERRORS_KEY
-from pytest_swarm.analysis.audits.release.observations import (
-    Aspect,
-    Cell,
-    Judgment,
-    Visitor,
-)
+from pytest_swarm.analysis.audits.release.observations import Aspect, Cell, Judgment, Visitor
 from pytest_swarm.analysis.audits.release.skew import CODES
 from pytest_swarm.analysis.audits.release.states import State
 from pytest_swarm.analysis.audits.release.sweeps import (
@@ -22,7 +17,15 @@ from pytest_swarm.analysis.audits.release.sweeps import (
     SweepProblem,
     TaskFailure,
 )
-from pytest_swarm.analysis.budget import JOBS_FAILED_KEY, QUEUES_KEY, ROLLBACK_KEY
+from pytest_swarm.analysis.budget import (
+    ASSETS_KEY,
+    ERRORS_KEY,
+    JOBS_FAILED_KEY,
+    QUEUES_KEY,
+    ROLLBACK_KEY,
+    ROUTES_KEY,
+    SERVICES_KEY,
+)
 from pytest_swarm.analysis.causes.proof import Source
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.causes.upstream_errors import failure_in
@@ -32,10 +35,11 @@ from pytest_swarm.checks.release.probes.crawl.problems import how_found
 from pytest_swarm.runtime.messages import Dialect, Message, counted
 from pytest_swarm.verdict.cause_claims import claim_of_audited, claim_of_skew
 from pytest_swarm.verdict.claims import Claim, Consequence, Harm, LoggedLine, ProblemCause, ProblemKind, Rank
+from pytest_swarm.verdict.counts import BudgetCount, measured
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, StepSupport, Support, Topic
 from pytest_swarm.verdict.loss_problems import route_of_loss
 from pytest_swarm.verdict.model import Problem, Step
-from pytest_swarm.verdict.outcome import Measured, Status
+from pytest_swarm.verdict.outcome import Measured, Status, is_limited
 from pytest_swarm.verdict.scope import tested_by_load
 from pytest_swarm.verdict.sections import Grid, GridRow, Position, ReportSection, list_section
 from pytest_swarm.verdict.wording import listed, sentence
@@ -88,31 +92,31 @@ class SweepExplainer(Explainer):
     def applies_to(self, run: Measured) -> bool:
         return run.audits.sweeps is not None
 
+    def counts(self, run: ExplainedRun) -> Iterator[BudgetCount]:
+        if not _audit_of(run).not_swept:
+            yield from measured(ROUTES_KEY, TASK_ERRORS_KEY, ERRORS_KEY, SERVICES_KEY, QUEUES_KEY, ROLLBACK_KEY)
+            yield from measured(ASSETS_KEY, KEY_OF[Aspect.SHAPE], KEY_OF[Aspect.LATENCY])
+
     def harms(self, run: ExplainedRun) -> Iterator[Harm]:
         audit = _audit_of(run)
-        yield from (_of_problem(problem, audit) for problem in audit.problems)
+        yield from (_counted(_of_problem(problem, audit), problem, audit) for problem in audit.problems)
         yield from (_of_queue(queue, run) for queue in (*audit.stalled_queues, *audit.new_queues))
         yield from _of_rollback(audit)
-        if audit.missing_assets and _counts_assets(run):
-            proof = Source.STATES("fails", _missing_assets(audit))
-            own = SweptProblem.OWN_ASSETS.claim(proof=proof)
-            claim = own if audit.missing_on_new_pages() else claim_of_skew(SkewCause.ASSETS, proof)
-            harm = Harm(claim, steps={Step.ROLLOUT}, keys={"assets_missing"})
-            harm.add("when", "on the new version, for its own pages, or for those of the old one that are still open")
-            yield harm
+        if audit.missing_assets:
+            yield _of_assets(audit)
         for aspect, kind in ((Aspect.SHAPE, SweptProblem.ROUTES_CHANGED), (Aspect.LATENCY, SweptProblem.ROUTES_SLOWER)):
-            is_limited = any(verdict.key == KEY_OF[aspect] for verdict in run.verdicts)
-            for cell in audit.changed(aspect)[:_FAILURES_SHOWN] if is_limited else ():
-                yield kind(proof=Source.STATES("seen", str(cell)), steps={Step.ROLLOUT}, keys={KEY_OF[aspect]})
+            if cells := list(map(str, audit.changed(aspect))):
+                claim = kind.claim(proof=Source.STATES("seen", cells[0])).citing("seen", *cells[1:_FAILURES_SHOWN])
+                yield Harm(claim, steps={Step.ROLLOUT}, needs_limit=True).count(KEY_OF[aspect], len(cells))
 
     def claims(self, run: ExplainedRun, harms: Sequence[Harm]) -> Iterator[Claim | Consequence]:
         if _audit_of(run).not_swept:
             return
         of_load = [harm for harm in harms if harm.losses and harm.rank is not Rank.STEADY]
         for own in harms:
-            if "routes_failed" in own.keys:
+            if ROUTES_KEY in own.keys:
                 yield from _of_same_routes(own, of_load)
-            elif own.logged and own.keys == {"errors_logged"}:
+            elif own.logged and own.keys == {ERRORS_KEY}:
                 yield from _of_logged_losses(own, of_load)
         yield from _of_lost_data(run, harms)
         yield from _of_missing_schema(run, harms)
@@ -142,7 +146,7 @@ class SweepExplainer(Explainer):
                 if names := dict.fromkeys(_name(cell) for step in Step for cell in find(run, step)):
                     sentences.append(f"{label}: {listed(names)}.")
         yield Section.COVERAGE(" ".join(sentences))
-        if audit.missing_assets and not _counts_assets(run):
+        if audit.missing_assets and not is_limited(run, ASSETS_KEY):
             option = dialect.use("assets", "True")
             yield Section.WARNING(
                 f"open pages cannot load their assets from the new version: {_missing_assets(audit)}; "
@@ -168,7 +172,7 @@ def _suspect_cells(run: Measured, step: Step) -> list[Cell]:
     audit = _audit_of(run)
     cells = [cell for cell in audit.suspects if cell.subject.aspect not in (Aspect.QUEUE, Aspect.EXIT)]
     failed = [cell for cell in audit.cells if cell.judgment is Judgment.FAILED]
-    if not _counts_assets(run):
+    if not is_limited(run, ASSETS_KEY):
         cells += [cell for cell in failed if cell.subject.aspect is Aspect.ASSET]
     return [cell for cell in cells if _step(cell) is step]
 
@@ -253,8 +257,13 @@ def _of_missing_schema(run: Measured, harms: Sequence[Harm]) -> Iterator[Claim]:
             yield claim_of_skew(SkewCause.SCHEMA_MISSING, Source.ERRORS("log", str(missed[0])), code="").about(harm)
 
 
-def _counts_assets(run: Measured) -> bool:
-    return any(verdict.key == "assets_missing" for verdict in run.verdicts)
+def _of_assets(audit: SweepAudit) -> Harm:
+    proof = Source.STATES("fails", _missing_assets(audit))
+    is_own = bool(audit.missing_on_new_pages())
+    claim = SweptProblem.OWN_ASSETS.claim(proof=proof) if is_own else claim_of_skew(SkewCause.ASSETS, proof)
+    harm = Harm(claim, steps={Step.ROLLOUT}, needs_limit=True)
+    harm.add("when", "on the new version, for its own pages, or for those of the old one that are still open")
+    return harm.count(ASSETS_KEY, len(audit.missing_assets), has_default=is_own or audit.fails_on_assets)
 
 
 def _missing_assets(audit: SweepAudit) -> str:
@@ -286,15 +295,24 @@ def _of_problem(problem: SweepProblem, audit: SweepAudit) -> Harm:
     harm.steps = {Step.ROLLBACK if first is State.ROLLED_BACK else Step.ROLLOUT}
     if problem.version != "new" and any(state in _OF_A_ROLLBACK for state in problem.states):
         harm.steps.add(Step.ROLLBACK)
-    harm.keys = {TASK_ERRORS_KEY if failure.location else "routes_failed" for failure in problem.failures}
-    if problem.errors:
-        harm.keys.add("errors_logged")
-    if problem.crashes:
-        harm.keys.add("services_failed")
     jobs = audit.jobs
     for cell in problem.jobs:
         harm.add("fails", jobs.failures_of(cell.subject.name, cell.state) if jobs else cell.what)
-        harm.keys.add(JOBS_FAILED_KEY)
+    return harm
+
+
+def _counted(harm: Harm, problem: SweepProblem, audit: SweepAudit) -> Harm:
+    for failure in problem.failures:
+        key = TASK_ERRORS_KEY if failure.location else ROUTES_KEY
+        harm.count(key, names={failure.location or failure.route or failure.task})
+    if problem.errors:
+        # A failed route also logs an error. If only routes fail, the errors need no acceptance of their own.
+        is_separate = any(not each.failures or any(error.is_of_job for error in each.errors) for each in audit.problems)
+        harm.count(ERRORS_KEY, len(problem.errors), has_default=is_separate)
+    if problem.crashes:
+        harm.count(SERVICES_KEY, len(problem.crashes))
+    if problem.jobs:
+        harm.count(JOBS_FAILED_KEY)  # the ledger of the jobs has their number
     return harm
 
 
@@ -354,15 +372,14 @@ def _of_rollback(audit: SweepAudit) -> Iterator[Harm]:
     """Yield what only a rollback would meet."""
     for cell in audit.failed_starts():
         proof = Source.STATES("proof", "it failed twice; in the same set-up, a further task of the new version started")
-        harm = SweptProblem.OLD_CANNOT_START(cell.subject.name, proof, steps={Step.ROLLBACK}, keys={ROLLBACK_KEY})
+        harm = SweptProblem.OLD_CANNOT_START(cell.subject.name, proof, steps={Step.ROLLBACK}).count(ROLLBACK_KEY, 1)
         harm.add("fails", cell.what)
         yield harm
     for problem in audit.without_overlap:
         harm = _of_problem(problem, audit)
         harm.add("when", "in a rollback or with start-first; this update never runs both versions at once")
         harm.steps = {Step.ROLLBACK}
-        harm.keys = {ROLLBACK_KEY}
-        yield harm
+        yield harm.count(ROLLBACK_KEY, 1)
 
 
 def _of_queue(queue: GrowingQueue, run: Measured) -> Harm:
@@ -373,7 +390,7 @@ def _of_queue(queue: GrowingQueue, run: Measured) -> Harm:
     errors = [error for error in audit.other_errors if error.is_of_job and error.version == "new"]
     if errors:
         proof = proof.with_fix(f"Check whether the logged error has stopped the worker from taking jobs. {kind.fix}")
-    harm = kind(queue.name, proof, steps={Step.ROLLOUT}, keys={run.budget.key_for(QUEUES_KEY, queue.name)})
+    harm = kind(queue.name, proof, steps={Step.ROLLOUT}).count_of(queue.name, QUEUES_KEY, 1, run.budget)
     harm.add("when", queue.state.description + ("" if is_new else "; before the release, a worker took them"))
     harm.logged = [LoggedLine(error.line, error.version, error.service) for error in errors[:_ERRORS_SHOWN]]
     return harm

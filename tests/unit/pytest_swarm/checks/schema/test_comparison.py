@@ -18,7 +18,7 @@ from pytest_swarm.checks.schema.comparison import breaking_changes
 from pytest_swarm.stack.database.catalog import rows_of, snapshot_of
 from pytest_swarm.verdict.problems import problems_of
 from tests.unit.pytest_swarm import proofs
-from tests.unit.pytest_swarm.verdicts import audited, conclusion_of, evidence
+from tests.unit.pytest_swarm.verdicts import audited, conclusion_of, evidence, figures
 
 
 def column(name: str, position: int, *, null: bool = True, default: bool = False, table: str = "posts") -> list[Any]:
@@ -161,8 +161,11 @@ def test_a_change_is_a_warning_unless_it_explains_an_exception() -> None:
 
     assert [evidence(each, "schema") for each in problems_of(run)] == [["table audit.drafts was dropped"]]
     assert conclusion_of(run).warnings == ("a schema change can break the old version: column notes.value was dropped",)
-    assert (audit.metrics(), problems_of(audited(Audits(schema=audit)))) == ({"schema_changes": 2, "rows_lost": 0}, [])
-    assert SchemaAudit(not_compared={"db": "denied"}).metrics() == {}
+    assert (figures(Audits(schema=audit)), problems_of(audited(Audits(schema=audit)))) == (
+        {"schema_changes": 2, "rows_lost": 0},
+        [],
+    )
+    assert figures(Audits(schema=SchemaAudit(not_compared={"db": "denied"}))) == {}
 
 
 @pytest.mark.parametrize(("emptied", "warnings"), [("shop_db", 0), ("shop_redis", 1)])

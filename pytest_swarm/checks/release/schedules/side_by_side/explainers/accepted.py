@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.budget import ASSETS_KEY, ERRORS_KEY, ROUTES_KEY, TESTS_KEY
 from pytest_swarm.checks.release.schedules.side_by_side.explainers.problems import step_of
 from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.verdict.claims import Draft
@@ -12,7 +13,7 @@ from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Sect
 from pytest_swarm.verdict.model import Problem, Step
 from pytest_swarm.verdict.wording import listed
 
-_ACCEPTABLE = {"routes_failed", "tests_failed", "errors_logged", "assets_missing", "statements_failed"}
+_ACCEPTABLE = {ROUTES_KEY, TESTS_KEY, ERRORS_KEY, ASSETS_KEY, "statements_failed"}
 """The budget keys of the symptoms that the settings can accept."""
 
 
@@ -23,7 +24,7 @@ class AcceptanceExplainer(Explainer):
         for draft in drafts:
             if dialect.is_command and _can_be_accepted(draft, run):
                 draft.accept_lines = tuple(f'{key} = ""' for key in dict.fromkeys(draft.accept))
-            if "assets_missing" in draft.keys:
+            if ASSETS_KEY in draft.keys:
                 draft.when_to_accept.append("If a CDN keeps them, accept this.")
 
     def gaps(self, run: ExplainedRun, problems: Sequence[Problem]) -> Iterator[StepSupport]:

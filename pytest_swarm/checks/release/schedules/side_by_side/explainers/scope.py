@@ -8,12 +8,14 @@ from pytest_swarm.analysis.audits.release.combinations import Combination
 from pytest_swarm.analysis.audits.release.proof import untested_services
 from pytest_swarm.analysis.audits.release.replay import ReplayAudit, ReplayCode
 from pytest_swarm.analysis.audits.release.skew import Method, SkewAudit
+from pytest_swarm.analysis.budget import ASSETS_KEY, ERRORS_KEY, ROUTES_KEY, TESTS_KEY
 from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.checks.release.schedules.side_by_side.explainers.problems import skew_harms, step_of
 from pytest_swarm.checks.release.schedules.side_by_side.explainers.sections import skew_sections
 from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict import scope
 from pytest_swarm.verdict.claims import Harm
+from pytest_swarm.verdict.counts import BudgetCount, measured
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, StepSupport, Support, Topic
 from pytest_swarm.verdict.model import Problem, Step
 from pytest_swarm.verdict.outcome import Measured, Status
@@ -30,6 +32,16 @@ class SkewExplainer(Explainer):
 
     topic = Topic.VERSIONS
     warning_kinds = (ReplayCode.NEW_TESTS_FAILED,)
+
+    def counts(self, run: ExplainedRun) -> Iterator[BudgetCount]:
+        if run.audits.replay:
+            yield from measured(ROUTES_KEY, ASSETS_KEY)
+        if skew := run.audits.skew:
+            yield from measured(ERRORS_KEY)
+            if skew.tests:
+                yield BudgetCount(
+                    TESTS_KEY, names={test.name for test in skew.tests if test.has_failed}, has_default=False
+                )
 
     def harms(self, run: ExplainedRun) -> Iterable[Harm]:
         return skew_harms(run.audits, Versions.of(run))

@@ -18,7 +18,7 @@ from pytest_swarm.analysis.phases import Operation, split_into_phases
 from pytest_swarm.cluster.logs.log_lines import LogTail, split_lines
 from pytest_swarm.verdict.problems import problems_of
 from tests.unit.pytest_swarm.books import record
-from tests.unit.pytest_swarm.verdicts import audited, evidence
+from tests.unit.pytest_swarm.verdicts import audited, evidence, figures
 
 BEGAN = 10.0
 RELEASE = [Operation("migration", 10, 12), Operation("update", 15, 20), Operation("rollback", 25, 30)]
@@ -42,7 +42,7 @@ def test_failures_are_grouped_by_version_and_by_the_rollback() -> None:
         "new worker crashed during the update: task: non-zero exit (1)",
     ]
     assert evidence(old, "log") + evidence(new, "log") == ["old worker: KeyError: 1", "new worker: OSError: full"]
-    assert audit.metrics() == {"services_failed": 1}
+    assert figures(Audits(services=audit)) == {"services_failed": 1}
 
 
 @pytest.mark.parametrize(

@@ -11,11 +11,8 @@ from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.verdict.problems import problems_of
 from tests.unit.pytest_swarm.checks.release.schedules.side_by_side import notebook
-from tests.unit.pytest_swarm.checks.release.schedules.side_by_side.notebook import (
-    ALL_SERVICES,
-    notes_of,
-)
-from tests.unit.pytest_swarm.verdicts import audited, conclusion_of, evidence
+from tests.unit.pytest_swarm.checks.release.schedules.side_by_side.notebook import ALL_SERVICES, notes_of
+from tests.unit.pytest_swarm.verdicts import audited, conclusion_of, counted, evidence, figures
 
 pytestmark = pytest.mark.integration
 
@@ -27,7 +24,7 @@ def test_a_server_error_fails_even_if_no_test_asserts_on_it(check: Callable[...,
     assert evidence(problem, "fails") == ["GET / returns 500 instead of 200"]
     assert evidence(problem, "when")[0].startswith("on old after the migration")
     assert [each.partition(": ")[2] for each in evidence(problem, "log")] == ["LookupError: unasserted error for *"]
-    assert (audits.metrics()["tests_failed"], audits.metrics()["routes_failed"]) == (0, 1)
+    assert (figures(audits)["tests_failed"], figures(audits)["routes_failed"]) == (0, 1)
 
 
 @pytest.mark.parametrize(
@@ -43,7 +40,7 @@ def test_an_error_that_only_a_log_shows_fails_the_release(check: Callable, fault
 
     (problem,) = audits.skew.problems
     assert (problem.cause, problem.tests, str(*problem.errors)[: len(quote)]) == (cause, (), quote)
-    assert (audits.metrics()["errors_logged"], "errors_logged" in audits.skew.covered()) == (1, False)
+    assert (figures(audits)["errors_logged"], "errors_logged" in counted(audits).without_default) == (1, False)
 
 
 @pytest.mark.parametrize("layout", [{}, ALL_SERVICES])
@@ -58,8 +55,8 @@ def test_an_error_that_the_new_version_logs_alone_fails_as_in_the_sweeps(check: 
 def test_an_allowed_route_also_allows_its_test_and_its_exception(check: Callable[..., Audits]) -> None:
     audits = check("dropped column")
 
-    assert [audits.metrics()[each] for each in ("routes_failed", "tests_failed", "errors_logged")] == [1, 1, 1]
-    verdicts = Budget.parse("lost=any,routes_failed=1").judge(None, audits.metrics(), audits.skew.covered())
+    assert [figures(audits)[each] for each in ("routes_failed", "tests_failed", "errors_logged")] == [1, 1, 1]
+    verdicts = Budget.parse("lost=any,routes_failed=1").judge(None, *counted(audits))
     assert all(each.is_kept for each in verdicts)
 
 

@@ -26,7 +26,7 @@ from pytest_swarm.stack.client.versions import CopyFailed, Version
 from pytest_swarm.verdict.problems import problems_of
 from tests.unit.pytest_swarm.checks.release.probes.replay.shop import NOT_NULL, PASSWORD, Database, running, visit
 from tests.unit.pytest_swarm.checks.release.schedules.side_by_side.loopback import WORKLOAD, Loopback, check_release
-from tests.unit.pytest_swarm.verdicts import audited, conclusion_of, evidence
+from tests.unit.pytest_swarm.verdicts import audited, conclusion_of, evidence, figures
 
 Check = Callable[..., tuple[Audits, LoadSettings, Database]]
 WITHOUT_OTHER_SERVICES = [
@@ -72,7 +72,7 @@ def test_a_safe_release_passes_on_all_routes_that_repeat(check: Check) -> None:
 
     assert audit.combinations == WITHOUT_OTHER_SERVICES
     assert (problems_of(audited(audits)), codes(audit), audit.is_logged_in) == ([], [], True)
-    assert audit.metrics() == {"routes_failed": 0, "assets_missing": 0}
+    assert figures(Audits(replay=audit)) == {"routes_failed": 0, "assets_missing": 0}
     assert {outcome for row in audit.routes for outcome in row.cells.values()} == {Outcome.PASSED}
     # These need a new session, the id of a new order, and a user name that is not taken.
     assert {"/orders/*/delete", "/users", "/users/bob", "/logout"} <= {row.route for row in audit.routes}
@@ -143,7 +143,7 @@ def test_an_old_version_that_cannot_start_again_fails_all_routes(check: Check) -
     (problem,) = problems_of(audited(audits))
     assert problem.title.startswith("The old version cannot start again")
     assert evidence(problem, "log") == ["old: unknown revision"]
-    assert audit.metrics()["routes_failed"] == len(audit.routes)
+    assert figures(Audits(replay=audit))["routes_failed"] == len(audit.routes)
 
 
 @pytest.mark.integration
@@ -161,7 +161,7 @@ def test_a_script_that_the_new_version_lacks_has_its_own_limit(check: Check, fau
     (problem,) = problems_of(audited(audits))
     assert problem.title == "Pages of one version load assets that the other version lacks"
     assert evidence(problem, "fails") == [f"GET /app.js, {response}"]
-    assert audit.metrics() == {"routes_failed": 0, "assets_missing": 1}
+    assert figures(Audits(replay=audit)) == {"routes_failed": 0, "assets_missing": 1}
 
 
 @pytest.mark.integration

@@ -30,7 +30,7 @@ from tests.unit.pytest_swarm.checks.release.schedules.side_by_side.notebook impo
     send,
 )
 from tests.unit.pytest_swarm.function_server import Received, Reply
-from tests.unit.pytest_swarm.verdicts import audited, conclusion_of, evidence
+from tests.unit.pytest_swarm.verdicts import audited, conclusion_of, evidence, figures
 
 OVERLAPPING = {"workers": ("worker",), "overlapping_workers": ("worker",)}
 
@@ -43,7 +43,7 @@ def test_a_safe_release_passes_in_each_combination(check: Callable[..., Audits])
     assert not list(untested_by_tests(audits.skew))
     assert (audits.skew.test_runs, check.stacks) == (1 + 9, 1)
     assert not problems_of(audited(audits))
-    assert not any(audits.metrics().values())
+    assert not any(figures(audits).values())
     assert {
         (row.route, *{row.cells[each] for each in row.cells if not each.alternates}) for row in audits.replay.routes
     } == {(route, Outcome.PASSED) for route in ("/", "/notes", "/notes/*")}
@@ -256,7 +256,7 @@ def test_tests_that_do_not_repeat_are_replayed(check: Callable[..., Audits]) -> 
 
     assert (alone.skew.methods, beside.skew.methods) == ((Method.REPLAY,), (Method.RERUN, Method.REPLAY))
     assert "the tests' requests were replayed, because 1 of the tests passes only once" in notes_of(beside)
-    assert alone.metrics()["routes_failed"] == beside.metrics()["routes_failed"] == 1
+    assert figures(alone)["routes_failed"] == figures(beside)["routes_failed"] == 1
     assert [each.code for each in check("", once(), method=Method.RERUN).doubts()] == ["tests-not-judged"]
     with pytest.raises(NothingRecorded, match="no test passes twice"):
         check("", once(), method=Method.RERUN, has_fresh=False)
@@ -336,7 +336,7 @@ def test_one_entry_accepts_a_failed_restart(check: Callable[..., Audits]) -> Non
     accepted = check("", task=start, accept=(FAILED_RESTART,))
 
     assert problem.accept == ('accept.restart.version."old" = ""',)
-    assert not any(accepted.metrics().values())
+    assert not any(figures(accepted).values())
     assert conclusion_of(audited(accepted)).safety == {"rollout": "safe", "rollback": "risk accepted"}
 
 

@@ -13,6 +13,7 @@ from pytest_swarm.cli.main import main
 from pytest_swarm.cluster.logs import log_archive
 from pytest_swarm.load.sweep_channel import SweepFailed
 from pytest_swarm.measure.recording_file import read_recording, save_input
+from tests.unit.pytest_swarm.verdicts import figures
 
 EXCEPTION = "KeyError: 'address'"
 SWEPT = (State.MIGRATED, State.NEW, State.OLD_WORKERS, State.OLD_WEB)
@@ -163,7 +164,7 @@ def test_slow_requests_on_an_overloaded_machine_are_only_a_note(stack, busy, war
 
     assert len(site.conclusion.warnings) == warnings
     assert ("short of CPU (processes waited for its 2 cores" in " ".join(site.conclusion.notes)) == (not warnings)
-    assert site.audit.metrics()["routes_slower"] == 1
+    assert figures(site.result.audits)["routes_slower"] == 1
 
 
 def test_an_old_copy_from_before_the_update_meets_the_schema_of_a_migration_at_start(stack):
