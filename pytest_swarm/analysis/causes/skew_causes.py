@@ -1,7 +1,7 @@
 """The catalogue of version skew: each fault, with its message and its fix. Pure.
 
 Two detectors name these faults, each under its own stable codes: `version_skew.py` from the lost requests of a load,
-and `skew/core/diagnosis.py` from the combinations that fail. A message must hold for both, and follow
+and `checks/release/judging/causes.py` from the states that fail. A message must hold for both, and follow
 "N lost because".
 """
 
