@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 from typing import TypeVar
 
-from pytest_swarm.analysis.audits.release.states import Routing, State
+from pytest_swarm.analysis.audits.release.states import RequestSplit, State
 
 T = TypeVar("T")
 
@@ -43,7 +43,7 @@ class Combination(enum.StrEnum):
 
     @property
     def alternates(self) -> bool:
-        return self.state.versions.routing is Routing.ALTERNATING
+        return self.state.versions.split is RequestSplit.ALTERNATING
 
     @property
     def reads_on_old(self) -> bool:

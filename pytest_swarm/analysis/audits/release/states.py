@@ -6,7 +6,7 @@ import enum
 from typing import NamedTuple
 
 
-class Routing(enum.Enum):
+class RequestSplit(enum.Enum):
     """How the requests of a state are divided between the versions."""
 
     ONE_VERSION = enum.auto()
@@ -21,7 +21,7 @@ class _Versions(NamedTuple):
     are_back_ends_new: bool
     are_workers_new: bool
     description: str
-    routing: Routing = Routing.ONE_VERSION
+    split: RequestSplit = RequestSplit.ONE_VERSION
 
 
 class State(enum.StrEnum):
@@ -81,12 +81,12 @@ class State(enum.StrEnum):
     @property
     def is_span(self) -> bool:
         """Whether each Locust task begins on the servers of one version, and ends on those of the other."""
-        return self.versions.routing is Routing.MID_TASK
+        return self.versions.split is RequestSplit.MID_TASK
 
     @property
     def is_split(self) -> bool:
         """Whether each request is routed by itself, to one version or the other."""
-        return self.versions.routing in (Routing.BY_METHOD, Routing.ALTERNATING)
+        return self.versions.split in (RequestSplit.BY_METHOD, RequestSplit.ALTERNATING)
 
     @property
     def mixes_servers(self) -> bool:
@@ -118,19 +118,19 @@ _VERSIONS = {
     State.OLD_CALLEES: _Versions(True, False, True, "with new servers that call old ones"),
     State.NEW_CALLEES: _Versions(False, True, True, "with old servers that call new ones"),
     State.OLD_TO_NEW: _Versions(
-        True, False, True, "in tasks that begin on the old version and end on the new one", Routing.MID_TASK
+        True, False, True, "in tasks that begin on the old version and end on the new one", RequestSplit.MID_TASK
     ),
     State.NEW_TO_OLD: _Versions(
-        False, True, True, "in tasks that begin on the new version and end on the old one", Routing.MID_TASK
+        False, True, True, "in tasks that begin on the new version and end on the old one", RequestSplit.MID_TASK
     ),
     State.OLD_COPIES: _Versions(False, False, False, "with the old version on both sides"),
     State.NEW_COPIES: _Versions(True, True, True, "with the new version on both sides"),
     State.WORKER_STOP: _Versions(True, True, True, "at the test's stop of a new worker"),
     State.SECOND_TASK: _Versions(False, False, False, "on a second task of the old version"),
-    State.NEW_WRITES: _Versions(True, True, False, "with writes on the new version", Routing.BY_METHOD),
-    State.OLD_WRITES: _Versions(False, False, False, "with reads on the new version", Routing.BY_METHOD),
-    State.ALTERNATING_OLD: _Versions(False, False, False, "on the old and the new version", Routing.ALTERNATING),
-    State.ALTERNATING_NEW: _Versions(True, True, False, "on the new and the old version", Routing.ALTERNATING),
+    State.NEW_WRITES: _Versions(True, True, False, "with writes on the new version", RequestSplit.BY_METHOD),
+    State.OLD_WRITES: _Versions(False, False, False, "with reads on the new version", RequestSplit.BY_METHOD),
+    State.ALTERNATING_OLD: _Versions(False, False, False, "on the old and the new version", RequestSplit.ALTERNATING),
+    State.ALTERNATING_NEW: _Versions(True, True, False, "on the new and the old version", RequestSplit.ALTERNATING),
     State.OLD_RESTARTED: _Versions(False, False, False, "on an old task that starts after the new version"),
     State.NEW_TESTS: _Versions(False, False, False, "on the old version with the new tests"),
     State.BOTH_WORKERS: _Versions(False, False, True, "with old and new workers together"),

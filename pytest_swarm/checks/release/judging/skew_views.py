@@ -11,7 +11,7 @@ from pytest_swarm.analysis.audits.release.combinations import Combination
 from pytest_swarm.analysis.audits.release.observations import CANNOT_START, Aspect, Cell, Judgment
 from pytest_swarm.analysis.audits.release.replay import MissingAsset, ReplayAudit, RouteFailure
 from pytest_swarm.analysis.audits.release.skew import CODES, LoggedError, SkewAudit, SkewProblem, TestFailure
-from pytest_swarm.analysis.audits.release.states import Routing, State
+from pytest_swarm.analysis.audits.release.states import RequestSplit, State
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.checks.release.judging.causes import (
     Patterns,
@@ -108,9 +108,9 @@ def _explains(wider: _Failure, own: _Failure) -> bool:
 
 def _in_its_direction(cause: SkewCause, cell: Cell) -> SkewCause:
     """Neither version may be able to read what the other writes."""
-    routing = cell.state.versions.routing
-    is_of_session = routing is Routing.ALTERNATING and cell.example.is_denied
-    is_clear = routing is Routing.BY_METHOD or is_of_old_data(cell) or is_of_session
+    split = cell.state.versions.split
+    is_of_session = split is RequestSplit.ALTERNATING and cell.example.is_denied
+    is_clear = split is RequestSplit.BY_METHOD or is_of_old_data(cell) or is_of_session
     if cause in _DIRECTED and is_clear and cell.example.version and CODES[of_data(cell)] != CODES[cause]:
         return of_data(cell)
     return cause
