@@ -44,20 +44,23 @@ class Rank(enum.IntEnum):
 
 
 class ProblemKind(enum.Enum):
-    """Kinds of problems: each value is a rank, the templates of a title and a fix, and a code if it is not the name."""
+    """Each value is a rank, the templates of a title and a fix, a code if it is not the name, and the traits."""
 
-    def __init__(self, rank: Rank, title: str, fix: str = "", code: str | None = None) -> None:
+    def __init__(
+        self, rank: Rank, title: str, fix: str = "", code: str | None = None, traits: Trait = Trait.NONE
+    ) -> None:
         self.rank = rank
         self.template = title
         self.fix = fix
         self.code = self.name.lower().replace("_", "-") if code is None else code
+        self.traits = traits
 
     def claim(self, subject: Hashable = None, proof: Proof | None = None, **details: object) -> Claim:
         """The kind's fix applies only with a proof. The `details` fill the templates, and tell no problems apart."""
         if proof and self.fix and not proof.fix:
             proof = proof.with_fix(Message(self.fix, subject=subject, **details), proof.settings)
         title = Message(self.template, subject=subject, **details)
-        return Claim(ProblemCause(self, subject), self.rank, self.code, title, proof)
+        return Claim(ProblemCause(self, subject), self.rank, self.code, title, proof, traits=self.traits)
 
     def __call__(
         self,
@@ -98,7 +101,7 @@ class Claim:
     cause: ProblemCause
     rank: Rank
     code: str
-    """If it is empty, the claim makes a cause more precise, whose stable code stays."""
+    """If it is empty, the claim makes a cause more precise, whose stable code and traits stay."""
     title: Message
     proof: Proof | None = None
     evidence: Sequence[Evidence] = ()
@@ -119,6 +122,10 @@ class Claim:
 
     def refuting(self, harm: Harm) -> Claim:
         return dataclasses.replace(self, harms=(harm,), is_refutation=True)
+
+    def coded_as(self, other: Claim) -> Claim:
+        """Checks find a problem by its traits, and programs by its code, so the two stay together."""
+        return dataclasses.replace(self, code=other.code, traits=other.traits)
 
     def proven_by(self, proof: Proof) -> Claim:
         return dataclasses.replace(self, proof=proof)

@@ -130,8 +130,9 @@ def _draft_of(group: Sequence[tuple[_Part, _Part, Claim]]) -> Draft:
     """Each of `group` is a part, its root, and the root's claim. All these claims have one cause."""
     _, root, claim = max(group, key=lambda member: _strength(member[2]))
     head = root.harm if root.is_main and not claim.requests else Harm(claim)
-    code = claim.code or _best_claim([each for each in root.options if isinstance(each, Claim) and each.code]).code
-    draft = Draft(dataclasses.replace(claim, code=code), age=head.age, service=head.service, hidden_by=head.hidden_by)
+    coded = [each for each in root.options if isinstance(each, Claim) and each.code]
+    winner = claim if claim.code else claim.coded_as(_best_claim(coded))
+    draft = Draft(winner, age=head.age, service=head.service, hidden_by=head.hidden_by)
     draft.known_changes = head.known_changes
     harms = sorted((part.harm for part, _, _ in group if part.is_main), key=lambda harm: harm is not head)
     for harm in harms:

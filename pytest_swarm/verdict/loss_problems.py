@@ -13,6 +13,7 @@ from pytest_swarm.analysis.causes.advice import START_CAUSES, VERSION_SKEW_CAUSE
 from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.causes.preexisting import FAILED_BEFORE
 from pytest_swarm.analysis.causes.proof import Proof, Source
+from pytest_swarm.analysis.causes.traits import Trait
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.analysis.kinds import MISSING_ASSET, format_times
@@ -47,8 +48,6 @@ _OF_A_REPLACEMENT = {
     *(cause.code for cause in (Cause.PROXY, Cause.STALE_ADDRESS)),
 }
 
-OF_FAULTS = {cause.code for cause in (Cause.NODE_DIED, Cause.TASK_KILLED, Cause.FAULT)}
-
 
 class LossProblem(ProblemKind):
     """What the clients have seen of losses that the load's diagnosis does not explain."""
@@ -64,7 +63,7 @@ class LossProblem(ProblemKind):
         "Start the new version first, switch to it when it is ready, and shut the old one down gracefully.",
     )
     ERROR_RESPONSES = Rank.RELEASE, "The service returned errors after the deploy began"
-    ERROR_LOGGED = Rank.LOSSES, "Requests failed while the service logged an error", "", Cause.UNEXPLAINED.code
+    ERROR_LOGGED = Rank.LOSSES, "Requests failed while the service logged an error"
     SIGNED_OUT = Rank.LOSSES, "The deploy signed users out", Cause.SESSION_UNKNOWN.advice, Cause.SESSION_UNKNOWN.code
     NOT_DIAGNOSED = Rank.LOSSES, "Requests were lost, and this run does not show why"
 
@@ -96,7 +95,8 @@ def loss_claims(harms: Sequence[Harm]) -> Iterator[Claim | Consequence]:
     of_servers = [harm for harm in harms if harm.keys and harm.rank is Rank.RELEASE and not harm.is_of_workers]
     for harm in harms:
         if harm.kind is Cause.UNEXPLAINED and harm.logged:
-            yield dataclasses.replace(LossProblem.ERROR_LOGGED.claim(), evidence=harm.claim.evidence).about(harm)
+            claim = LossProblem.ERROR_LOGGED.claim().coded_as(harm.claim)
+            yield dataclasses.replace(claim, evidence=harm.claim.evidence).about(harm)
         # The load's pattern shows only which version fails. A check that saw this version fail knows more.
         checked = next((other for other in of_servers if other.age == harm.age != ""), None)
         if checked and harm.losses and harm.rank is Rank.RELEASE:
@@ -239,7 +239,7 @@ def describe_losses(draft: Draft, run: Measured) -> None:
 
 def _steps_of(draft: Draft, run: Measured) -> set[Step]:
     # What an injected fault loses says nothing about a step of the release.
-    if draft.rank is Rank.STEADY or draft.code in OF_FAULTS or draft.claim.source is Source.OUTAGES:
+    if draft.rank is Rank.STEADY or Trait.INJECTED in draft.traits or draft.claim.source is Source.OUTAGES:
         return set()
     rollbacks = of_kind(run.operations, OperationKind.ROLLBACK)
     # A rollback ends the failures of the new version, though not at once.

@@ -133,18 +133,21 @@ class Cause(Enum):
         "node-failure",
         "a node failed",
         node_advice.for_dead_node,
+        Trait.INJECTED,
     )
     TASK_KILLED = (
         "the test killed a task",
         "task-killed",
         "the test killed a task",
         "In-flight requests are lost with their task. More replicas can serve the rest.",
+        Trait.INJECTED,
     )
     FAULT = (
         "the test had a fault in force",
         "injected-fault",
         "the test injected a fault",
         "Repeat the change without the fault to see what the service alone loses.",
+        Trait.INJECTED,
     )
     POLICY_BROKEN = (
         "the orchestrator broke the update policy",
@@ -157,14 +160,14 @@ class Cause(Enum):
         "only-replica-stopped",
         "the only replica was stopped before its replacement was ready",
         node_advice.unless_drained(start_advice.for_one_replica),
-        Trait.FOLLOWS_A_FAILED_STEP,
+        Trait.NO_TASK_SERVED | Trait.FOLLOWS_A_FAILED_STEP,
     )
     ALL_REPLICAS = (
         "all replicas were stopped before the next ones served",
         "all-replicas-stopped",
         "all replicas were stopped before their replacements were ready",
         node_advice.unless_drained(start_advice.for_all_replicas),
-        Trait.FOLLOWS_A_FAILED_STEP,
+        Trait.NO_TASK_SERVED | Trait.FOLLOWS_A_FAILED_STEP,
     )
     NO_TASK_LEFT = (
         "the service had no task left",
@@ -191,7 +194,7 @@ class Cause(Enum):
         "proxy-down",
         "the proxy itself refused connections",
         node_advice.unless_drained(start_advice.for_proxy_down),
-        Trait.FOLLOWS_A_FAILED_STEP | Trait.FOLLOWS_A_CRASH,
+        Trait.NO_TASK_SERVED | Trait.FOLLOWS_A_FAILED_STEP | Trait.FOLLOWS_A_CRASH,
     )
     STALE_ADDRESS = (
         "a caller kept the address of a stopped task",
@@ -293,7 +296,7 @@ class Cause(Enum):
         "old-version-failed-after-migration",
         SkewCause.MIGRATION,
         "",
-        Trait.FOLLOWS_A_MIGRATION | Trait.BLAMES_THE_SCHEMA | Trait.MAY_LACK_ROWS,
+        SkewCause.MIGRATION.traits | Trait.MAY_LACK_ROWS,
     )
     DURING_MIGRATION = (
         "requests failed while the migration ran",
@@ -384,8 +387,7 @@ VERSION_SKEW_CAUSES = frozenset(cause for cause in Cause if cause.skew)
 VAGUE_CAUSES = frozenset(cause for cause in Cause if Trait.VAGUE in cause.traits)
 QUOTING_CAUSES = VERSION_SKEW_CAUSES | VAGUE_CAUSES | {Cause.DURING_MIGRATION, Cause.OVERLOADED}
 """The first failed response of these explains the others, so the finding quotes it."""
-DOWN_CAUSES = frozenset({Cause.ONE_REPLICA, Cause.ALL_REPLICAS, Cause.PROXY_DOWN})
-"""The service had no task to serve these requests."""
+DOWN_CAUSES = frozenset(cause for cause in Cause if Trait.NO_TASK_SERVED in cause.traits)
 START_CAUSES = frozenset({Cause.NOT_LISTENING, Cause.NOT_READY, Cause.HEALTHY_TOO_EARLY})
 """These losses belong to the version whose task started."""
 STOP_CAUSES = frozenset({Cause.STOPPED_BUSY, Cause.DRAIN_TIMEOUT, Cause.ERRORS_WHILE_STOPPING, Cause.CLOSED_IDLE})

@@ -9,6 +9,7 @@ from pytest_swarm.analysis.causes.advice import VAGUE_CAUSES, Cause
 from pytest_swarm.analysis.causes.circumstances import MAX_STARTUP_SECONDS, Circumstances, Loss
 from pytest_swarm.analysis.causes.proof import Proof, Source
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts
+from pytest_swarm.analysis.causes.traits import Trait
 from pytest_swarm.analysis.causes.upstream_errors import without_request
 from pytest_swarm.analysis.kinds import format_times
 from pytest_swarm.analysis.log_errors import last_message, relevant_line, shortened
@@ -20,7 +21,6 @@ Row = tuple[str, str]
 _TASKS_SHOWN = 6
 _LOG_LAG_SECONDS = 0.1
 _DESCRIPTIONS = {*VAGUE_CAUSES, Cause.REJECTED, Cause.DURING_MIGRATION, Cause.HANGS}
-_OF_FAULTS = {Cause.NODE_DIED, Cause.TASK_KILLED, Cause.FAULT}
 _IN_RESPONSES = {
     Cause.IDLE_TIMEOUT: "each connection was closed at once, after a longer pause than any other survived",
     Cause.ASSETS_NOT_READY: "a page named assets that a task of the same version lacked",
@@ -31,7 +31,7 @@ def proof_of(cause: Cause, loss: Loss) -> Proof | None:
     """Cite what was observed at the first loss of a cause. A cause that only describes its losses has no proof."""
     if cause in _DESCRIPTIONS:
         return None
-    if cause in _OF_FAULTS:
+    if Trait.INJECTED in cause.traits:
         faults = [each for each in operations_in(loss.run.ledger.phases) if each.is_fault or each.killed]
         begun = [fault for fault in faults if fault.started <= loss.ended]
         labels = ", ".join(dict.fromkeys(f'"{fault.label}"' for fault in begun or faults))

@@ -44,13 +44,13 @@ class SkewCause(enum.StrEnum):
         "the migration breaks the old version",
         "expand and contract: only add to the schema, with defaults, and let the old version accept it",
         "old",
-        Trait.FOLLOWS_A_MIGRATION | Trait.BLAMES_THE_SCHEMA,
+        Trait.FOLLOWS_A_MIGRATION | Trait.BLAMES_THE_MIGRATION | Trait.BLAMES_THE_SCHEMA,
     )
     MIGRATION_OF_BOTH = (
         "both versions fail once the migration or the new version has run",
         "correct the migration, or what the new version changes as it starts: neither version can use the result",
         "",
-        Trait.FOLLOWS_A_MIGRATION | Trait.BLAMES_THE_SCHEMA,
+        Trait.FOLLOWS_A_MIGRATION | Trait.BLAMES_THE_MIGRATION | Trait.BLAMES_THE_SCHEMA,
     )
     DATA_LOST = (
         "the migration deletes or damages data that existed before the release",
@@ -77,19 +77,19 @@ class SkewCause(enum.StrEnum):
         "the migration breaks running tasks of the old version, which have cached the schema or prepared statements",
         "list the columns instead of SELECT *, or prepare a failed statement again; release that before the migration",
         "old",
-        Trait.FOLLOWS_A_MIGRATION,
+        Trait.FOLLOWS_A_MIGRATION | Trait.BLAMES_THE_MIGRATION,
     )
     SCHEMA_REFUSED = (
         "the old version refuses the migrated database: it redirects instead of serving its pages",
         "if it compares the schema's version with its own, let it accept a newer one, and release that first",
         "old",
-        Trait.FOLLOWS_A_MIGRATION,
+        Trait.FOLLOWS_A_MIGRATION | Trait.BLAMES_THE_MIGRATION,
     )
     STARTUP = (
         "the old version fails once the new one has started",
         "expand and contract: if the new version changes the schema or data as it starts, keep what the old one uses",
         "old",
-        Trait.FOLLOWS_A_MIGRATION | Trait.BLAMES_THE_SCHEMA,
+        Trait.FOLLOWS_A_MIGRATION | Trait.BLAMES_THE_MIGRATION | Trait.BLAMES_THE_SCHEMA,
     )
     RESTART = (
         "the old version cannot start again once the migration or the new version has run",

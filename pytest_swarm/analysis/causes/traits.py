@@ -9,6 +9,10 @@ class Trait(enum.Flag):
     NONE = 0
     VAGUE = enum.auto()
     """The cause is open, so a logged error may name it."""
+    INJECTED = enum.auto()
+    """A fault of the test has caused it, so it says nothing about the release."""
+    NO_TASK_SERVED = enum.auto()
+    """The service was down while its tasks were replaced."""
     CUT_BY_A_STOP = enum.auto()
     """A graceful shutdown would have prevented it."""
     CANNOT_START = enum.auto()
@@ -21,5 +25,7 @@ class Trait(enum.Flag):
     """What had worked has failed since the migration."""
     BLAMES_THE_SCHEMA = enum.auto()
     """Its fix helps only if the schema or the rows have changed."""
+    BLAMES_THE_MIGRATION = enum.auto()
+    """Any risky change of the schema is a suspect, unless an error names one."""
     MAY_LACK_ROWS = enum.auto()
     """Rows that have vanished would explain its responses of "not found"."""

@@ -6,9 +6,10 @@ from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.downtime import DowntimeAudit, ServiceDowntime, longest_by_service
 from pytest_swarm.analysis.budget import ANY, is_broken_by_downtime
-from pytest_swarm.analysis.causes.advice import DOWN_CAUSES, VAGUE_CAUSES, Cause
+from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.fixes import Fix
 from pytest_swarm.analysis.causes.proof import Source
+from pytest_swarm.analysis.causes.traits import Trait
 from pytest_swarm.analysis.operation_kinds import OperationKind
 from pytest_swarm.analysis.phases import of_kind
 from pytest_swarm.runtime.messages import Dialect, counted
@@ -18,9 +19,6 @@ from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Sect
 from pytest_swarm.verdict.model import Problem, Step
 from pytest_swarm.verdict.outcome import Measured
 from pytest_swarm.verdict.problems import LimitProblem
-
-_WITHOUT_A_TASK = {cause.code for cause in DOWN_CAUSES}
-_UNEXPLAINED = {cause.code for cause in VAGUE_CAUSES}
 
 
 class DowntimeProblem(ProblemKind):
@@ -88,7 +86,7 @@ def _audit_of(run: Measured) -> DowntimeAudit:
 
 
 def _restarts_behind(harm: Harm, run: Measured) -> Sequence[ServiceDowntime]:
-    if harm.code not in _WITHOUT_A_TASK:
+    if Trait.NO_TASK_SERVED not in harm.traits:
         return ()
     return [restart for restart in _audit_of(run).restarts if restart.full_name == harm.service]
 
@@ -98,9 +96,9 @@ def _other_effect(drafts: Sequence[Draft], restarts: Sequence[ServiceDowntime], 
     losing = {restart.full_name for restart in restarts if restart.lost}
     has_waited = any(is_broken_by_downtime(verdict.key) for verdict in run.broken)
     for draft in drafts:
-        if draft.code == Cause.POLICY_BROKEN.code:  # the user's policy has no such downtime to accept
+        if draft.kind is Cause.POLICY_BROKEN:  # the user's policy has no such downtime to accept
             continue
-        is_loss = draft.service in losing or (bool(losing) and draft.code in _UNEXPLAINED)
+        is_loss = draft.service in losing or (bool(losing) and Trait.VAGUE in draft.traits)
         is_wait = has_waited and draft.kind is LimitProblem.OVER_BUDGET
         # A problem has room for two choices.
         if (is_loss or is_wait) and not any(fix.is_alternative for fix in draft.settings):

@@ -9,11 +9,11 @@ from pytest_swarm.analysis.budget import UNRECOVERED_KEY, VIOLATIONS_KEY
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.fixes import Fix
 from pytest_swarm.analysis.causes.proof import Source
+from pytest_swarm.analysis.causes.traits import Trait
 from pytest_swarm.checks.faults.lasting_failures import TAIL_SECONDS
 from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.verdict.claims import Claim, Consequence, Draft, Harm, ProblemKind, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Remark, Section, Topic
-from pytest_swarm.verdict.loss_problems import OF_FAULTS
 from pytest_swarm.verdict.outcome import Measured
 from pytest_swarm.verdict.stack_problems import StackProblem
 from pytest_swarm.verdict.wording import listed
@@ -118,7 +118,7 @@ class FaultsExplainer(Explainer):
 
 
 def _add_preceding_fault(draft: Draft, run: Measured) -> None:
-    if not draft.losses or draft.code in OF_FAULTS or isinstance(draft.kind, FaultProblem):
+    if not draft.losses or Trait.INJECTED in draft.traits or isinstance(draft.kind, FaultProblem):
         return
     first = min(entry.record.scheduled for entry in draft.losses)
     ended = [fault for fault in run.operations if fault.finished < first and fault.may_affect(first, first)]
@@ -168,7 +168,7 @@ def _lasting_losses(own: Harm, run: Measured, harms: Sequence[Harm]) -> Conseque
     since = max(entry.record.scheduled for entry in run.ledger.entries) - TAIL_SECONDS
     is_cured = own.kind is not FaultProblem.STILL_FAILING
     lasting = [harm for harm in harms if is_cured and any(each.record.scheduled > since for each in harm.losses)]
-    of_faults = [harm for harm in harms if harm.code in OF_FAULTS]
+    of_faults = [harm for harm in harms if Trait.INJECTED in harm.traits]
     hidden = [harm for harm in of_faults if not harm.losses]
     requests = {entry.record.request_id for harm in of_faults for entry in harm.losses}
     return Consequence(own, Source.OUTAGES, [*lasting, *hidden], requests.difference(*run.losses_of_policies.values()))

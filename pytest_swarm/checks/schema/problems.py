@@ -9,6 +9,7 @@ from pytest_swarm.analysis.audits.release.schema import UPSERT_ERROR, Kind, Sche
 from pytest_swarm.analysis.budget import ROWS_KEY
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.proof import Source
+from pytest_swarm.analysis.causes.traits import Trait
 from pytest_swarm.checks.schema.migration_problems import MigrationProblem, claims_of_migration, harms_of_migration
 from pytest_swarm.runtime.messages import Dialect, Message, counted
 from pytest_swarm.verdict.claims import Claim, Consequence, Draft, Harm
@@ -25,7 +26,6 @@ _NO_CHANGE = (
     "The comparison of the schemas in {} found no incompatible change. It does not cover requests during a migration, "
     "or a new start of the old version."
 )
-_OF_A_MIGRATION = ("migration", Cause.OLD_VERSION_MIGRATED.code)
 
 
 class _Text(NamedTuple):
@@ -157,7 +157,7 @@ def unexplained_changes(run: ExplainedRun) -> list[SchemaChange]:
 
 def _suspects(draft: Draft, changes: Sequence[SchemaChange]) -> list[SchemaChange]:
     """Return the changes that may have broken the old version, whose exceptions name none."""
-    suspects = list(changes) if draft.code in _OF_A_MIGRATION else []
+    suspects = list(changes) if Trait.BLAMES_THE_MIGRATION in draft.traits else []
     if any(UPSERT_ERROR in logged.line for logged in draft.logged):
         return [change for change in suspects if change.kind == "unique-dropped"] or suspects
     return suspects

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.release.statements import KEY, ON_ROWS, FailedStatement, StatementsAudit
 from pytest_swarm.analysis.causes.proof import Source
+from pytest_swarm.analysis.causes.traits import Trait
 from pytest_swarm.checks.release.schedules.side_by_side.explainers.accepted import has_accepted
 from pytest_swarm.checks.release.schedules.side_by_side.explainers.scope import summary_without_update
 from pytest_swarm.runtime.messages import Dialect, counted
@@ -21,6 +22,7 @@ from pytest_swarm.verdict.stack_problems import MIGRATION_FIX
 ONLY_SQL = "this covers only the old code on the new schema: not the new code, its data, or requests"
 _FIX = "Keep what the statement needs in this release, and change it in the next."
 _FIXTURES = "only inserts fail: if a fixture sends them and the application does not, correct the fixture first"
+_OF_A_MIGRATION = "migration", Trait.BLAMES_THE_MIGRATION
 _QUOTED = 3
 _SHORT = 80
 _ITEM = r"""[\w."`?:]++(?: AS [\w"`]++| ?= ?[\w?:]++)?"""
@@ -28,8 +30,13 @@ _LIST = re.compile(rf"""(?<![\w."`?:]){_ITEM}(?:, ?{_ITEM}){{2,}}""", re.IGNOREC
 
 
 class SqlProblem(ProblemKind):
-    STATEMENTS_FAIL = Rank.RELEASE, "The migration breaks the old version's SQL: {subject}", _FIX, "migration"
-    FAILS_ON_ROWS = Rank.RELEASE, "The migration fails on the rows that the old tests wrote", MIGRATION_FIX, "migration"
+    STATEMENTS_FAIL = Rank.RELEASE, "The migration breaks the old version's SQL: {subject}", _FIX, *_OF_A_MIGRATION
+    FAILS_ON_ROWS = (
+        Rank.RELEASE,
+        "The migration fails on the rows that the old tests wrote",
+        MIGRATION_FIX,
+        *_OF_A_MIGRATION,
+    )
 
 
 class StatementsExplainer(Explainer):

@@ -20,7 +20,7 @@ from pytest_swarm.checks.recorded_run import result_of
 from pytest_swarm.measure.recorded_result import RecordedResult, recorded
 from pytest_swarm.measure.recording_file import read_recording
 from pytest_swarm.runtime.messages import KEYWORDS
-from pytest_swarm.verdict.cause_claims import claim_of_audited
+from pytest_swarm.verdict.cause_claims import claim_of_audited, claim_of_skew, harm_of_cause
 from pytest_swarm.verdict.judge import judge
 from pytest_swarm.verdict.outcome import Undo
 from pytest_swarm.verdict.problems import judged, problems_of
@@ -117,4 +117,14 @@ def test_a_recorded_cause_that_no_longer_exists_keeps_its_title_and_the_traits_o
     found = claim_after_saving("an earlier wording")
 
     assert (found.cause.kind, str(found.title)) == ("migration", "an earlier wording")
-    assert found.traits is Trait.FOLLOWS_A_MIGRATION
+    assert found.traits == Trait.FOLLOWS_A_MIGRATION | Trait.BLAMES_THE_MIGRATION
+
+
+def test_a_more_precise_claim_keeps_the_code_and_the_traits_of_its_harm():
+    failed = harm_of_cause(Cause.OWN_FAILURE, None)
+    known = claim_of_skew(SkewCause.CACHED_SCHEMA, Source.ERRORS("log", "cached plan must not change"), code="")
+
+    (draft,) = judge([failed], [known.about(failed)])
+
+    assert draft.kind is SkewCause.CACHED_SCHEMA
+    assert (draft.code, draft.traits) == (Cause.OWN_FAILURE.code, Cause.OWN_FAILURE.traits)

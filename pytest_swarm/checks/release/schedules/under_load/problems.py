@@ -221,7 +221,7 @@ def _of_same_routes(own: Harm, of_load: Sequence[Harm]) -> Iterator[Claim | Cons
         if isinstance(harm.kind, SkewCause):
             agreeing = [CODES[harm.kind]] if harm.kind in CODES else ["old-data", "new-data"]
             if own.code in agreeing:
-                yield dataclasses.replace(own.claim, code=harm.code).about(own)
+                yield own.claim.coded_as(harm.claim).about(own)
 
 
 def _is_of(own: Harm, loss: Entry) -> bool:
